@@ -69,7 +69,7 @@ function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['sett
 const ROW = {
   isDefault: false,
   accepts:
-    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile redeliver=true',
+    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile redeliver=true ordered=true',
   help: 'a rule for the keys with this prefix',
 };
 

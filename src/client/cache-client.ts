@@ -144,7 +144,7 @@ export interface CacheClient extends KeyClient {
   watch(options: WatchOptions & AsBytes): Watch<Uint8Array>;
   watch<T = unknown>(options?: WatchOptions): Watch<T>;
   /**
-   * Lists keys in ascending order. A key that exists during the whole scan is returned exactly once. `deadline` applies
+   * Lists keys in byte order. A key that exists during the whole scan is returned exactly once. `deadline` applies
    * to each page.
    */
   scan(options?: ScanOptions & { readonly as?: 'string' }): AsyncIterable<string>;

@@ -101,6 +101,7 @@ export {
 } from './feed/feed.js';
 export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';
 export { encodeSetRules, needsCommand } from './requests/rule-commands.js';
+export { withinPrefix } from './rules/ordered-index.js';
 export type { RuleOptions } from './rules/rule-encoding.js';
 export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';

@@ -691,7 +691,7 @@ class ShardKv implements Kv, LocalState {
     return this.state.valueLengthOf(database, bytes, start, end);
   }
 
-  /** Drops a paused entry or read. A partly applied entry leaves the state unusable. */
+  /** Drops a paused entry or read, and frees what the state holds outside its tables. */
   private dropWork(nextState: ShardState): void {
     this.isApplying = false;
     this.entry = null;
@@ -700,6 +700,7 @@ class ShardKv implements Kv, LocalState {
     this.state.found.release();
     this.state.dropJournal();
     this.state.keptVersions.clear();
+    this.state.rules.releaseIndexes();
     this.state.dropSender();
   }
 

@@ -332,6 +332,7 @@ function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, comma
     maxMemoryBytes: null,
     maxDiskBytes: null,
     redeliver: false,
+    ordered: false,
   };
   const next =
     'if these keys matter more than others, exempt them from eviction; writes will be rejected if they fill the memory';
@@ -413,5 +414,7 @@ function patternOf(prefix: Uint8Array): string {
 }
 
 function ruleCommand(rule: PrefixRule): string {
-  return `quorate rules set '${rule.pattern}' ${describeRule(rule).replace(/(\S+)=/g, '--$1 ')}`;
+  return `quorate rules set '${rule.pattern}' ${describeRule(rule)
+    .replace(/(\S+)=/g, '--$1 ')
+    .replaceAll(' true', '')}`;
 }

@@ -50,7 +50,7 @@ export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleR
 export function ruleArguments(rule: PrefixRule): string {
   return `'${rule.pattern}' ${describeRule(rule)
     .replace(/(\S+)=/g, '--$1 ')
-    .replace(/ true$/, '')}`;
+    .replaceAll(' true', '')}`;
 }
 
 export interface Member {

@@ -406,10 +406,13 @@ export function partsOfCharge(
   const bytesOf = (parent: Rule | null): number =>
     rules.list.reduce(
       (left, rule) => (rule.parent === parent ? left - rule.usage.bytesInMemory : left),
-      parent?.usage.bytesInMemory ?? charge,
+      parent?.usage.bytesInMemory ?? charge - rules.indexCharge,
     );
   const evictable = rules.list.reduce(
-    (sum, rule) => sum + bytesOf(rule) * (rule.hasDiskRoom ? 1 : ratioOf(rule.eviction)),
+    (sum, rule) =>
+      sum +
+      bytesOf(rule) * (rule.hasDiskRoom ? 1 : ratioOf(rule.eviction)) +
+      (rule.index?.charge ?? 0) * (rule.hasTier ? 0 : ratioOf(rule.eviction)),
     bytesOf(null) * ratioOf(policy),
   );
   return {

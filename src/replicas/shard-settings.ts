@@ -172,7 +172,7 @@ export class PrefixRules {
       diskBytes: coldBytes,
       keys: items,
       coldKeys: coldItems,
-      appliedShards: hasOptions(applied, wanted) && !isScanning ? 1 : 0,
+      appliedShards: hasOptions(applied, wanted) && !isScanning && applied.index?.isBuilding !== true ? 1 : 0,
       fullShards: this.polledAtMs - (this.rejectedAtMs.get(applied) ?? -Infinity) < FULL_MS ? 1 : 0,
       fullestShardRatio: limitBytes === 0 ? 0 : (wanted.bytesMax === 0 ? coldBytes : bytes) / limitBytes,
     };
@@ -202,7 +202,7 @@ export class PrefixRules {
 
 /** The rule with one shard's share of its limits. */
 export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSlots): Required<RuleOptions> {
-  const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver } = rule;
+  const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver, ordered } = rule;
   const share = HASH_TAG.test(pattern) ? 1 : shareOfRule(state, pattern.slice(0, -1), shard);
   const partOf = (bytes: number | null): number =>
     bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
@@ -213,6 +213,7 @@ export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSl
     ttlMs: ttlMs ?? 0,
     eviction: evict ?? 'inherited',
     redeliver,
+    ordered,
   };
 }
 
@@ -282,14 +283,15 @@ export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettin
 
 function hasOptions(
   rule: Rule | null,
-  { bytesMax, diskBytesMax, ttlMs, eviction, redeliver }: Required<RuleOptions>,
+  { bytesMax, diskBytesMax, ttlMs, eviction, redeliver, ordered }: Required<RuleOptions>,
 ): boolean {
   return (
     rule?.options.bytesMax === bytesMax &&
     rule.diskBytesMax === diskBytesMax &&
     rule.options.ttlMs === ttlMs &&
     rule.options.eviction === eviction &&
-    (rule.options.redeliver ?? false) === redeliver
+    (rule.options.redeliver ?? false) === redeliver &&
+    (rule.options.ordered ?? false) === ordered
   );
 }
 

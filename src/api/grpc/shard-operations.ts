@@ -56,6 +56,7 @@ import {
   skipResult,
   Tag,
   TRANSACTION_COMMANDS_MAX,
+  withinPrefix,
 } from '../../kv/index.js';
 import { ACROSS_SHARDS } from '../../gateway/port.js';
 import type { CallDeps } from './call-deps.js';
@@ -207,7 +208,7 @@ export class ShardOperation {
   }
 
   private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Rejection | null {
-    const { prefix, cursor, count, database, firstSlot, endSlot, endCursor, listsPops } =
+    const { prefix, cursor, count, database, firstSlot, endSlot, endCursor, listsPops, ...range } =
       SCAN_OPERATION.decode(body);
     this.listsPops = listsPops;
     const lastSlot = (endSlot || SLOT_COUNT) - 1;
@@ -222,6 +223,9 @@ export class ShardOperation {
     );
     if (escaped.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const pattern = prefix.length === 0 ? null : Uint8Array.of(...escaped, STAR);
+    // The bound that follows a key is one byte longer than the key.
+    if (Math.max(range.start.length, range.end.length) > KEY_BYTES_MAX + 1) return KEY_TOO_LARGE;
+    const hasRange = range.start.length + range.end.length + range.sortedCount > 0;
     const start = w.length;
     if (listsPops) encodePopRanges(w, prefix);
     else
@@ -230,6 +234,8 @@ export class ShardOperation {
         lastSlot,
         endHash,
         hashStep: 1,
+        // Permissions are checked for the prefix, so the range must not extend beyond it.
+        range: hasRange ? { ...range, ...withinPrefix(range, prefix) } : undefined,
       });
     putDatabase(w.buffer, start, database);
     this.audit(this.guard.samplePrefix(this.request, SCAN, prefix));
@@ -522,12 +528,8 @@ function readRange(reader: ByteReader, outcome: OperationOutcome): void {
 function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
   reader.position--;
   const { nextHash, lastSlot, placementsDigest, keyCount } = readPageHead(reader);
-  const keys = Array.from({ length: keyCount }, () => {
-    reader.skip(1);
-    const length = reader.u32();
-    reader.skip(length);
-    return reader.buffer.subarray(reader.position - length, reader.position);
-  });
+  const nextBytes = (): Uint8Array => (reader.skip(1), reader.view(reader.u32()));
+  const keys = Array.from({ length: keyCount }, nextBytes);
   const isLast = nextHash === END_OF_HASHES;
   return SCAN_PAGE.encode({
     keys,
@@ -536,5 +538,6 @@ function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
     nowMs: Math.floor(nowMs),
     endSlot: lastSlot + 1,
     placementsDigest,
+    ...(reader.remaining > 0 && { isSorted: true, nextBound: nextBytes() }),
   });
 }

@@ -277,12 +277,16 @@ interface ScanOptions {
   readonly prefix?: string;
   readonly limit?: number;
   readonly after?: string;
+  readonly start?: string;
+  readonly end?: string;
+  readonly descending?: boolean;
   readonly unordered?: boolean;
 }
 
 const SCAN_HELP = `
 A prefix is not a pattern, so * matches only a literal *. Keys that aren't plain text are printed in double quotes, with
-escapes. With --json, each line is a JSON object.`;
+escapes. With --json, each line is a JSON object.
+A scan examines every key in the cluster, unless it is sorted and an --ordered rule covers its range (see quorate rules).`;
 
 /** `quorate scan`: lists keys, one per line. */
 export function defineScan(command: Command, { cluster }: CommandSetup): void {
@@ -291,24 +295,40 @@ export function defineScan(command: Command, { cluster }: CommandSetup): void {
       examples: [
         'quorate scan --prefix session:',
         'quorate scan --limit 100 --after rows:7   # the next page',
+        'quorate scan --start event:2026-01 --end event:2026-02 --descending',
         'quorate scan --unordered | wc -l',
       ],
       timeoutHelp: 'how long to wait for each page of keys',
     })
     .option('--prefix <PREFIX>', 'only keys with this prefix')
     .option('--limit <N>', 'maximum number of keys', countBetween(1, Number.MAX_SAFE_INTEGER))
-    .option('--after <KEY>', 'only keys that sort after this key')
+    .option('--start <KEY>', 'only this key and those that sort after it')
+    .option('--end <KEY>', 'only keys that sort before this key')
+    .option('--descending', 'print the highest key first')
+    .option('--after <KEY>', "resume after this key, in the scan's direction")
     .addOption(
-      new Option('--unordered', 'print keys as they are found, which is faster for large scans').conflicts(
+      new Option('--unordered', 'print keys as they are found, which is faster for large scans').conflicts([
         'after',
-      ),
+        'start',
+        'end',
+        'descending',
+      ]),
     )
     .addHelpText('after', SCAN_HELP);
 }
 
-function scan(run: CommandRun, { prefix = '', limit, after, unordered }: ScanOptions): Promise<void> {
+function scan(
+  run: CommandRun,
+  { prefix = '', limit, after, start, end, descending, unordered }: ScanOptions,
+): Promise<void> {
   return withCache(run, async (cache) => {
-    const bounds = { ...(limit !== undefined && { limit }), ...(after !== undefined && { after }) };
+    const bounds = {
+      ...(limit !== undefined && { limit }),
+      ...(after !== undefined && { after }),
+      ...(start !== undefined && { start }),
+      ...(end !== undefined && { end }),
+      ...(descending && { direction: 'descending' as const }),
+    };
     for await (const key of cache.scan({
       prefix,
       ...bounds,

@@ -26,6 +26,7 @@ interface SetOptions {
   readonly maxDisk?: string;
   readonly evict?: string;
   readonly redeliver?: true;
+  readonly ordered?: true;
 }
 
 const PATTERN_HELP = "a prefix followed by *, in quotes: 'session:*'";
@@ -53,6 +54,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
         "quorate rules set 'session:*' --ttl 30m --max-memory 1gb --evict lru",
         "quorate rules set 'lock:*' --evict never",
         "quorate rules set 'queue:*' --evict never --redeliver",
+        "quorate rules set 'event:*' --ordered",
         "quorate rules set 'page:*' --max-memory 1gb --max-disk 20gb --evict lfu",
       ],
       asks: true,
@@ -66,6 +68,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
     )
     .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among keys with a TTL)')
     .option('--redeliver', "requeue a popped element if the client's node crashes before it replies")
+    .option('--ordered', 'index these keys for fast range scans, which takes extra memory')
     .addHelpText('after', SET_HELP);
   cluster
     .define(
@@ -86,7 +89,7 @@ async function readRules(run: CommandRun): Promise<PrefixRule[]> {
 async function set(
   run: CommandRun,
   pattern: string,
-  { ttl, maxMemory, maxDisk, evict, redeliver }: SetOptions,
+  { ttl, maxMemory, maxDisk, evict, redeliver, ordered }: SetOptions,
 ): Promise<void> {
   const given = Object.entries({
     ttl,
@@ -94,6 +97,7 @@ async function set(
     'max-disk': maxDisk,
     evict,
     redeliver,
+    ordered,
   }).filter(([, value]) => value !== undefined);
   const read = readRule(pattern, given.map((option) => option.join('=')).join(' '));
   if (!read.ok)
@@ -153,11 +157,13 @@ async function list(run: CommandRun): Promise<void> {
   const ofTier = hasTier ? ['DISK LIMIT', 'ON DISK', 'COLD KEYS'] : [];
   const hasQueues = rules.some(({ redeliver }) => redeliver);
   const ofQueues = hasQueues ? ['REDELIVER'] : [];
+  const hasIndexes = rules.some(({ ordered }) => ordered);
   const head = [
     'PATTERN',
     'TTL',
     'EVICT',
     ...ofQueues,
+    ...(hasIndexes ? ['ORDERED'] : []),
     'LIMIT',
     'USED',
     'KEYS',
@@ -167,7 +173,7 @@ async function list(run: CommandRun): Promise<void> {
   ];
   run.print(
     { shards, rules },
-    alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier, hasQueues))]),
+    alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier, hasQueues, hasIndexes))]),
   );
 }
 
@@ -178,7 +184,13 @@ async function statusOf(run: CommandRun, id: number, address: string): Promise<S
   return null;
 }
 
-function rowOf(rule: RuleReport, shards: number, hasTier: boolean, hasQueues: boolean): string[] {
+function rowOf(
+  rule: RuleReport,
+  shards: number,
+  hasTier: boolean,
+  hasQueues: boolean,
+  hasIndexes: boolean,
+): string[] {
   const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
   const progress =
     appliedShards < shards ? `active in ${appliedShards} of ${count(shards, 'shard')}` : 'active';
@@ -187,6 +199,7 @@ function rowOf(rule: RuleReport, shards: number, hasTier: boolean, hasQueues: bo
     ttlMs === null ? '-' : describeDurationMs(ttlMs),
     rule.evict ?? '-',
     ...(hasQueues ? [rule.redeliver ? 'yes' : '-'] : []),
+    ...(hasIndexes ? [rule.ordered ? 'yes' : '-'] : []),
     maxMemoryBytes === null ? '-' : bytesText(maxMemoryBytes),
     bytesText(rule.usedBytes),
     String(rule.keys),

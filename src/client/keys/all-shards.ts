@@ -1,35 +1,43 @@
-/**
- * Calls that visit all shards: scanning, deleting by prefix, and clearing.
- *
- * Shards store their keys in hash order. So a sorted scan reads all keys with the prefix, and keeps the lowest ones. If
- * the caller wants more keys than one pass keeps, the scan reads all keys again.
- */
+/** Calls that visit all shards: scanning, deleting by prefix, and clearing. */
 import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
+import { RangeScan, type RangeQuery } from '../../codec/cache/index.js';
 import { BatchError } from '../calls/batch-call.js';
 import type { ReplyReader } from '../calls/call.js';
-import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
+import { Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
+import { clusterWasReplaced, deadlinePassed } from '../connections/operation.js';
 import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
 import { decodeString, exactTextOf, encodeKey, isLockValue, type Key } from '../keys-and-values.js';
-import { clearCall, deleteCall, readCall } from './operations.js';
+import { clearCall, deleteCall, pageCall, readCall } from './operations.js';
 import { scanPages } from './scan-pages.js';
 
 /** The number of keys that a shard examines for one page of a scan. */
 const PAGE_KEYS = 5000;
 /** The number of shards that are read concurrently. */
 const SHARDS_AT_ONCE = 8;
-/** The number of keys that a sorted scan keeps from one pass over the shards. */
-const PASS_KEYS_MAX = 250_000;
+/** The size of the keys that a sorted scan keeps from one pass over the shards. */
+const PASS_BYTES = 32 * 1024 * 1024;
+/** The options that need a sorted scan. */
+export const RANGE_OPTIONS = ['start', 'end', 'after', 'direction'] as const;
 
 export interface ScanOptions extends CallOptions {
   /** Default: all keys. */
   readonly prefix?: Key;
+  /** The lowest key to return, in either direction. */
+  readonly start?: Key;
+  /** Returns only keys that sort before this one, in either direction. */
+  readonly end?: Key;
+  /** Default `ascending`. */
+  readonly direction?: 'ascending' | 'descending';
   /** The maximum number of keys to return. */
   readonly limit?: number;
-  /** Resumes after this key, usually the last key of the previous scan. Not allowed with `order: 'none'`. */
+  /** Resumes after this key in the scan's direction. It is usually the last key of the previous scan. */
   readonly after?: Key;
-  /** `key` (default) sorts by bytes, ascending. `none` buffers nothing, and returns the first keys immediately. */
+  /**
+   * `key` (default) sorts by bytes. `none` buffers nothing and returns the first keys immediately, but doesn't allow
+   * `start`, `end`, `after` or `direction`.
+   */
   readonly order?: 'key' | 'none';
   /** The format of the keys. Default `string`, which rejects with WRONG_TYPE at a key that isn't valid UTF-8. */
   readonly as?: 'string' | 'bytes';
@@ -67,17 +75,22 @@ export async function* scan(
   options: ScanOptions = {},
   skipsBinaryKeys = false,
 ): AsyncGenerator<string | Uint8Array> {
-  checkOptions(options, [...CALL_OPTIONS, 'prefix', 'limit', 'after', 'order', 'as']);
+  checkOptions(options, [...CALL_OPTIONS, ...RANGE_OPTIONS, 'prefix', 'limit', 'order', 'as']);
   const prefix = encodeKey(options.prefix ?? EMPTY_BYTES, 'prefix');
-  const after = options.after === undefined ? null : sortable(encodeKey(options.after, 'after'));
+  const [start, end, after] = (['start', 'end', 'after'] as const).map((name) =>
+    options[name] === undefined ? undefined : encodeKey(options[name], name),
+  );
+  const isDescending =
+    readChoice('direction', options.direction, ['ascending', 'descending']) === 'descending';
   const isOrdered = readChoice('order', options.order, ['key', 'none']) === 'key';
   const isText = readChoice('as', options.as, ['string', 'bytes']) === 'string';
   let left = options.limit === undefined ? Infinity : readInteger('limit', options.limit, 1);
-  if (after !== null && !isOrdered)
-    throw invalidArgument('after', options.after, "no value when order is 'none'");
+  for (const name of RANGE_OPTIONS)
+    if (!isOrdered && options[name] !== undefined)
+      throw invalidArgument(name, options[name], "no value when order is 'none'");
 
-  const pages = (): AsyncIterable<readonly Uint8Array[]> => pagesOf(deps, prefix, options);
-  for await (const keys of isOrdered ? inOrder(pages, after, left) : pages()) {
+  const query = { prefix, start, end, after, isDescending, count: left, passBytes: PASS_BYTES };
+  for await (const keys of isOrdered ? inOrder(deps, query, options) : pagesOf(deps, prefix, options)) {
     for (const key of keys) {
       if (skipsBinaryKeys && exactTextOf(key) === null) continue;
       yield isText ? decodeString(key, 0, key.length) : key.slice();
@@ -173,25 +186,25 @@ async function* pagesOf(
 }
 
 async function* inOrder(
-  pages: () => AsyncIterable<readonly Uint8Array[]>,
-  after: string | null,
-  limit: number,
+  deps: ClientDeps,
+  query: Omit<RangeQuery, 'shards'>,
+  options: CallOptions,
 ): AsyncGenerator<readonly Uint8Array[]> {
-  const count = Math.min(limit, PASS_KEYS_MAX);
-  for (;;) {
-    let lowest: string[] = [];
-    for await (const keys of pages()) {
-      for (const key of keys.map(sortable)) if (after === null || key > after) lowest.push(key);
-      if (lowest.length > 2 * count) lowest = lowest.sort().slice(0, count);
-    }
-    lowest = lowest.sort().slice(0, count);
-    for (const key of lowest) yield [Uint8Array.from(key, (character) => character.charCodeAt(0))];
-    if (lowest.length < count) return;
-    after = lowest.at(-1) as string;
+  await untilMapIsKnown(deps, options);
+  const { runner } = deps;
+  const { routes } = deps.dispatcher;
+  const { clusterId, shards } = routes;
+  const range = new RangeScan({ ...query, shards });
+  let retries: Polling | null = null;
+  while (!range.isDone) {
+    const pages = await Promise.all(
+      range.requests(SHARDS_AT_ONCE).map((request) => runner.run('scan', options, () => pageCall(request))),
+    );
+    if (routes.clusterId !== clusterId) throw clusterWasReplaced();
+    if (range.onPages(pages) === 'restarted') {
+      retries ??= new Polling(deps, runner.timeoutOf(options), readSignal(options.signal));
+      if (!(await retries.next())) throw deadlinePassed('while the key placements were changing', '');
+    } else if (range.hasReadAllShards) retries = null;
+    for (let key = range.take(); key !== null; key = range.take()) yield [key];
   }
-}
-
-/** Converts a key to a string with one character per byte. Such strings are compact, and sort in byte order. */
-function sortable(key: Uint8Array): string {
-  return String.fromCharCode.apply(null, key as unknown as number[]);
 }

@@ -21,6 +21,7 @@ import {
   SCAN_PAGE,
   TRANSACTION_COMPARISONS,
   type Comparison,
+  type ScanOperation,
   type ScanPage,
 } from '../../codec/cache/index.js';
 import { invalidArgument, parseDuration, type Duration } from '../arguments.js';
@@ -256,19 +257,17 @@ export function scanCall(
     ...fields
   }: { prefix?: Uint8Array; count: number; database?: number; endHash?: number; listsPops?: boolean },
 ): Call<ScanPage> {
+  return pageCall({ ...fields, firstSlot, endSlot: lastSlot + 1, cursor: hash, endCursor: endHash });
+}
+
+export function pageCall(operation: Partial<ScanOperation>): Call<ScanPage> {
   const call = new Call(
     OperationKind.scan,
-    encodeUtf8(hashTagOf(firstSlot)),
+    encodeUtf8(hashTagOf(operation.firstSlot ?? 0)),
     ({ bytes, valueStart, valueEnd }) => SCAN_PAGE.decode(copyBytes(bytes, valueStart, valueEnd)),
   );
   call.database = UNPLACED;
-  call.value = SCAN_OPERATION.encode({
-    ...fields,
-    firstSlot,
-    endSlot: lastSlot + 1,
-    cursor: hash,
-    endCursor: endHash,
-  });
+  call.value = SCAN_OPERATION.encode(operation);
   return call;
 }
 

@@ -18,7 +18,7 @@ import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ManyOptions } from 
 import { clientIsClosed } from '../connections/operation.js';
 import { lossyTextOf, KEY_BYTES_MAX } from '../keys-and-values.js';
 import { retryInTurn, type Updater } from '../coordination/transaction.js';
-import { deleteAllButLocks, scan } from '../keys/all-shards.js';
+import { deleteAllButLocks, RANGE_OPTIONS, scan } from '../keys/all-shards.js';
 import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
 import { readDelta, readVersion } from '../keys/operations.js';
 import { ttlOf } from '../keys/live-values.js';
@@ -240,10 +240,12 @@ class CachedNamespace<T> implements Namespace<T> {
 
   async *scan(options: NamespaceScanOptions = {}): AsyncGenerator<string> {
     this.checkOpen();
-    checkOptions(options, [...CALL_OPTIONS, 'prefix', 'limit', 'after', 'order']);
+    checkOptions(options, [...CALL_OPTIONS, ...RANGE_OPTIONS, 'prefix', 'limit', 'order']);
     const { prefix } = this.store;
     const range = {
       prefix: prefix + readKey(options.prefix ?? ''),
+      ...(options.start !== undefined && { start: prefix + readKey(options.start) }),
+      ...(options.end !== undefined && { end: prefix + readKey(options.end) }),
       ...(options.after !== undefined && { after: prefix + readKey(options.after) }),
     };
     for await (const key of scan(this.deps, { ...options, ...range }, true))

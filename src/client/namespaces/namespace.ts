@@ -174,11 +174,17 @@ export interface NamespaceWatchOptions {
 /** `deadline` applies to each page. */
 export interface NamespaceScanOptions extends CallOptions {
   readonly prefix?: string;
+  /** The lowest key to return, in either direction. */
+  readonly start?: string;
+  /** Returns only keys that sort before this one, in either direction. */
+  readonly end?: string;
+  /** Default `ascending`. */
+  readonly direction?: 'ascending' | 'descending';
   /** The maximum number of keys to return. */
   readonly limit?: number;
-  /** Resumes after this key. Not allowed with `order: 'none'`. */
+  /** Resumes after this key in the scan's direction. */
   readonly after?: string;
-  /** `key` (default) sorts by bytes. `none` returns keys as they are found. */
+  /** `key` (default) sorts by bytes. `none` returns keys as they are found, and allows only `prefix` and `limit`. */
   readonly order?: 'key' | 'none';
 }
 

@@ -10,5 +10,6 @@ export * from './generated/cache.js';
 export * from './messages.js';
 export * from './pipeline-requests.js';
 export * from './pipeline-responses.js';
+export * from './range-scan.js';
 export * from './reply.js';
 export * from './stored-value.js';

@@ -9,6 +9,7 @@ import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import { chargeOf, chargeOfItem } from '../eviction/budget.js';
 import { comparePrefix } from '../rules/rule-encoding.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
+import type { ShardRules } from '../rules/shard-rules.js';
 import type { ReplicatedRule, ReplicatedState } from '../state/replicated-state.js';
 import { stepsForLookup, type Pausable } from '../work-budget.js';
 import { KEY_TOO_LONG, valueTooLongText } from './command-context.js';
@@ -61,6 +62,8 @@ function declare(growth: Growth, command: Command, args: Arguments): void {
 
 /** The length of the value that the key `bytes[start, end)` has in a database; 0 if it is absent. */
 export interface ValueLengths {
+  /** The shard's rules, whose indexes grow with each new key. */
+  readonly rules?: Pick<ShardRules, 'indexes' | 'indexChargeOf'>;
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number;
 }
 
@@ -72,6 +75,8 @@ export interface ValueLengths {
 export class GrowthEstimate implements Growth {
   bytes = 0;
   items = 0;
+  /** The part of `bytes` that is for the indexes of `ordered` rules. */
+  indexBytes = 0;
   /**
    * Set for a request, such as a script, that may need less than the estimate and does its own memory check when it
    * runs. The leader must not reject such a request for lack of memory.
@@ -86,7 +91,7 @@ export class GrowthEstimate implements Growth {
   private values: ValueLengths | null = null;
 
   reset(): this {
-    this.bytes = this.items = this.keyAt = 0;
+    this.bytes = this.items = this.indexBytes = this.keyAt = 0;
     this.isEstimate = false;
     return this;
   }
@@ -110,6 +115,11 @@ export class GrowthEstimate implements Growth {
     this.items++;
     this.keyAt = keyAt;
     this.replacingBytes = -1;
+    const rules = this.values?.rules;
+    if (rules === undefined || rules.indexes.length === 0) return;
+    const indexBytes = rules.indexChargeOf(this.args.bytes, this.args.start(keyAt), this.args.end(keyAt));
+    this.bytes += indexBytes;
+    this.indexBytes += indexBytes;
   }
 
   addElements(keyAt: number, addedBytes: number): void {

@@ -10,7 +10,10 @@ import {
   ALL_SLOTS,
   assert,
   ByteWriter,
+  concatBytes,
   containsSlots,
+  copyBytes,
+  EMPTY_BYTES,
   Glob,
   hasSlot,
   PlacementHint,
@@ -43,10 +46,11 @@ import {
   REPLY_TOO_LARGE,
   Tag,
 } from '../encoding/result.js';
+import { isInRange, type KeyRange, type OrderedIndex } from '../rules/ordered-index.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { linkOfDatabases } from '../state/used-keys.js';
 import { baseTypeOf, typeCodeOf } from '../types/value-types.js';
-import type { Pausable } from '../work-budget.js';
+import { stepsForLookup, type Pausable } from '../work-budget.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
@@ -68,6 +72,8 @@ const PAGE_STEPS_MAX = 1_000_000;
  * matters for keys on disk, which are slow to read.
  */
 const PART_STEPS = 200_000;
+/** The cost of reading a key from an index. */
+const INDEXED_KEY_STEPS = 50;
 /** The search for a random key skips at most this many expired items. */
 const EXPIRED_PASSED_MAX = 10_000;
 /** The search for a random key takes at most this many work steps. This matters for items on disk. */
@@ -94,6 +100,17 @@ export interface PageBounds extends SlotRange {
    * therefore has all keys in its range, or fails with `tooLarge`.
    */
   readonly hashStep: number;
+  readonly range?: PageRange | undefined;
+}
+
+/** Restricts a page to a range of keys (docs/decisions/0156-range-scans.md). */
+interface PageRange extends KeyRange {
+  /**
+   * If this isn't 0, the page covers all hashes, and an index covers the range, the shard examines this many keys in
+   * byte order. It then ignores the pattern and the type.
+   */
+  readonly sortedCount: number;
+  readonly isDescending: boolean;
 }
 
 const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep: 1 };
@@ -104,7 +121,8 @@ const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep
  *
  * The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`. With `bounds` it is `array(4) [int next
  * hash; int last slot of the page; int digest of the placements; array of keys]`. A placement is a rule that keeps the
- * keys of a prefix or database in one shard.
+ * keys of a prefix or database in one shard. A sorted page has a fifth part, which is the bound of the remaining range.
+ * Its next hash is 0, or 2^32 at the end.
  */
 export function encodeScan(
   w: ByteWriter,
@@ -123,6 +141,11 @@ export function encodeScan(
   if (bounds === undefined) return;
   for (const number of [bounds.firstSlot, bounds.lastSlot, bounds.endHash, bounds.hashStep])
     putNumber(w, number);
+  if (bounds.range === undefined) return;
+  putValue(w, bounds.range.start);
+  putValue(w, bounds.range.end);
+  putNumber(w, bounds.range.sortedCount);
+  putNumber(w, Number(bounds.range.isDescending));
 }
 
 export interface PageHead {
@@ -134,7 +157,7 @@ export interface PageHead {
 
 /** Reads the result of `encodeScan` with bounds, up to its first key. */
 export function readPageHead(reader: ByteReader): PageHead {
-  assert(reader.u8() === Tag.array && reader.u32() === 4, 'a page of keys has four parts');
+  assert(reader.u8() === Tag.array && reader.u32() >= 4, 'a page of keys has at least four parts');
   const next = (): number => (reader.skip(1), reader.u64());
   const head = { nextHash: next(), lastSlot: next(), placementsDigest: next() };
   reader.skip(1);
@@ -178,10 +201,7 @@ function* scanPage(
   c.checkWholeShard();
   state.earnForScans();
   const { endHash, hashStep } = bounds;
-  const hasOtherSlots = !containsSlots(bounds, state.ownership);
-  const isInBounds = (): boolean =>
-    !hasOtherSlots ||
-    hasSlot(bounds, state.placements.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd));
+  const isInBounds = boundsCheckOf(c, bounds);
   const glob = pattern === null ? null : new Glob(pattern);
   // Any other page can be read again with fewer keys.
   const streams = hashStep === END_OF_HASHES ? c.streams : null;
@@ -225,6 +245,45 @@ function* scanPage(
   return nextHash;
 }
 
+/** Returns a function that checks whether the found key is in the page's slots and key range. */
+function boundsCheckOf({ state }: CommandContext, bounds: PageBounds): () => boolean {
+  const { found, database } = state;
+  const { range } = bounds;
+  const hasOtherSlots = !containsSlots(bounds, state.ownership);
+  return () =>
+    (range === undefined || isInRange(range, found.keyBytes, found.keyStart, found.keyEnd)) &&
+    (!hasOtherSlots ||
+      hasSlot(bounds, state.placements.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd)));
+}
+
+/** Reads a page from an index. It ends after `PART_STEPS`, so it never has to pause, and has less than 1 MiB of keys. */
+function putSortedPage(c: CommandContext, index: OrderedIndex, bounds: PageBounds, range: PageRange): void {
+  const { state, out } = c;
+  const { found, work, database } = state;
+  c.checkWholeShard();
+  // Listing a cold key must not move it back to memory.
+  state.countReads(false);
+  const isInBounds = boundsCheckOf(c, { ...bounds, range: undefined });
+  const keys = new ByteWriter();
+  const pageEnd = work.stepsLeft - PART_STEPS;
+  let countLeft = range.sortedCount;
+  let nextBound: Uint8Array | null = null;
+  for (const key of index.keysIn(database, range, range.isDescending)) {
+    if (countLeft-- === 0 || work.stepsLeft < pageEnd) {
+      nextBound = range.isDescending ? concatBytes([key, Uint8Array.of(0)]) : key;
+      break;
+    }
+    const isStored = state.findStored(database, state.hash(key, 0, key.length), key, 0, key.length);
+    work.spend(INDEXED_KEY_STEPS + stepsForLookup(key.length, isStored && found.isCold));
+    if (!isStored || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.nowMs)) continue;
+    putBytes(keys, key);
+    c.count++;
+  }
+  putPageHead(c, nextBound === null ? END_OF_HASHES : 0, bounds, 5);
+  out.bytes(keys.view());
+  putBytes(out, nextBound ?? EMPTY_BYTES);
+}
+
 function hashAt(args: Arguments, at: number): number {
   const hash = integerAt(args, at);
   return hash >= 0 && hash < END_OF_HASHES ? hash : reject(SYNTAX_ERROR);
@@ -242,14 +301,19 @@ function putKeys(c: CommandContext, keys: ByteWriter): void {
 
 function* runScanPage(c: CommandContext): Pausable<void> {
   const { args, out } = c;
-  if (args.count > 5 && args.count !== 9) reject(SYNTAX_ERROR);
+  if (args.count > 5 && args.count !== 9 && args.count !== 13) reject(SYNTAX_ERROR);
   const fromHash = hashAt(args, 1);
   const pattern = args.count >= 4 ? patternAt(args, 3) : null;
   const type = args.count >= 5 ? integerAt(args, 4) : ANY_TYPE;
-  const bounds = args.count === 9 ? ownBoundsOf(c, fromHash) : null;
+  const bounds = args.count >= 9 ? ownBoundsOf(c, fromHash) : null;
   const countMax = countAt(args, 2);
   const headAt = out.length;
   c.count = 0;
+  if (bounds?.range && bounds.range.sortedCount > 0 && fromHash === 0 && bounds.endHash === END_OF_HASHES) {
+    const { range } = bounds;
+    const index = c.state.rules.indexes.find((each) => each.covers(c.state.database, range));
+    if (index !== undefined) return putSortedPage(c, index, bounds, range);
+  }
   // A page may have all keys of the shard, which are too many to copy. So its head is filled in afterward.
   putPageHead(c, 0, bounds);
   const nextHash = yield* scanPage(c, fromHash, countMax, pattern, out, type, bounds ?? WHOLE_SHARD);
@@ -263,8 +327,9 @@ function putPageHead(
   { out, state, count }: CommandContext,
   nextHash: number,
   bounds: PageBounds | null,
+  partCount = bounds === null ? 2 : 4,
 ): void {
-  putArray(out, bounds === null ? 2 : 4);
+  putArray(out, partCount);
   putInt(out, nextHash);
   if (bounds !== null) {
     putInt(out, bounds.lastSlot);
@@ -282,7 +347,17 @@ function ownBoundsOf({ args, state }: CommandContext, fromHash: number): PageBou
   ];
   if (lastSlot < firstSlot || endHash <= fromHash || hashStep <= 0) reject(SYNTAX_ERROR);
   if (!hasSlot(state.ownership, firstSlot)) throw new WrongShardError();
-  return { firstSlot, lastSlot: Math.min(lastSlot, state.ownership.lastSlot), endHash, hashStep };
+  const range = args.count > 9 ? pageRangeOf(args) : undefined;
+  return { firstSlot, lastSlot: Math.min(lastSlot, state.ownership.lastSlot), endHash, hashStep, range };
+}
+
+function pageRangeOf(args: Arguments): PageRange {
+  return {
+    start: copyBytes(args.bytes, args.start(9), args.end(9)),
+    end: copyBytes(args.bytes, args.start(10), args.end(10)),
+    sortedCount: integerAt(args, 11),
+    isDescending: integerAt(args, 12) !== 0,
+  };
 }
 
 export interface ScanOptions {
@@ -531,7 +606,8 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     name: 'scan-page',
     isInternal: true,
     arity: -3,
-    summary: 'HASH COUNT [PATTERN [TYPE [FIRST_SLOT LAST_SLOT END_HASH HASH_STEP]]]: see encodeScan',
+    summary:
+      'HASH COUNT [PATTERN [TYPE [FIRST_SLOT LAST_SLOT END_HASH HASH_STEP [START END SORTED_COUNT DESCENDING]]]]: see encodeScan',
     run: runScanPage,
   },
   {

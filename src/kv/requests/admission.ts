@@ -130,7 +130,8 @@ export function limitGrowth(rules: ShardRules): void {
     // A write larger than the rule's remaining capacity may still succeed if the rule evicts keys, or if the scan that
     // measures the rule's usage hasn't finished.
     if (rule.evicts || rule.usage.isScanning) continue;
-    growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
+    const bytesLeft = rule.ceilingBytes - rule.usage.bytes;
+    growth.bytes = Math.min(growth.bytes, bytesLeft > 0 ? bytesLeft + growth.indexBytes : 0);
   }
 }
 
@@ -142,7 +143,10 @@ export function limitGrowth(rules: ShardRules): void {
 export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolean {
   if (!rules.hasTier) return false;
   // Each key on disk still takes some memory, and together they may already fill the budget.
-  if (budget.bytesMax > 0 && databases.coldItemCount * COLD_ITEM_CHARGE_BYTES >= budget.bytesMax)
+  if (
+    budget.bytesMax > 0 &&
+    databases.coldItemCount * COLD_ITEM_CHARGE_BYTES + rules.indexCharge >= budget.bytesMax
+  )
     return false;
   if (rules.withPrefix(EMPTY_BYTES) !== null && rules.list.every(({ hasDiskRoom }) => hasDiskRoom))
     return true;

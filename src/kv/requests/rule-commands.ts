@@ -4,7 +4,7 @@
  * - `setRules` replaces the shard's rules. Their version never decreases, so a late or repeated command changes
  *   nothing.
  * - `scanForRules` applies new rules to the next batch of existing keys, by counting them and shortening their
- *   expiries.
+ *   expiries. After that, it adds existing keys to new indexes.
  * - `evictForRules` (kv/requests/internal-commands.ts) removes items from prefixes that exceed their limits, or
  *   moves them to disk.
  */
@@ -15,7 +15,7 @@ import { beginCommand, DATABASE_COUNT, expectEnd, Op } from '../encoding/command
 import { putInt, putOk } from '../encoding/result.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
 import type { SweepSource } from '../eviction/evictor.js';
-import { chargeOfItem } from '../eviction/budget.js';
+import { chargeOfItem, SHARD_BYTES_MAX } from '../eviction/budget.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Item } from '../table/item.js';
@@ -33,6 +33,8 @@ import { hasPrefixOf, outlives } from '../rules/shard-rules.js';
  */
 const SCAN_ITEMS_MAX = 1024;
 const REWRITTEN_BYTES_PER_ITEM = 1024;
+/** Likewise, this many bytes of an indexed key count as one more item. */
+const INDEXED_BYTES_PER_ITEM = 128;
 /** A search that finds fewer items to evict than this is mostly wasted work. */
 const WORTHWHILE_VICTIMS_MIN = 16;
 /**
@@ -72,8 +74,11 @@ export function runScanForRules(context: CommandContext): void {
 
 /** Whether the leader has a command to propose for this rule. */
 export function needsCommand(rule: Rule): boolean {
+  return rule.usage.isScanning || rule.index?.isBuilding === true || needsEviction(rule);
+}
+
+function needsEviction(rule: Rule): boolean {
   return (
-    rule.usage.isScanning ||
     (rule.excessBytes > 0 && rule.evictor?.isExhausted === false) ||
     (rule.coldExcessBytes > 0 && rule.coldEvictor?.isExhausted === false)
   );
@@ -82,7 +87,7 @@ export function needsCommand(rule: Rule): boolean {
 /**
  * Writes the next command for a rule that needs one. Writes nothing if no item to evict was found. Returns false if the
  * next command should wait, because this search was expensive and found few items, or because the scan has reached a
- * locked key.
+ * locked key or has no memory for an index.
  */
 export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter): boolean {
   const { rules, databases, lastVersion } = state;
@@ -90,6 +95,13 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
   if (usage.isScanning) {
     beginCommand(w, Op.scanForRules);
     return !isScanAtLock(state, rule);
+  }
+  // Indexing and eviction take turns, so that neither can hold up the other.
+  rule.hasJustIndexed =
+    rule.index?.isBuilding === true && hasRoomToIndex(state) && !(rule.hasJustIndexed && needsEviction(rule));
+  if (rule.hasJustIndexed) {
+    beginCommand(w, Op.scanForRules);
+    return true;
   }
   let visited = 0;
   const isCandidate = (item: Item): boolean => {
@@ -129,6 +141,38 @@ function scanStep(state: ReplicatedState): void {
     const fromHash = Math.min(...state.rules.list.map(({ usage }) => usage.scannedTo(database)));
     if (fromHash < END_OF_HASHES) itemsLeft -= scanDatabase(state, database, fromHash, itemsLeft);
   }
+  for (let database = 0; database < DATABASE_COUNT && itemsLeft > 0 && hasRoomToIndex(state); database++) {
+    const fromHash = Math.min(...state.rules.indexes.map((index) => index.indexedTo(database)));
+    if (fromHash < END_OF_HASHES) itemsLeft -= indexDatabase(state, database, fromHash, itemsLeft);
+  }
+}
+
+function hasRoomToIndex({ charge, budget }: ReplicatedState): boolean {
+  return charge <= Math.min(budget.bytesMax || Infinity, SHARD_BYTES_MAX);
+}
+
+/** Like `scanDatabase`, but adds the keys to the indexes that lack them. */
+function indexDatabase(state: ReplicatedState, database: number, fromHash: number, itemsMax: number): number {
+  const { rules, found } = state;
+  let nextHash = END_OF_HASHES;
+  let lastHash = fromHash;
+  let work = 0;
+  state.scan(database, fromHash, () => {
+    if (work >= itemsMax && found.hash !== lastHash) {
+      nextHash = found.hash;
+      return false;
+    }
+    lastHash = found.hash;
+    work++;
+    for (let rule = rules.ruleOf(found); rule !== null; rule = rule.parent) {
+      if (rule.index === null || found.hash < rule.index.indexedTo(database)) continue;
+      rule.index.insert(database, found);
+      work += Math.floor((found.keyEnd - found.keyStart) / INDEXED_BYTES_PER_ITEM);
+    }
+    return true;
+  });
+  for (const index of rules.indexes) index.advance(database, nextHash);
+  return work;
 }
 
 /**

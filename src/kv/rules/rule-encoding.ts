@@ -3,8 +3,8 @@
  *
  *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction | [u64 diskBytesMax])…
  *
- * Prefixes are in ascending order. The highest bit of `eviction` means that `diskBytesMax` is present, and the next bit
- * is the rule's `redeliver` option.
+ * Prefixes are in ascending order. The highest bit of `eviction` means that `diskBytesMax` is present, and the next two
+ * bits are the rule's `redeliver` and `ordered` options.
  */
 import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
 import { putKey } from '../encoding/command-encoding.js';
@@ -18,6 +18,7 @@ export type RuleEviction = (typeof EVICTIONS)[number];
 
 const HAS_DISK = 0x80;
 const REDELIVERS = 0x40;
+const IS_ORDERED = 0x20;
 
 /** Each rule is stored as a cluster setting, and the meta group holds at most this many settings. */
 const RULES_MAX = 256;
@@ -38,6 +39,8 @@ export interface RuleOptions {
    * inherits this from rules with shorter matching prefixes. Default: false.
    */
   readonly redeliver?: boolean;
+  /** Whether the prefix's keys are indexed for range scans. Default: false. */
+  readonly ordered?: boolean;
 }
 
 export interface RuleList {
@@ -57,7 +60,8 @@ export function putRuleList(w: ByteWriter, { version, rules }: RuleList): void {
     w.u8(
       EVICTIONS.indexOf(rule.eviction) |
         (diskBytesMax > 0 ? HAS_DISK : 0) |
-        (rule.redeliver ? REDELIVERS : 0),
+        (rule.redeliver ? REDELIVERS : 0) |
+        (rule.ordered ? IS_ORDERED : 0),
     );
     if (diskBytesMax > 0) w.u64(diskBytesMax);
   }
@@ -74,7 +78,7 @@ export function readRuleList(reader: ByteReader): RuleList {
     const bytesMax = reader.u64();
     const ttlMs = reader.u64();
     const kind = reader.u8();
-    const eviction = EVICTIONS[kind & ~(HAS_DISK | REDELIVERS)];
+    const eviction = EVICTIONS[kind & ~(HAS_DISK | REDELIVERS | IS_ORDERED)];
     if (eviction === undefined || ttlMs > TTL_MS_MAX) throw new ShortBytesError('options of a rule');
     const rule = {
       prefix,
@@ -82,6 +86,7 @@ export function readRuleList(reader: ByteReader): RuleList {
       ttlMs,
       eviction,
       ...((kind & REDELIVERS) !== 0 && { redeliver: true }),
+      ...((kind & IS_ORDERED) !== 0 && { ordered: true }),
       ...(kind >= HAS_DISK && { diskBytesMax: reader.u64() }),
     };
     if (i > 0 && byPrefix(rules[i - 1] as RuleOptions, rule) >= 0)

@@ -2,6 +2,7 @@
  * A rule sets options, such as a TTL or a memory limit, for the keys with a given prefix. `Rule` is an active rule in a
  * shard: its options, the options that it inherits from rules with shorter prefixes, and its usage.
  */
+import { OrderedIndex } from './ordered-index.js';
 import type { RuleEviction, RuleOptions } from './rule-encoding.js';
 import { RuleEvictor } from './rule-evictor.js';
 import { RuleUsage } from './rule-usage.js';
@@ -17,6 +18,8 @@ const OVERDRAFT_BYTES = 1024 * 1024;
 
 export class Rule {
   readonly usage: RuleUsage;
+  /** Null unless this rule itself is `ordered`. */
+  readonly index: OrderedIndex | null;
   /** The shortest TTL among this rule and its parents, or Infinity if there is none. */
   readonly ttlMs: number;
   /** This rule's eviction policy, or that of the nearest parent that has one. */
@@ -45,6 +48,8 @@ export class Rule {
   readonly coldEvictor: RuleEvictor | null = null;
   /** The number of writes rejected since the node last collected this count. Not part of the replicated state. */
   rejectedWrites = 0;
+  /** Whether the leader's last command for this rule built its index. Not part of the replicated state. */
+  hasJustIndexed = false;
 
   constructor(
     readonly options: RuleOptions,
@@ -55,6 +60,7 @@ export class Rule {
   ) {
     const { bytesMax, diskBytesMax = 0, ttlMs, eviction } = options;
     this.usage = former?.usage ?? new RuleUsage();
+    this.index = options.ordered ? (former?.index ?? new OrderedIndex(options.prefix)) : null;
     this.ttlMs = Math.min(ttlMs || Infinity, parent?.ttlMs ?? Infinity);
     if (former !== null && this.ttlMs < former.ttlMs) this.usage.scanAgain();
     this.eviction = eviction === 'inherited' && parent !== null ? parent.eviction : eviction;

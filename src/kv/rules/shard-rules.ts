@@ -14,6 +14,7 @@ import { Digest } from '../table/hashing.js';
 import { endMsOf } from '../table/field-expiry.js';
 import { Item, type StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
+import type { OrderedIndex } from './ordered-index.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
 import { Rule } from './rule.js';
 
@@ -38,6 +39,8 @@ export class ShardRules {
   readonly version: number;
   /** Sorted by prefix. */
   readonly list: Rule[] = [];
+  /** The indexes of the `ordered` rules. */
+  readonly indexes: readonly OrderedIndex[];
   readonly isEmpty: boolean;
   readonly hasLimits: boolean;
   /** Whether any rule allows keys to move to disk. */
@@ -55,7 +58,7 @@ export class ShardRules {
   private readonly listDigest = new Digest();
   private readonly present = new Item();
 
-  /** Each new rule inherits the usage counters of the rule in `former` that has the same prefix, if there is one. */
+  /** Each new rule inherits the usage and index of the rule in `former` that has the same prefix, if there is one. */
   constructor(list: RuleList, former: ShardRules | null = null) {
     this.version = list.version;
     for (const options of list.rules) {
@@ -64,6 +67,7 @@ export class ShardRules {
         new Rule(options, this.match(prefix, 0, prefix.length), former?.withPrefix(prefix) ?? null),
       );
     }
+    this.indexes = this.list.flatMap(({ index }) => index ?? []);
     this.isEmpty = this.list.length === 0;
     this.hasLimits = list.rules.some(({ bytesMax }) => bytesMax > 0);
     this.hasTier = this.list.some(({ hasTier }) => hasTier);
@@ -79,12 +83,14 @@ export class ShardRules {
   static load(reader: ByteReader): ShardRules {
     const rules = new ShardRules(readRuleList(reader));
     for (const { usage } of rules.list) usage.load(reader);
+    for (const index of rules.indexes) index.load(reader);
     return rules;
   }
 
   encode(w: ByteWriter): void {
     w.bytes(this.encodedList, 0, this.encodedList.length);
     for (const { usage } of this.list) usage.encode(w);
+    for (const index of this.indexes) index.encode(w);
   }
 
   /** Mixes the rules and their usage into the hash of the state. */
@@ -95,10 +101,31 @@ export class ShardRules {
       digest.integer(usage.bytes);
       if (usage.coldBytes !== 0) digest.integer(usage.coldBytes);
     }
+    for (const { charge } of this.indexes) digest.integer(charge);
+  }
+
+  /** What the indexes count against the shard's budget. They don't count against the rules' own limits. */
+  get indexCharge(): number {
+    let sum = 0;
+    for (let i = 0; i < this.indexes.length; i++) sum += (this.indexes[i] as OrderedIndex).charge;
+    return sum;
+  }
+
+  /** What creating the key `bytes[start, end)` adds to `indexCharge`, at most. */
+  indexChargeOf(bytes: Uint8Array, start: number, end: number): number {
+    let sum = 0;
+    for (let rule = this.match(bytes, start, end); rule !== null; rule = rule.parent)
+      sum += rule.index?.chargeOfKey(end - start) ?? 0;
+    return sum;
+  }
+
+  /** Call when the shard's state is dropped, or when `next` replaces these rules. */
+  releaseIndexes(next?: ShardRules): void {
+    for (const index of this.indexes) if (next?.indexes.includes(index) !== true) index.release();
   }
 
   get memoryBytes(): number {
-    let sum = 0;
+    let sum = this.indexCharge;
     for (const { evictor } of this.list) sum += evictor?.memoryBytes ?? 0;
     return sum;
   }
@@ -224,6 +251,7 @@ export class ShardRules {
       moved,
       shard.isDraining,
     );
+    if (replaced === 0) addToIndexes(rule, database, item);
     limitExpiry(rule, item, nowMs);
     const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
@@ -245,6 +273,7 @@ export class ShardRules {
     for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, item.hash))
         rule.usage.add(database, change * chargeOfItem(item), change);
+      rule.index?.onChange(database, item, change);
     }
     if (item.isCold) this.countCold(database, item, change);
   }
@@ -255,6 +284,11 @@ export class ShardRules {
     if (rule !== null) addCold(rule, database, item.hash, change * chargeOfItem(item), change);
   }
 
+  /** Indexes an item that was loaded from a snapshot. */
+  onLoaded(database: number, item: StoredItem): void {
+    if (this.indexes.length > 0) addToIndexes(this.ruleOf(item), database, item);
+  }
+
   onRead(hash: number, bytes: Uint8Array, start: number, end: number, hit: boolean): void {
     for (let rule = this.match(bytes, start, end); rule !== null; rule = rule.parent)
       rule.evictor?.onRead(hash, hit);
@@ -262,11 +296,13 @@ export class ShardRules {
 
   onCleared(database: number): void {
     for (const { usage } of this.list) usage.clear(database);
+    for (const index of this.indexes) index.clear(database);
   }
 
   onSwapped(a: number, b: number): void {
     for (const rule of this.list) {
       rule.usage.swap(a, b);
+      rule.index?.swap(a, b);
       rule.searchAgain();
     }
   }
@@ -303,6 +339,10 @@ function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore:
   else item.isCold = !(longest.hasMemoryFor(0) && shard.hasRoomInMemory(charge)) && longest.hasDiskRoom;
   if (coldBefore > 0) addCold(longest, database, item.hash, -coldBefore, -1);
   if (item.isCold) addCold(longest, database, item.hash, charge, 1);
+}
+
+function addToIndexes(longest: Rule | null, database: number, item: StoredItem): void {
+  for (let rule = longest; rule !== null; rule = rule.parent) rule.index?.onChange(database, item, 1);
 }
 
 function addCold(longest: Rule, database: number, hash: number, bytes: number, items: number): void {

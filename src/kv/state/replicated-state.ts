@@ -13,7 +13,7 @@ import type { UnacknowledgedPops } from './unacknowledged-pops.js';
 
 export interface ReplicatedRule extends Pick<
   Rule,
-  'options' | 'usage' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRejected'
+  'options' | 'usage' | 'index' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRejected'
 > {
   readonly parent: ReplicatedRule | null;
 }
@@ -22,6 +22,7 @@ export interface ReplicatedRules extends Pick<
   ShardRules,
   | 'version'
   | 'hasLimits'
+  | 'indexes'
   | 'areLimitsSuspended'
   | 'mayEvict'
   | 'isExcess'

@@ -270,11 +270,11 @@ export class ShardState {
   }
 
   /**
-   * The sum of the items' charges. An item's charge is the number of bytes that it counts against the memory budget.
+   * The sum of the items' and indexes' charges. A charge is the number of bytes that count against the memory budget.
    */
   get charge(): number {
     const { databases } = this;
-    const charge = databases.contentBytes + ITEM_CHARGE_BYTES * databases.itemCount;
+    const charge = databases.contentBytes + ITEM_CHARGE_BYTES * databases.itemCount + this.rules.indexCharge;
     if (databases.tier === null) return charge;
     return (
       charge - databases.coldBytes - (ITEM_CHARGE_BYTES - COLD_ITEM_CHARGE_BYTES) * databases.coldItemCount
@@ -305,7 +305,9 @@ export class ShardState {
 
   /** The new rules inherit the usage of existing rules with the same prefixes. */
   replaceRules(list: RuleList): void {
-    this.setRules(new ShardRules(list, this.rules));
+    const rules = new ShardRules(list, this.rules);
+    this.rules.releaseIndexes(rules);
+    this.setRules(rules);
   }
 
   // Ownership (docs/decisions/0110-slot-migration.md).
@@ -790,6 +792,7 @@ export class ShardState {
       this.work.spend(steps);
       if (journal !== null) this.work.spendMemory(UNDO_BYTES_PER_STEP * steps);
       if (journal !== null) for (const { usage } of rules.list) undoSteps.push(usage.saveForUndo(database));
+      if (journal !== null) for (const index of rules.indexes) undoSteps.push(index.saveForUndo(database));
       rules.onCleared(database);
       if (this.slotMigration.mayHaveOrphans) undoSteps.push(this.slotMigration.onCleared(database));
       this.sender?.onReplaced(database);
@@ -900,6 +903,7 @@ export class ShardState {
     while (journal.commitNext()) if (work.shouldPause) return false;
     this.journal = null;
     this.databases.releaseDetached();
+    for (const index of this.rules.indexes) index.releaseSaved();
     return true;
   }
 }

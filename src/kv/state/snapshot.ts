@@ -6,6 +6,7 @@
  *                 | u64 budget version | u64 bytesMax | u64 itemsMax
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
+ *                 | the progress of each index (ordered-index.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
  *   if it no longer has its initial ownership:  u8 20 | the keys that it owns (base/ownership.ts)
  *                 | its state in a slot migration between shards (slot-migration-state.ts)
@@ -268,6 +269,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     this.partial?.forest.release();
     this.partial = this.longString = null;
     this.state?.databases.clear(); // frees the shared memory of what was built so far
+    this.state?.rules.releaseIndexes();
     this.state = null;
   }
 
@@ -505,6 +507,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
    */
   protected addItem(state: ShardState, item: Item, buffer?: Uint8Array): void {
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
+    state.rules.onLoaded(state.database, item);
     state.table.load(item, buffer);
     if (item.isCold) state.rules.countCold(state.database, item, 1);
   }

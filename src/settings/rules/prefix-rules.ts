@@ -2,7 +2,7 @@
  * Parses and formats prefix rules, which set options for all keys with a given prefix. The meta group stores each rule
  * as a cluster setting:
  *
- *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true
+ *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true ordered=true
  */
 import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from '../units.js';
 
@@ -28,6 +28,8 @@ export interface PrefixRule {
   readonly evict: (typeof EVICTIONS)[number] | null;
   /** Whether a popped element is requeued if the node that popped it crashes before replying. */
   readonly redeliver: boolean;
+  /** Whether the keys are indexed for range scans. */
+  readonly ordered: boolean;
 }
 
 export type RuleOrProblem =
@@ -54,6 +56,7 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
     maxDiskBytes: null,
     evict: null,
     redeliver: false,
+    ordered: false,
   };
   for (const word of text.split(' ')) {
     const [, name = '', value = ''] = /^(.*?)=(.*)$/.exec(word) ?? [];
@@ -79,14 +82,14 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
       const evict = EVICTIONS.find((known) => known === value.toLowerCase());
       if (evict === undefined) return expected(EVICTIONS.join(', '));
       rule = { ...rule, evict };
-    } else if (name === 'redeliver') {
+    } else if (name === 'redeliver' || name === 'ordered') {
       if (value !== 'true') return expected('true');
-      rule = { ...rule, redeliver: true };
+      rule = { ...rule, [name]: true };
     } else {
       const got = word === '' ? '' : `; got "${word}"`;
       return {
         ok: false,
-        problem: `a rule needs one or more of ttl, max-memory, max-disk, evict and redeliver${got}`,
+        problem: `a rule needs one or more of ttl, max-memory, max-disk, evict, redeliver and ordered${got}`,
       };
     }
   }
@@ -94,13 +97,21 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
 }
 
 /** The value of the rule's setting. */
-export function describeRule({ ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver }: PrefixRule): string {
+export function describeRule({
+  ttlMs,
+  maxMemoryBytes,
+  maxDiskBytes,
+  evict,
+  redeliver,
+  ordered,
+}: PrefixRule): string {
   return [
     ...(ttlMs === null ? [] : [`ttl=${describeDurationMs(ttlMs)}`]),
     ...(maxMemoryBytes === null ? [] : [`max-memory=${describeByteSize(maxMemoryBytes)}`]),
     ...(maxDiskBytes === null ? [] : [`max-disk=${describeByteSize(maxDiskBytes)}`]),
     ...(evict === null ? [] : [`evict=${evict}`]),
     ...(redeliver ? ['redeliver=true'] : []),
+    ...(ordered ? ['ordered=true'] : []),
   ].join(' ');
 }
 

@@ -167,6 +167,21 @@ describe('scan and watch', () => {
     );
   });
 
+  it('scan takes a range and a direction, with and without an ordered rule', async () => {
+    await cache.setMany([...'abcde'].map((name) => [`range:${name}`, 'x']));
+    const scan = 'scan --start range:b --end range:e --descending';
+    expect(await out(scan)).toBe('range:d\nrange:c\nrange:b\n');
+    expect(await out('rules set range:* --ordered --redeliver')).toBe(
+      "set 'range:*' --redeliver --ordered\n",
+    );
+    await until(
+      async () => /ORDERED[^]*range:.*active\n/.test(await out('rules list')),
+      'the keys are indexed',
+    );
+    expect(await out(`${scan} --after range:d`)).toBe('range:c\nrange:b\n');
+    await out('rules remove range:*');
+  });
+
   it('watch prints its position after Ctrl-C, and another watch resumes exactly there', async () => {
     const watching = sandbox.start(wordsOf('watch --prefix w: --values'));
     await until(() => watching.err.includes('watching'), 'the watch has begun');

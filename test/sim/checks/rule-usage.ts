@@ -1,5 +1,5 @@
 /**
- * Checks a shard's prefix rules against its items. Each rule's usage must be the sum of its items, and no item may live
+ * Checks a shard's prefix rules against its items. Each rule's usage and index must match its items, and no item may live
  * longer than its rule allows.
  */
 import { chargeOf, DATABASE_COUNT, Item, type Kv, type Rule } from '../../../src/kv/index.js';
@@ -25,16 +25,19 @@ export function checkRuleUsage(kv: Kv): void {
   for (const rule of kv.rules.list) checkRule((kv as unknown as { readonly state: ShardState }).state, rule);
 }
 
-function checkRule(state: ShardState, { options, usage }: Rule): void {
+function checkRule(state: ShardState, { options, usage, index }: Rule): void {
   const { databases, timestampMs } = state;
   const { prefix, ttlMs } = options;
   const name = `the rule ${Buffer.from(prefix).toString()}*`;
   const item = new Item();
   let [bytes, items, coldBytes, coldItems] = [0, 0, 0, 0];
+  let indexCharge = 0;
   for (let database = 0; database < DATABASE_COUNT; database++) {
     const visit = (): void => {
       const { keyBytes, keyStart, keyEnd } = item;
       if (!prefix.every((byte, i) => keyStart + i < keyEnd && keyBytes[keyStart + i] === byte)) return;
+      if (index !== null && item.hash < index.indexedTo(database))
+        indexCharge += index.chargeOfKey(keyEnd - keyStart);
       if (usage.isScanning && !usage.isCounted(database, item.hash)) return;
       const charge = chargeOf(keyEnd - keyStart, item.valueEnd - item.valueStart);
       bytes += charge;
@@ -51,6 +54,8 @@ function checkRule(state: ShardState, { options, usage }: Rule): void {
       while (cursor !== 0);
     }
   }
+  if (index !== null && index.charge !== indexCharge)
+    throw new RuleViolation(`the index of ${name} has ${index.charge} bytes instead of ${indexCharge}`);
   if (coldBytes !== usage.coldBytes || coldItems !== usage.coldItems)
     throw new RuleViolation(
       `${name} counts ${usage.coldItems} cold keys of ${usage.coldBytes} bytes, and has ${coldItems} of ${coldBytes}`,

@@ -312,11 +312,11 @@ async function* redisPages(world: CacheWorld, count: number): AsyncGenerator<str
   } while (cursor !== '0');
 }
 
-async function* httpPages(world: CacheWorld, count: number): AsyncGenerator<string[]> {
+async function* httpPages(world: CacheWorld, count: number, range = ''): AsyncGenerator<string[]> {
   for (let from = ''; ;) {
-    const { http } = world.prng.pick(world.cluster.machines).settings;
+    const { http } = world.prng.pick(world.cluster.machines.filter(({ life }) => life !== null)).settings;
     const body = await new Promise<string>((resolve) =>
-      world.network.httpGet(world.loop.owner(), http, `/v1/keys?count=${count}${from}`, (response) =>
+      world.network.httpGet(world.loop.owner(), http, `/v1/keys?count=${count}${range}${from}`, (response) =>
         resolve(Buffer.from((response?.body ?? '') as string).toString()),
       ),
     );
@@ -327,6 +327,35 @@ async function* httpPages(world: CacheWorld, count: number): AsyncGenerator<stri
     from = `&cursor=${page.cursor}`;
   }
 }
+
+test.each([false, true])(
+  'range scans return each key once and in order, through moves and a failover (rule: %s)',
+  (hasRule) =>
+    playing(async (cache, world) => {
+      await fill(cache);
+      if (hasRule) world.set('rule:k:*', 'ordered=true');
+      const expected = KEYS.filter((key) => key >= 'k:10' && key < 'k:8');
+      const range = '&start=k:10&end=k:8';
+      const paused = httpPages(world, 100, range);
+      const found: string[] = (await paused.next()).value;
+      await duringChanges(
+        world,
+        async () => {
+          expect(await all(cache.scan({ start: 'k:10', end: 'k:8', limit: 100 }))).toEqual(
+            expected.slice(0, 100),
+          );
+          await world.sleep(100);
+        },
+        async () => {
+          const pages = await all(httpPages(world, 60, `${range}&direction=descending`));
+          expect(pages.flat()).toEqual(expected.toReversed());
+          await world.sleep(100);
+        },
+      );
+      world.cluster.crash(world.leaderOf(shardsOf(world)[0] ?? 0), 'kill');
+      expect([...found, ...(await all(paused)).flat()]).toEqual(expected);
+    }, ONE_SHARD)(),
+);
 
 describe('E224 scans return every key (exactly once for the SDK and KEYS)', () => {
   test(

@@ -224,6 +224,15 @@ function rules(): Uint8Array[] {
   return shard.log;
 }
 
+function ordered(): Uint8Array[] {
+  const shard = new RuleDriver({ 'a:': { ordered: true } }, OPTIONS);
+  const page = 'scan-page 0 10 * -1 0 16383 4294967296 1';
+  shard.apply(
+    ...calls(`mset a:1 x a:2 x a:3 x b x, ${page} a: a; 2 0, ${page} a: a; 2 1, ${page} a:3 c 2 0`),
+  );
+  return shard.log;
+}
+
 function readOnly(): Uint8Array[] {
   const mode = (version: number, isOn: boolean, writer: number): Uint8Array =>
     encoded((w) => encodeSetReadOnly(w, { version, isOn, writer }));
@@ -327,6 +336,7 @@ const LOGS = {
   sessions,
   pops,
   rules,
+  ordered,
   'read-only': readOnly,
   'across-shards': acrossShards,
   versions,

@@ -8,15 +8,18 @@ import {
   KEY_INFO,
   OperationKind,
   PipelineRequestWriter,
+  RangeScan,
   SCAN_OPERATION,
   SCAN_PAGE,
+  type RangeQuery,
+  type ScanOperation,
   type ScanPage,
 } from '../../../codec/cache/index.js';
 import { SCAN_COUNT_MAX } from '../../../kv/index.js';
 import type { HttpRequest, HttpResponse } from '../../../ports/index.js';
 import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
-import { bytesField } from '../bytes-text.js';
-import { runOperations, type Caller, type OperationResult } from '../node-calls.js';
+import { bytesField, fromBase64, toBase64 } from '../bytes-text.js';
+import { runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import {
   errorOf,
@@ -264,6 +267,11 @@ const PAGES_MAX = 32;
  */
 const KEY_BYTES_ENOUGH = 256 * 1024;
 const COUNT_DEFAULT = 100;
+/** While the key placements are changing, a range scan retries this many times, at this interval. */
+const RESTARTS_MAX = 50;
+const RESTART_DELAY_MS = 100;
+/** Marks the cursor of a range scan. */
+const RANGE_CURSOR = 'k';
 
 export const scanRoute = (): Route =>
   defineRoute({
@@ -271,14 +279,21 @@ export const scanRoute = (): Route =>
     path: '/v1/keys',
     id: 'scanKeys',
     tag: 'Keys',
-    summary: 'List keys by prefix',
+    summary: 'List keys by prefix or range',
     description:
       "Repeat the request with each page's cursor until the cursor is null. Every key that exists for the whole scan " +
-      'is returned, in no particular order. A key may be returned twice if it moves to another shard during the scan. A page may be empty even if more pages follow.',
+      'is returned. With `start`, `end` or `direction`, keys are returned once, in byte order, and each request examines all keys unless an `ordered` rule covers the range. ' +
+      'Otherwise, they are in no particular order, and a key may be returned twice if it moves to another shard during the scan. A page may be empty even if more pages follow.',
     query: object(
       {},
       {
         prefix: binary('List only the keys with this prefix.'),
+        start: binary('The lowest key to list, in either direction.'),
+        end: binary('List only the keys that sort before this one, in either direction.'),
+        direction: oneOf('The order of the keys. Default with `start` or `end`: `ascending`.', [
+          'ascending',
+          'descending',
+        ]),
         cursor: text("The previous page's cursor."),
         count: integer(
           `The approximate number of keys per page. Default: ${COUNT_DEFAULT}.`,
@@ -297,18 +312,29 @@ export const scanRoute = (): Route =>
       },
     },
     async serve(call) {
-      const { prefix = EMPTY_BYTES, cursor: from, count = COUNT_DEFAULT } = call.query;
+      const { prefix = EMPTY_BYTES, cursor: from, count = COUNT_DEFAULT, start, end, direction } = call.query;
+      if ((start ?? end ?? direction) !== undefined) {
+        const cursor = from === undefined ? undefined : boundOf(from);
+        return scanRange(call, {
+          prefix,
+          start,
+          end,
+          cursor,
+          count,
+          isDescending: direction === 'descending',
+        });
+      }
       let position = from === undefined ? SCAN_START : positionOf(from);
       const keys: object[] = [];
       let keyBytes = 0;
       let examinedPerPage = count;
       for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
         if (position.firstSlot === SLOT_COUNT) break;
-        const body = SCAN_OPERATION.encode({ ...position, prefix, count: examinedPerPage });
-        const { value } = await runOne(call, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.scan, body));
-        const page = SCAN_PAGE.decode(value);
-        for (const key of page.keys) keys.push(bytesField('key', key));
-        keyBytes += value.length;
+        const page = await readPage(call, { ...position, prefix, count: examinedPerPage });
+        for (const key of page.keys) {
+          keys.push(bytesField('key', key));
+          keyBytes += key.length;
+        }
         // If few keys match the prefix, examine more keys per page.
         if (!page.isLast && page.keys.length < count / 4)
           examinedPerPage = Math.min(examinedPerPage * 4, SCAN_COUNT_MAX);
@@ -319,6 +345,53 @@ export const scanRoute = (): Route =>
       return jsonResponse({ keys, cursor: next });
     },
   });
+
+async function readPage(caller: Caller, operation: Partial<ScanOperation>): Promise<ScanPage> {
+  const body = SCAN_OPERATION.encode(operation);
+  const { value } = await runOne(caller, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.scan, body));
+  return SCAN_PAGE.decode(value);
+}
+
+async function scanRange(
+  call: RouteCall,
+  query: Omit<RangeQuery, 'shards' | 'passBytes'>,
+): Promise<HttpResponse> {
+  let isAbandoned = false;
+  call.request.onAbandoned(() => (isAbandoned = true));
+  const { shards } = await shardMap(call);
+  const scan = new RangeScan({ ...query, shards, passBytes: KEY_BYTES_ENOUGH });
+  const keys: object[] = [];
+  const counts = { advanced: 0, unchanged: 0, restarted: 0 };
+  for (let keyBytes = 0; !scan.isDone && keys.length < query.count && keyBytes < KEY_BYTES_ENOUGH;) {
+    const key = scan.take();
+    if (key !== null) {
+      keys.push(bytesField('key', key));
+      keyBytes += key.length;
+      continue;
+    }
+    if (counts.advanced === PAGES_MAX) break;
+    if (isAbandoned) throw new QuorateError('UNAVAILABLE', 'the client has disconnected');
+    if (counts.restarted === RESTARTS_MAX)
+      throw new QuorateError('UNAVAILABLE', 'the key placements are changing');
+    const outcome = scan.onPages(
+      await Promise.all(scan.requests(1).map((request) => readPage(call, request))),
+    );
+    counts[outcome]++;
+    if (outcome === 'restarted')
+      await new Promise<void>((resolve) => call.deps.timers.after(RESTART_DELAY_MS, resolve));
+  }
+  return jsonResponse({ keys, cursor: scan.isDone ? null : cursorOf(scan.cursor) });
+}
+
+function cursorOf(bound: Uint8Array): string {
+  return RANGE_CURSOR + toBase64(bound).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+}
+
+function boundOf(cursor: string): Uint8Array {
+  const bound = cursor.startsWith(RANGE_CURSOR) ? fromBase64(cursor.slice(RANGE_CURSOR.length)) : null;
+  if (bound === null) throw invalidArgument('cursor: expected the cursor from the previous page');
+  return bound;
+}
 
 /**
  * The fields of the next `ScanOperation`. The slots below `firstSlot` have already been scanned. `placementsDigest`

@@ -325,7 +325,7 @@ export const COMPARISON: pb.MessageType<Comparison> = /* @__PURE__ */ pb.message
 
 export const TransactionResultTag = { results: 10, fieldMax: 1 } as const;
 
-/** Returns one page of the keys in a range of slots, in no particular order. The page comes from the shard that owns `first_slot`, and the operation's `key` is ignored. See docs/reference/grpc.md for how to scan all keys. */
+/** Returns one page of the keys in a range of slots, unsorted by default. The page comes from the shard that owns `first_slot`, and the operation's `key` is ignored. See docs/reference/grpc.md for how to scan all keys. */
 export interface ScanOperation {
   readonly prefix: Uint8Array;
   /** 0 for the first page, and then the previous page's cursor. A cursor stays valid for its page's slots, even if they move to another shard. */
@@ -341,9 +341,16 @@ export interface ScanOperation {
   readonly endCursor: number;
   /** If set, the page has no keys. It lists the unacknowledged pops of the shard that owns `first_slot` instead, for the keys with this database and prefix. */
   readonly listsPops: boolean;
+  /** Only keys from `start` up to, but not including, `end` are returned. An empty `end` means no upper bound. */
+  readonly start: Uint8Array;
+  readonly end: Uint8Array;
+  /** If this is set, both cursors are 0, and an `ordered` rule covers the keys, the page is sorted. The shard then examines only keys in the range, and at most this many. */
+  readonly sortedCount: number;
+  /** The direction of a sorted page. */
+  readonly isDescending: boolean;
 }
 export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0, listsPops: false }),
+  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0, listsPops: false, start: pb.EMPTY_BYTES, end: pb.EMPTY_BYTES, sortedCount: 0, isDescending: false }),
   readField(m: pb.Draft<ScanOperation>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefix = r.expect(tag, 2).view(); return;
@@ -354,6 +361,10 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
       case 6: m.endSlot = r.expect(tag, 0).uint32(); return;
       case 7: m.endCursor = r.expect(tag, 0).uint32(); return;
       case 8: m.listsPops = r.expect(tag, 0).bool(); return;
+      case 9: m.start = r.expect(tag, 2).view(); return;
+      case 10: m.end = r.expect(tag, 2).view(); return;
+      case 11: m.sortedCount = r.expect(tag, 0).uint32(); return;
+      case 12: m.isDescending = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -366,6 +377,10 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 6, m.endSlot);
     pb.writeUint32(w, 7, m.endCursor);
     pb.writeBool(w, 8, m.listsPops);
+    pb.writeBytes(w, 9, m.start);
+    pb.writeBytes(w, 10, m.end);
+    pb.writeUint32(w, 11, m.sortedCount);
+    pb.writeBool(w, 12, m.isDescending);
   },
 });
 
@@ -381,9 +396,13 @@ export interface ScanPage {
   /** A hash of the placements that were used to assign keys to slots, or 0 if there are none. If it changes between pages, restart the scan. */
   readonly placementsDigest: number;
   readonly pops: readonly PopRange[];
+  /** True if the page has the range's first keys in the requested direction. Its `cursor` is 0. */
+  readonly isSorted: boolean;
+  /** For a sorted page that isn't the last: the `start` of the next request, or its `end` if descending. */
+  readonly nextBound: Uint8Array;
 }
 export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanPage => ({ keys: [], cursor: 0, isLast: false, nowMs: 0, endSlot: 0, placementsDigest: 0, pops: [] }),
+  create: (): ScanPage => ({ keys: [], cursor: 0, isLast: false, nowMs: 0, endSlot: 0, placementsDigest: 0, pops: [], isSorted: false, nextBound: pb.EMPTY_BYTES }),
   readField(m: pb.Draft<ScanPage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.keys = pb.append(m.keys, r.expect(tag, 2).view()); return;
@@ -393,6 +412,8 @@ export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageTyp
       case 5: m.endSlot = r.expect(tag, 0).uint32(); return;
       case 6: m.placementsDigest = r.expect(tag, 0).uint32(); return;
       case 7: m.pops = pb.append(m.pops, pb.readMessage(r, tag, POP_RANGE)); return;
+      case 8: m.isSorted = r.expect(tag, 0).bool(); return;
+      case 9: m.nextBound = r.expect(tag, 2).view(); return;
       default: r.skip(tag);
     }
   },
@@ -404,6 +425,8 @@ export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageTyp
     pb.writeUint32(w, 5, m.endSlot);
     pb.writeUint32(w, 6, m.placementsDigest);
     pb.writeMessages(w, 7, POP_RANGE, m.pops);
+    pb.writeBool(w, 8, m.isSorted);
+    pb.writeBytes(w, 9, m.nextBound);
   },
 });
 

@@ -33,6 +33,7 @@ const INTERNAL_SCRIPTS = [
   'set k v, rpush l a, scan 0, scan 0 TYPE list COUNT 100, scan 0 MATCH k*',
   'set k v, count-keys 0 \0',
   'set k v, pop-ranges k',
+  'set k v, scan-page 0 10 * -1 0 9000 4294967296 1 a z 5 1',
   'set k v, publish-with k \0\0\0\0\x01c\0\0\0\x01m',
   'rpush k a, export-key k 99, import-key k \x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0v 0, import-key k \x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x04\x01\x01\x01a 3',
   'set k v, read-range k 0 9 0 0 0, stage-piece {t}s \x01\x01\x01a 0, load-piece {t}l \x01\x01\x01b 0 0 {t}s 2, read-range {t}l 0 9 1 0 1',
