@@ -274,6 +274,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the last completed backup is older than `backup.ageMsMax`"
           description: "Next: run `quorate doctor` to see the backup and its target, and check the output of `quorate backup create` for errors."
+      - alert: QuorateErasureOverdue
+        expr: quorate_erasure_overdue_seconds > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: deleted values may have been in the node's files for longer than `erase.withinMs`"
+          description: "Next: run `quorate erase`, which shows what the node is waiting for."
       - alert: QuorateArchiveBehind
         expr: time() - quorate_archive_last_cut_timestamp_seconds > quorate_archive_lag_limit_seconds and quorate_archive_lag_limit_seconds > 0
         for: 1m

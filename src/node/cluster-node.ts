@@ -313,7 +313,12 @@ export class ClusterNode {
       forwardServer,
       logger: ports.logger,
     }));
-    this.keyChange = new KeyChange({ keyring: store.keyring, clock, logger, rewriteFiles: (done) => admin.eraser.rewriteFiles(done) });
+    this.keyChange = new KeyChange({
+      keyring: store.keyring,
+      clock,
+      logger,
+      rewriteFiles: (done) => admin.eraser.rewriteFiles(done),
+    });
     this.catchUp = new CatchUp(context);
     this.readiness = new Readiness(this, ports, metrics);
 

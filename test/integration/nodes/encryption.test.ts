@@ -3,7 +3,14 @@ import { createHash, randomBytes } from 'node:crypto';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { createNodes, Sandbox, startCluster, until, untilReady, type ServerNode } from '../../../chaos/processes/process-cluster.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 import { filesBelow, marker, MarkerCluster } from '../../support/markers.js';
 
 const newKey = (): string => randomBytes(32).toString('hex');
@@ -47,10 +54,18 @@ it('no file contains a value, a rotation retires the old key, and a wrong key ch
 
   await first.kill();
   const describeFiles = (): unknown[] =>
-    filesBelow(first.directory).map((file) => [file, statSync(file).mtimeMs, createHash('sha1').update(readFileSync(file)).digest('hex')]);
+    filesBelow(first.directory).map((file) => [
+      file,
+      statSync(file).mtimeMs,
+      createHash('sha1').update(readFileSync(file)).digest('hex'),
+    ]);
   const before = describeFiles();
   writeFileSync(keyFile, key);
-  for (const [code, ...flags] of [['78'], ['78', '--encryption-key-file', ''], ['74', '--encryption-key-file', 'missing']]) {
+  for (const [code, ...flags] of [
+    ['78'],
+    ['78', '--encryption-key-file', ''],
+    ['74', '--encryption-key-file', 'missing'],
+  ]) {
     first.start([], flags);
     expect((await first.running?.ended)?.code).toBe(Number(code));
   }
