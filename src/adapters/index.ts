@@ -22,7 +22,7 @@ export {
 export { inlineSmallFunctions } from './process/compiler.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelLog } from './disk/level-store.js';
-export { encryptionOf } from './disk/master-keys.js';
+export { encryptionOf } from './disk/key-source.js';
 export { loadFastCompressor, lz4Compressor } from './disk/lz4.js';
 export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
 export { openTokenSource } from './node-auth/keyring.js';

@@ -59,10 +59,10 @@ export function countMachines(nodes: readonly { readonly labels?: readonly strin
 /** A node's encryption at rest. While it is `encrypting` or `rotating`, some files are in plaintext or have an old key. */
 export type EncryptionStatus =
   | { readonly state: 'off' }
-  | { readonly state: 'on'; readonly masterKeyId: string }
+  | { readonly state: 'on'; readonly keyId: string }
   | {
       readonly state: 'encrypting' | 'rotating';
-      readonly masterKeyId: string;
+      readonly keyId: string;
       /** The files that have yet to be rewritten, or null until they have been counted. */
       readonly left: { readonly logGenerations: number; readonly checkpoints: number } | null;
     };

@@ -36,14 +36,14 @@ export class SecretKeeper {
     private readonly ports: NodePorts,
     private readonly directory: string,
     private readonly fatal: Fatal,
-    private readonly master: () => RecordCipher | undefined,
+    private readonly keyWrapper: () => RecordCipher | undefined,
   ) {}
 
   /** Called at every start, before the node listens for peers at `address`. */
   load(address: string, membership: Membership | null, then: () => void): void {
     if (this.ports.authenticator === null) return then();
     this.address = address;
-    readSecretFile(this.ports, this.directory, this.master(), (error, stored) => {
+    readSecretFile(this.ports, this.directory, this.keyWrapper(), (error, stored) => {
       if (this.isStopped) return;
       if (error !== null) return this.fatal('disk', 'failed to read the cluster secret', error);
       this.nodeId = membership?.nodeId ?? 0;
@@ -126,7 +126,7 @@ export class SecretKeeper {
   }
 
   private store(secret: ClusterSecret, then: () => void): void {
-    writeSecretFile(this.ports, this.directory, this.master(), secret, (error) => {
+    writeSecretFile(this.ports, this.directory, this.keyWrapper(), secret, (error) => {
       if (this.isStopped) return;
       if (error !== null) return this.fatal('disk', 'failed to write the cluster secret', error);
       if (secret.stage === 'agreed') this.ports.logger.info('this node has the cluster secret');

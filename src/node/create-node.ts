@@ -136,7 +136,7 @@ class QuorateNode implements Node {
       fatal: this.fatal,
       onLow,
     });
-    this.secret = new SecretKeeper(ports, settings.data, this.fatal, () => this.store?.keyring?.master);
+    this.secret = new SecretKeeper(ports, settings.data, this.fatal, () => this.store?.keyring?.keyWrapper);
     ports.metrics.gaugeValue(
       'ready',
       '1 if the node is ready for clients (it is a cluster member and can serve most shards), otherwise 0',

@@ -33,9 +33,9 @@ export class KeyChange implements NodeService {
   status(): EncryptionStatus {
     const { keyring } = this.deps;
     if (keyring === null) return { state: 'off' };
-    const masterKeyId = keyring.master.keyId;
-    if (!keyring.isChanging) return { state: 'on', masterKeyId };
-    return { state: keyring.data.acceptsPlaintext ? 'encrypting' : 'rotating', masterKeyId, left: this.left };
+    const keyId = keyring.keyWrapper.keyId;
+    if (!keyring.isChanging) return { state: 'on', keyId };
+    return { state: keyring.data.acceptsPlaintext ? 'encrypting' : 'rotating', keyId, left: this.left };
   }
 
   poll(nowMs: MonoMs): void {
@@ -47,7 +47,7 @@ export class KeyChange implements NodeService {
       this.checkAtMs = clock.monoMs() + CHECK_INTERVAL_MS;
       if (error) return logger.warn('failed to finish the key change; retrying', { error: error.message });
       this.left = left;
-      if (!keyring.isChanging) logger.info('all files are encrypted', { masterKeyId: keyring.master.keyId });
+      if (!keyring.isChanging) logger.info('all files are encrypted', { keyId: keyring.keyWrapper.keyId });
       else if (nowMs >= this.rewriteAtMs) this.rewrite();
     });
   }

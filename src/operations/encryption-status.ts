@@ -12,14 +12,14 @@ export function encryptionOf(node: NodeId, status: StatusResponse | null): NodeE
   return { node, ...(reported ?? { state: 'unknown' }) };
 }
 
-export function hasMasterKey(encryption: NodeEncryption): boolean {
-  return 'masterKeyId' in encryption;
+export function hasKey(encryption: NodeEncryption): boolean {
+  return 'keyId' in encryption;
 }
 
 export function describeEncryption(encryption: NodeEncryption): string {
   if (encryption.state === 'unknown') return 'unknown (no reply)';
   if (encryption.state === 'off') return 'off';
-  const key = `master key ${encryption.masterKeyId}`;
+  const key = `master key ${encryption.keyId}`;
   if (encryption.state === 'on') return `on, ${key}`;
   const { state, left } = encryption;
   const files = left
@@ -30,7 +30,7 @@ export function describeEncryption(encryption: NodeEncryption): string {
 
 /** One line for each set of nodes in the same state. There are no lines if no node has a key. */
 export function describeClusterEncryption(nodes: readonly NodeEncryption[]): string[] {
-  if (!nodes.some(hasMasterKey)) return [];
+  if (!nodes.some(hasKey)) return [];
   const texts = [...new Set(nodes.map(describeEncryption))];
   return texts.map((text) => {
     const ids = nodes.filter((each) => describeEncryption(each) === text).map(({ node }) => node);

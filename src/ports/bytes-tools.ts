@@ -74,6 +74,6 @@ export const CIPHER_TAG_BYTES = 16;
 /** What a node needs for encryption at rest. */
 export interface Encryption {
   readonly cipher: Cipher;
-  /** Gets at least one key. The first is the current one. */
-  readMasterKeys(done: (error: Error | null, keys: readonly Uint8Array[]) => void): void;
+  /** Gets at least one master key. The first is the current one. */
+  readKeys(done: (error: Error | null, keys: readonly Uint8Array[]) => void): void;
 }

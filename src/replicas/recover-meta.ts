@@ -146,7 +146,7 @@ function recoverIn(
         succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null));
       });
   };
-  readSecretFile(ports, directory, store.keyring?.master, (error, secret) => {
+  readSecretFile(ports, directory, store.keyring?.keyWrapper, (error, secret) => {
     if (error !== null) return done(error, null);
     ports.authenticator?.setCredentials({ address: '', nodeId, secret });
     surveyReplicas(ports.controlClient, META_GROUP, others, decide);

@@ -15,7 +15,7 @@ import {
   flagOf,
   isSettingName,
   JOIN_TOKEN_VARIABLE,
-  MASTER_KEY,
+  ENCRYPTION_KEY,
   SETTING_NAMES,
   type SettingName,
 } from './names.js';
@@ -80,7 +80,7 @@ export type LoadResult =
 const STORED_FORMAT = 1;
 
 const JOIN_TOKEN = /quorate-join-[0-9a-f]{48}/;
-const KEY_AS_WORD = new RegExp(`(^|[\\s'"])(${MASTER_KEY.source})($|[\\s'";])`);
+const KEY_AS_WORD = new RegExp(`(^|[\\s'"])(${ENCRYPTION_KEY.source})($|[\\s'";])`);
 /** Recovery mode applies to only one start, and a data directory must not be able to make a node run a command. */
 const NEVER_STORED: readonly SettingName[] = ['data', 'storage', 'auth.recovery', 'encryption.keyCommand'];
 

@@ -40,7 +40,7 @@ function tuning(kind: SettingKind, argument: string, help: string): SettingDescr
 export const JOIN_TOKEN_VARIABLE = 'QUORATE_JOIN_TOKEN';
 
 /** A master key for encryption at rest: 32 bytes in hexadecimal or base64. */
-export const MASTER_KEY = /[0-9a-fA-F]{64}|[0-9a-zA-Z+/]{43}=/;
+export const ENCRYPTION_KEY = /[0-9a-fA-F]{64}|[0-9a-zA-Z+/]{43}=/;
 
 export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   data: isCommon('text', 'DIR', "data directory, which contains the node's identity, settings and data"),

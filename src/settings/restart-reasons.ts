@@ -8,7 +8,7 @@ const PROCESSES = 'ports, memory and data directories are divided among the proc
 const JOINING = 'it tells a starting node how to find or create its cluster';
 const PROFILE = 'it describes one machine, and the node registers it with the cluster at startup';
 const EXPOSURE = "it controls access to this machine, so a cluster login isn't enough to change it";
-const MASTER_KEY = 'the master key unlocks the data directory at startup';
+const UNLOCKING = 'the master key unlocks the data directory at startup';
 const TLS_FILE = "it is a path on this machine; the file's contents are reloaded when they change";
 const TLS_MODE = 'open connections were accepted under the old value, and must be closed';
 const AUDIT = 'an administrator must not be able to redirect or shorten the record of their own actions';
@@ -46,8 +46,8 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName>
     'it is the level that the node starts with and returns to; `quorate log level` changes the level at run time',
   logFormat: "the program that reads a process's log expects one format",
   logKeys: "it keeps key names out of this machine's log, so a cluster login isn't enough to change it",
-  'encryption.keyFile': MASTER_KEY,
-  'encryption.keyCommand': MASTER_KEY,
+  'encryption.keyFile': UNLOCKING,
+  'encryption.keyCommand': UNLOCKING,
   'tls.cert': TLS_FILE,
   'tls.key': TLS_FILE,
   'tls.ca': TLS_FILE,

@@ -22,31 +22,36 @@ export interface SecretFileDeps {
 export function readSecretFile(
   { files, crc32 }: SecretFileDeps,
   directory: string,
-  master: RecordCipher | undefined,
+  keyWrapper: RecordCipher | undefined,
   done: (error: Error | null, secret: ClusterSecret | null) => void,
 ): void {
   files.readAll(`${directory}/${NAME}`, (error, bytes) =>
-    done(error, bytes && decodeSecretFile(master?.decrypt(CONTEXT, bytes) ?? bytes, crc32)),
+    done(error, bytes && decodeSecretFile(keyWrapper?.decrypt(CONTEXT, bytes) ?? bytes, crc32)),
   );
 }
 
 export function writeSecretFile(
   { files, crc32 }: SecretFileDeps,
   directory: string,
-  master: RecordCipher | undefined,
+  keyWrapper: RecordCipher | undefined,
   secret: ClusterSecret,
   done: Done,
 ): void {
   const plain = encodeSecretFile(secret, crc32);
-  writeAtomically(files, directory, NAME, master?.encrypt(CONTEXT, plain) ?? plain, done, 'private');
+  writeAtomically(files, directory, NAME, keyWrapper?.encrypt(CONTEXT, plain) ?? plain, done, 'private');
 }
 
 /** Encrypts the file with the current master key, unless it already is or doesn't exist. */
-export function encryptSecretFile(files: Files, directory: string, master: RecordCipher, done: Done): void {
+export function encryptSecretFile(
+  files: Files,
+  directory: string,
+  keyWrapper: RecordCipher,
+  done: Done,
+): void {
   files.readAll(`${directory}/${NAME}`, (error, bytes) => {
-    if (bytes === null || RecordCipher.keyIdOf(bytes) === master.keyId) return done(error);
-    const plain = master.decrypt(CONTEXT, bytes) ?? bytes;
-    writeAtomically(files, directory, NAME, master.encrypt(CONTEXT, plain), done, 'private');
+    if (bytes === null || RecordCipher.keyIdOf(bytes) === keyWrapper.keyId) return done(error);
+    const plain = keyWrapper.decrypt(CONTEXT, bytes) ?? bytes;
+    writeAtomically(files, directory, NAME, keyWrapper.encrypt(CONTEXT, plain), done, 'private');
   });
 }
 

@@ -18,7 +18,7 @@ export function encryptionWith(masterKeys: readonly number[], timers: Timers): E
   if (masterKeys.length === 0) return undefined;
   return {
     cipher: aesGcm,
-    readMasterKeys: (done) => timers.soon(() => done(null, masterKeys.map(keyNumbered))),
+    readKeys: (done) => timers.soon(() => done(null, masterKeys.map(keyNumbered))),
   };
 }
 

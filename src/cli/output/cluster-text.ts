@@ -26,7 +26,7 @@ import type {
   StatusResponse,
 } from '../../ports/index.js';
 import { alignColumns, indent } from './tables.js';
-import { describeEncryption, encryptionOf, hasMasterKey } from '../../operations/encryption-status.js';
+import { describeEncryption, encryptionOf, hasKey } from '../../operations/encryption-status.js';
 
 export function describeNodes(nodes: readonly NodeInfo[]): string[] {
   const rows = nodes.map((node) => [
@@ -257,7 +257,7 @@ export function describeStatus(status: StatusResponse): string[] {
   if (Array.isArray(unserved) && unserved.length > 0)
     lines.push(`unserved ${(unserved as number[]).map(shardName).join(', ')}`);
   const encryption = encryptionOf(status.nodeId, status);
-  if (hasMasterKey(encryption)) lines.push(`disk     encryption: ${describeEncryption(encryption)}`);
+  if (hasKey(encryption)) lines.push(`disk     encryption: ${describeEncryption(encryption)}`);
   const failures = diskFailuresOf(status);
   if (failures > 0) {
     lines.push(

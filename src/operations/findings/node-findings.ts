@@ -13,7 +13,7 @@ import { bytesText, count, durationText } from '../text.js';
 import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
-import { describeEncryption, encryptionOf, hasMasterKey } from '../encryption-status.js';
+import { describeEncryption, encryptionOf, hasKey } from '../encryption-status.js';
 
 const CORRECT_ADDRESS =
   'start the expected node at that address, or restart this node with the correct address';
@@ -53,7 +53,7 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
 /** A cluster in which no node has a master key has no findings, because its volumes may be encrypted. */
 export function* findInEncryption({ nodes }: Facts): Iterable<Finding> {
   const all = nodes.map(({ id, status }) => encryptionOf(id, status));
-  for (const encryption of all.some(hasMasterKey) ? all : []) {
+  for (const encryption of all.some(hasKey) ? all : []) {
     const { node, state } = encryption;
     if (state === 'off') {
       yield problem(

@@ -159,7 +159,7 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
     files: guardFiles(ports.files, life),
     encryption: encryption && {
       ...encryption,
-      readMasterKeys: (done) => encryption.readMasterKeys(life.guard(done)),
+      readKeys: (done) => encryption.readKeys(life.guard(done)),
     },
     readMachineFile: (path, done) => life.work(done, (then) => ports.readMachineFile(path, then)),
     openStore: (path, done) =>

@@ -40,36 +40,38 @@ type Read = (error: Error | null, keyring: Keyring | null) => void;
 
 /**
  * Checks the master keys against a data directory, without changing it. The result is null if encryption is off. Pass
- * an earlier result's `master` to avoid fetching the master keys again.
+ * an earlier result's `keyWrapper` to avoid fetching the master keys again.
  */
 export function readKeyring(
   deps: KeyringDeps,
   format: Format | null,
-  master: RecordCipher | null,
+  keyWrapper: RecordCipher | null,
   done: Read,
 ): void {
   const { encryption, entropy, files, directory, crc32 } = deps;
-  if (encryption !== undefined && master === null) {
-    return encryption.readMasterKeys((error, keys) =>
+  if (encryption !== undefined && keyWrapper === null) {
+    return encryption.readKeys((error, keys) =>
       error
         ? done(error, null)
         : readKeyring(deps, format, new RecordCipher(encryption.cipher, entropy, keys), done),
     );
   }
   const accept = (found: KeysFound | null): void =>
-    done(null, encryption && master ? new Keyring(deps, encryption.cipher, master, found) : null);
+    done(null, encryption && keyWrapper ? new Keyring(deps, encryption.cipher, keyWrapper, found) : null);
   const path = `${directory}/${KEYS_NAME}`;
   const lost = (how: string): void =>
     done(new StorageError('CORRUPT_NODE_RECORD', `${path}, which holds the data keys, is ${how}`), null);
   files.readAll(path, (error, bytes) => {
     if (error) return done(error, null);
     if (bytes === null) return format?.isEncrypted ? lost('missing') : accept(null);
-    const found = decodeKeysFile(bytes, master, crc32);
+    const found = decodeKeysFile(bytes, keyWrapper, crc32);
     if (found === null) return lost('corrupt');
     if (found.keys !== null) return accept(found);
     const given =
-      master === null ? 'no key was given' : `it isn't among the given keys (the first is ${master.keyId})`;
-    const what = `${directory} is encrypted with the master key ${found.masterKeyId}, but ${given}. Nothing was changed`;
+      keyWrapper === null
+        ? 'no key was given'
+        : `it isn't among the given keys (the first is ${keyWrapper.keyId})`;
+    const what = `${directory} is encrypted with the master key ${found.keyId}, but ${given}. Nothing was changed`;
     done(new StorageError('WRONG_KEY', what), null);
   });
 }
@@ -88,14 +90,15 @@ export class Keyring {
   constructor(
     private readonly deps: KeyringDeps,
     cipher: Cipher,
-    readonly master: RecordCipher,
+    /** Encrypts the data keys and the cluster secret with the master key. */
+    readonly keyWrapper: RecordCipher,
     found: KeysFound | null,
   ) {
     const keys = found?.keys ?? { secrets: [], acceptsPlaintext: true };
-    const isSameMaster = found?.masterKeyId === master.keyId;
-    const added = isSameMaster ? [] : [deps.entropy.bytes(CIPHER_KEY_BYTES)];
+    const isSameKey = found?.keyId === keyWrapper.keyId;
+    const added = isSameKey ? [] : [deps.entropy.bytes(CIPHER_KEY_BYTES)];
     this.#keys = { ...keys, secrets: [...added, ...keys.secrets] };
-    this.isStored = isSameMaster && found.hasBothCopies;
+    this.isStored = isSameKey && found.hasBothCopies;
     this.data = new RecordCipher(cipher, deps.entropy, this.#keys.secrets);
     this.data.acceptsPlaintext = keys.acceptsPlaintext;
   }
@@ -115,7 +118,7 @@ export class Keyring {
     const steps: Step[] = [
       // If the process that wrote the file was killed, the directory entry may not be durable yet.
       (next) => (this.isStored ? files.syncDirectory(directory, next) : this.write(this.#keys, next)),
-      (next) => encryptSecretFile(files, directory, this.master, next),
+      (next) => encryptSecretFile(files, directory, this.keyWrapper, next),
       this.listing(`${directory}/log`, (names) => {
         this.oldGenerations = names.filter((name) => name.startsWith('entries-'));
         return [];
@@ -190,6 +193,13 @@ export class Keyring {
 
   private write(keys: DataKeys, done: Done): void {
     const { files, directory, crc32 } = this.deps;
-    writeAtomically(files, directory, KEYS_NAME, encodeKeysFile(keys, this.master, crc32), done, 'private');
+    writeAtomically(
+      files,
+      directory,
+      KEYS_NAME,
+      encodeKeysFile(keys, this.keyWrapper, crc32),
+      done,
+      'private',
+    );
   }
 }

@@ -22,15 +22,15 @@ export interface DataKeys {
 }
 
 export interface KeysFound {
-  readonly masterKeyId: string;
+  readonly keyId: string;
   /** Null without the right master key. */
   readonly keys: DataKeys | null;
   readonly hasBothCopies: boolean;
 }
 
-export function encodeKeysFile(keys: DataKeys, master: RecordCipher, crc32: Crc32): Uint8Array {
+export function encodeKeysFile(keys: DataKeys, keyWrapper: RecordCipher, crc32: Crc32): Uint8Array {
   const flag = Uint8Array.of(Number(keys.acceptsPlaintext));
-  const record = master.encrypt(CONTEXT, concatBytes([flag, ...keys.secrets]));
+  const record = keyWrapper.encrypt(CONTEXT, concatBytes([flag, ...keys.secrets]));
   const half = new Uint8Array(Math.ceil((HEAD_BYTES + record.length) / SECTOR_BYTES) * SECTOR_BYTES);
   writeU32(half, 0, crc32(record));
   writeU32(half, 4, record.length);
@@ -41,18 +41,18 @@ export function encodeKeysFile(keys: DataKeys, master: RecordCipher, crc32: Crc3
 /** Returns null if both copies are corrupt. */
 export function decodeKeysFile(
   file: Uint8Array,
-  master: RecordCipher | null,
+  keyWrapper: RecordCipher | null,
   crc32: Crc32,
 ): KeysFound | null {
   const [first, second] = [file.subarray(0, file.length >>> 1), file.subarray(file.length >>> 1)];
   const record = recordOf(first, crc32) ?? recordOf(second, crc32);
   if (record === null) return null;
-  const plain = master?.decrypt(CONTEXT, record) ?? null;
+  const plain = keyWrapper?.decrypt(CONTEXT, record) ?? null;
   const secrets: Uint8Array[] = [];
   for (let at = 1; plain !== null && at < plain.length; at += CIPHER_KEY_BYTES)
     secrets.push(plain.subarray(at, at + CIPHER_KEY_BYTES));
   return {
-    masterKeyId: RecordCipher.keyIdOf(record),
+    keyId: RecordCipher.keyIdOf(record),
     keys: plain && { secrets, acceptsPlaintext: plain[0] === 1 },
     hasBothCopies: equalBytes(first, second),
   };

@@ -162,7 +162,7 @@ class Opening {
 
   private readKeys(done: Done): void {
     const keep = keeping((keyring: Keyring | null) => (this.keyring = keyring), done);
-    readKeyring(this.deps, this.format, this.keyring?.master ?? null, keep);
+    readKeyring(this.deps, this.format, this.keyring?.keyWrapper ?? null, keep);
   }
 
   private storeKeys(done: Done): void {

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { text as textOf } from 'node:stream/consumers';
 
 import type { Encryption } from '../../ports/index.js';
-import { MASTER_KEY, type NodeSettings } from '../../settings/index.js';
+import { ENCRYPTION_KEY, type NodeSettings } from '../../settings/index.js';
 import { aesGcm } from './aes-gcm.js';
 
 const COMMAND_MS_MAX = 30_000;
@@ -25,7 +25,7 @@ export function encryptionOf({
       : parseKeys(await contentOf(keyFile, data), `encryption.keyFile (${keyFile})`);
   return {
     cipher: aesGcm,
-    readMasterKeys: (done) =>
+    readKeys: (done) =>
       void read().then(
         (keys) => setImmediate(done, null, keys),
         (error: Error) => setImmediate(done, error, []),
@@ -53,7 +53,10 @@ function outputOf(command: string): Promise<string> {
       const how = error.killed
         ? `didn't finish in ${COMMAND_MS_MAX / 1000} seconds`
         : `failed (${String(error.code ?? error.signal)})`;
-      const said = errors.replace(new RegExp(MASTER_KEY, 'g'), '[key]').trim().slice(-SHOWN_CHARACTERS_MAX);
+      const said = errors
+        .replace(new RegExp(ENCRYPTION_KEY, 'g'), '[key]')
+        .trim()
+        .slice(-SHOWN_CHARACTERS_MAX);
       reject(keyError('KEY_UNAVAILABLE', `encryption.keyCommand ${how}${said && `: ${said}`}`));
     });
     child.stdin?.end();
@@ -64,7 +67,7 @@ function parseKeys(text: string, source: string): Uint8Array[] {
   const keys = text.split('\n').flatMap((whole, i) => {
     const line = whole.trim();
     if (line === '') return [];
-    if (MASTER_KEY.exec(line)?.[0] === line)
+    if (ENCRYPTION_KEY.exec(line)?.[0] === line)
       return [Buffer.from(line, line.endsWith('=') ? 'base64' : 'hex')];
     throw keyError('INVALID_KEY', `line ${i + 1} of ${source} isn't 32 bytes in hexadecimal or base64`);
   });

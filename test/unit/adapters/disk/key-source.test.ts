@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 
-import { encryptionOf } from '../../../../src/adapters/disk/master-keys.js';
+import { encryptionOf } from '../../../../src/adapters/disk/key-source.js';
 import { toHex } from '../../../../src/base/index.js';
 import { loadSettings, type NodeSettings, type SettingName } from '../../../../src/settings/index.js';
 
@@ -19,7 +19,7 @@ function read(
 ): Promise<string> {
   const encryption = encryptionOf({ encryption: { keyFile: '', keyCommand: '', ...given }, data });
   return new Promise((resolve) =>
-    encryption?.readMasterKeys((error: NodeJS.ErrnoException | null, keys) =>
+    encryption?.readKeys((error: NodeJS.ErrnoException | null, keys) =>
       resolve(error ? `${error.code}: ${error.message}` : keys.map((key) => toHex(key)).join()),
     ),
   );
