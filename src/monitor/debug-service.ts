@@ -10,7 +10,7 @@ import {
   type Diagnostics,
   type NodePorts,
 } from '../ports/index.js';
-import type { NodeSettings } from '../settings/index.js';
+import { withoutSecrets, type NodeSettings } from '../settings/index.js';
 import type { Replied, NodeCalls } from '../membership/index.js';
 
 const CALL_MS = 5_000;
@@ -83,12 +83,11 @@ export class DebugService {
     );
   }
 
-  /** Settings contain no secrets, only the names of files that do. */
   nodeReport(request: Request<'nodeReport'>, reply: Replied<'nodeReport'>): void {
     if (this.isForAnother(request)) return this.passOn('nodeReport', request, CALL_MS, reply);
     const { nodeId, settings, diagnostics, readProcess, renderMetrics } = this.deps;
     const facts = JSON.stringify(
-      { node: nodeId, version: VERSION, process: readProcess(), settings },
+      { node: nodeId, version: VERSION, process: readProcess(), settings: withoutSecrets(settings) },
       null,
       2,
     );

@@ -8,9 +8,11 @@ import type { Clock, Logger } from '../ports/index.js';
 import type { Keyring, OldFiles } from '../storage/index.js';
 
 const CHECK_INTERVAL_MS = 2_000;
-/** A rewrite may leave files behind, for example one that is being sent. The pause before each retry doubles. */
+/**
+ * A rewrite may leave files behind. The pause before each retry doubles without a limit, because a retry rewrites every
+ * busy shard, and blocked work continues without it.
+ */
 const RETRY_MS_MIN = 5_000;
-const RETRY_MS_MAX = 600_000;
 
 export interface KeyChangeDeps {
   readonly keyring: Keyring | null;
@@ -61,7 +63,7 @@ export class KeyChange implements NodeService {
     this.rewriteAtMs = Infinity;
     this.deps.rewriteFiles(() => {
       this.rewriteAtMs = this.deps.clock.monoMs() + this.retryMs;
-      this.retryMs = Math.min(2 * this.retryMs, RETRY_MS_MAX);
+      this.retryMs *= 2;
     });
   }
 }

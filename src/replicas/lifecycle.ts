@@ -207,9 +207,9 @@ export class Lifecycle {
     const { host, store } = this.deps;
     const gone = [...store.recovered.tombstones.keys()];
     // Consider all groups if the log can't show which ones have files, because it lost batches or is a new log in an
-    // old directory.
+    // old directory. That includes retired shards.
     if (store.hasLostBatches || store.recovered.groups.length === 0) {
-      gone.push(META_GROUP, ...state.shards.map(({ id }) => id));
+      for (let group = META_GROUP; group < nextShardIdOf(state); group++) gone.push(group);
     }
     const isPlacedHere = (group: GroupId): boolean =>
       membersOf(state, group)?.replicas.some((placement) => placement.node === node) === true;

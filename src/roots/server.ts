@@ -52,6 +52,7 @@ import {
   describeRespListener,
   JOIN_TOKEN_VARIABLE,
   memoryPlan,
+  withoutSecrets,
   type LoadedSettings,
   type NodeSettings,
 } from '../settings/index.js';
@@ -154,7 +155,7 @@ function runNode(
   logger.info('starting', {
     version: VERSION,
     nodeVersion: process.version,
-    settings,
+    settings: withoutSecrets(settings),
     givenBy: Object.fromEntries([...loaded.origins].filter(([, origin]) => origin !== 'default')),
   });
   if (settings.storage === 'memory') {

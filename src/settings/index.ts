@@ -39,6 +39,7 @@ export {
   describeSettings,
   hasStoredSettings,
   loadSettings,
+  withoutSecrets,
   type DescribedSetting,
   type LoadedSettings,
   type LoadResult,

@@ -124,7 +124,7 @@ class Collector {
       );
     } else if (name.startsWith('encryption.') && KEY_AS_WORD.test(String(value))) {
       this.problems.push(
-        `${name} (${source}): the value contains a key, and settings are logged; put the key in a file`,
+        `${name} (${source}): the value contains a key, but settings aren't secret; put the key in a file`,
       );
     } else this.given.set(name, { value: this.resolvePaths(name, value, origin), origin, source });
   }
@@ -402,6 +402,12 @@ function originsOf(collector: Collector): ReadonlyMap<SettingName, SettingOrigin
 function suggestion(name: string): string {
   const near = nearestName(name, SETTING_NAMES);
   return near === null ? `; valid settings are ${SETTING_NAMES.join(', ')}` : `; did you mean ${near}?`;
+}
+
+/** The settings for the log and for support bundles. The key command is hidden, because it may contain credentials. */
+export function withoutSecrets(settings: NodeSettings): NodeSettings {
+  const { encryption } = settings;
+  return { ...settings, encryption: { ...encryption, keyCommand: encryption.keyCommand && '(redacted)' } };
 }
 
 export interface DescribedSetting {

@@ -97,6 +97,8 @@ export async function repairLevelStore(store: string): Promise<void> {
     await removeCopies(store);
     throw Object.assign(new Error(`${store} is corrupt and can't be repaired`), { code: 'CORRUPT' });
   }
+  // LevelDB archives the files that it has replaced. A key change wouldn't rewrite them.
+  await rm(path.join(copy, 'lost'), REMOVE_RECURSIVELY);
   await promisify(syncDirectory)(copy);
   await rm(damaged, REMOVE_RECURSIVELY);
   // The store's lock isn't held, so another process may have repaired and opened the store in the meantime.

@@ -13,8 +13,8 @@
  *      marks or by detecting the same corruption again.
  *   6. Create the journal and watermark files if necessary. Creating them earlier would hide that they were missing.
  *
- * With a new encryption key, the key is stored before step 5, which then rewrites every record, and step 6 replaces the
- * journal (docs/decisions/0152-encryption-at-rest.md).
+ * With a new encryption key, the key is stored before step 5, which then rewrites every record, and the journal is
+ * zeroed after step 6 (docs/decisions/0152-encryption-at-rest.md).
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';
 import type {
@@ -112,6 +112,7 @@ class Opening {
       (next) => files.syncDirectory(parent, next),
     ];
     const removeOldState: Step[] = [
+      (next) => this.wipeJournal(next),
       (next) => this.state.compact(next),
       (next) => files.removeDirectory(`${logDirectory}/state.damaged`, next),
     ];
@@ -231,8 +232,7 @@ class Opening {
 
   private startLog(done: Done): void {
     const { deps, state, generations, runs, recovery, bootId, closers, keyring } = this;
-    const header = keyring?.isChanging ? null : this.journalFound.header;
-    const journal = (this.journal = new Journal(deps, header, keyring?.data ?? null));
+    const journal = (this.journal = new Journal(deps, this.journalFound.header, keyring?.data ?? null));
     const close = closeAll.bind(null, closers);
     this.log = new NodeLogStore(
       { ...deps, journal, state, generations, runs, bootId, keyring, close },
@@ -240,6 +240,17 @@ class Opening {
     );
     closers.push(journal.close.bind(journal), this.log.stopWriting.bind(this.log));
     this.log.start(done);
+  }
+
+  /** The journal is overwritten in place, because a full disk has no space for a second one. */
+  private wipeJournal(done: Done): void {
+    const { journal, log } = this;
+    if (this.journalFound.header === null) return done(null);
+    journal.isSuspended = true;
+    runSteps([(next) => log.syncWatermark(next), (next) => journal.wipe(next)], (error) => {
+      journal.isSuspended = false;
+      done(error);
+    });
   }
 
   private openWatermark(done: Done): void {

@@ -21,7 +21,8 @@ let nodes: ServerNode[];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  nodes = await createNodes(sandbox, 3);
+  const keyCommand = `"${process.execPath}" -p "'a'.repeat(64)" secret-token`;
+  nodes = await createNodes(sandbox, 3, ['--encryption-key-command', keyCommand]);
   await startCluster(sandbox, nodes, 3);
 });
 afterAll(() => sandbox.close());
@@ -153,7 +154,7 @@ it('a support bundle covers all nodes, or the remaining ones without a majority'
   expect(whole.get('node-2/log.jsonl')).toContain('"event":"starting"');
   expect(whole.get('node-3/metrics.txt')).toContain('quorate_raft_led_groups');
   expect(whole.get('node-3/node.json')).toContain('"logKeys": "hide"');
-  expect([...whole.values()].join()).not.toMatch(/secret-(key|value)/);
+  expect([...whole.values()].join()).not.toMatch(/secret-(key|value|token)/);
 
   await Promise.all(nodes.slice(1).map((node) => node.kill()));
   // Calls that need a majority may take all of this time.

@@ -78,3 +78,21 @@ test.each(['journal', 'entry', 'checkpoints'])(
     expect(world.contents(keys)).toBe(contents);
   },
 );
+
+test('a removed node that rejoins with a master key gets rid of its plaintext', () => {
+  const world = new PlainWorld(2, 1, { nodes: 4, checkpointEntries: 16 });
+  for (let i = 0; i < 60; i++) world.fill(`marker-${i}-`, 1);
+  const machine = world.machineOf(2);
+  expect(machine.disk.filesBelow('/data/checkpoints')).not.toEqual([]);
+  world.cluster.crash(machine, 'kill');
+  world.run(5_000);
+  world.manage({ action: 'remove', node: 2 });
+  world.settle(({ nodes }) => nodes[1]?.state === 'removed');
+  world.cluster.start(machine);
+  world.until('rejected', 30_000, () => (machine.life === null ? null : 'it is running'));
+  world.cluster.failure = null;
+  const settings = { ...machine.settings, rejoinIfRemoved: true };
+  world.cluster.start(Object.assign(machine, { settings, nodeId: 0, masterKeys: [1] }));
+  world.until('encrypted', 60_000, () => world.cluster.failure ?? (isFinished(machine) ? null : 'not yet'));
+  expect(contentsOf(machine.disk).includes('marker')).toBe(false);
+});

@@ -390,6 +390,13 @@ test('E84 the next start deletes files that a crash left from removed replicas, 
   expect(left).toEqual([bornAgain, seated, GROUP + 3]);
 });
 
+test("a new log in an old directory deletes a retired shard's checkpoints, which would block a key change", () => {
+  const node = new LifecycleUnderTest();
+  for (const group of [2, 3]) writeCheckpoint(node.checkpoints, group);
+  node.lifecycle.removeLeftovers({ ...EMPTY_META, nextShardId: 3 }, 1);
+  expect([...node.checkpoints.files.keys()].map((key) => Number.parseInt(key))).toEqual([3]);
+});
+
 test('E119 a lost report is repeated until the meta group knows the change, even by a later leader', () => {
   const configuration = makeConfiguration([1, 2, 3], { version: 4, learners: [5] });
   const nodes = [new LifecycleUnderTest(3), new LifecycleUnderTest(3)];

@@ -170,6 +170,17 @@ describe('the log', () => {
     ]);
   });
 
+  it('opens with a new key, and clears its journal, without space for a second journal', () => {
+    const world = worldWith();
+    makeNode(world);
+    const hasPlaintext = (): boolean => Buffer.from(world.disk.fileBytes(JOURNAL) ?? []).includes('entry 5');
+    expect(hasPlaintext()).toBe(true);
+    world.masterKeys = [1];
+    world.disk.roomBytes = world.logSizes.journalBytes - 1;
+    expect(groupOf(world.reopen(), 1)).toMatchObject({ lastIndex: 5, suspect: null });
+    expect(hasPlaintext()).toBe(false);
+  });
+
   it('repairs either copy of the data keys', () => {
     const { world } = encryptedNode();
     for (const at of [5, 4096 + 50, 50]) {
