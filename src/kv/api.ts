@@ -262,6 +262,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /**
    * Empties the table and releases its point-in-time views. This must be done explicitly, because the table's memory
    * comes from a pool that all tables share. A snapshot that is still being read then reports that it is incomplete.
+   * A snapshot that is being loaded is discarded.
    */
   close(): void;
   /** Whether `maintain` has started compacting the table and hasn't finished. */

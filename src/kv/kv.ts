@@ -133,6 +133,7 @@ class ShardKv implements Kv, LocalState {
   changeCount = 0;
   /** Databases replaced by a loaded snapshot, kept while their frozen views are still being read. */
   private replaced: Databases[] = [];
+  private loading: KvSnapshotLoader | null = null;
 
   constructor(options: KvOptions) {
     const { hashSeed, firstSlot, lastSlot, valueBytesMax, versions = KNOWN_VERSIONS } = options;
@@ -716,6 +717,7 @@ class ShardKv implements Kv, LocalState {
   }
 
   close(): void {
+    this.loading?.cancel();
     this.dropWork(this.state);
     this.state.databases.close();
     for (const databases of this.replaced) databases.close();
@@ -779,13 +781,14 @@ class ShardKv implements Kv, LocalState {
 
   loader(): SnapshotLoader {
     const install = (state: ShardState): void => {
+      this.loading = null;
       this.replaceState(state);
       state.feed = this.feed;
       this.feed.restartAt(0, 0, state.lastVersion);
       this.setEviction(this.policy, this.evictionSeed);
       this.hashHistory.clear();
     };
-    return new KvSnapshotLoader(this.versions, install, this.state.cold, this.state.limits);
+    return (this.loading = new KvSnapshotLoader(this.versions, install, this.state.cold, this.state.limits));
   }
 
   /** Checks the whole entry, then advances the shard's time. Returns false, and changes nothing, when it is malformed. */

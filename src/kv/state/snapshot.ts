@@ -73,7 +73,7 @@ import {
 } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item, STRING_TYPE } from '../table/item.js';
-import { zeroFreedBuffers } from '../table/freed-buffers.js';
+import { freeBuffer, zeroFreedBuffers } from '../table/freed-buffers.js';
 import { emptyRecordView, reclaimPages, type RecordView } from '../table/pages.js';
 import { Forest, ForestWalk, Tree } from '../table/tree.js';
 import { PACKED_BYTES_MAX } from '../types/records.js';
@@ -235,6 +235,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   protected state: ShardState | null = null;
   protected expected: ExpectedEnd = NOTHING;
   private coldItemCount = 0;
+  private isCanceled = false;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly item = new Item();
   /**
@@ -257,7 +258,14 @@ export class KvSnapshotLoader implements SnapshotLoader {
     return this.state?.databases.tier?.deps.store.mustWait(resume) ?? false;
   }
 
+  /** Frees what was loaded, and ignores the rest of the snapshot. */
+  cancel(): void {
+    this.isCanceled = true;
+    this.drop();
+  }
+
   push(chunk: Uint8Array): void {
+    if (this.isCanceled) return;
     try {
       this.read(chunk);
     } catch (error) {
@@ -268,6 +276,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   drop(): void {
     this.partial?.forest.release();
+    if (this.longString !== null) freeBuffer(this.longString.w.view());
     this.partial = this.longString = null;
     this.state?.databases.clear(); // frees the shared memory of what was built so far
     this.state?.rules.releaseIndexes();
@@ -336,6 +345,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   finish(): void {
     const { state } = this;
+    if (this.isCanceled) return;
     if (state === null) throw new RangeError('snapshot: empty');
     try {
       this.check(state);

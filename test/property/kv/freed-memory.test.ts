@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, copyBytes, Prng } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
+import type { KvSnapshotLoader } from '../../../src/kv/state/snapshot.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from '../../../src/kv/table/arenas.js';
 import { Block } from '../../../src/kv/table/blocks.js';
 import { freeBuffer, holdBuffer, zeroFreedBuffers } from '../../../src/kv/table/freed-buffers.js';
@@ -242,6 +243,39 @@ test('a snapshot keeps a string that is extended in place and then deleted', () 
   const copy = loadedFrom(restOf(source, 4096));
   expect(copy.stateHash()).toBe(hash);
   copy.close();
+  expect(markersInMemory()).toEqual([]);
+});
+
+test('a shard that is closed at any point of loading a snapshot keeps none of it', () => {
+  const original = createPausingKv();
+  applyEagerly(
+    original,
+    cmd.set('a', marked(100)),
+    cmd.set('b', marked(20_000)),
+    command(`rpush c ${marked(5000)} ${marked(5000)}`),
+  );
+  const chunks = chunksOf(original, 100);
+  original.close();
+  for (let count = 0; count <= chunks.length; count++) {
+    const kv = createPausingKv();
+    const loader = kv.loader();
+    for (const chunk of chunks.slice(0, count)) loader.push(chunk);
+    kv.close();
+    expect(markersInMemory()).toEqual([]);
+    for (const chunk of chunks.slice(count)) loader.push(chunk);
+    loader.finish();
+    expect(markersInMemory()).toEqual([]);
+  }
+});
+
+test('a long string that was only partly loaded is zeroed', () => {
+  const kv = createPausingKv();
+  const value = marked(LONG);
+  applyEagerly(kv, cmd.set('k', value));
+  const loader = kv.loader() as KvSnapshotLoader;
+  for (const chunk of chunksOf(kv, 100_000).slice(0, -1)) loader.push(chunk);
+  buffers.add(loader['longString']!.w.buffer.buffer);
+  kv.close();
   expect(markersInMemory()).toEqual([]);
 });
 
