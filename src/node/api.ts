@@ -15,6 +15,11 @@ export interface Node {
   start(done: (error: Error | null) => void): void;
   /** Shuts down gracefully: transfers leadership, replies to pending commands, and closes everything. */
   stop(done: () => void): void;
+  /**
+   * Returns the shards' memory to the process's pool, which the garbage collector can't do. Call it if the process
+   * outlives the node, once none of the node's code can run anymore.
+   */
+  freeTables(): void;
   status(): NodeStatus;
   /** The change feed of the group's local replica, for readers in this process. Null if there is no local replica. */
   feed(group: GroupId): ChangeSubscriptions | null;

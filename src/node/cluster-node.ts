@@ -117,6 +117,7 @@ export class ClusterNode {
   isLoading = true;
   private readonly dispatcher: Dispatcher;
   private readonly forwardServer: ForwardServer;
+  private readonly sources: ResultSources;
   private readonly listeners: Listeners;
   private readonly monitoring: MonitoringParts;
   private readonly peerEvents: PeerEvents;
@@ -177,7 +178,7 @@ export class ClusterNode {
     this.served = membership.served;
 
     const { clientMemory } = ports;
-    const sources = new ResultSources({
+    this.sources = new ResultSources({
       nodeId,
       bootNumber,
       memory: clientMemory,
@@ -189,7 +190,7 @@ export class ClusterNode {
     const observers = new KeyObservers();
     const replicas = (this.replicas = createReplicas(context, {
       options,
-      streams: sources,
+      streams: this.sources,
       served: this.served,
       observers,
       onClusterLost: options.onClusterLost,
@@ -217,7 +218,7 @@ export class ClusterNode {
       directory,
       tracer,
       writeRejection,
-      sources,
+      sources: this.sources,
       input: ports.input,
       memory: clientMemory,
       logger: ports.logger,
@@ -474,6 +475,11 @@ export class ClusterNode {
     this.forwardServer.stop();
     this.host.stop();
     this.shutdown.closeClients(() => this.options.ports.peers.stop(done));
+  }
+
+  freeTables(): void {
+    this.sources.stop();
+    this.replicas.loader.closeAll();
   }
 
   /** Called when disk space is low. A checkpoint frees space, because the log before it can be deleted. */

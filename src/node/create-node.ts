@@ -267,6 +267,10 @@ class QuorateNode implements Node {
     this.access.control.audit.flush(() => waiters.forEach((done) => done()));
   }
 
+  freeTables(): void {
+    this.clusterNode?.freeTables();
+  }
+
   status(): NodeStatus {
     const status =
       this.clusterNode === null ? waitingStatus(this.settings) : clusterNodeStatus(this.clusterNode);

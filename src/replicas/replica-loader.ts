@@ -55,6 +55,8 @@ export interface ReplicaLoaderDeps {
 
 export class ReplicaLoader {
   private isStopped = false;
+  /** The state machines that the host doesn't have yet. */
+  private readonly loading = new Map<GroupId, Machine>();
 
   constructor(private readonly deps: ReplicaLoaderDeps) {}
 
@@ -80,10 +82,15 @@ export class ReplicaLoader {
 
   load(recovered: RecoveredGroup, done: () => void): void {
     const { host, view, checkpoints, createRaft, entropy, logger, settings } = this.deps;
-    const machineOf = (group: GroupId) => createStateMachine(group, this.deps);
+    const machineOf = (group: GroupId): Machine => {
+      const machine = createStateMachine(group, this.deps);
+      this.loading.set(group, machine);
+      return machine;
+    };
     const groupsHere = view.state.shards.length + 1;
     const deps = { host, checkpoints, createRaft, machineOf, entropy, logger, settings, groupsHere };
     recoverGroup({ ...deps, halt: this.deps.haltOf(recovered) }, recovered, () => {
+      this.loading.delete(recovered.group);
       // The map may have changed while the checkpoint was read.
       const replica = host.replica(recovered.group);
       if (replica !== null) this.resize(replica);
@@ -101,6 +108,13 @@ export class ReplicaLoader {
   stop(): void {
     this.isStopped = true;
     SHARED_ARENAS.growInBulk(false);
+  }
+
+  /** Frees the memory of all state machines. None of them may be used afterward. */
+  closeAll(): void {
+    this.stop();
+    for (const machine of this.loading.values()) machine.close?.();
+    for (const { machine } of this.deps.host.all()) machine.close?.();
   }
 
   /**

@@ -16,7 +16,7 @@ export function ignoreReusedMemory(): void {
 
 /** Frees the memory of closed tables, as a node's periodic maintenance would. */
 export function freeClosedTables(): void {
-  while (reclaimFreedMemory() || SHARED_FRAMES.reclaimRetired());
+  while (reclaimFreedMemory());
 }
 
 /**

@@ -779,7 +779,10 @@ export class CompactTable implements Table {
 export function reclaimFreedMemory(): boolean {
   for (let left = BACKGROUND_STEPS; left > 0; left--) {
     const hadWork =
-      zeroFreedBuffers(ZEROED_BYTES) || SHARED_ARENAS.reclaimRetired() || reclaimPages(RECLAIMED_BLOCKS);
+      zeroFreedBuffers(ZEROED_BYTES) ||
+      SHARED_ARENAS.reclaimRetired() ||
+      reclaimPages(RECLAIMED_BLOCKS) ||
+      SHARED_FRAMES.reclaimRetired();
     if (!hadWork) return false;
   }
   return true;

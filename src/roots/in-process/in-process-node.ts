@@ -23,6 +23,7 @@ import {
   type ErrorReason,
   type FatalReason,
 } from '../../base/index.js';
+import { reclaimFreedMemory } from '../../kv/index.js';
 import { createNode, type Node } from '../../node/index.js';
 import { type NodeStatus } from '../../membership/index.js';
 import type { Clock, LogFields, Logger, NodePorts } from '../../ports/index.js';
@@ -155,8 +156,20 @@ export class InProcessNode {
    */
   async kill(): Promise<void> {
     await this.life.end();
+    await this.freeMemory();
     this.onEnded(this.failure);
     await this.ended;
+  }
+
+  /** Also zeroes the memory, because the process may have no other node that would do so. */
+  private async freeMemory(): Promise<void> {
+    try {
+      this.node.freeTables();
+      while (reclaimFreedMemory()) await new Promise<void>((resolve) => systemTimers.soon(resolve));
+    } catch (error) {
+      // A bug that has stopped the node may have left a table inconsistent.
+      this.logger.warn('could not free the memory of a stopped node', { error: String(error) });
+    }
   }
 
   private fail(reason: FatalReason, message: string, cause?: unknown): void {

@@ -9,6 +9,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { TurnLoop } from '../../../src/host/turn-loop.js';
+import { SHARED_ARENAS, SHARED_FRAMES } from '../../../src/kv/table/arenas.js';
 import {
   startNode,
   type EmbeddedNode,
@@ -78,6 +79,20 @@ it('finishes the calls in flight before it stops', async () => {
   expect(await node.ended).toBeNull();
   await expect(node.client.get('count')).rejects.toMatchObject({ code: 'UNAVAILABLE' });
   expect(await (await start()).client.get('count', AS_STRING)).toBe('100');
+});
+
+it('frees and zeroes its tables when it stops', async () => {
+  const secret = 'a secret of a stopped node';
+  const isInTables = (): boolean =>
+    SHARED_ARENAS['arenas'].some(({ bytes }) => Buffer.from(bytes.buffer).includes(secret));
+  const framesBefore = SHARED_FRAMES.usedCount;
+  const node = await start();
+  await node.client.set('key', secret);
+  expect(isInTables()).toBe(true);
+  await node.stop();
+  expect(isInTables()).toBe(false);
+  expect(SHARED_FRAMES.usedCount).toBeLessThanOrEqual(framesBefore);
+  expect(await (await start()).client.get('key', AS_STRING)).toBe(secret);
 });
 
 it('rejects a data directory that is in use, even under another path, and does not disturb its node', async () => {

@@ -126,6 +126,8 @@ class FakeNode implements Node {
     return null;
   }
 
+  freeTables(): void {}
+
   status(): NodeStatus {
     const { founded, shards, index } = this.database;
     const replicas = Array.from({ length: shards + 1 }, (_, group) => ({
