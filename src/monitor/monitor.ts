@@ -30,6 +30,8 @@ import { linksOf, neededSlotsOf, ShardMeter, type ShardUsageDeps } from './shard
 import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
 
 const CALL_MS = 3000;
+/** A starting application waits for hot keys, and can do without those of a node that hangs. */
+const POPULAR_KEYS_MS = 1000;
 const POPULAR_KEYS_MAX = 1000;
 
 export type MonitorDeps = EventSenderDeps &
@@ -125,7 +127,7 @@ export class Monitor implements NodeService {
   }
 
   /** The cluster's most read keys with this prefix. The caller must check that its user may read the prefix. */
-  hotKeys(prefix: Uint8Array, limit: number, done: (keys: Uint8Array[]) => void): void {
+  hotKeys(prefix: Uint8Array, done: (keys: Uint8Array[]) => void): void {
     this.survey(
       'popularKeys',
       { prefix },
@@ -134,8 +136,9 @@ export class Monitor implements NodeService {
         const scores = replies.flatMap(({ keys }) =>
           keys.map(({ key, score }) => [decodeLatin1(key), score] as const),
         );
-        done(highestScores(scores, Math.min(limit, POPULAR_KEYS_MAX)).map(({ key }) => key));
+        done(highestScores(scores, POPULAR_KEYS_MAX).map(({ key }) => key));
       },
+      POPULAR_KEYS_MS,
     );
   }
 
@@ -222,6 +225,7 @@ export class Monitor implements NodeService {
     request: Request<M> | null,
     here: (done: (own: Response<M>) => void) => void,
     done: (all: Replies<Response<M>>) => void,
+    timeoutMs = CALL_MS,
   ): void {
     const { nodeId, view, calls, liveness } = this.deps;
     const others = view.state.nodes.filter(({ id, state }) => id !== nodeId && state !== 'removed');
@@ -229,7 +233,7 @@ export class Monitor implements NodeService {
     const ask = (node: NodeId, reply: (response: Response<M> | null) => void): void => {
       if (node === nodeId || request === null) here(reply);
       else if (!liveness.isAlive(node)) reply(null);
-      else calls.ask(node, method, request, CALL_MS, (_, response) => reply(response));
+      else calls.ask(node, method, request, timeoutMs, (_, response) => reply(response));
     };
     gather(nodes, ask, (responses) =>
       done({

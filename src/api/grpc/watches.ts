@@ -6,10 +6,12 @@ import { KeyUse } from '../../access/index.js';
 import {
   ByteWriter,
   copyBytes,
+  equalBytes,
   ShortBytesError,
   SLOT_COUNT,
   type GroupId,
   type MetricsRegistry,
+  type MonoMs,
   type Term,
 } from '../../base/index.js';
 import {
@@ -47,9 +49,12 @@ const CHANGES_UNREAD_MAX = 512;
 const READ_ALL_MS = 5000;
 /** Only this many bytes of a prefix are used to decide which watches to wake. */
 const HASHED_BYTES_MAX = 64;
-/** The maximum number of queries for hot keys in flight. Each one calls every node. */
+/** The maximum number of calls that wait for hot keys. */
 const HOT_KEY_QUERIES_MAX = 64;
+const HOT_KEY_PAUSE_MS = 20;
 const HIT_KEYS_MAX = 256;
+/** A watch's reports of hits are ignored if they are more frequent than this. */
+const HIT_REPORT_MS_MIN = 5000;
 
 const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
 const TOO_MANY: Rejection = {
@@ -63,7 +68,7 @@ const TOO_MANY_QUERIES: Rejection = {
 
 /** Tracks which keys are read most (docs/decisions/0157-sdk-prefetching.md). The keys don't include the prefix. */
 interface KeyUsage {
-  hotKeys(prefix: Uint8Array, limit: number, done: (keys: Uint8Array[]) => void): void;
+  hotKeys(prefix: Uint8Array, done: (keys: Uint8Array[]) => void): void;
   onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void;
 }
 
@@ -91,7 +96,8 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   private readonly unreadCounts = new Map<GroupId, number>();
   private readonly terms = new Map<GroupId, Term>();
   private cancelTimer: CancelTimer | null = null;
-  private hotKeyQueries = 0;
+  private hotKeyQueries: { call: WatchCall; prefix: Uint8Array; limit: number }[] = [];
+  private isListingHotKeys = false;
   private isStopped = false;
 
   constructor(
@@ -124,6 +130,7 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
 
   stop(): void {
     this.isStopped = true;
+    this.hotKeyQueries = [];
     for (const call of this.calls) call.end(STOPPING);
   }
 
@@ -154,11 +161,22 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   }
 
   listHotKeys(call: WatchCall, prefix: Uint8Array, limit: number): void {
-    if (this.hotKeyQueries === HOT_KEY_QUERIES_MAX) return call.end(TOO_MANY_QUERIES);
-    this.hotKeyQueries++;
-    this.deps.keyUsage().hotKeys(prefix, limit, (keys) => {
-      this.hotKeyQueries--;
-      call.sendHotKeys(keys);
+    if (this.hotKeyQueries.length === HOT_KEY_QUERIES_MAX) return call.end(TOO_MANY_QUERIES);
+    this.hotKeyQueries.push({ call, prefix, limit });
+    if (!this.isListingHotKeys) this.listNextPrefix();
+  }
+
+  /** Listing takes milliseconds on every node. Many at once would block them all long enough to cause elections. */
+  private listNextPrefix(): void {
+    const [first] = this.hotKeyQueries;
+    this.isListingHotKeys = first !== undefined;
+    if (first === undefined) return;
+    this.deps.keyUsage().hotKeys(first.prefix, (keys) => {
+      for (const query of this.hotKeyQueries.splice(0)) {
+        if (equalBytes(query.prefix, first.prefix)) query.call.sendHotKeys(keys.slice(0, query.limit));
+        else this.hotKeyQueries.push(query);
+      }
+      this.deps.timers.after(HOT_KEY_PAUSE_MS, () => this.listNextPrefix());
     });
   }
 
@@ -278,6 +296,7 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
   private readonly reads = new Map<number, WatchedShard>();
   private lastToken = 0;
   private responseBytes = 0;
+  private reportedAt: MonoMs = -Infinity;
   private isFull = false;
   private isOver = false;
   readonly correlationId: string;
@@ -348,8 +367,10 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     if (request.probe !== 0) this.shards?.probe(request.probe, request.probeShards);
     const prefix = this.filter?.prefixes[0];
     if (prefix === undefined || request.hitKeys.length === 0) return;
-    if (this.guard.charge(bytes.length, this.deps.clock.monoMs()) === null)
-      this.owner.onNearHits(prefix, request.hitKeys);
+    const nowMs = this.deps.clock.monoMs();
+    if (nowMs - this.reportedAt < HIT_REPORT_MS_MIN) return;
+    this.reportedAt = nowMs;
+    if (this.guard.charge(bytes.length, nowMs) === null) this.owner.onNearHits(prefix, request.hitKeys);
   }
 
   onDrain(): void {

@@ -227,7 +227,7 @@ export class NearCache implements WatchStreamOwner {
     if (found === 'unknown') return this.remove(copy);
     if (found === 'missing' || copy.changedVersion > found.version) return this.drop(key);
     copy.bytes = COPY_BYTES + found.bytes + 2 * (key + copy.markers.join()).length;
-    if (copy.bytes > this.options.bytesMax) return this.drop(key);
+    if (copy.bytes > this.options.bytesMax && copy.prefetch?.isWarming !== true) return this.drop(key);
     const old = this.copies.get(key);
     this.remove(old);
     if (copy.prefetch !== null) {

@@ -94,6 +94,8 @@ export class Prefetching {
 
   private enqueue(keys: unknown): void {
     const { waiting, related } = this;
+    // An async function is a mistake, but its rejection must not end the process.
+    if (keys instanceof Promise) keys.catch(() => undefined);
     if (!Array.isArray(keys)) throw invalidArgument('prefetch', keys, 'a function that returns an array');
     related.dropped += Math.max(0, keys.length - RELATED_KEYS_MAX);
     for (const key of keys.slice(0, RELATED_KEYS_MAX).map(readKey)) {

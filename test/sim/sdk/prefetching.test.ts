@@ -1,5 +1,6 @@
 /** Prefetching, warming and statistics, on real nodes in simulated time. */
 import { describe, expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
 import type { Namespace } from '../../../src/client/index.js';
 import { gate, playing } from '../worlds/cache-world.js';
 
@@ -128,6 +129,14 @@ describe('prefetching related keys', () => {
       expect(failed.sort()).toEqual(['0', '1', 'list']);
       expect(rows.stats()).toMatchObject({ misses: 0, prefetched: { fetched: 0, errors: 3 } });
 
+      const mistaken = cache.namespace('async', {
+        near: true,
+        prefetch: () => Promise.reject(new Error('late')) as never,
+      });
+      await mistaken.getOrLoad(0, () => 'loaded');
+      await world.sleep(100);
+      expect(mistaken.stats().prefetched.errors).toBe(1);
+
       expect(() => cache.namespace('rows', { near: true, prefetch: next })).toThrow('different options');
       expect(() => cache.namespace('far', { prefetch: next })).toThrow('near');
       await expect(cache.namespace('far').warmNear()).rejects.toThrow('near');
@@ -184,6 +193,24 @@ describe('warming a near cache', () => {
       },
       { shards: 1 },
     ),
+  );
+
+  test(
+    'does not wait long for a node that hangs, and counts a value that is larger than the cache',
+    playing(async (cache, world) => {
+      const rows = cache.namespace('rows', { near: { bytesMax: '4kb' } });
+      await fill(rows, 1, 'x'.repeat(5000));
+      await world.sleep(1000);
+      await rows.get(0);
+      expect([await rows.warmNear(), rows.stats().warmed.dropped]).toEqual([0, 1]);
+      const empty = cache.namespace('empty', { near: true });
+      await empty.warmNear();
+      const unwatched = world.cluster.machines.find(
+        ({ life }) => life?.metrics.gaugeValues('watches')[0] === 0,
+      );
+      world.cluster.pause(must(unwatched, 'a node without watches'));
+      expect(await empty.warmNear({ deadline: '2s' })).toBe(0);
+    }),
   );
 
   test(

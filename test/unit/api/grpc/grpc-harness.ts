@@ -154,9 +154,10 @@ export class GrpcHarness {
   readonly log: unknown[] = [];
   /** Whether every operation counts as slow, and the operations that were logged as slow. */
   isSlow = false;
+  readonly slowOperations: string[] = [];
   /** The callbacks of the queries for hot keys. */
   readonly hotKeyQueries: ((keys: Uint8Array[]) => void)[] = [];
-  readonly slowOperations: string[] = [];
+  nearHits = 0;
   /** The longest duration of an operation so far. */
   longestMs = 0;
   scriptsEnabled = true;
@@ -175,8 +176,8 @@ export class GrpcHarness {
       scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
       keyUsage: () => ({
-        hotKeys: (_prefix, _limit, done) => void this.hotKeyQueries.push(done),
-        onNearHits: () => undefined,
+        hotKeys: (_prefix, done) => void this.hotKeyQueries.push(done),
+        onNearHits: (_prefix, keys) => void (this.nearHits += keys.length),
       }),
       slowLog: {
         isSlow: (durationMs) => {

@@ -106,18 +106,31 @@ it('rejects requests that it cannot serve, and ends when the node stops', () => 
   expect([stream.ended?.failure?.code, codeOf({ keys: [KEY] })]).toEqual(['UNAVAILABLE', 'UNAVAILABLE']);
 });
 
-it('limits the queries for hot keys, and lists none once the permission is revoked', () => {
+it('lists hot keys for one prefix at a time, and none once the permission is revoked', () => {
   const harness = new GrpcHarness();
   const ask = (prefixes = [KEY]) => open(harness, { prefixes, keys: [KEY], hotKeysLimit: 1 }).stream;
   expect(ask([]).ended?.failure?.code).toBe('INVALID_ARGUMENT');
-  const streams = Array.from({ length: 64 }, () => ask());
+  const streams = Array.from({ length: 64 }, (_, i) => ask([utf8(`own:${i % 2}`)]));
   expect(ask().ended?.failure?.code).toBe('OVERLOADED');
-  harness.hotKeyQueries[0]?.([KEY]);
+  expect(harness.hotKeyQueries).toHaveLength(1);
+  harness.hotKeyQueries[0]?.([KEY, KEY]);
+  harness.time.advance(20);
+  expect(harness.hotKeyQueries).toHaveLength(2);
   expect(ask().ended).toBeNull();
   harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['+get', '%W~*'] }], roles: [] });
   harness.hotKeyQueries[1]?.([KEY]);
   const listed = streams.map(
     ({ writes }) => writes.flatMap((bytes) => WATCH_RESPONSE.decode(bytes).hotKeys).length,
   );
-  expect(listed.slice(0, 2)).toEqual([1, 0]);
+  expect(listed.slice(0, 4)).toEqual([1, 0, 1, 0]);
+});
+
+it('limits the size and frequency of the reports of hits', () => {
+  const harness = new GrpcHarness();
+  const { send } = open(harness, { prefixes: [KEY] });
+  for (let i = 0; i < 10; i++) {
+    send({ hitKeys: Array.from({ length: 300 }, () => KEY) });
+    harness.time.advance(1000);
+  }
+  expect(harness.nearHits).toBe(2 * 256);
 });
