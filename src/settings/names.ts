@@ -264,7 +264,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a sixth with --storage memory)",
   ),
   'memory.maxItems': isCommon('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
-  'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed; 0 keeps no changes"),
+  'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed"),
   'feed.eventsMax': tuning('integer', 'COUNT', "maximum number of changes in each shard's change feed"),
   'disk.reserveRatio': tuning(
     'number',

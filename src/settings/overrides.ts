@@ -28,8 +28,9 @@ export const OVERRIDE_RANGES = {
   'limits.requestTimeoutMs': [100, 600_000],
   'limits.grpcConnectionsMax': [16, 10_000_000],
   'limits.grpcStreamsMax': [16, 65_536],
-  'limits.grpcMessageBytesMax': [4 * MIB, GIB],
-  'raft.diskStallMs': [100, 600_000],
+  // The SDK sends messages of up to 16 MiB, and one that is too large ends the stream that all its calls share.
+  'limits.grpcMessageBytesMax': [16 * MIB, GIB],
+  'raft.diskStallMs': [1000, 600_000],
   'disk.reserveRatio': [0, 0.5],
   'disk.reserveBytes': [0, 1024 * GIB],
   'log.checkpointBytes': [4 * KIB, 1024 * GIB],
@@ -37,8 +38,9 @@ export const OVERRIDE_RANGES = {
   'log.checkpointIntervalMs': [0, 30 * 86_400_000],
   'log.bytesMax': [64 * KIB, 1024 * GIB],
   'snapshot.bytesPerSecondMax': [64 * KIB, 64 * GIB],
-  'feed.bytesMax': [0, GIB],
-  'feed.eventsMax': [0, 16_777_216],
+  // Without a feed, even connected watchers and subscribers would miss every change.
+  'feed.bytesMax': [64 * KIB, GIB],
+  'feed.eventsMax': [1024, 16_777_216],
   'shutdown.timeoutMs': [0, 3_600_000],
   'shutdown.waitForQuorum': null,
   'tracing.sampleRatio': [0, 1],
@@ -54,6 +56,9 @@ export function isOverrideName(name: string): name is OverrideName {
 
 const NOTES: Partial<Record<OverrideName, string>> = {
   'limits.inflightBytesMax': "; a node's memory.max may allow less",
+  'feed.bytesMax': "; a node's memory.max may allow less",
+  'raft.diskStallMs':
+    "; it can only raise a node's own value, because a low value on all nodes could leave no leader to undo it",
   'shutdown.timeoutMs':
     "; it can only lower a node's own value, which determines when the node's supervisor or service manager kills it",
 };
@@ -134,6 +139,7 @@ export function applyOverrides(settings: NodeSettings, own: NodeSettings, stored
     values[field] = overrideIn(stored, name) ?? settingOf(own, name);
   }
   settings.shutdown.timeoutMs = Math.min(settings.shutdown.timeoutMs, own.shutdown.timeoutMs);
+  settings.raft.diskStallMs = Math.max(settings.raft.diskStallMs, own.raft.diskStallMs);
 }
 
 /** Returns why this change contradicts another limit on a node with the settings `own`, or null if it doesn't. */

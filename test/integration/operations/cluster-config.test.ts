@@ -44,7 +44,7 @@ describe('quorate config', () => {
 
   beforeAll(async () => {
     sandbox = new Sandbox();
-    nodes = await createNodes(sandbox, 3, ['--memory-max', '64mb']);
+    nodes = await createNodes(sandbox, 3, ['--memory-max', '64mb', '--limits-grpc-message-bytes-max', '4mb']);
     await startCluster(sandbox, nodes, 4);
     clients = await Promise.all(nodes.map((node) => RespClient.connect(node.resp)));
   });
@@ -136,7 +136,6 @@ describe('quorate config', () => {
     expect(session.remoteSettings.maxConcurrentStreams).toBe(256);
     await set('grpcStreamsMax', '16');
     await set('valueBytesMax', '1kb');
-    await set('grpcMessageBytesMax', '4mb');
     const cache = await connect({ endpoints: [node.grpc], deadline: 30_000 });
     onTestFinished(() => cache.close());
     const medium = 'v'.repeat(2000);
@@ -155,7 +154,7 @@ describe('quorate config', () => {
     await expect(cache.set('big', medium)).rejects.toMatchObject({ code: 'TOO_LARGE' });
     expect(await put()).toBe(413);
 
-    await set('grpcMessageBytesMax', 'node');
+    await set('grpcMessageBytesMax', '16mb');
     await set('valueBytesMax', '5mb');
     await untilValueLimit(5 * 2 ** 20);
     expect(await put()).toBeLessThan(300);
@@ -166,7 +165,7 @@ describe('quorate config', () => {
     const lowest = {
       valueBytesMax: '1kb',
       commandBytesMax: '1mb',
-      grpcMessageBytesMax: '4mb',
+      grpcMessageBytesMax: 'node',
       outputBytesMax: '16mb',
       inflightBytesMax: '1mb',
       grpcConnectionsMax: '16',
@@ -179,7 +178,7 @@ describe('quorate config', () => {
     ).toMatchObject({ code: 0 });
     expect(await client.call('DEL', 'big')).toBe(1);
     await until(() => session.remoteSettings.maxConcurrentStreams === 16, 'the client has the stream limit');
-    const sockets = Array.from({ length: 16 }, () =>
+    const sockets = Array.from({ length: 20 }, () =>
       net.connect(node.ports.grpc, '127.0.0.1').on('error', () => undefined),
     );
     await until(
@@ -193,6 +192,15 @@ describe('quorate config', () => {
     for (const name of Object.keys(lowest).reverse())
       expect((await config(1, 'reset', `limits.${name}`)).code).toBe(0);
     await untilValueLimit(12 * 2 ** 20);
+  });
+
+  it('accepts a local CLI while a lowered connection limit is exceeded', async () => {
+    const sessions = Array.from({ length: 24 }, () => http2.connect(`http://${nodes[2]?.grpc}`));
+    onTestFinished(() => sessions.forEach((session) => session.destroy()));
+    await Promise.all(sessions.map((session) => once(session, 'remoteSettings')));
+    expect((await config(2, 'set', 'limits.grpcConnectionsMax', '16')).code).toBe(0);
+    for (let i = 0; i < 5; i++) expect((await rowOf(2, 'limits.grpcConnectionsMax')).value).toBe('16');
+    expect((await config(2, 'reset', 'limits.grpcConnectionsMax')).code).toBe(0);
   });
 
   it('a budget smaller than an item rejects that item, and accepts smaller ones', async () => {

@@ -123,12 +123,18 @@ test('the thresholds for a stalled disk and a silent node change', () => {
   }
 });
 
-test('a disk reserve that rejects all writes can be lowered again', () => {
+test('a disk reserve that rejects all writes can be lowered again, even after a restart', () => {
   const world = new ReshardingWorld(1, 6);
   set(world, 'disk.reserveBytes', '1tb');
   expect(world.ask(['SET', 'a', '1']).join()).toMatch(/disk/i);
+  for (const machine of world.three) world.cluster.crash(machine, 'kill');
+  for (const machine of world.three) world.cluster.start(machine);
+  world.run(5000);
   set(world, 'disk.reserveBytes', 'node');
   expect(world.ask(['SET', 'a', '1']).join()).toContain('OK');
+  const [reserve = 0] = world.metric('disk_reserve_bytes');
+  set(world, 'disk.reserveRatio', '0.5');
+  expect(world.metric('disk_reserve_bytes')[0]).toBeGreaterThan(reserve);
 });
 
 test.each([
@@ -148,4 +154,94 @@ test.each([
   expect(written()).toBe(0);
   set(world, name, value);
   expect(written()).toBeGreaterThan(0);
+});
+
+test('the change feeds of running replicas grow and shrink', () => {
+  const world = new ReshardingWorld(1, 8, undefined, { nodes: 1, feed: { bytesMax: 0, eventsMax: 0 } });
+  set(world, 'feed.bytesMax', '1mb');
+  set(world, 'feed.eventsMax', '2500');
+  world.fillMany('k', 2600, 1);
+  expect(world.metric('feed_window_events')).toEqual([2500]);
+  set(world, 'feed.bytesMax', '64kb');
+  expect(world.metric('feed_window_events')).toEqual([2048]);
+});
+
+test('the rate of a snapshot and the log that is kept for it change while it is sent', async () => {
+  const world = new ReshardingWorld(1, 9);
+  const behind = world.three[2];
+  const total = (name: string): number => world.metric(name).reduce((sum, value) => sum + value);
+  const write = async (prefix: string, valueBytes: number): Promise<void> => {
+    for (let i = 0; i < 4; i++) {
+      world.fill(prefix + i, 10, valueBytes);
+      await world.quorate('shard checkpoint all');
+    }
+  };
+  set(world, 'snapshot.bytesPerSecondMax', '64kb');
+  set(world, 'log.bytesMax', '1gb');
+  world.cluster.crash(behind, 'kill');
+  world.run(6000);
+  await write('a', 100_000);
+  world.cluster.start(behind);
+  world.run(3000);
+  const failed = total('snapshots_failed_total');
+  await write('b', 10_000);
+  expect(total('snapshots_failed_total')).toBe(failed);
+  set(world, 'log.bytesMax', '64kb');
+  await write('c', 10);
+  expect(total('snapshots_failed_total')).toBeGreaterThan(failed);
+  expect(world.metric('snapshot_stream_bytes_total')[2]).toBeLessThan(4e6);
+  set(world, 'snapshot.bytesPerSecondMax', '64mb');
+  world.run(3000);
+  expect(world.metric('snapshot_stream_bytes_total')[2]).toBeGreaterThan(4e6);
+});
+
+test.each([
+  ['shutdown.timeoutMs', '1s'],
+  ['shutdown.waitForQuorum', 'false'],
+])('%s ends a shutdown that is waiting for a quorum', (name, value) => {
+  const world = new ReshardingWorld(1, 10);
+  const [, stopping, down] = world.three;
+  world.cluster.crash(down, 'kill');
+  world.run(3000);
+  world.cluster.stop(stopping, () => undefined);
+  world.run(5000);
+  expect(stopping.life === null).toBe(false);
+  set(world, name, value);
+  world.run(5000);
+  expect(stopping.life === null).toBe(true);
+});
+
+test('the limits on commands and unread replies change for open connections', () => {
+  const world = new ReshardingWorld(1, 11);
+  const [first] = world.three;
+  const [client, stalled] = [connect(world, first), connect(world, first)];
+  const value = VALUE.repeat(300);
+  set(world, 'limits.valueBytesMax', '1mb');
+  expect(client.ask(`MSET a ${value} b ${value}`)).toEqual(['OK']);
+  set(world, 'limits.commandBytesMax', '1mb');
+  expect(client.ask(`MSET a ${value} b ${value}`).join()).toContain('command is longer than 1048576');
+
+  stalled.stream.pause();
+  for (const [limit, cutOffs] of [
+    ['8mb', 0],
+    ['1kb', 1],
+  ] as const) {
+    set(world, 'limits.outputSoftBytesMax', limit);
+    stalled.send('GET a', 'GET b');
+    world.run(15_000);
+    expect(world.metric('connections_cut_off_total')[0]).toBe(cutOffs);
+  }
+});
+
+test.each([
+  ['node', 4],
+  ['1mb', 2],
+])('with limits.inflightBytesMax at %s, a node forwards %i large writes at a time', (limit, count) => {
+  const world = new ReshardingWorld(1, 12);
+  set(world, 'limits.inflightBytesMax', limit);
+  const follower = world.three.find((machine) => machine !== world.leaderOf(1)) as Machine;
+  for (const { disk } of world.three) disk.slowSyncFactor = 1e9;
+  for (let i = 0; i < 4; i++) connect(world, follower).send(`SET a ${VALUE.repeat(300)}`);
+  world.run(500);
+  expect(follower.life?.metrics.gaugeValues('forward_pending')).toEqual([count]);
 });

@@ -59,10 +59,12 @@ function setUp(options: Partial<TracerOptions> = {}) {
 }
 
 describe('sampling', () => {
-  it('uses a changed ratio from the next request on', () => {
+  it('uses a changed ratio or rate limit from the next request on', () => {
     const { send, settings } = setUp();
     settings.sampleRatio = 1;
     expect(send(10)).toBe(10);
+    settings.requestsPerSecondMax = 3;
+    expect(send(10)).toBe(3);
   });
 
   it('follows the ratio', () => {

@@ -34,6 +34,9 @@ it('accepts only values that the schema accepts, and returns to the own value af
 it.each([
   ['a value that only another version accepts', {}, 'limits.valueBytesMax', '1tb'],
   ['a longer shutdown than the supervisor waits for', {}, 'shutdown.timeoutMs', '60000'],
+  ['a stall limit that the disk may never meet', { raft: { diskStallMs: 5000 } }, 'raft.diskStallMs', '1000'],
+  ["a message limit below the SDK's", {}, 'limits.grpcMessageBytesMax', '15mb'],
+  ['a feed without events', {}, 'feed.eventsMax', '0'],
   ['any override in recovery mode', { auth: { recovery: true } }, 'limits.grpcConnectionsMax', '16'],
 ])('ignores %s', (_, given, name, value) => {
   const own = nodeSettingsSchema.parse(given);

@@ -57,8 +57,9 @@ class World {
   readonly budget = new InputBudget(Infinity, () => undefined);
   closedCount = 0;
   port = 0;
+  readonly limits = { grpcStreamsMax: 256, grpcMessageBytesMax: 256 * KIB, outputBytesMax: 32 * 1024 * KIB };
   readonly server = new GrpcServer(new Map([['/echo', (call) => this.echo(call)], ...reflectionMethods()]), {
-    limits: { grpcStreamsMax: 256, grpcMessageBytesMax: 256 * KIB, outputBytesMax: 32 * 1024 * KIB },
+    limits: this.limits,
     input: this.budget,
     onCutOff: (reason) => this.cutOffs.push(reason),
   });
@@ -124,6 +125,22 @@ async function send(peer: RawHttp2, ...frames: Buffer[]): Promise<void> {
 }
 
 describe('a call', () => {
+  it.each([
+    [KIB, 1024 * KIB],
+    [1024 * KIB, KIB],
+  ])('gets a large response after the output limit changes from %i to %i', async (before, after) => {
+    const world = await World.start();
+    world.limits.outputBytesMax = before;
+    const { stream, outcome } = world.call();
+    await until(() => world.calls.length === 1);
+    world.limits.outputBytesMax = after;
+    const [call] = world.calls as [ServerCall];
+    call.write(Buffer.alloc(100 * KIB));
+    expect(call.connection.caller.output?.fillRatio).toBe(call.queuedBytes / after);
+    stream.end();
+    expect([(await outcome).status, world.cutOffs]).toEqual(['0', []]);
+  });
+
   it.each([1, 11, 5000])('gets the same messages from frames of %i bytes', async (frameBytes) => {
     const request = Buffer.concat([0, 1, 300, 6000, 7].map((bytes) => framed(Buffer.alloc(bytes, 'abc'))));
     const { stream, outcome } = (await World.start()).call();
