@@ -243,6 +243,7 @@ export class ClusterNode {
       bus,
       checkpointStore,
       coldStore: options.cold.store,
+      releaseReceipts: () => gateway.connections.releaseReceipts(),
       writeRejection,
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,

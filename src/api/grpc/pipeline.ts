@@ -182,8 +182,11 @@ export class Pipeline
   private readonly shardOperations = new InFlightMap<number, ShardOperation | CommandCall>();
   /** The clients of the pending cross-shard operations (see `separateClient`). */
   private readonly separateClients = new Set<GatewayClient>();
-  /** The shards from which the client has received values that they store in its session. */
-  private readonly shardsWithKeptResults = new Set<number>();
+  /**
+   * How many releases the client may send to each shard. It gets one with each value that the shard stores in a session.
+   * Two are enough, for its current session and the previous one.
+   */
+  private readonly allowedReleases = new Map<number, number>();
   /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
   private readonly slowKeys = new InFlightMap<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
@@ -404,7 +407,9 @@ export class Pipeline
 
   /** Lets a shard drop the stored results that the client has received. If this fails, the next write does the same. */
   private release({ session, releaseShard, releaseBelow }: RequestHeader): void {
-    if (!this.shardsWithKeptResults.delete(releaseShard)) return;
+    const allowed = this.allowedReleases.get(releaseShard) ?? 0;
+    if (allowed === 0) return;
+    this.allowedReleases.set(releaseShard, allowed - 1);
     const { gateway, scratch } = this.deps;
     scratch.reset();
     encodeAcknowledge(scratch, session, releaseBelow, []);
@@ -723,7 +728,8 @@ export class Pipeline
       const rejection =
         lastPart > 0 ? null : admitResult(deps, this.guard.output, this.fillRatio, of, valueBytes);
       if (rejection !== null) outcome.reject(rejection);
-      else if (of === ResultOf.sessionWrite) this.shardsWithKeptResults.add(shard);
+      else if (of === ResultOf.sessionWrite)
+        this.allowedReleases.set(shard, Math.min(2, (this.allowedReleases.get(shard) ?? 0) + 1));
     }
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);

@@ -50,12 +50,13 @@ export class ClientSession {
     return (this.windows[queue] ??= new SequenceWindow(WINDOW));
   }
 
-  /** Counts the value of a write that has left its window. Returns true if the shard should now drop its results. */
-  onValue(queue: number, bytes: number): boolean {
+  /** Counts the value of a write that has left its window. Returns when the shard should drop its results, if at all. */
+  onValue(queue: number, bytes: number): 'now' | 'later' | null {
     const total = (this.resultBytes[queue] ?? 0) + bytes;
-    const isDue = total >= RELEASE_BYTES_MIN && this.windowOf(queue).lowest(0) === 0;
+    const isDue = total > 0 && this.windowOf(queue).lowest(0) === 0;
     this.resultBytes[queue] = isDue ? 0 : total;
-    return isDue;
+    if (!isDue) return null;
+    return total >= RELEASE_BYTES_MIN ? 'now' : 'later';
   }
 
   /** Whether the queue's shard recently had no capacity for this session. */
@@ -97,6 +98,11 @@ export class ClientSessions {
   /** Sequence numbers increase across all of the client's shards and sessions. */
   nextSequence(): number {
     return ++this.lastSequence;
+  }
+
+  /** No later write has a lower sequence number. */
+  get unusedSequence(): number {
+    return this.lastSequence + 1;
   }
 
   /** Whether the client should request a session now. */

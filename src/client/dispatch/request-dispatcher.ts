@@ -33,6 +33,7 @@ import {
   type ClientOperation,
 } from '../connections/operation.js';
 import { MapWatch, NO_SHARD, RouteTable } from '../connections/routing.js';
+import type { ClientSession } from './client-session.js';
 import {
   checkFitsMessage,
   checkRoomForBatch,
@@ -57,6 +58,8 @@ const CHECK_STREAMS_MS = 250;
 const SWEEP_MS_MIN = 5;
 /** A node reports a waiting operation at least this often. */
 const WAITING_REPORT_MS_MAX = 1000;
+/** Small results are released after this long, because they may hold deleted values, which erasure has to wait for. */
+const RELEASE_DELAY_MS = 10_000;
 
 export interface RequestDispatcherPorts {
   readonly clock: Clock;
@@ -103,6 +106,9 @@ export class RequestDispatcher {
   private readonly deadlineTimer: SingleTimer;
   private readonly sendTimer: SingleTimer;
   private readonly streamTimer: SingleTimer;
+  private readonly releaseTimer: SingleTimer;
+  /** What `releaseTimer` will send, by session and shard. */
+  private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
   private isTurnScheduled = false;
   private readonly runTurn = (): void => this.turn();
   /** Set while no node accepts the login. Calls then fail immediately. */
@@ -131,6 +137,7 @@ export class RequestDispatcher {
     this.deadlineTimer = new SingleTimer(clock, timers, () => this.failOverdue());
     this.sendTimer = new SingleTimer(clock, timers, () => this.wakeAll());
     this.streamTimer = new SingleTimer(clock, timers, () => this.checkStreams());
+    this.releaseTimer = new SingleTimer(clock, timers, () => this.sendReleases());
   }
 
   /** Starts connecting. `onReady` is called once, when the shard map arrives or the login is rejected. */
@@ -244,7 +251,8 @@ export class RequestDispatcher {
     this.isClosed = true;
     this.watch.close();
     this.links.close();
-    for (const timer of [this.deadlineTimer, this.sendTimer, this.streamTimer]) timer.cancel();
+    for (const timer of [this.deadlineTimer, this.sendTimer, this.streamTimer, this.releaseTimer])
+      timer.cancel();
     // Callbacks are never invoked synchronously from a call.
     this.ports.timers.soon(() => {
       this.queues.table.visitDue(Infinity, (pendingIndex) => {
@@ -427,9 +435,35 @@ export class RequestDispatcher {
     queue.failures = 0;
     const operation = this.releaseCompleted(pendingIndex, link);
     if (isRead(operation)) link.noteValue(valueBytes);
-    else if (session?.onValue(queue.index, valueBytes) === true)
-      link.release(session.grant, queue.shard, queues.sessions.nextSequence());
+    else if (session !== null) this.releaseResults(session, queue, link, valueBytes);
     operation.onReply(reader);
+  }
+
+  private releaseResults(
+    session: ClientSession,
+    queue: ShardQueue<NodeLink>,
+    link: NodeLink,
+    bytes: number,
+  ): void {
+    const when = session.onValue(queue.index, bytes);
+    if (when === null || this.isClosed) return;
+    const below = this.queues.sessions.unusedSequence;
+    if (when === 'now') return link.release(session.grant, queue.shard, below);
+    let byShard = this.releases.get(session);
+    if (byShard === undefined) {
+      this.releases.set(session, (byShard = new Map()));
+      this.releaseTimer.fireBy(this.ports.clock.monoMs() + RELEASE_DELAY_MS);
+    }
+    const release = byShard.get(queue.shard);
+    if (release?.link === link) release.below = below;
+    else byShard.set(queue.shard, { link, below });
+  }
+
+  private sendReleases(): void {
+    for (const [{ grant }, byShard] of this.releases)
+      for (const [shard, { link, below }] of byShard)
+        if (link.state === 'open') link.release(grant, shard, below);
+    this.releases.clear();
   }
 
   private releaseCompleted(pendingIndex: number, link: NodeLink): ClientOperation {

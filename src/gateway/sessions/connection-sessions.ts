@@ -41,6 +41,8 @@ const RELEASE_BYTES = 512;
 /** The same for a session whose connection is blocked. */
 const BLOCKED_BYTES_MAX = 4096;
 const RECEIPT_OVERHEAD_BYTES = 64;
+/** The small receipts of further sessions stay until those sessions expire. */
+const RELEASABLE_MAX = 16_384;
 const MAP_POLL_MS = 10;
 /** Random digits, the grant time, and a hash of those with the user and the cluster. */
 const TOKEN = /^([0-9a-f]{16})-(\d{1,14})-([0-9a-f]{16})$/;
@@ -90,7 +92,26 @@ export interface CommandReceipt extends ReceiptInfo {
 }
 
 export class ConnectionSessions {
+  /** The sessions that may have left small receipts in shards, roughly oldest first. Their connections may be closed. */
+  private readonly releasable = new Set<ConnectionSession>();
+
   constructor(private readonly deps: ConnectionSessionsDeps) {}
+
+  /** Makes the shards drop all receipts that their clients have acknowledged, for one session per millisecond. */
+  releaseReceipts(): void {
+    [...this.releasable].forEach((session, i) => this.deps.timers.after(i, () => session.releaseAll()));
+    this.releasable.clear();
+  }
+
+  private readonly onReleasable = (session: ConnectionSession): void => {
+    const { releasable } = this;
+    if (releasable.has(session)) return;
+    for (const oldest of releasable) {
+      if (!oldest.isExpired) break;
+      releasable.delete(oldest);
+    }
+    if (releasable.size < RELEASABLE_MAX) releasable.add(session);
+  };
 
   /** Grants a session, without contacting other nodes. */
   create(user: string): ConnectionSession {
@@ -116,7 +137,8 @@ export class ConnectionSessions {
       owner: parseInt(hashOf().slice(0, 7), 16),
       grantedMs,
     };
-    return new ConnectionSession(deps, user, `${random}-${grantedMs}-${hash.slice(0, 16)}`, grant, attempt);
+    const token = `${random}-${grantedMs}-${hash.slice(0, 16)}`;
+    return new ConnectionSession(deps, user, token, grant, attempt, this.onReleasable);
   }
 }
 
@@ -155,10 +177,15 @@ export class ConnectionSession implements QueueSession {
     readonly token: string,
     grant: ConnectionGrant,
     attempt: number,
+    private readonly onReleasable: (session: ConnectionSession) => void,
   ) {
     Object.assign(this.tag, grant, { attempt });
     const ageMs = Math.max(0, deps.clusterWallMs() - grant.grantedMs);
     this.renewAtMs = deps.clock.monoMs() + CONNECTION_LIFETIME_MS / 2 - ageMs;
+  }
+
+  get isExpired(): boolean {
+    return this.deps.clock.monoMs() > this.renewAtMs + CONNECTION_LIFETIME_MS / 2;
   }
 
   tagOf(sequence: number, shape: number): ConnectionTag {
@@ -314,6 +341,15 @@ export class ConnectionSession implements QueueSession {
     this.releaseSoon();
   }
 
+  /** Releases even the receipts that are too small to be worth a write. */
+  releaseAll(): void {
+    for (const stored of this.stored.values()) {
+      if (stored.acknowledged >= Math.max(stored.carrier, stored.lastSequence)) continue;
+      stored.bytes = Math.max(stored.bytes, RELEASE_BYTES);
+      this.releaseSoon();
+    }
+  }
+
   private releaseSoon(): void {
     if (this.isReleaseScheduled || this.stored.size === 0) return;
     this.isReleaseScheduled = true;
@@ -323,7 +359,8 @@ export class ConnectionSession implements QueueSession {
   private readonly release = (): void => {
     const { acknowledged, deps } = this;
     this.isReleaseScheduled = false;
-    if (deps.clock.monoMs() > this.renewAtMs + CONNECTION_LIFETIME_MS / 2) return;
+    if (this.isExpired) return;
+    this.onReleasable(this);
     for (const [shard, stored] of this.stored) {
       if (stored.bytes < RELEASE_BYTES || stored.acknowledged >= acknowledged || stored.isReleasing) continue;
       if (deps.map().shard(shard) === null || deps.dispatcher.isStopped === true) continue;

@@ -12,12 +12,16 @@ import {
   type Fate,
 } from '../../support/markers.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
+import { popWithoutReading, UNREAD } from '../clients/unread-pops.js';
 import { runSimulation } from '../random-runs/run.js';
 import { splitting } from '../slot-migrations/requests.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
 import type { SimColdDisk } from '../world/cold-disk.js';
-import { DoctorWorld } from '../worlds/doctor-world.js';
+import { startSimProxy } from '../world/proxy.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+import { playing } from '../worlds/cache-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
+import { ScriptedClient } from '../worlds/proxy-world.js';
 
 const SECRET = marker('dead', 'secret');
 const WITHIN_MS = 6000;
@@ -29,7 +33,7 @@ function createWorld(shards: number, nodes = 3, sync = true) {
     coldDisks.set(settings.grpc, disk);
     return nodeUnderTest(null)({ ...ports, openColdDisk: () => disk }, settings, ...rest);
   };
-  const world = new DoctorWorld(shards, 1, { nodes, createNode, sync });
+  const world = new BackupWorld(shards, 1, undefined, { nodes, createNode, sync });
   const { machines } = world.cluster;
   const found = (fate: Fate = 'dead', on: readonly Machine[] = machines): string[] => {
     const contents = on.flatMap(({ disk, settings }) => [
@@ -110,25 +114,28 @@ test.each([
   ['kill', false],
 ] as const)('a crash (%s) at any disk operation of an erasure loses nothing', (how, sync) => {
   const { world, first, found, turnOn } = createWorld(1, 1, sync);
-  const seen: string[] = [];
-  for (let step = 1, isErased = false; !isErased; step++) {
+  let count = 0;
+  /** Returns false if the erasure has fewer such operations. */
+  const crashAt = (operation: RegExp, step: number): boolean => {
     world.ask(['SET', 'key', SECRET], ['DEL', 'key'], ['INCR', 'count']);
     let left = step;
     first.disk.onSubmit = (what) => {
-      if (/^(write|sync|rename|remove) /.test(what) && --left === 0) seen.push(what);
+      if (operation.test(what)) left--;
     };
     world.cluster.call(first, 'erase', { action: 'start', id: 'a' }, () => undefined);
     const endMs = world.loop.now() + 1000;
     world.stepUntil('the step', 2000, () => left <= 0 || world.loop.now() > endMs);
-    isErased = left > 0;
     first.disk.onSubmit = null;
     world.cluster.crash(first, how);
     world.cluster.start(first);
     world.until('back', 30_000, () => (world.cluster.ready ? null : 'not ready'));
-    expect(askRedis(world, first, ['MGET', 'count', 'key'])).toBe(`[${step} (nil)]`);
-  }
+    expect(askRedis(world, first, ['MGET', 'count', 'key'])).toBe(`[${++count} (nil)]`);
+    return left <= 0;
+  };
+  for (let step = 1; crashAt(/^(write|sync|rename|remove) /, step);) step++;
+  // The operations differ a little from one round to the next, so counting may have skipped these.
   for (const operation of [/rename .*ckpt/, /remove .*ckpt/, /journal \d+ \d{5}/, /remove .*entries-/])
-    expect(seen.join('\n')).toMatch(operation);
+    expect(crashAt(operation, 1), String(operation)).toBe(true);
   turnOn();
   world.run(WITHIN_MS);
   expect(found()).toEqual([]);
@@ -157,6 +164,86 @@ test('a reply that nobody acknowledges is kept until its session expires, and de
   expect([code, found()]).toEqual([1, [SECRET]]);
   expect(out).toContain('waiting for a client to acknowledge a reply');
   world.run(610_000);
+  expect(found()).toEqual([]);
+});
+
+test("a proxy's idle and closed connections don't delay erasure", async () => {
+  const { world, found } = createWorld(1, 1);
+  const { address } = startSimProxy(world, { seeds: world.cluster.addresses });
+  const clients = [new ScriptedClient(world, address), new ScriptedClient(world, address)];
+  for (const client of clients) expect(client.ask(`SET key ${SECRET}`, 'GETDEL key')).toEqual(['OK', SECRET]);
+  clients[0]?.stream.destroy();
+  world.run(1000);
+  await world.json('erase --timeout 10s');
+  expect(found()).toEqual([]);
+});
+
+test(
+  'an idle SDK client releases its replies, including those of the session that it has just replaced',
+  playing(
+    async (cache, world) => {
+      await cache.call('RPUSH', 'list', SECRET, SECRET, SECRET);
+      world.run(301_000);
+      for (let i = 0; i < 3; i++) await cache.call('LPOP', 'list');
+      const [id, node] = ['a', world.leaderOf(1)];
+      world.cluster.call(node, 'erase', { action: 'start', id }, () => undefined);
+      world.run(15_000);
+      const status = new Promise((resolve) =>
+        world.cluster.call(node, 'erase', { action: 'status', id }, (_, reply) => resolve(reply)),
+      );
+      expect(await status).toMatchObject({ nodes: [{ state: 'erased' }] });
+      expect(await cache.call('RPUSH', 'list', 'next')).toBe(1);
+    },
+    { shards: 1, nodes: 1 },
+  ),
+);
+
+test('erasure waits for a pop that may still be redelivered', async () => {
+  const { world, found } = createWorld(1, 1);
+  world.set('rule:q*', 'redeliver=true');
+  world.run(2000);
+  world.ask(['RPUSH', 'q', SECRET + UNREAD]);
+  const client = popWithoutReading(world, [['LPOP', 'q']]);
+  expect((await world.quorate('erase --timeout 5s')).out).toContain('waiting for a pop');
+  client.resume();
+  world.run(3000);
+  expect(found()).toEqual([]);
+});
+
+test('erasure waits for disk space', async () => {
+  const { world, first, found } = createWorld(1, 1);
+  world.ask(['SET', 'key', SECRET], ['DEL', 'key']);
+  const { freeBytes } = first.disk;
+  first.disk.freeBytes = 0;
+  world.run(15_000);
+  expect((await world.quorate('erase --timeout 5s')).out).toContain('waiting for enough disk space');
+  first.disk.freeBytes = freeBytes;
+  await world.json('erase');
+  expect(found()).toEqual([]);
+});
+
+test('erasure finishes while an archive runs, which needs no new checkpoint', async () => {
+  const { world, found, turnOn } = createWorld(1);
+  turnOn();
+  const { err } = await world.archive('', [
+    () => world.ask(['SET', 'key', SECRET], ['DEL', 'key']),
+    ...Array.from({ length: WITHIN_MS / 1000 }, () => () => undefined),
+    () => expect(found()).toEqual([]),
+  ]);
+  expect(
+    [...world.store.files.keys()].filter((name) => name.includes('.ckpt')),
+    err,
+  ).toHaveLength(1);
+});
+
+test('a read-only cluster erases its expired keys, and the keys of a shard that was just merged', async () => {
+  const { world, found } = createWorld(2);
+  world.ask(['SET', 'a', SECRET], ['SET', 'b', SECRET]);
+  world.merge(1, 2);
+  world.ask(['DEL', 'a'], ['PEXPIRE', 'b', '2000']);
+  world.set('readOnly', 'a standby [writer 7]');
+  world.run(2000);
+  await world.json('erase --timeout 10s');
   expect(found()).toEqual([]);
 });
 

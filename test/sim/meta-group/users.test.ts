@@ -105,6 +105,11 @@ test('roles authorize control calls, responses contain no hashes, and a node tha
     action: 'config|reset',
     details: ['name=audit.data'],
   });
+  for (const action of ['start', 'status'] as const)
+    expect(allowedTo('erase', { action, id: 'a', forwarded: true })).toEqual(['admin', 'operator']);
+  const audited = (action: string): unknown => expect.objectContaining({ user: 'operator', action });
+  expect(world.cluster.auditFiles.lines.admin).toContainEqual(audited('erase|start'));
+  expect(world.cluster.auditFiles.lines.admin).not.toContainEqual(audited('erase|status'));
   const listed = world.send(first, 'monitor', 'config', { action: 'list', name: '', value: '' });
   world.results(listed);
   expect(listed.response?.state).toHaveLength(0);

@@ -62,6 +62,32 @@ describe('the store', () => {
     expect([store.mustWait(resume), calls]).toEqual([false, 1]);
   });
 
+  test('a purge waits for older point-in-time views, and needs disk space', () => {
+    const { store, settle } = simulated();
+    const shard = new RuleDriver({ '': { bytesMax: 1, diskBytesMax: 1000 } }, { cold: { store } });
+    shard.run(cmd.set('key', 'old'));
+    const older = shard.kv.snapshot();
+    shard.run(cmd.set('key', 'new'));
+    const outcomes: string[] = [];
+    const purge = (hasRoom: boolean): void =>
+      store.purge(
+        () => hasRoom,
+        (error) => outcomes.push(error?.message ?? 'done'),
+      );
+    purge(true);
+    const newer = shard.kv.snapshot();
+    settle();
+    expect(outcomes).toEqual([]);
+    older.release();
+    settle();
+    expect(outcomes).toEqual(['done']);
+    newer.release();
+    shard.run(cmd.set('key', 'last'));
+    purge(false);
+    settle();
+    expect(outcomes).toEqual(['done', 'not enough disk space']);
+  });
+
   test('a full disk stops the node, and no record is lost before that', () => {
     const { disk, store, ends, settle } = simulated();
     const space = store.createSpace();

@@ -1,7 +1,7 @@
 /**
  * Which followers get a snapshot. A follower whose stream failed is forgotten once the log has what it needs.
  */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { must } from '../../../../src/base/index.js';
 import { BUSY_REASONS } from '../../../../src/codec/index.js';
 import type { CheckpointPace } from '../../../../src/storage/index.js';
@@ -98,6 +98,29 @@ test('a checkpoint that is far behind is not sent; a new one is written first, o
   streams.streamTo(SLOW);
   world.run(1_000);
   expect(replica.checkpoints.written).toBe(written);
+});
+
+test('a checkpoint request is served if a snapshot has overtaken the checkpoint in progress', () => {
+  const t = new ReplicaUnderTest([1], {}, null, { bytes: 1 << 30, entries: 1 << 30 }).lead();
+  const { replica, world, host } = t;
+  const { checkpoints } = replica;
+  const write = (): void => {
+    const command = setCommand('a', 'x');
+    replica.submitWrite(command, 0, command.length, new RecordingSink(), 0);
+    t.settle();
+  };
+  const slow = vi.spyOn(host.checkpoints, 'write').mockImplementationOnce(() => undefined);
+  checkpoints.start();
+  world.run(10);
+  write();
+  checkpoints.pointers = [{ index: replica.appliedIndex, term: replica.raft.term, file: 'installed' }];
+  write();
+  const outcomes: string[] = [];
+  checkpoints.request(({ kind }) => outcomes.push(kind));
+  host.checkpoints.write(...must(slow.mock.calls[0], 'the first checkpoint'));
+  world.run(100);
+  t.settle();
+  expect(outcomes).toEqual(['done']);
 });
 
 const LEARNER = 4;

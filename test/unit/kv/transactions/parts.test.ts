@@ -53,6 +53,15 @@ test('a part is rejected with an error of its own while the prepared ones are at
   expect(shard.run(step.prepare(1, [cmd.set('a', '1')]))).toBe('-transactionsFull');
 });
 
+test('erasure waits for the parts that were prepared before it began', () => {
+  const shard = newShard();
+  shard.run(step.prepare(1, [call('del', 'a')]));
+  const check = shard.kv.watchRetainedValues(0);
+  expect(check(0)).toBe('transaction');
+  shard.apply(step.prepare(2, [call('del', 'b')]), step.finish(1));
+  expect(check(0)).toBe(null);
+});
+
 test('reads share their locks', () => {
   const shard = newShard();
   const read = (sequence: number): Uint8Array => step.prepare(sequence, [cmd.get('a')], PartFlag.read);

@@ -2,9 +2,14 @@
  * A checkpoint that is being finished must survive a concurrent prune. Its file gets its final name shortly before the
  * caller is notified.
  */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { SnapshotSource } from '../../../../src/ports/index.js';
-import type { CheckpointMeta, CheckpointPointer, CheckpointStore } from '../../../../src/storage/index.js';
+import {
+  openCheckpoints,
+  type CheckpointMeta,
+  type CheckpointPointer,
+  type CheckpointStore,
+} from '../../../../src/storage/index.js';
 import { CONFIGURATION, DIRECTORY, StorageWorld } from '../harness.js';
 
 const GROUP = 3;
@@ -52,6 +57,21 @@ test('a checkpoint that is being written', () => {
     });
     expect([events, left]).toEqual([events, [`${OLDER}-1.ckpt`, `${NEWER}-1.ckpt`]]);
   }
+});
+
+test('a checkpoint that an earlier prune lists after a later prune has finished', () => {
+  const world = new StorageWorld(1);
+  world.open();
+  const { ports } = world;
+  const store = openCheckpoints(ports);
+  const older = writeNow(world, store, OLDER);
+  const list = vi.spyOn(ports.files, 'list').mockImplementationOnce(() => undefined);
+  store.prune(GROUP, [older], () => undefined);
+  const newer = writeNow(world, store, NEWER);
+  world.do((done) => store.prune(GROUP, [newer, older], done));
+  list.mock.calls[0]?.[1](null, world.disk.names(PLACE));
+  world.settle();
+  expect(world.disk.names(PLACE)).toEqual([older.file, newer.file]);
 });
 
 test('a checkpoint that is being received', () => {
