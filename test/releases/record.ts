@@ -6,9 +6,10 @@ import path from 'node:path';
 import { ReplyError, RespClient, type Reply } from '../../chaos/clients/resp-client.js';
 import {
   createNodes,
-  type Sandbox,
   startCluster,
+  until,
   untilReady,
+  type Sandbox,
 } from '../../chaos/processes/process-cluster.js';
 import type { Files, RecordedReplies } from './release-archive.js';
 
@@ -38,6 +39,11 @@ function writes(prefix: string): string[] {
     `RPUSH ${prefix}large-list ${many((i) => `e${i}`)}`,
     `HSET ${prefix}hash field value`,
     `HSET ${prefix}large-hash ${many((i) => `f${i} v${i}`)}`,
+    `HSETEX ${prefix}expiring-hash PXAT ${EXPIRY_MS} FIELDS 1 field value`,
+    `HSETEX ${prefix}large-expiring-hash PXAT ${EXPIRY_MS} FIELDS ${LARGE_COUNT} ${many((i) => `f${i} v${i}`)}`,
+    `PFADD ${prefix}hyperloglog a b c`,
+    `GEOADD ${prefix}places 13.4 52.5 berlin`,
+    `SET limited:${prefix} indexed`,
     `SADD ${prefix}set member`,
     `SADD ${prefix}large-set ${many((i) => `m${i}`)}`,
     `ZADD ${prefix}zset 1.5 a 2 b`,
@@ -64,6 +70,11 @@ function reads(prefix: string): string[] {
     `HGETALL ${prefix}hash`,
     `HLEN ${prefix}large-hash`,
     `HGET ${prefix}large-hash f599`,
+    `HPEXPIRETIME ${prefix}expiring-hash FIELDS 1 field`,
+    `HPEXPIRETIME ${prefix}large-expiring-hash FIELDS 1 f599`,
+    `PFCOUNT ${prefix}hyperloglog`,
+    `GEOHASH ${prefix}places berlin`,
+    `GET limited:${prefix}`,
     `SMEMBERS ${prefix}set`,
     `SCARD ${prefix}large-set`,
     `SISMEMBER ${prefix}large-set m599`,
@@ -86,7 +97,7 @@ async function call(client: RespClient, command: string[]): Promise<Reply> {
 
 async function recordReplies(client: RespClient, lines: string[]): Promise<RecordedReplies> {
   const replies: RecordedReplies = [];
-  for (const line of [...lines, 'DBSIZE', 'ACL LIST'])
+  for (const line of [...lines, 'DBSIZE', 'FCALL seven 0', 'ACL LIST'])
     replies.push([split(line), await call(client, split(line))]);
   return replies;
 }
@@ -110,9 +121,14 @@ export async function record(sandbox: Sandbox): Promise<Files> {
   };
   writeFileSync(sandbox.path('backup.key'), randomBytes(32).toString('hex'));
 
-  await run('rules', 'set', 'limited:*', '--max-memory', '1mb');
+  await run('rules', 'set', 'limited:*', '--max-memory', '1mb', '--ordered', '--yes');
   await run('place', 'prefix', 'placed:');
   await call(client, split('ACL SETUSER ada on >secret ~ada:* +get'));
+  await call(client, [
+    'FUNCTION',
+    'LOAD',
+    "#!lua name=lib\nredis.register_function('seven', function() return 7 end)",
+  ]);
   for (const line of writes('checkpoint:')) await call(client, split(line));
   await run('shard', 'split', '1');
   // A backup makes every shard write a checkpoint, so the later writes are only in the log.
@@ -139,5 +155,17 @@ export async function record(sandbox: Sandbox): Promise<Files> {
   addDirectory(files, 'golden', 'test/golden');
   addDirectory(files, 'data', node.directory);
   addDirectory(files, 'backup', sandbox.path('backup'));
+
+  // This copy has encrypted checkpoints and LevelDB records, and its last writes are only in the encrypted journal.
+  files.set('master.key', Buffer.from(randomBytes(32).toString('hex')));
+  writeFileSync(sandbox.path('master.key'), files.get('master.key') ?? '');
+  node.start([], ['--encryption-key-file', 'master.key']);
+  await until(() => node.log().includes('all files are encrypted'), 'the node has encrypted its files');
+  client = await RespClient.connect(node.resp);
+  for (const line of writes('encrypted:')) await call(client, split(line));
+  const encrypted = await recordReplies(client, ['log:', 'encrypted:'].flatMap(reads));
+  await node.kill();
+  files.set('encrypted.json', Buffer.from(JSON.stringify(encrypted)));
+  addDirectory(files, 'encrypted', node.directory);
   return files;
 }

@@ -4,9 +4,10 @@
  *
  *   golden/                  the files of test/golden at that version
  *   data/                    the data directory of a node that was killed
+ *   encrypted/, master.key   the same directory after encryption at rest was turned on, and its key
  *   backup/, backup.key      an encrypted backup of that node, and its key
  *   export.jsonl             an export of the data directory's keys
- *   data.json, backup.json   commands that read the data in each of them, and the node's replies
+ *   NAME.json                commands that read the data in the directory NAME, and the node's replies
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';

@@ -116,6 +116,11 @@ describe.each([
     await expectRecordedData(sandbox, node, 'data.json');
   });
 
+  it('a node starts from its encrypted data directory', async () => {
+    const node = await startNode(sandbox, 'encrypted', '--encryption-key-file', 'master.key');
+    await expectRecordedData(sandbox, node, 'encrypted.json');
+  });
+
   it('its backup can be restored', async () => {
     const node = await startEmptyNode(sandbox, 'restored');
     expect(await sandbox.run(...RESTORE, '--endpoint', node.grpc)).toMatchObject({ code: 0 });
