@@ -442,6 +442,11 @@ export function stepsForRemoval(item: StoredItem): number {
   return WRITE_STEPS + stepsForKey(item.keyEnd - item.keyStart) + (item.isCold ? DISK_STEPS : 0);
 }
 
+/** The cost of adding a key to an ordered index, or removing it. Each comparison of the search may read the whole key. */
+export function stepsForIndexEdit(keyBytes: number): number {
+  return WRITE_STEPS + 3 * keyBytes;
+}
+
 /**
  * The cost of editing a large value, as APPEND and SETBIT do. The table hashes the value later, at most once per entry.
  * Growing costs more, since the value is moved whenever its spare space is used up.

@@ -343,6 +343,9 @@ export class Memory {
       if (memory === undefined || !replica.serves) continue;
       // The last shard of a load is still under pressure afterward, and must not take memory that the others use.
       const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
+      const isIndexPaused =
+        memory.charge > (memory.budget.bytesMax || Infinity) &&
+        memory.rules.indexes.some(({ isBuilding }) => isBuilding);
       rows.push({
         group: replica.group,
         charge: memory.charge,
@@ -353,6 +356,7 @@ export class Memory {
         queueBytes: memory.queueBytes,
         ...partsOfCharge(replica.machine, keepsKeys ? 'none' : this.settings.evictionPolicy),
         isUnderPressure:
+          isIndexPaused ||
           nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSURE_MS,
       });
     }

@@ -170,9 +170,11 @@ export class PrefixRules {
       ...rule,
       usedBytes: bytesInMemory,
       diskBytes: coldBytes,
+      indexBytes: applied.index?.charge ?? 0,
+      indexingShards: applied.index?.isBuilding ? 1 : 0,
       keys: items,
       coldKeys: coldItems,
-      appliedShards: hasOptions(applied, wanted) && !isScanning && applied.index?.isBuilding !== true ? 1 : 0,
+      appliedShards: hasOptions(applied, wanted) && !isScanning ? 1 : 0,
       fullShards: this.polledAtMs - (this.rejectedAtMs.get(applied) ?? -Infinity) < FULL_MS ? 1 : 0,
       fullestShardRatio: limitBytes === 0 ? 0 : (wanted.bytesMax === 0 ? coldBytes : bytes) / limitBytes,
     };

@@ -42,6 +42,7 @@ const HELP = `npm run sim -- [options]
   --slot-migrations KIND runs with many slot migrations: ${Object.keys(SLOT_MIGRATION_RUNS).join(' ')}
   --transactions KIND  runs with many cross-shard transactions: ${Object.keys(TRANSACTION_RUNS).join(' ')}
   --encryption      nodes turn on encryption at rest and rotate their master keys as they restart
+  --ordered         all keys have an ordered index
   --faults LIST     inject only the planned faults with these numbers
   --shrink SECONDS  time limit for finding a failure's minimal set of faults (default ${SHRINK_SECONDS_DEFAULT}, 0 disables it)
   --break RULE      plant a bug: ${[...BREAK_RULES, ...KV_BUGS, ...CLIENT_BUGS].join(' ')}
@@ -60,6 +61,7 @@ interface Options {
   readonly slotMigrations: keyof typeof SLOT_MIGRATION_RUNS | null;
   readonly transactions: keyof typeof TRANSACTION_RUNS | null;
   readonly encryption: boolean;
+  readonly ordered: boolean;
   readonly shrinkSeconds: number;
   readonly breakRule: BreakRule | KvBug | ClientBug | null;
   readonly historyFile: string | null;
@@ -140,7 +142,11 @@ function runOptions(options: Options, seed: number, faults: ReadonlySet<number> 
     seed,
     steps: options.steps,
     ...tested,
-    ...(options.encryption && { swarm: { ...tested.swarm, encryption: 'changing' } }),
+    swarm: {
+      ...tested.swarm,
+      ...(options.encryption && { encryption: 'changing' }),
+      hasIndexes: options.ordered,
+    },
     faults: options.kinds ?? tested.faults ?? null,
     onlyFaults: faults,
     print: options.verbose ? (line) => console.log(line) : null,
@@ -196,6 +202,7 @@ function repeatLine(seed: number, options: Options, faults: ReadonlySet<number> 
   if (options.slotMigrations !== null) words.push(`--slot-migrations ${options.slotMigrations}`);
   if (options.transactions !== null) words.push(`--transactions ${options.transactions}`);
   if (options.encryption) words.push('--encryption');
+  if (options.ordered) words.push('--ordered');
   if (breakRule !== null) words.push(`--break ${breakRule}`);
   if (faults !== null) words.push(`--faults ${faults.size === 0 ? 'none' : [...faults].join(',')}`);
   return words.join(' ');
@@ -213,6 +220,7 @@ function parseOptions(): Options | null {
       'slot-migrations': { type: 'string' },
       transactions: { type: 'string' },
       encryption: { type: 'boolean' },
+      ordered: { type: 'boolean' },
       shrink: { type: 'string' },
       break: { type: 'string' },
       history: { type: 'string' },
@@ -236,6 +244,7 @@ function parseOptions(): Options | null {
     slotMigrations: kindOfRun('--slot-migrations', values['slot-migrations'], SLOT_MIGRATION_RUNS),
     transactions: kindOfRun('--transactions', values.transactions, TRANSACTION_RUNS),
     encryption: values.encryption ?? false,
+    ordered: values.ordered ?? false,
     shrinkSeconds: integer('--shrink', values.shrink ?? String(SHRINK_SECONDS_DEFAULT), 0),
     breakRule,
     historyFile: values.history ?? null,

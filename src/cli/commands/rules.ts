@@ -118,7 +118,7 @@ async function set(
 
 /** Describes how the new rule can delete keys that the previous rule kept. */
 function lossesOf(
-  { ttlMs, maxMemoryBytes, maxDiskBytes, evict }: PrefixRule,
+  { ttlMs, maxMemoryBytes, maxDiskBytes, evict, ordered }: PrefixRule,
   former: PrefixRule | undefined,
 ): string[] {
   const losses: string[] = [];
@@ -129,6 +129,10 @@ function lossesOf(
     (maxDiskBytes ?? 0) < (former?.maxDiskBytes ?? 0);
   const evictsMore = evict === null ? former?.evict === 'never' : evict !== former?.evict || isLower;
   if (evict !== 'never' && evictsMore) losses.push('may be evicted');
+  if (ordered && former?.ordered !== true)
+    losses.push(
+      "will be indexed, which causes evictions or rejected writes if the index doesn't fit in memory",
+    );
   return losses;
 }
 
@@ -163,7 +167,7 @@ async function list(run: CommandRun): Promise<void> {
     'TTL',
     'EVICT',
     ...ofQueues,
-    ...(hasIndexes ? ['ORDERED'] : []),
+    ...(hasIndexes ? ['INDEX'] : []),
     'LIMIT',
     'USED',
     'KEYS',
@@ -191,15 +195,16 @@ function rowOf(
   hasQueues: boolean,
   hasIndexes: boolean,
 ): string[] {
-  const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
+  const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards, indexingShards } = rule;
+  const applied = indexingShards > 0 ? `indexing in ${count(indexingShards, 'shard')}` : 'active';
   const progress =
-    appliedShards < shards ? `active in ${appliedShards} of ${count(shards, 'shard')}` : 'active';
+    appliedShards < shards ? `active in ${appliedShards} of ${count(shards, 'shard')}` : applied;
   return [
     rule.pattern,
     ttlMs === null ? '-' : describeDurationMs(ttlMs),
     rule.evict ?? '-',
     ...(hasQueues ? [rule.redeliver ? 'yes' : '-'] : []),
-    ...(hasIndexes ? [rule.ordered ? 'yes' : '-'] : []),
+    ...(hasIndexes ? [rule.ordered ? bytesText(rule.indexBytes) : '-'] : []),
     maxMemoryBytes === null ? '-' : bytesText(maxMemoryBytes),
     bytesText(rule.usedBytes),
     String(rule.keys),

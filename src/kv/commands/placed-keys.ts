@@ -83,6 +83,7 @@ function runCountKeys({ args, state, out }: CommandContext): void {
       counts.set(slot, count);
       count.keys++;
       count.bytes += found.isCold ? COLD_ITEM_CHARGE_BYTES : chargeOfItem(found);
+      count.bytes += state.rules.indexChargeOf(found.keyBytes, found.keyStart, found.keyEnd);
       return true;
     };
     if (!table.hasSlotsIn(database, state.placements)) state.scan(database, lastHash, visit);

@@ -309,7 +309,7 @@ function removeOrphan(state: ShardState, item: Item): void {
   const { database } = state;
   const { orphans } = state.slotMigration;
   if (orphans.keysIn(database) > 0) orphans.count(database, item.version, -1);
-  state.rules.count(database, item, -1);
+  state.rules.count(state, item, -1);
   state.work.shortenSlice(stepsForRemoval(item));
   state.table.remove(item);
 }

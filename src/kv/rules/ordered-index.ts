@@ -12,6 +12,7 @@ import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import type { StoredItem } from '../table/item.js';
 import { emptyRecordView } from '../table/pages.js';
 import { chargeOfRecord, Tree, TreeReader } from '../table/tree.js';
+import { stepsForIndexEdit, type WorkBudget } from '../work-budget.js';
 import { comparePrefix } from './rule-encoding.js';
 import { END_OF_HASHES } from './rule-usage.js';
 
@@ -54,9 +55,10 @@ export class OrderedIndex {
   }
 
   /** Call when a key with the prefix is created (1) or removed (-1). */
-  onChange(database: number, item: StoredItem, change: 1 | -1): void {
+  onChange(database: number, item: StoredItem, change: 1 | -1, work: WorkBudget | null): void {
     const { tree, indexedTo } = this.of(database);
     if (item.hash >= indexedTo) return;
+    work?.shortenSlice(stepsForIndexEdit(item.keyEnd - item.keyStart));
     if (change > 0) return this.insert(database, item);
     const rank = this.rankOf(tree, item.keyBytes, item.keyStart, item.keyEnd);
     tree.remove(rank, rank + 1);

@@ -14,6 +14,7 @@ import { Digest } from '../table/hashing.js';
 import { endMsOf } from '../table/field-expiry.js';
 import { Item, type StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
+import type { WorkBudget } from '../work-budget.js';
 import type { OrderedIndex } from './ordered-index.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
 import { Rule } from './rule.js';
@@ -31,6 +32,7 @@ interface WrittenShard {
   readonly database: number;
   readonly timestampMs: number;
   readonly isDraining: boolean;
+  readonly work: WorkBudget;
   hasRoomInMemory(charge: number): boolean;
 }
 
@@ -251,7 +253,7 @@ export class ShardRules {
       moved,
       shard.isDraining,
     );
-    if (replaced === 0) addToIndexes(rule, database, item);
+    if (replaced === 0) addToIndexes(rule, database, item, shard.work);
     limitExpiry(rule, item, nowMs);
     const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
@@ -269,11 +271,11 @@ export class ShardRules {
   }
 
   /** Counts an item that is removed (-1) or restored (1), regardless of the limits. */
-  count(database: number, item: StoredItem, change: 1 | -1): void {
+  count({ database, work }: Pick<WrittenShard, 'database' | 'work'>, item: StoredItem, change: 1 | -1): void {
     for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, item.hash))
         rule.usage.add(database, change * chargeOfItem(item), change);
-      rule.index?.onChange(database, item, change);
+      rule.index?.onChange(database, item, change, work);
     }
     if (item.isCold) this.countCold(database, item, change);
   }
@@ -286,7 +288,7 @@ export class ShardRules {
 
   /** Indexes an item that was loaded from a snapshot. */
   onLoaded(database: number, item: StoredItem): void {
-    if (this.indexes.length > 0) addToIndexes(this.ruleOf(item), database, item);
+    if (this.indexes.length > 0) addToIndexes(this.ruleOf(item), database, item, null);
   }
 
   onRead(hash: number, bytes: Uint8Array, start: number, end: number, hit: boolean): void {
@@ -341,8 +343,13 @@ function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore:
   if (item.isCold) addCold(longest, database, item.hash, charge, 1);
 }
 
-function addToIndexes(longest: Rule | null, database: number, item: StoredItem): void {
-  for (let rule = longest; rule !== null; rule = rule.parent) rule.index?.onChange(database, item, 1);
+function addToIndexes(
+  longest: Rule | null,
+  database: number,
+  item: StoredItem,
+  work: WorkBudget | null,
+): void {
+  for (let rule = longest; rule !== null; rule = rule.parent) rule.index?.onChange(database, item, 1, work);
 }
 
 function addCold(longest: Rule, database: number, hash: number, bytes: number, items: number): void {

@@ -23,6 +23,7 @@ export interface ReplicatedRules extends Pick<
   | 'version'
   | 'hasLimits'
   | 'indexes'
+  | 'indexChargeOf'
   | 'areLimitsSuspended'
   | 'mayEvict'
   | 'isExcess'

@@ -738,7 +738,7 @@ export class ShardState {
   removeFound(kind: EventKind, name: EventName = EventName.ofKind): void {
     this.lastVersion++;
     this.onChange(kind, this.found, name);
-    if (!this.rules.isEmpty) this.rules.count(this.database, this.found, -1);
+    if (!this.rules.isEmpty) this.rules.count(this, this.found, -1);
     this.work.spend(stepsForRemoval(this.found));
     this.table.remove(this.found);
   }
@@ -749,9 +749,8 @@ export class ShardState {
    */
   moveFound(): void {
     const { found, rules, database } = this;
-    rules.count(database, found, -1);
     found.isCold = !found.isCold;
-    rules.count(database, found, 1);
+    rules.countCold(database, found, found.isCold ? 1 : -1);
     this.cold.counters?.[found.isCold ? 'demoted' : 'promoted'].inc();
     this.work.shortenSlice(stepsForWrite(found));
     this.table.put(found);

@@ -352,13 +352,13 @@ export class UndoJournal {
     const exists = table.find(hash, keyBytes, keyStart, keyEnd, present);
     // The rules have counted the whole edit, even if its script was stopped before the value had grown.
     if (undo === Undo.edit) present.valueEnd = present.valueStart + reader.u32();
-    if (exists) rules.count(database, present, -1);
+    if (exists) rules.count(state, present, -1);
     if (undo === Undo.edit) {
       const [version, length, offset] = [reader.u64(), reader.u32(), reader.u32()];
       this.readValue();
       table.edit(present.position, version, offset, item.valueBytes, item.valueStart, item.valueEnd, length);
       table.find(hash, keyBytes, keyStart, keyEnd, present);
-      rules.count(database, present, 1);
+      rules.count(state, present, 1);
       return state.work.shortenSlice(CHANGE_STEPS + (stepsForBytes(length) >>> 4));
     }
     if (exists) table.remove(present);
@@ -375,7 +375,7 @@ export class UndoJournal {
       history.release();
     }
     item.type = type;
-    rules.count(database, item, 1);
+    rules.count(state, item, 1);
     table.put(item);
     item.forest?.release();
     state.work.shortenSlice(stepsForWrite(item));

@@ -63,6 +63,7 @@ export const FINDING_KINDS = [
   'memory_full',
   'keys_evicted',
   'prefix_full',
+  'index_incomplete',
   'limit_hit',
   'more_memory',
   'prefix_misses',

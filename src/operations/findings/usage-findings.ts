@@ -128,6 +128,21 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
   });
 }
 
+export function findIncompleteIndexes({ nodes }: Facts): Finding[] {
+  const reports = ruleReportsOf(nodes.map(({ status }) => status));
+  const incomplete = new Map(
+    reports.filter(({ indexingShards }) => indexingShards > 0).map((rule) => [rule.pattern, rule]),
+  );
+  return [...incomplete.values()].map((rule) => {
+    const { indexingShards, indexBytes } = usageOf(rule, reports);
+    return notice(
+      'index_incomplete',
+      `the index of ${rule.pattern} is incomplete in ${count(indexingShards, 'shard')}, and uses ${bytesText(indexBytes)} so far`,
+      'if it has stopped growing, memory is full. Add memory, remove the rule, or set it again without --ordered',
+    );
+  });
+}
+
 /** With fewer hits in the whole cluster, a command or script isn't reported. */
 export const HITS_REPORTED_MIN = 3;
 const LIMIT_FINDINGS_MAX = 10;

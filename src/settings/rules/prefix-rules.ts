@@ -133,6 +133,9 @@ export interface RuleReport extends PrefixRule {
   /** The bytes in memory. */
   readonly usedBytes: number;
   readonly diskBytes: number;
+  /** The size of an `ordered` rule's index, and the number of shards in which the index is incomplete. */
+  readonly indexBytes: number;
+  readonly indexingShards: number;
   /** The total number of keys, and how many of them are on disk. */
   readonly keys: number;
   readonly coldKeys: number;
@@ -155,6 +158,8 @@ export function sumOfReports(rule: PrefixRule, reports: readonly RuleReport[]): 
     ...rule,
     usedBytes: sum(({ usedBytes }) => usedBytes),
     diskBytes: sum(({ diskBytes }) => diskBytes),
+    indexBytes: sum(({ indexBytes }) => indexBytes),
+    indexingShards: sum(({ indexingShards }) => indexingShards),
     keys: sum(({ keys }) => keys),
     coldKeys: sum(({ coldKeys }) => coldKeys),
     appliedShards: sum(({ appliedShards }) => appliedShards),

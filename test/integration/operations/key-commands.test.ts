@@ -171,11 +171,11 @@ describe('scan and watch', () => {
     await cache.setMany([...'abcde'].map((name) => [`range:${name}`, 'x']));
     const scan = 'scan --start range:b --end range:e --descending';
     expect(await out(scan)).toBe('range:d\nrange:c\nrange:b\n');
-    expect(await out('rules set range:* --ordered --redeliver')).toBe(
+    expect(await out('rules set range:* --ordered --redeliver --yes')).toBe(
       "set 'range:*' --redeliver --ordered\n",
     );
     await until(
-      async () => /ORDERED[^]*range:.*active\n/.test(await out('rules list')),
+      async () => /INDEX[^]*range:.*active\n/.test(await out('rules list')),
       'the keys are indexed',
     );
     expect(await out(`${scan} --after range:d`)).toBe('range:c\nrange:b\n');

@@ -1,12 +1,22 @@
 /** Compares range scans over real shards with a sorted list, and counts their work. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { ALL_SLOTS, ByteReader, ByteWriter, EMPTY_BYTES, must, Prng } from '../../../src/base/index.js';
+import {
+  ALL_SLOTS,
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  KeyPlacements,
+  must,
+  Prng,
+} from '../../../src/base/index.js';
 import { RangeScan, SCAN_OPERATION, SCAN_PAGE, type RangeQuery } from '../../../src/codec/cache/index.js';
 import {
+  encodeCountKeys,
   encodeScan,
   encodeSetBudget,
   growth,
   growthOf,
+  readKeyCount,
   readPageHead,
   withinPrefix,
   type Kv,
@@ -15,7 +25,7 @@ import { blockCounts } from '../../../src/kv/table/blocks.js';
 import { reclaimPages } from '../../../src/kv/table/pages.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
-import { call, chunksOf, cmd, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { call, chunksOf, cmd, encodeEntry, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { encoded, RuleDriver, SCAN_FOR_RULES, type Rules } from '../../unit/kv/rules/rule-driver.js';
 import { OrderedIndex } from '../../../src/kv/rules/ordered-index.js';
 
@@ -250,4 +260,41 @@ it('evicted keys leave the index, also while it is being built', () => {
   expect(scan(shard.kv, 0, { ...EVERYTHING, prefix: bytesOf('a') }, new Prng(1)).keys).toHaveLength(
     shard.kv.itemCount,
   );
+});
+
+it('index edits make an entry pause sooner', () => {
+  const keys = Array.from({ length: 10 }, (_, i) => 'a'.repeat(5000) + i);
+  const pauses = (rules: Rules): boolean[] => {
+    const { kv, nowMs, log } = new RuleDriver(rules, { sliceSteps: 100_000 });
+    return [keys.map((key) => cmd.set(key, '')), keys.map((key) => call('del', key))].map((commands, i) => {
+      kv.apply(log.length + 1 + i, 1, encodeEntry(nowMs, commands), null);
+      const { isPaused } = kv;
+      while (kv.isPaused) kv.continueApply();
+      return isPaused;
+    });
+  };
+  expect(pauses({ a: {} })).toEqual([false, false]);
+  expect(pauses({ a: { ordered } })).toEqual([true, true]);
+});
+
+it('moving keys to disk leaves the index alone', () => {
+  const shard = new RuleDriver({ a: { ordered } });
+  fill(shard, 100);
+  const onChange = vi.spyOn(OrderedIndex.prototype, 'onChange');
+  shard.setRules({ a: { ordered, bytesMax: 500, diskBytesMax: 100_000 } });
+  shard.settle();
+  checkRuleUsage(shard.kv);
+  expect(shard.kv.figures().coldItems).toBeGreaterThan(50);
+  expect(onChange.mock.calls.length).toBe(0);
+});
+
+it('the size of the keys that a placement would move includes their index', () => {
+  const shard = new RuleDriver({ a: { ordered } }, { firstSlot: 1 });
+  fill(shard, 10);
+  const table = new KeyPlacements([{ prefix: 'a', slot: 0, isQueue: false }]);
+  const [command, out] = [encoded((w) => encodeCountKeys(w, 0, table)), new ByteWriter()];
+  shard.kv.read(command, 0, command.length, 0, out);
+  expect(readKeyCount(new ByteReader(out.view()))?.slots).toEqual([
+    { slot: 0, keys: 10, bytes: shard.kv.charge },
+  ]);
 });

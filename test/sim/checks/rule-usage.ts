@@ -2,6 +2,7 @@
  * Checks a shard's prefix rules against its items. Each rule's usage and index must match its items, and no item may live
  * longer than its rule allows.
  */
+import { decodeLatin1, EMPTY_BYTES } from '../../../src/base/index.js';
 import { chargeOf, DATABASE_COUNT, Item, type Kv, type Rule } from '../../../src/kv/index.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
 
@@ -33,11 +34,14 @@ function checkRule(state: ShardState, { options, usage, index }: Rule): void {
   let [bytes, items, coldBytes, coldItems] = [0, 0, 0, 0];
   let indexCharge = 0;
   for (let database = 0; database < DATABASE_COUNT; database++) {
+    const indexedKeys: string[] = [];
     const visit = (): void => {
       const { keyBytes, keyStart, keyEnd } = item;
       if (!prefix.every((byte, i) => keyStart + i < keyEnd && keyBytes[keyStart + i] === byte)) return;
-      if (index !== null && item.hash < index.indexedTo(database))
+      if (index !== null && item.hash < index.indexedTo(database)) {
         indexCharge += index.chargeOfKey(keyEnd - keyStart);
+        indexedKeys.push(decodeLatin1(keyBytes.subarray(keyStart, keyEnd)));
+      }
       if (usage.isScanning && !usage.isCounted(database, item.hash)) return;
       const charge = chargeOf(keyEnd - keyStart, item.valueEnd - item.valueStart);
       bytes += charge;
@@ -53,6 +57,10 @@ function checkRule(state: ShardState, { options, usage, index }: Rule): void {
       do cursor = items?.sweep(cursor, item, visit) ?? 0;
       while (cursor !== 0);
     }
+    const listed = [...(index?.keysIn(database, { start: prefix, end: EMPTY_BYTES }, false) ?? [])];
+    indexedKeys.sort();
+    if (listed.length !== indexedKeys.length || listed.some((key, i) => decodeLatin1(key) !== indexedKeys[i]))
+      throw new RuleViolation(`the index of ${name} has the wrong keys in database ${database}`);
   }
   if (index !== null && index.charge !== indexCharge)
     throw new RuleViolation(`the index of ${name} has ${index.charge} bytes instead of ${indexCharge}`);

@@ -68,7 +68,7 @@ export class SimRuleClient {
     private readonly world: ClientWorld,
     private readonly cluster: SimCluster,
     private readonly prng: Prng,
-    private readonly hasTier: boolean,
+    private readonly options: { readonly hasTier: boolean; readonly hasIndexes?: boolean },
   ) {
     this.owner = world.loop.owner();
   }
@@ -96,7 +96,8 @@ export class SimRuleClient {
 
   private changeRule(): void {
     const { cluster, prng } = this;
-    const value = prng.pick(this.hasTier ? [...RULES, ...TIER_RULES] : RULES);
+    const rule = prng.pick(this.options.hasTier ? [...RULES, ...TIER_RULES] : RULES);
+    const value = this.options.hasIndexes === true && prng.chance(0.5) ? `${rule} ordered=true`.trim() : rule;
     const request = {
       action: value === '' ? 'reset' : 'set',
       name: `rule:${prng.pick(PREFIXES)}*`,

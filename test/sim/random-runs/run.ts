@@ -199,7 +199,7 @@ class Run {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
       create(ports, settings, onRaft, (kv) => {
         this.evictions.watch(kv);
-        if (swarm.hasRules || swarm.hasTier) watchRuleUsage(kv);
+        if (swarm.hasRules || swarm.hasTier || swarm.hasIndexes === true) watchRuleUsage(kv);
         onKv(kv);
       });
     this.cluster = new SimCluster(loop, this.network, prng.stream('nodes'), createNode, observer, {
@@ -266,7 +266,7 @@ class Run {
       );
     }
     if (this.swarm.hasRules)
-      this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm.hasTier));
+      this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm));
     if (this.swarm.hasHostileClients)
       this.hostileClients.push(
         ...createHostileClients(world, prng.stream('hostile'), this.marks, this.swarm.hasCrossShardClients),
@@ -356,10 +356,12 @@ class Run {
       this.set('shards.retireAfterMs', RETIRE_AFTER);
     }
     if (this.swarm.hasErasure === true) this.set('erase.withinMs', '3s');
+    const { hasIndexes = false } = this.swarm;
+    if (hasIndexes) this.set('rule:*', 'ordered=true');
     if (!this.swarm.hasTier) return;
     // If the nodes have a memory limit, that limit already moves keys to disk.
     const rule = this.swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
-    this.until(BOOTSTRAP_MS_MAX, startTier(this.cluster, rule));
+    this.until(BOOTSTRAP_MS_MAX, startTier(this.cluster, hasIndexes ? `${rule} ordered=true` : rule));
   }
 
   private set(name: string, value: string): void {

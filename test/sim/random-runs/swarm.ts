@@ -26,6 +26,8 @@ export interface Swarm {
   readonly hasRules: boolean;
   /** Whether a rule allows all keys to move to disk, and leaves enough memory for only a few. */
   readonly hasTier: boolean;
+  /** Whether all keys have an ordered index, as do half of the rules of `hasRules`. Off by default. */
+  readonly hasIndexes?: boolean;
   /** Whether requests pause, at different points on each node, and have small budgets (pausing-node.ts). */
   readonly hasPauses: boolean;
   /** Whether additional clients send hostile scripts and transactions. Implies `hasPauses`. */
@@ -252,6 +254,7 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.inflightBytesMax < 1024 * 1024 ? [`in flight ${swarm.inflightBytesMax} bytes`] : []),
     ...(swarm.hasRules ? ['rules by prefix'] : []),
     ...(swarm.hasTier ? ['cold tier'] : []),
+    ...(swarm.hasIndexes === true ? ['ordered indexes'] : []),
     ...(swarm.hasErasure === true ? ['erasure'] : []),
     ...(swarm.hasPauses ? ['requests pause'] : []),
     ...(swarm.hasHostileClients ? ['hostile clients'] : []),

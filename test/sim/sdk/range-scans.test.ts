@@ -57,3 +57,37 @@ test.each([false, true])(
       { shards: 1 },
     )(),
 );
+
+test.each([false, true])('a range shows a restricted user only their own keys (rule: %s)', (hasRule) =>
+  playing(
+    async (cache, world) => {
+      if (hasRule) world.set('rule:*', 'ordered=true');
+      await cache.setMany(['a', 'm', 'm:1', 'm:2', 'm;', 'z'].map((key) => [key, '']));
+      world.ask(['ACL', 'SETUSER', 'default', 'resetkeys', '~m:*']);
+      await world.sleep(1000);
+      const user = await world.connect();
+      const overHttp = (query: string): Promise<unknown> =>
+        new Promise((resolve) =>
+          world.network.httpGet(
+            world.loop.owner(),
+            world.leaderOf(0).settings.http,
+            `/v1/keys?${query}`,
+            (response) => resolve(JSON.parse(Buffer.from((response?.body ?? '') as string).toString())),
+          ),
+        );
+
+      expect(await all(user.scan({ prefix: 'm:', start: '', end: 'zz' }))).toEqual(['m:1', 'm:2']);
+      expect(await all(user.scan({ prefix: 'm:', after: 'zz', direction }))).toEqual(['m:2', 'm:1']);
+      expect(await all(user.scan({ prefix: 'm:', start: 'n' }))).toEqual([]);
+      expect(await all(user.scan({ prefix: 'm:', end: 'b', direction }))).toEqual([]);
+      await expect(all(user.scan({ start: 'm:', end: 'zz' }))).rejects.toThrow('all keys');
+      // A cursor would reveal the start of the next key.
+      expect(await overHttp('prefix=m:&start=m:2&end=zz&count=1')).toEqual({
+        keys: [{ key: 'm:2' }],
+        cursor: null,
+      });
+      expect(JSON.stringify(await overHttp('start=m:'))).toContain('PERMISSION_DENIED');
+    },
+    { shards: 1, nodes: 1 },
+  )(),
+);

@@ -103,6 +103,7 @@ function applyInSlices(kv: Kv, index: number, entry: Uint8Array, decoys: Tree[])
 test.each<[string, Rules, number]>([
   ['no rules', {}, 1],
   ['no rules', {}, 2],
+  ['an ordered rule', { '': { ordered: true } }, 3],
   ['a memory limit', { 'k:': { bytesMax: 60_000, eviction: 'never' } }, 3],
   ['a cold tier', { 'k:': { bytesMax: 30_000, diskBytesMax: 100_000, ttlMs: 900 } }, 4],
 ])(
