@@ -420,6 +420,7 @@ describe('checkpoints', () => {
     const fourth = receiverOf(far, farStore, 100, whole.length, stream.crc);
     fourth.suspend();
     expect(tryChunk(fourth, 0, whole)).toBe('ABORTED');
+    far.settle(); // the file is in use until it is closed
     expect(far.counter('snapshots_failed_total')).toBe(3); // an interrupted transfer doesn't count as failed
     far.do((done) => farStore.prune(GROUP, [{ index: 100, term: 4, file: '100-4.ckpt' }], done));
     expect(far.disk.names(PLACE)).toEqual([]);
