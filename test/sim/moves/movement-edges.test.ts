@@ -125,6 +125,7 @@ test('E76 a target with a full disk fails the move with its own error message, a
   const ends = endsOf(world);
   const before = holdersOf(world.look() as ClusterResponse);
   ends.to.disk.freeBytes = 0;
+  world.run(1_100); // a node checks its free space once a second
   const witnesses = new Witnesses(world, 500);
   const id = move(world, ends);
   world.until('over', 600_000, () =>

@@ -22,7 +22,7 @@ export class MemoryWorld extends DoctorWorld {
       nodes,
       skipsBootstrap: true,
       createNode: (ports, settings, onRaft, onKv) => {
-        const machine = world?.cluster.machines.find((other) => other.settings === settings);
+        const machine = world?.cluster.machines.find((other) => other.settings.grpc === settings.grpc);
         if (machine === undefined) return nodeUnderTest(null)(ports, settings, onRaft, onKv);
         const onClusterLost = (): void => made.onLost(machine);
         const observer = made.observerOf(machine);

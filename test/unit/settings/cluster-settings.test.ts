@@ -110,6 +110,7 @@ describe('cluster settings', () => {
       auditRules: [],
       readOnly: null,
       copiedUpToMs: 0,
+      eraseWithinMs: Infinity,
       backupAgeMsMax: null,
       archiveLagMsMax: 300_000,
       placesAutomatically: true,
