@@ -135,6 +135,7 @@ describe('cluster settings', () => {
       placesAutomatically: true,
       readOnly: null,
       copiedUpToMs: 0,
+      eraseWithinMs: Infinity,
       backupAgeMsMax: null,
       archiveLagMsMax: 300_000,
       evictionPolicy: 'lru',
