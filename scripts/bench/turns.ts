@@ -3,7 +3,6 @@
  * still run.
  */
 import { mkdirSync, rmSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -50,15 +49,7 @@ export interface Round {
 type Measure = (row: Row) => Promise<Sample>;
 
 /** The turns that load a Node.js server, and so need a warm-up. */
-const WARMED_TURNS: ReadonlySet<Turn> = new Set([
-  'cluster',
-  'oneshard',
-  'tls',
-  'encrypted',
-  'acl',
-  'single',
-  'floor',
-]);
+const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'floor']);
 const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
 /** Shorter intervals are too imprecise, because the OS counts CPU time in 10 ms ticks. */
@@ -91,7 +82,6 @@ const TURN_OF: Readonly<
   cluster: clusterTurn,
   oneshard: (round, rows, directory) => clusterTurn(round, rows, directory, 1),
   tls: tlsTurn,
-  encrypted: encryptedTurn,
   acl: aclTurn,
   unsampled: (...turn) => turnAfter(['config', 'set', 'keys.sampling', 'off'], ...turn),
   sdk: sdkTurn,
@@ -372,13 +362,6 @@ async function sdkTurn(round: Round, rows: readonly Row[], directory: string): P
   } finally {
     await cluster.stop();
   }
-}
-
-async function encryptedTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
-  const keyFile = path.join(directory, 'master-keys');
-  await writeFile(keyFile, '5a'.repeat(32));
-  const cluster = await startCluster(round.context, directory, 16, ['--encryption-key-file', keyFile]);
-  await measureSpread(round, rows, cluster, '').finally(() => cluster.stop());
 }
 
 /** Uses certificates from `quorate cert`. `quorate init` and the metrics requests don't use TLS. */

@@ -7,8 +7,8 @@ import { measurePrograms, selectPrograms, startServer } from '../programs/measur
 import { QUORATE_SETUPS } from '../results/program-figures.js';
 import { rotate, ROWS, selectRows, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
-import { withCluster } from '../systems/quorate.js';
-import { measureCluster } from '../turns.js';
+import { withCluster, type RunningQuorate } from '../systems/quorate.js';
+import { measureCluster, measureClusterRow, measureRow } from '../turns.js';
 import { buildCommit } from '../guard/base-build.js';
 import { describeVerdicts, exitCodeOf, checkRow } from '../guard/verdict.js';
 
@@ -16,6 +16,7 @@ const DEFAULT_ROWS = 'spread,writes,reads';
 const OPTIONS = {
   base: { type: 'string', default: 'HEAD~1' },
   'base-program': { type: 'string' },
+  flags: { type: 'string' },
   'cpu-max': { type: 'string', default: '1.15' },
   'rate-min': { type: 'string', default: '0.75' },
   rounds: { type: 'string', default: '5' },
@@ -34,6 +35,7 @@ This takes about 30 minutes.
 
   --base COMMIT         the commit to compare with (default ${OPTIONS.base.default})
   --base-program FILE   compare with a prebuilt quorate.js instead of a commit
+  --flags=WORDS         more server flags for this checkout's cluster rows, to measure what a setting costs
   --cpu-max RATIO       highest allowed server CPU time per command, relative to the base (default ${OPTIONS['cpu-max'].default})
   --rate-min RATIO      lowest allowed throughput, relative to the base (default ${OPTIONS['rate-min'].default})
   --rounds N            number of rounds (default ${OPTIONS.rounds.default})
@@ -76,11 +78,20 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   const baseProgram = given === undefined ? await buildCommit(defaults, values.base) : path.resolve(given);
   const ours = { name: 'this checkout', program: defaults.program, results: new Results() };
   const base = { name: 'the base', program: baseProgram, results: new Results() };
-  for (let round = 0; round < rounds && rows.length > 0; round++) {
-    for (const { name, program, results } of rotate([base, ours], round)) {
-      print(`round ${round + 1} of ${rounds}, ${name}`);
-      await measure({ ...defaults, options, program }, rows, round, results);
-    }
+  if (rows.length > 0) {
+    const context = { ...defaults, options };
+    await withCluster({ ...context, program: baseProgram }, (baseCluster) =>
+      withCluster(
+        context,
+        (cluster) =>
+          measureInTurns(context, rows, [
+            { ...base, cluster: baseCluster },
+            { ...ours, cluster },
+          ]),
+        undefined,
+        values.flags?.split(' '),
+      ),
+    );
   }
   const ids = rows.map(({ id }) => id);
   for (const setup of setups) {
@@ -99,16 +110,27 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   return exitCodeOf(verdicts);
 }
 
-/** All rows run twice. The first run warms up the nodes, so that JIT compilation isn't measured. */
-function measure(
+/**
+ * Both clusters keep running, and take turns on each row, because a machine's speed changes from one minute to the next.
+ * All rows first run once on each cluster, so that JIT compilation isn't measured.
+ */
+async function measureInTurns(
   context: BenchContext,
   rows: readonly Row[],
-  number: number,
-  results: Results,
+  sides: readonly { name: string; results: Results; cluster: RunningQuorate }[],
 ): Promise<void> {
-  const round = { context, number, hasTime: () => true };
-  return withCluster(context, async (cluster) => {
-    await measureCluster({ ...round, results: new Results(), print: () => undefined }, rows, cluster);
-    await measureCluster({ ...round, results, print: (line) => print(`  ${line}`) }, rows, cluster);
-  });
+  const warmUp = { context, number: 0, hasTime: () => true, print: () => undefined };
+  for (const { name, cluster } of sides) {
+    print(`warming up ${name}`);
+    await measureCluster({ ...warmUp, results: new Results() }, rows, cluster);
+  }
+  for (let number = 0; number < context.options.rounds; number++) {
+    print(`round ${number + 1} of ${context.options.rounds}`);
+    for (const row of rows) {
+      for (const { name, results, cluster } of rotate(sides, number)) {
+        const round = { ...warmUp, number, results, print: (line: string) => print(`  ${name}, ${line}`) };
+        await measureRow(round, row, cluster, () => measureClusterRow(round, row, cluster));
+      }
+    }
+  }
 }
