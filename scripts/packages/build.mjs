@@ -76,6 +76,16 @@ const withoutProtoLoader = {
   },
 };
 
+/** grpc-js is CommonJS, so the bundler can't tell that its server is unused. */
+const withoutGrpcServer = {
+  name: 'without the gRPC server',
+  setup({ onLoad }) {
+    onLoad({ filter: /grpc-js.build.src.server(-interceptors)?\.js$/ }, () => ({
+      contents: 'module.exports = {};',
+    }));
+  },
+};
+
 /** Bundles the entry points, and returns their source files. */
 async function bundle(entries, directory, format, { plugins, external }) {
   const { metafile } = await build({
@@ -142,9 +152,10 @@ function emptyDirectory(directory) {
 async function buildClient() {
   const directory = emptyDirectory(path.join(clientDirectory, 'dist'));
   const external = clientExternals;
+  const plugins = [withoutProtoLoader, withoutGrpcServer];
   const sources = await Promise.all([
-    bundle(CLIENT_ENTRIES, directory, 'cjs', { external, plugins: [withoutProtoLoader] }),
-    bundle(CLIENT_ENTRIES, directory, 'esm', { external, plugins: [withoutProtoLoader, importedBuiltins] }),
+    bundle(CLIENT_ENTRIES, directory, 'cjs', { external, plugins }),
+    bundle(CLIENT_ENTRIES, directory, 'esm', { external, plugins: [...plugins, importedBuiltins] }),
   ]);
   writeFileSync(path.join(directory, 'LICENSES'), licensesOf(sources.flat()));
   writeTypes(CLIENT_ENTRIES, directory, ['.d.ts', '.d.mts']);
