@@ -2,9 +2,9 @@
  * Tests the log store against its model, on a disk that crashes and is sometimes corrupted. A replica that isn't
  * suspect must have the state from some flush that is no older than the last acknowledged flush.
  */
-import type { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/base/index.js';
 import { damageBatch, generationsOf, JOURNAL, STORE } from '../../unit/storage/harness.js';
-import { playCrashes, type LogModel } from '../../unit/storage/log-model.js';
+import { LogModel, playCrashes, tinyWorld } from '../../unit/storage/log-model.js';
 
 /** Longer than the maximum time between the watermark's fsyncs. */
 const WATERMARK_SYNC_MS = 1_100;
@@ -13,6 +13,22 @@ export function runDiskArena(seed: number): void {
   playCrashes(seed, true, (model, prng) => {
     if (prng.chance(0.4)) damage(model, prng);
   });
+  crashDuringStalledDrain(seed);
+}
+
+/** Random changes rarely lap the journal during one drain, because any large batch waits for that drain. */
+function crashDuringStalledDrain(seed: number): void {
+  const prng = new Prng(seed);
+  const model = new LogModel(tinyWorld(seed), prng);
+  const { disk } = model.world;
+  disk.onSubmit = (what) => void (disk.slowFactor = /^write .*entries-/.test(what) ? 10_000 : 1);
+  model.create(1);
+  for (let left = prng.between(10, 24); left > 0; left--) {
+    model.append(1, [20]);
+    model.commit();
+  }
+  model.crash('power');
+  model.recover();
 }
 
 export function damage(model: LogModel, prng: Prng): void {
