@@ -21,7 +21,9 @@ const REQUESTS_MAX = 64;
 const ID_LENGTH_MAX = 64;
 /** The id of `rewriteFiles`, which no client can use. */
 const REWRITE_ID = '';
-const PURGE_RETRY_MS = 5000;
+/** The pause after a failed purge doubles, because even a failing purge may rewrite the whole log. */
+const PURGE_RETRY_MS_MIN = 5000;
+const PURGE_RETRY_MS_MAX = 300_000;
 const CALL_MS = 3000;
 
 export interface EraserDeps extends MemberContext {
@@ -220,6 +222,7 @@ class Purge {
   private runningUpToMs: MonoMs = -Infinity;
   private dueSinceMs: MonoMs = Infinity;
   private failure: Error | null = null;
+  private retryMs = PURGE_RETRY_MS_MIN;
 
   constructor(
     private readonly name: string,
@@ -248,7 +251,8 @@ class Purge {
       this.isRunning = false;
       this.failure = error;
       if (error === null) this.erasedUpToMs = this.runningUpToMs;
-      else this.schedule(nowMs + PURGE_RETRY_MS);
+      else this.schedule(nowMs + this.retryMs);
+      this.retryMs = error === null ? PURGE_RETRY_MS_MIN : Math.min(2 * this.retryMs, PURGE_RETRY_MS_MAX);
     });
   }
 }

@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Eraser } from '../../../src/admin/erasure/eraser.js';
 import { must } from '../../../src/base/index.js';
+import { NodeLogStore } from '../../../src/storage/log/log-store.js';
 import {
   allMarkers,
   EVICTED_KEY,
@@ -281,6 +282,20 @@ test('erasure waits for a split, whose target may have a copy of a deleted key',
   await world.json(`plan resume ${plan}`);
   await world.json('erase');
   expect(found()).toEqual([]);
+});
+
+test('a failing purge is retried less and less often, but a new request retries it at once', async () => {
+  const { world } = createWorld(1, 1);
+  const purge = vi
+    .spyOn(NodeLogStore.prototype, 'purge')
+    .mockImplementation((done) => done(new Error('EIO')));
+  onTestFinished(() => purge.mockRestore());
+  expect((await world.quorate('erase --timeout 2s')).out).toContain('rewriting the log: EIO');
+  purge.mockClear();
+  world.run(80_000);
+  expect(purge).toHaveBeenCalledTimes(4);
+  purge.mockRestore();
+  await world.json('erase --timeout 10s');
 });
 
 test("rewriteFiles replaces all files from before a restart, including the meta group's", () => {
