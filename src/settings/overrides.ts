@@ -113,6 +113,12 @@ function overrideIn(stored: Stored, name: OverrideName): number | boolean | null
   return parse(name, stored.find((setting) => setting.name === name)?.value ?? NODE);
 }
 
+/** Two settings can be overridden in only one direction. NOTES has the reasons. */
+function isIgnored(own: NodeSettings, name: OverrideName, value: number | boolean): boolean {
+  if (name === 'shutdown.timeoutMs') return Number(value) > own.shutdown.timeoutMs;
+  return name === 'raft.diskStallMs' && Number(value) < own.raft.diskStallMs;
+}
+
 type Sections = Record<string, Record<string, unknown>>;
 
 /** Returns a copy that `applyOverrides` can change without affecting the original. */
@@ -136,19 +142,23 @@ export function applyOverrides(settings: NodeSettings, own: NodeSettings, stored
   for (const name of OVERRIDE_NAMES) {
     const [section = '', field = ''] = name.split('.');
     const values = (settings as unknown as Sections)[section] as Sections[string];
-    values[field] = overrideIn(stored, name) ?? settingOf(own, name);
+    const value = overrideIn(stored, name);
+    values[field] = value === null || isIgnored(own, name, value) ? settingOf(own, name) : value;
   }
-  settings.shutdown.timeoutMs = Math.min(settings.shutdown.timeoutMs, own.shutdown.timeoutMs);
-  settings.raft.diskStallMs = Math.max(settings.raft.diskStallMs, own.raft.diskStallMs);
 }
 
-/** Returns why this change contradicts another limit on a node with the settings `own`, or null if it doesn't. */
+/** Returns why a node with the settings `own` would ignore this change or have contradictory limits, or else null. */
 export function overrideConflict(
   own: NodeSettings,
   stored: Stored,
   name: OverrideName,
   value: string,
 ): string | null {
+  const parsed = parse(name, value);
+  if (parsed !== null && isIgnored(own, name, parsed)) {
+    const ownValue = `${Number(settingOf(own, name))} ms`;
+    return `the override of ${name} would have no effect${NOTES[name] ?? ''}. Change each node's own setting (now ${ownValue}) and restart it`;
+  }
   const changed = [{ name, value }, ...stored];
   const bytesOf = (limit: OverrideName): number =>
     Number(overrideIn(changed, limit) ?? settingOf(own, limit));

@@ -58,3 +58,12 @@ it("rejects a change or reset that contradicts another limit, but not a return t
   );
   expect(overrideConflict(own, [], 'limits.valueBytesMax', '')).toBeNull();
 });
+
+it.each([
+  ['shutdown.timeoutMs', '30000', '30001', /can only lower.*now 30000 ms/],
+  ['raft.diskStallMs', '5000', '4999', /can only raise.*now 5000 ms/],
+] as const)('rejects a value of %s that the node would ignore', (name, accepted, ignored, reason) => {
+  const own = nodeSettingsSchema.parse({ raft: { diskStallMs: 5000 } });
+  for (const value of [accepted, 'node', '']) expect(overrideConflict(own, [], name, value)).toBeNull();
+  expect(overrideConflict(own, [], name, ignored)).toMatch(reason);
+});
