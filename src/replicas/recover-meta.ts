@@ -11,6 +11,7 @@ import {
   openLogStore,
   readSecretFile,
   StorageError,
+  withoutKeyChange,
   type CheckpointPointer,
   type LogStore,
   type RecoveredGroup,
@@ -68,12 +69,15 @@ export function recoverMeta(ports: RecoveryPorts, directory: string, isDry: bool
   ports.files.readAll(`${directory}/FORMAT`, (formatError, bytes) => {
     if (formatError !== null || bytes === null)
       return done(formatError ?? rejection(`${directory} isn't a node's data directory`), null);
-    openLogStore({ ...ports, directory, sync: true }, (error, store) => {
-      if (store === null) done(error, null);
-      else
-        recoverIn(ports, directory, store, isDry, (failure, recovery) =>
-          store.close((closeError) => done(failure ?? closeError, recovery)),
-        );
+    withoutKeyChange({ ...ports, directory }, (keysError, encryption) => {
+      if (keysError !== null) return done(keysError, null);
+      openLogStore({ ...ports, encryption, directory, sync: true }, (error, store) => {
+        if (store === null) done(error, null);
+        else
+          recoverIn(ports, directory, store, isDry, (failure, recovery) =>
+            store.close((closeError) => done(failure ?? closeError, recovery)),
+          );
+      });
     });
   });
 }

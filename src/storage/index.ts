@@ -12,4 +12,4 @@ export { powerLossOf } from './log/power-loss.js';
 export { openLogStore } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';
 export { encryptColdDisk } from './encryption/encrypted-stores.js';
-export { readKeyring, type Keyring, type OldFiles } from './encryption/keyring.js';
+export { readKeyring, withoutKeyChange, type Keyring, type OldFiles } from './encryption/keyring.js';

@@ -76,6 +76,28 @@ export function readKeyring(
   });
 }
 
+/**
+ * Returns the encryption with which a directory opens as it is. With `deps.encryption` itself, a new first key would
+ * turn encryption on or begin a rotation.
+ */
+export function withoutKeyChange(
+  { encryption, entropy, files, directory, crc32 }: KeyringDeps,
+  done: (error: Error | null, encryption: Encryption | undefined) => void,
+): void {
+  files.readAll(`${directory}/${KEYS_NAME}`, (error, bytes) => {
+    if (bytes === null || encryption === undefined) return done(error, undefined);
+    const { cipher } = encryption;
+    const keyId = decodeKeysFile(bytes, null, crc32)?.keyId;
+    const rank = (key: Uint8Array): number =>
+      new RecordCipher(cipher, entropy, [key]).keyId === keyId ? 0 : 1;
+    const reorder = (keys: readonly Uint8Array[]): Uint8Array[] => keys.toSorted((a, b) => rank(a) - rank(b));
+    done(null, {
+      cipher,
+      readKeys: (read) => encryption.readKeys((failure, keys) => read(failure, reorder(keys))),
+    });
+  });
+}
+
 export class Keyring {
   /** Encrypts the node's data. Don't encrypt with it before `store` has finished. */
   readonly data: RecordCipher;

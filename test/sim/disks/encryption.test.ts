@@ -6,6 +6,7 @@ import { contentsOf, dataKeysOn } from '../../support/encryption.js';
 import { IS_LONG } from '../../support/runner/run-length.js';
 import { LogDamage } from '../faults/log-damage.js';
 import type { Machine } from '../world/cluster.js';
+import { recoverMetaOf } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 function isFinished({ disk, masterKeys }: Machine): boolean {
@@ -95,4 +96,18 @@ test('a removed node that rejoins with a master key gets rid of its plaintext', 
   world.cluster.start(Object.assign(machine, { settings, nodeId: 0, masterKeys: [1] }));
   world.until('encrypted', 60_000, () => world.cluster.failure ?? (isFinished(machine) ? null : 'not yet'));
   expect(contentsOf(machine.disk).includes('marker')).toBe(false);
+});
+
+test.each([
+  ['turn on encryption', []],
+  ['begin a rotation', [1]],
+])("recover-meta with a new master key doesn't %s", (_name, before) => {
+  const { world, machine, keys, contents } = filled(1, 1, before);
+  world.cluster.crash(machine, 'kill');
+  machine.masterKeys = [2, ...before];
+  expect(recoverMetaOf(world, machine, true)).toMatchObject({ isAlone: true });
+  machine.masterKeys = before;
+  world.cluster.start(machine);
+  world.until('started', 60_000, () => world.cluster.failure ?? (world.cluster.ready ? null : 'not yet'));
+  expect(world.contents(keys)).toBe(contents);
 });

@@ -3,6 +3,7 @@ import { crc32 } from '../../../src/adapters/hashes.js';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import { recoverMeta, type MetaRecovery } from '../../../src/replicas/index.js';
 import { openLogStore, type LogStore } from '../../../src/storage/index.js';
+import { encryptionWith } from '../../support/encryption.js';
 import type { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';
 import { SIM_LOG_SIZES } from '../world/disk.js';
@@ -31,7 +32,8 @@ export function recoverMetaOf(
     authenticator: null,
     controlClient: world.network.control(owner).client,
   };
-  recoverMeta(ports, machine.settings.data, isDry, (error, recovery) => {
+  const encryption = encryptionWith(machine.masterKeys, ports.timers);
+  recoverMeta({ ...ports, encryption }, machine.settings.data, isDry, (error, recovery) => {
     outcome = recovery ?? error?.message ?? '';
   });
   world.run(8_000);
