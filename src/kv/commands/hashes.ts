@@ -145,7 +145,11 @@ function runHset(c: CommandContext): RemainingWork {
 
 function runHsetnx(c: CommandContext): void {
   const hash = c.open(1, HASH);
-  if (findArgument(c, hash, 2) === ABSENT) setPair(c, hash, 1);
+  const { args } = c;
+  if (findArgument(c, hash, 2) === ABSENT) {
+    c.count++;
+    setField(c, hash, ABSENT, 2, args.bytes, args.start(3), args.end(3));
+  }
   finishSet(c, hash);
 }
 

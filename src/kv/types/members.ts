@@ -45,6 +45,7 @@ import { PACKED_BYTES_MAX, type Records } from './records.js';
 
 const HASH_BYTES = 4;
 const LONG_LENGTH = 255;
+const SEARCH_HEAD_BYTES = 256;
 export const ABSENT = -1;
 
 /** Redis' defaults for `hash-max-listpack-entries` and `hash-max-listpack-value`. */
@@ -105,7 +106,7 @@ export abstract class Members extends Collection {
       rank = byHash.findPacked(buffer, length);
       if (rank < 0) return ABSENT;
     } else {
-      rank = this.absentRank = byHash.rankOf(buffer, 0, length);
+      rank = this.absentRank = search(byHash, buffer, 0, length);
       if (rank === byHash.count || !byHash.read(rank).startsWith(buffer, 0, length)) return ABSENT;
     }
     this.showEntry(byHash);
@@ -510,7 +511,7 @@ export class Hash extends Members {
   private findExpiring(bytes: Uint8Array, start: number, end: number): number {
     const { byField } = this;
     const { buffer, length } = this.beginEntry(bytes, start, end);
-    const rank = byField.rankOf(buffer, 0, length);
+    const rank = search(byField, buffer, 0, length);
     if (rank === byField.count || !byField.peek(rank).startsWith(buffer, 0, length)) return ABSENT;
     return this.indexOfExpiring(byField);
   }
@@ -598,6 +599,18 @@ export class Hash extends Members {
   }
 }
 
+/**
+ * Like `Records.rankOf`, but cheap for a long member that is absent: its first bytes, which include its hash, almost
+ * always decide its rank. One change to an expiring field takes up to six searches, and can't pause between them.
+ */
+function search(records: Records, bytes: Uint8Array, start: number, end: number): number {
+  const headEnd = Math.min(end, start + SEARCH_HEAD_BYTES);
+  const rank = records.rankOf(bytes, start, headEnd);
+  if (headEnd === end || rank === records.count || !records.peek(rank).startsWith(bytes, start, headEnd))
+    return rank;
+  return records.rankOf(bytes, start, end);
+}
+
 /** Inserts the bytes of `w` from `start` on. The bytes before `sortedEnd` decide their rank. */
 function insertSorted(
   records: Records,
@@ -605,7 +618,7 @@ function insertSorted(
   start: number,
   sortedEnd: number,
 ): void {
-  records.insert(records.rankOf(buffer, start, sortedEnd), buffer, start, length);
+  records.insert(search(records, buffer, start, sortedEnd), buffer, start, length);
 }
 
 function rankOfHash(records: Records, hash: number): number {

@@ -188,6 +188,25 @@ test.each(TYPE_NAMES)('commands on a %s survive hostile arguments', (type) => {
   expect(liveBlocks(), 'pages that were never freed').toBe(blocks);
 });
 
+test('each change to a long field of a hash with expiries fits in one slice', () => {
+  const d = new TypesDriver({}, PAUSING);
+  let index = d.log.length;
+  for (const text of [
+    'hset h LONG v',
+    'hexpire h 100 fields 1 LONG',
+    'hexpire h 200 fields 1 LONG',
+    'hpersist h fields 1 LONG',
+    'hsetnx h LONG2 v',
+  ]) {
+    const request = requestOf(text.replace('LONG', 'x'.repeat(70_000)).split(' '));
+    const { lastVersion } = d.kv;
+    const { sliceStepsMax } = applyInSlices(d.kv, ++index, encodeEntry((d.nowMs += 50), [request]));
+    expect(sliceStepsMax, text).toBeLessThanOrEqual(SLICE_STEPS);
+    expect(d.kv.lastVersion, text).not.toBe(lastVersion);
+  }
+  d.kv.close();
+});
+
 test.each([
   'sunionstore t s',
   'sinterstore t s s',
