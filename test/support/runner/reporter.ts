@@ -41,6 +41,9 @@ export class SummaryReporter implements Reporter {
       `${module.ok() ? 'ok    ' : 'FAILED'} ${module.relativeModuleId} (${counts.passed} passed${skipped}, ${seconds} s)`,
     );
     for (const skip of skipsOf(module)) this.print(`       SKIPPED ${skip}`);
+    // The full failures are printed when the run ends, which may be half an hour later.
+    for (const test of module.children.allTests('failed'))
+      this.print(`       ${test.fullName}: ${errorsOf(test)[0]?.message.split('\n')[0]}`);
   }
 
   onTestRunEnd(modules: readonly TestModule[], unhandled: readonly SerializedError[]): void {
