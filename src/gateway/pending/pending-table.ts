@@ -39,6 +39,10 @@ export const PendingState = {
 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
+/** The part of its caller's deadline that a write doesn't spend waiting for room for its reply. */
+const RESERVED_RATIO = 0.2;
+const RESERVED_MS_MAX = 1000;
+
 /** Bit flags for a write. */
 export const Mark = {
   /** The write is never sent without a session. */
@@ -71,6 +75,8 @@ export const Mark = {
   fetching: 1024,
   /** The request gets a receipt in the session of a resumable connection, and never uses the node's session. */
   tagged: 2048,
+  /** The deadline is early until the write is sent. See `PendingTable.reserveTimeToRun`. */
+  reservesTime: 4096,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */
@@ -99,6 +105,8 @@ export class PendingTable {
    */
   private readonly flags: number[] = [];
   private deadlines = new Float64Array(this.capacity);
+  /** See `reserveTimeToRun`. 0 until the command first waits. */
+  private reservedMs = new Float64Array(this.capacity);
   private sequences = new Float64Array(this.capacity);
   private generations = new Float64Array(this.capacity);
   private sizes = new Int32Array(this.capacity);
@@ -153,6 +161,7 @@ export class PendingTable {
     this.states[pendingIndex] = PendingState.held;
     this.flags[pendingIndex] = flags;
     this.deadlines[pendingIndex] = request.deadline;
+    this.reservedMs[pendingIndex] = 0;
     this.sequences[pendingIndex] = sequence;
     this.sizes[pendingIndex] = bytes;
     this.targets[pendingIndex] = 0;
@@ -176,6 +185,26 @@ export class PendingTable {
       this.has(pendingIndex, Mark.needsSession) &&
       this.clientOf(pendingIndex).hasRoomForReply?.(this.tokenOf(pendingIndex)) === false
     );
+  }
+
+  /**
+   * Call this whenever a command has to wait for room. If a write that returns data were sent at the last moment, it would
+   * run, but its reply would come too late. So it gets another timeout once it is sent. If the caller's own deadline
+   * doesn't allow that, the write stops waiting early.
+   */
+  reserveTimeToRun(pendingIndex: number, nowMs: MonoMs): void {
+    if (!this.has(pendingIndex, Mark.needsSession) || this.has(pendingIndex, Mark.reservesTime)) return;
+    if (this.clientOf(pendingIndex).extendedDeadline !== undefined) return;
+    let deadline = this.deadlineOf(pendingIndex);
+    if (this.reservedMs[pendingIndex] === 0) {
+      const leftMs = Math.max(0, deadline - nowMs);
+      const deadlineMax = this.deadlineMaxOf(pendingIndex);
+      const addedMs = deadline < deadlineMax ? Math.min(leftMs, deadlineMax - deadline) : 0;
+      this.reservedMs[pendingIndex] = Math.max(addedMs, Math.min(RESERVED_RATIO * leftMs, RESERVED_MS_MAX));
+      deadline += addedMs;
+    }
+    this.setDeadline(pendingIndex, deadline - (this.reservedMs[pendingIndex] as number));
+    this.mark(pendingIndex, Mark.reservesTime);
   }
 
   /** Applies `GatewayClient.extendedDeadline`, and returns the command's deadline. */
@@ -265,6 +294,9 @@ export class PendingTable {
     assert(this.states[pendingIndex] === PendingState.held, 'only a command in its route can be sent');
     this.states[pendingIndex] = PendingState.sent;
     this.targets[pendingIndex] = target;
+    if (!this.has(pendingIndex, Mark.reservesTime)) return;
+    this.unmark(pendingIndex, Mark.reservesTime);
+    this.setDeadline(pendingIndex, this.deadlineOf(pendingIndex) + (this.reservedMs[pendingIndex] as number));
   }
 
   setLocal(pendingIndex: number, target: NodeId): void {
@@ -479,6 +511,7 @@ export class PendingTable {
       return grown;
     };
     this.deadlines = f64(this.deadlines);
+    this.reservedMs = f64(this.reservedMs);
     this.sequences = f64(this.sequences);
     const marks = new Uint16Array(this.capacity);
     marks.set(this.marks);

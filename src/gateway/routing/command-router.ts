@@ -302,9 +302,10 @@ export class CommandRouter {
   }
 
   private delay(route: ShardRoute, command: HeldCommand): void {
-    const { table } = this.deps;
+    const { table, clock } = this.deps;
     const pendingIndex = table.indexOf(command.handle);
     table.mark(pendingIndex, Mark.waitsForClient);
+    table.reserveTimeToRun(pendingIndex, clock.monoMs());
     route.delay(table.queueOf(pendingIndex), command);
     this.delaying.add(route);
     const isBehindCopy = route.delayed.get(table.queueOf(pendingIndex))?.[0]?.copy !== undefined;

@@ -171,6 +171,7 @@ export class SessionWrites {
       // A lookup needs no room for a reply, so this error is the write's own stored reply.
       else table.unmark(pendingIndex, Mark.inDoubt);
       table.mark(pendingIndex, Mark.waitsForRoom);
+      if (!table.has(pendingIndex, Mark.inDoubt)) table.reserveTimeToRun(pendingIndex, this.deps.now());
     }
     if (table.has(pendingIndex, Mark.inDoubt)) {
       if (error === KvError.sessionExpired || !this.onResolveRejected(pendingIndex))

@@ -106,6 +106,50 @@ test.each([
 );
 
 test.each([
+  ['shard', '1: SESSIONS_FULL'],
+  ['client', '1: OVERLOADED'],
+])(
+  'a take that waits for room in its %s is sent only while there is time for its reply',
+  (where, failure) => {
+    const outcomes = new Set<string>();
+    for (let roomAtMs = 600; roomAtMs <= 1000; roomAtMs += 20) {
+      const { w, node, leader, sink } = setUp(2);
+      let ms = 0;
+      Object.assign(sink, { hasRoomForReply: () => where === 'shard' || ms >= roomAtMs });
+      node.submit(sink, 1, call('getdel', 'b'), 1000);
+      for (; ms < 1200 && sink.lines.length === 0; ms++) {
+        w.run(1);
+        if (leader.handed.length === 0) continue;
+        if (ms >= roomAtMs) w.run(150);
+        leader.reply(...(ms >= roomAtMs ? ELEMENT : [Tag.error, KvError.repliesFull]));
+      }
+      outcomes.add(sink.lines.join());
+    }
+    expect([...outcomes]).toEqual(['1: "a"', failure]);
+  },
+);
+
+test.each([
+  [950, 1900, '1: "a"'],
+  [950, 2100, '1: OUTCOME_UNKNOWN'],
+  [1100, 1200, '1: OVERLOADED'],
+])(
+  "without a deadline of the caller's, a take with room at %d ms and a reply at %d ms gets %s",
+  (roomAtMs, replyAtMs, line) => {
+    const { w, node, leader, sink } = setUp(2);
+    let hasRoom = false;
+    Object.assign(sink, { hasRoomForReply: () => hasRoom, deadlineMaxOf: () => Infinity });
+    node.submit(sink, 1, call('getdel', 'b'), 1000);
+    w.run(roomAtMs);
+    hasRoom = true;
+    w.run(replyAtMs - roomAtMs);
+    if (leader.handed.length > 0) leader.reply(...ELEMENT);
+    w.run(10);
+    expect(sink.lines).toEqual([line]);
+  },
+);
+
+test.each([
   ['cross_shard_transactions', KvError.transactionsFull],
   ['shard_bytes', 'SHARD_FULL'],
   ['data_memory', 'MEMORY_SHARE_EXCEEDED'],
