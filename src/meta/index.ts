@@ -91,4 +91,4 @@ export {
   type NewSlotMigration,
 } from './slot-migrations.js';
 export { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';
-export { REPLACED_NODES_ENTRY, replacementsOf } from './replaced-nodes.js';
+export { isReplaced, REPLACED_NODES_ENTRY, replacementsOf } from './replaced-nodes.js';

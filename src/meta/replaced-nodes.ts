@@ -8,6 +8,7 @@
  * losing any data.
  */
 import { isInMemory, type NodeId } from '../base/index.js';
+import { hasEnded } from './node-states.js';
 import { SETTINGS_MAX } from './settings-and-shares.js';
 import type { MetaNode, MetaState } from './state.js';
 
@@ -19,6 +20,11 @@ const REPLACED_MAX = 64;
 /** The members that have taken this node's place. Empty unless the node was replaced. */
 export function replacementsOf(state: MetaState, id: NodeId): MetaNode[] {
   return replacedIds(state).includes(id) ? othersAtAddressOf(state, id) : [];
+}
+
+/** Whether a node with an empty data directory has taken this node's address. */
+export function isReplaced(state: MetaState, id: NodeId): boolean {
+  return hasEnded(state, id) || replacementsOf(state, id).length > 0;
 }
 
 /** How a node started: as a new node, or as a member at its previous peer address or at a different one. */

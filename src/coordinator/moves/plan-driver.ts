@@ -15,6 +15,7 @@ import {
   historyOf,
   isMoveFinished,
   isPlanFinished,
+  isReplaced,
   membersOf,
   type GroupMembers,
   type MetaState,
@@ -123,7 +124,7 @@ export class PlanDriver {
       return;
     }
     const track = this.trackOf(plan.id, index, move, nowMs);
-    this.noteDown(move, track, nowMs);
+    this.noteDown(state, move, track, nowMs);
     if (track.isBusy || nowMs < track.notBeforeMs) return;
     const members = must(membersOf(state, move.group), `group ${move.group}`);
     const facts = this.factsOf(plan, members.configurationVersion, track, nowMs);
@@ -336,10 +337,12 @@ export class PlanDriver {
     return track;
   }
 
-  private noteDown({ add, drop, phase }: Move, track: MoveTrack, nowMs: MonoMs): void {
+  private noteDown(state: MetaState, { add, drop, phase }: Move, track: MoveTrack, nowMs: MonoMs): void {
     const needed = phase === 'cleaning' ? drop : add;
-    const isDown = needed.some(({ node }) => !this.ports.isAlive(node));
-    track.downSinceMs = isDown ? (track.downSinceMs ?? nowMs) : null;
+    const down = needed.filter(({ node }) => !this.ports.isAlive(node));
+    // There is no point in waiting for a node that was replaced.
+    if (down.some(({ node }) => isReplaced(state, node))) track.downSinceMs = -Infinity;
+    else track.downSinceMs = down.length > 0 ? (track.downSinceMs ?? nowMs) : null;
   }
 
   private factsOf(plan: Plan, reportedVersion: number, track: MoveTrack, nowMs: MonoMs): MoveFacts {

@@ -6,6 +6,7 @@ import {
   groupOn,
   hasEnded,
   isPlanFinished,
+  isReplaced,
   rejectionToForget,
   rejectionToLeave,
   replacementsOf,
@@ -167,17 +168,16 @@ export class NodeForgetter {
 
   /** Whether the node is absent, and a node with an empty data directory has taken its address. */
   private isGone(state: MetaState, id: NodeId, nowMs: MonoMs): boolean {
-    if (this.deadNodes.absentForMs(id, nowMs) === 0) return false;
-    return hasEnded(state, id) || replacementsOf(state, id).length > 0;
+    return this.deadNodes.absentForMs(id, nowMs) > 0 && isReplaced(state, id);
   }
 
   private isDue(state: MetaState, node: MetaNode, nowMs: MonoMs): boolean {
     if (this.isGone(state, node.id, nowMs)) return rejectionToForget(state, node.id) === null;
     const absentMs = this.deadNodes.absentForMs(node.id, nowMs);
     if (absentMs < REPLACED_MS) return false;
-    const isReplaced = state.nodes.some(
+    const isAddressTaken = state.nodes.some(
       (other) => other.id > node.id && other.addresses.peer === node.addresses.peer,
     );
-    return (isReplaced || absentMs >= AWAY_MS) && rejectionToForget(state, node.id) === null;
+    return (isAddressTaken || absentMs >= AWAY_MS) && rejectionToForget(state, node.id) === null;
   }
 }

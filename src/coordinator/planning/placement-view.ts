@@ -6,6 +6,7 @@ import { hasSlots, META_GROUP, must, type GroupId, type NodeId } from '../../bas
 import {
   isMoveFinished,
   isPlanFinished,
+  isReplaced,
   membersOf,
   type GroupMembers,
   type MetaNode,
@@ -37,17 +38,20 @@ export function placementNodes(state: MetaState, facts: NodeFacts, leaving: Node
       id: node.id,
       weight: (profile?.weight ?? 100) / 100,
       labels: profile?.labels ?? [],
-      role: node.id === leaving ? 'leaves' : roleOf(node, facts),
+      role: node.id === leaving ? 'leaves' : roleOf(state, node, facts),
     };
   });
 }
 
 function roleOf(
+  cluster: MetaState,
   { id, state }: MetaNode,
   { isAlive, isGivenUp, isAvoided }: NodeFacts,
 ): PlacementNode['role'] {
   if (state === 'draining' || state === 'removed') return 'leaves';
   if (isGivenUp(id)) return 'leaves';
+  // A replaced node counts as alive until it has been silent for a while.
+  if (isReplaced(cluster, id)) return 'keeps';
   return state === 'up' && isAlive(id) && !isAvoided(id) ? 'takes' : 'keeps';
 }
 

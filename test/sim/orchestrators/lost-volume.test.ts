@@ -83,6 +83,8 @@ test('E245 a replacement that loses its volume too is replaced along with the fi
   const second = loseVolume(world, world.machineOf(3));
   world.stepUntil('adding', SOON_MS, () => hasPhase('adding')(stateOf(world)));
   loseVolume(world, second);
+  // A move waits 30 seconds for a target that is only down.
+  world.stepUntil('aborted', 20_000, () => hasPhase('aborted')(stateOf(world)));
   untilMembers(world, 1, 2, 5);
   expect(world.contents(keys)).toBe(contents);
 });

@@ -2,7 +2,12 @@
 import { describe, expect, it } from 'vitest';
 import { must, type NodeId } from '../../../../src/base/index.js';
 import { neededPlans } from '../../../../src/coordinator/planning/planner.js';
-import type { GroupMembers, MetaNode, MetaState } from '../../../../src/meta/index.js';
+import {
+  REPLACED_NODES_ENTRY,
+  type GroupMembers,
+  type MetaNode,
+  type MetaState,
+} from '../../../../src/meta/index.js';
 import { makeState } from '../../../support/loop/meta.js';
 
 interface Cluster {
@@ -10,17 +15,24 @@ interface Cluster {
   readonly voters: readonly number[];
   readonly copies?: readonly number[];
   readonly down?: readonly number[];
+  /** The nodes whose address the last node has taken. */
+  readonly replaced?: readonly number[];
   /** The zone of each node, as one letter. */
   readonly zones?: string;
 }
 
 /** The nodes that gain or lose a meta group replica, as in `+2 +3 -1`. Empty if nothing changes. */
-function wanted({ nodes, voters, copies = [], down = [], zones = '' }: Cluster): string {
+function wanted({ nodes, voters, copies = [], down = [], replaced = [], zones = '' }: Cluster): string {
   const state = makeState(nodes.length, 1, 1);
   const seatOf = (isLearner: boolean) => (node: number) => ({ node, replica: node, isLearner });
   const changed: MetaState = {
     ...state,
-    nodes: state.nodes.map((node, i) => ({ ...node, state: nodes[i] ?? 'up' })),
+    nodes: state.nodes.map((node, i) => ({
+      ...node,
+      state: nodes[i] ?? 'up',
+      addresses: replaced.includes(node.id) ? must(state.nodes.at(-1), 'a node').addresses : node.addresses,
+    })),
+    settings: [{ name: REPLACED_NODES_ENTRY, value: replaced.join() }],
     profiles: [...zones].map((zone, i) => ({
       ...{ node: i + 1, weight: 100, bootNumber: 1, nonce: '' },
       labels: [`zone=${zone}`],
@@ -78,6 +90,10 @@ describe('the meta group', () => {
     expect(wanted({ nodes: ['up', 'up', 'up'], voters: [1] })).toMatch(/^\+[23] \+[23]$/);
     expect(wanted({ nodes: ['up', 'up', 'up', 'up'], voters: [1, 2, 3] })).toBe('');
     expect(wanted({ nodes: ['up', 'up', 'up', 'up', 'up'], voters: [1, 2, 3] })).toMatch(/^\+[45] \+[45]$/);
+  });
+
+  it('does not grow onto a replaced node that still counts as alive', () => {
+    expect(wanted({ nodes: ['up', 'up', 'up', 'up', 'up'], voters: [1, 2, 3], replaced: [3, 4] })).toBe('');
   });
 
   it('does not count nodes that wait for admission', () => {
