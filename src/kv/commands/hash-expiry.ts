@@ -3,9 +3,9 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  quoted,
   reject,
   SYNTAX_ERROR,
-  textOf,
   wordAt,
   wrongArityText,
   type Arguments,
@@ -77,7 +77,7 @@ function readFields(call: FieldCall, args: Arguments, at: number, width: number,
 
 /** Rejects argument `at` unless it is the command's first FIELDS. */
 function expectFields(call: FieldCall, args: Arguments, at: number): void {
-  if (!isWord(args, at, 'fields')) reject(`ERR unknown argument: ${textOf(args, at)}`);
+  if (!isWord(args, at, 'fields')) reject(`ERR unknown argument: ${quoted(args, at)}`);
   if (call.count > 0) reject('ERR FIELDS keyword specified multiple times');
 }
 

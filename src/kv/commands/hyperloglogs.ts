@@ -6,9 +6,9 @@ import { KeyUse } from '../acl/index.js';
 import {
   INT64_MAX,
   lengthOf,
+  quoted,
   reject,
   rejectOverLimit,
-  textOf,
   wordAt,
   type Arguments,
 } from '../encoding/arguments.js';
@@ -166,7 +166,7 @@ function runPfdebug(c: CommandContext): void {
   const wasSparse = isSparse(value);
   const word =
     wordAt(args, 1, ['encoding', 'decode', 'todense', 'getreg']) ??
-    reject(`ERR Unknown PFDEBUG subcommand '${textOf(args, 1)}'`);
+    reject(`ERR Unknown PFDEBUG subcommand '${quoted(args, 1)}'`);
   if (word === 'encoding') return putText(out, wasSparse ? 'sparse' : 'dense');
   c.work.charge(2 * REGISTER_COUNT);
   if (word === 'decode') {

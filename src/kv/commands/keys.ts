@@ -8,9 +8,9 @@ import {
   NOT_AN_INTEGER,
   parseInt64,
   parseInteger,
+  quoted,
   reject,
   SYNTAX_ERROR,
-  textOf,
   type Arguments,
 } from '../encoding/arguments.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
@@ -114,7 +114,7 @@ function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void
     else if (isWord(args, at, 'xx')) xx = true;
     else if (isWord(args, at, 'gt')) gt = true;
     else if (isWord(args, at, 'lt')) lt = true;
-    else reject(`ERR Unsupported option ${textOf(args, at)}`);
+    else reject(`ERR Unsupported option ${quoted(args, at)}`);
   }
   if (nx && (xx || gt || lt)) reject('ERR NX and XX, GT or LT options at the same time are not compatible');
   if (gt && lt) reject('ERR GT and LT options at the same time are not compatible');

@@ -4,6 +4,7 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  quoted,
   reject,
   SYNTAX_ERROR,
   textOf,
@@ -199,7 +200,7 @@ export function waitOfXreadgroup(args: Arguments): Wait | null {
 export function blockInScriptError(args: Arguments): string {
   for (let at = 1, length = 0; (length = optionLengthAt(args, at)) > 0; at += length) {
     if (isWord(args, at, 'block'))
-      return `ERR ${textOf(args, 0)} command is not allowed with BLOCK option from scripts`;
+      return `ERR ${quoted(args, 0)} command is not allowed with BLOCK option from scripts`;
   }
   return '';
 }

@@ -9,10 +9,10 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  quoted,
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
-  textOf,
   wordAt,
   type Arguments,
 } from '../encoding/arguments.js';
@@ -79,11 +79,6 @@ function newNameAt(args: Arguments, at: number): Uint8Array {
   if (lengthOf(args, at) > NAME_BYTES_MAX)
     rejectOverLimit(`ERR the name of a consumer group or consumer is longer than ${NAME_BYTES_MAX} bytes`);
   return nameAt(args, at);
-}
-
-/** For error messages. Redis truncates an argument at its first zero byte. */
-function quoted(args: Arguments, at: number): string {
-  return textOf(args, at).split('\0', 1)[0] as string;
 }
 
 export interface OpenGroup {

@@ -5,7 +5,7 @@
  * new cluster version.
  */
 import { KNOWN_VERSIONS } from '../../base/index.js';
-import { textOf, wrongArityText, type Arguments } from '../encoding/arguments.js';
+import { quoted, wrongArityText, type Arguments } from '../encoding/arguments.js';
 import type { Command } from './command.js';
 import { limitErrorOf } from './growth.js';
 
@@ -40,7 +40,7 @@ export function validateCommand(
   const { name, clusterVersion } = command;
   if (!command.fitsArity(args.count)) return { check: 'arity', text: wrongArityText(name) };
   if (command.subcommands.length > 0 && args.count > 1) {
-    const text = `ERR unknown subcommand '${textOf(args, 1)}'. Try ${name.toUpperCase()} HELP.`;
+    const text = `ERR unknown subcommand '${quoted(args, 1)}'. Try ${name.toUpperCase()} HELP.`;
     return { check: 'subcommand', text };
   }
   const error =

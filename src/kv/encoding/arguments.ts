@@ -145,11 +145,16 @@ export function lower(byte: number): number {
 }
 
 /**
- * Argument `index` as a string with one character per byte, truncated to `bytesMax`. Used for names and error messages.
+ * Argument `index` as a string with one character per byte, truncated to `bytesMax`.
  */
 export function textOf(args: Arguments, index: number, bytesMax = 128): string {
   const start = args.start(index);
   return decodeLatin1(args.bytes, start, Math.min(args.end(index), start + bytesMax));
+}
+
+/** Argument `index` for an error message. As in Redis, it ends at its first zero byte. */
+export function quoted(args: Arguments, index: number): string {
+  return textOf(args, index).split('\0', 1)[0] as string;
 }
 
 /**

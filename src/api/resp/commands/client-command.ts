@@ -5,6 +5,7 @@ import {
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
+  quoted,
   SYNTAX_ERROR,
   textOf,
   writeBulkText,
@@ -152,7 +153,7 @@ function runSetInfo(c: CommandContext): void {
   const { args, client } = c;
   const isName = isWord(args, 2, 'lib-name');
   if (!isName && !isWord(args, 2, 'lib-ver')) {
-    return c.replyErrorBytes(`ERR Unrecognized option '${textOf(args, 2)}'`);
+    return c.replyErrorBytes(`ERR Unrecognized option '${quoted(args, 2)}'`);
   }
   if (!isPrintable(args, 3)) {
     const what = isName ? 'lib-name' : 'lib-ver';
@@ -200,7 +201,7 @@ function runList(c: CommandContext): void {
   const filters: ClientFilter[] = [];
   if (args.count === 4 && isWord(args, 2, 'type')) {
     const type = textOf(args, 3).toLowerCase();
-    if (!CLIENT_TYPES.has(type)) return c.replyErrorBytes(`ERR Unknown client type '${textOf(args, 3)}'`);
+    if (!CLIENT_TYPES.has(type)) return c.replyErrorBytes(`ERR Unknown client type '${quoted(args, 3)}'`);
     filters.push({ kind: FilterKind.type, value: type });
   } else if (args.count > 3 && isWord(args, 2, 'id')) {
     const ids: number[] = [];

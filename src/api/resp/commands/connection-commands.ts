@@ -7,6 +7,7 @@ import {
   isWord,
   Outcome,
   parseInteger,
+  quoted,
   REDIS_VERSION,
   SYNTAX_ERROR,
   textOf,
@@ -77,7 +78,7 @@ function runHello(c: CommandContext): void {
       continue;
     }
     if (!isWord(args, i, 'setname') || more < 1) {
-      return c.replyErrorBytes(`ERR Syntax error in HELLO option '${textOf(args, i)}'`);
+      return c.replyErrorBytes(`ERR Syntax error in HELLO option '${quoted(args, i)}'`);
     }
     if (!isPrintable(args, ++i)) return c.replyError(BAD_NAME);
     name = textOf(args, i, Infinity);

@@ -8,6 +8,7 @@ import {
   Outcome,
   outcomeOf,
   patternAt,
+  quoted,
   reject,
   rejectOverLimit,
   textOf,
@@ -62,7 +63,7 @@ function runLoad(c: CommandContext): void {
   const { args } = c;
   const last = args.count - 1;
   for (let at = 2; at < last; at++)
-    if (!isWord(args, at, 'replace')) reject(`ERR Unknown option given: ${textOf(args, at)}`);
+    if (!isWord(args, at, 'replace')) reject(`ERR Unknown option given: ${quoted(args, at)}`);
   submit(c, { codes: [copyAt(args, last)], edit: last > 2 ? POLICIES.replace : addNew }, true);
 }
 
@@ -106,7 +107,7 @@ function copyAt(args: Arguments, at: number): Uint8Array {
 function checkCount(args: Arguments, countMax: number): void {
   if (args.count > countMax)
     reject(
-      `ERR unknown subcommand or wrong number of arguments for '${textOf(args, 1)}'. Try FUNCTION HELP.`,
+      `ERR unknown subcommand or wrong number of arguments for '${quoted(args, 1)}'. Try FUNCTION HELP.`,
     );
 }
 
@@ -122,7 +123,7 @@ function runList(c: CommandContext): void {
   for (let at = 2; at < args.count; at++) {
     if (!withCode && isWord(args, at, 'withcode')) withCode = true;
     else if (patternIndex !== 0 || !isWord(args, at, 'libraryname'))
-      reject(`ERR Unknown argument ${textOf(args, at)}`);
+      reject(`ERR Unknown argument ${quoted(args, at)}`);
     else if ((patternIndex = ++at) === args.count) reject('ERR library name argument was not given');
   }
   const pattern = patternIndex === 0 ? null : patternAt(args, patternIndex);

@@ -10,7 +10,7 @@ import {
   putArray,
   putBytes,
   putInt,
-  textOf,
+  quoted,
   writeArray,
   writeBulkBytes,
   writeError,
@@ -170,7 +170,7 @@ function runChannels(c: CommandContext, kind: SubscriptionKind): void {
   const { args } = c;
   if (args.count > 3) {
     return c.replyErrorBytes(
-      `ERR unknown subcommand or wrong number of arguments for '${textOf(args, 1)}'. Try PUBSUB HELP.`,
+      `ERR unknown subcommand or wrong number of arguments for '${quoted(args, 1)}'. Try PUBSUB HELP.`,
     );
   }
   const pattern = args.count === 3 ? patternAt(args, 2) : null;

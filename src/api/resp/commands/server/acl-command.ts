@@ -21,6 +21,7 @@ import {
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
+  quoted,
   textOf,
   Verdict,
   writeArray,
@@ -63,7 +64,7 @@ function replyText(c: CommandContext, text: string): void {
 
 function replyTooManyArguments(c: CommandContext): void {
   c.replyError(
-    `ERR unknown subcommand or wrong number of arguments for '${textOf(c.args, 1)}'. Try ACL HELP.`,
+    `ERR unknown subcommand or wrong number of arguments for '${quoted(c.args, 1)}'. Try ACL HELP.`,
   );
 }
 
@@ -170,7 +171,7 @@ function runCategories(c: CommandContext): void {
   if (c.args.count === 2) return replyTexts(c, CATEGORIES);
   if (c.args.count > 3) return replyTooManyArguments(c);
   const category = textOf(c.args, 2).toLowerCase();
-  if (!CATEGORIES.includes(category)) return c.replyErrorBytes(`ERR Unknown category '${textOf(c.args, 2)}'`);
+  if (!CATEGORIES.includes(category)) return c.replyErrorBytes(`ERR Unknown category '${quoted(c.args, 2)}'`);
   const all = c.server.commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
   replyTexts(
     c,
@@ -181,10 +182,10 @@ function runCategories(c: CommandContext): void {
 function runDryRun(c: CommandContext): void {
   const { args } = c;
   const principal = c.server.access.principal(textOf(args, 2));
-  if (principal === undefined) return c.replyErrorBytes(`ERR User '${textOf(args, 2)}' not found`);
+  if (principal === undefined) return c.replyErrorBytes(`ERR User '${quoted(args, 2)}' not found`);
   const tried = argumentsFrom(args, 3);
   const command = COMMANDS[findCommandIndex(tried)]?.resolve(tried);
-  if (command === undefined) return c.replyErrorBytes(`ERR Command '${textOf(args, 3)}' not found`);
+  if (command === undefined) return c.replyErrorBytes(`ERR Command '${quoted(args, 3)}' not found`);
   if (!command.fitsArity(tried.count)) return c.replyError(wrongArityText(command.name));
   const verdict = command.check(principal.permissions, tried);
   if (verdict === Verdict.allowed) return c.replyOk();

@@ -5,6 +5,7 @@ import { ACTIONS } from '../../../../access/index.js';
 import { encodeUtf8, Glob, MatchBudget } from '../../../../base/index.js';
 import {
   Outcome,
+  quoted,
   SYNTAX_ERROR,
   textOf,
   writeBulkBytes,
@@ -80,7 +81,7 @@ function runSet(c: CommandContext): void {
     const problem = values.has(name) ? 'duplicate parameter' : problemOfName(c, name, value);
     if (problem === null) {
       return c.replyErrorBytes(
-        `ERR Unknown option or number of arguments for CONFIG SET - '${textOf(args, i)}'`,
+        `ERR Unknown option or number of arguments for CONFIG SET - '${quoted(args, i)}'`,
       );
     }
     if (problem !== '') return c.replyErrorBytes(failedText(name, problem));
