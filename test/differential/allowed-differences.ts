@@ -44,6 +44,10 @@ const COMPARISONS = {
   'unless Redis checks the key first': ({ redis, quorate }: Exchange) =>
     ((NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate)) ||
     (redis.startsWith('-WRONGTYPE ') && INVALID_ARGUMENT.test(quorate)),
+  'unless Redis checks the name first': ({ redis, quorate }: Exchange) =>
+    /^-ERR Library '\w+' already exists/.test(redis) && INVALID_LIBRARY.test(quorate),
+  'unless the rank overflows': (exchange: Exchange) =>
+    / rank -9223372036854775808\b/i.test(exchange.command.join(' ')) && bothSucceed(exchange),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
   'ignoring idle times and two errors': sameStreamRead,
   'unless the condition is invalid': ({ redis, quorate }: Exchange) =>
@@ -98,6 +102,8 @@ const ENDING: readonly Comparison[] = [
 const NOTHING = /^([$*]-1|_|:0|:-1)\r/;
 
 const INVALID_ARGUMENT = /^-ERR (syntax error|value is not an integer|invalid expire time)/;
+const INVALID_LIBRARY = /^-ERR (No functions registered|Error (compiling|registering) function)/;
+const QUOTED_BYTES_MAX = 128;
 
 /** The servers round times, and read their clocks once for many commands. */
 const ROUNDING_MS = 1000;
@@ -115,9 +121,10 @@ export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
   private readonly rejections = new Map<string, Rejection>();
 
-  /** `shards` is the number of shards in Quorate. */
+  /** `shards` is the number of shards in Quorate. `isNewer` means that the other server is newer than Redis 7.0. */
   constructor(
     readonly shards: number,
+    private readonly isNewer = false,
     page = readFileSync('docs/reference/redis-compatibility.md', 'utf8'),
   ) {
     const [, section = ''] = page.split('\n## Differential testing\n');
@@ -169,6 +176,9 @@ export class AllowedDifferences {
     if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
     if (CALL.test(command[1] ?? ''))
       return this.compare({ ...exchange, command: command.slice(3 + Number(command[2])) }, [], true);
+    if (quotesLess(exchange)) return Verdict.same;
+    if (this.isNewer && name.startsWith('z') && withShortestScores(redis) === withShortestScores(quorate))
+      return Verdict.same;
     const comparison = this.comparisons.get(`${name}|${subcommand}`) ?? this.comparisons.get(name);
     if (comparison === undefined || !COMPARISONS[comparison](exchange)) return Verdict.different;
     if (comparison === 'by their length, until they differ' && sameElements(exchange, 1)) return Verdict.same;
@@ -290,6 +300,21 @@ function sameScan(exchange: Exchange): boolean {
   });
   // Only cursor 0 has the same meaning on both servers.
   return redis === null || quorate === null || redis === quorate || exchange.command[2] !== '0';
+}
+
+/** Whether two errors differ only in how much of a long argument they quote. */
+function quotesLess({ command, redis, quorate }: Exchange): boolean {
+  return (
+    isError(redis) &&
+    command.some((word) => redis.replace(word, () => word.slice(0, QUOTED_BYTES_MAX)) === quorate)
+  );
+}
+
+function withShortestScores(reply: string): string {
+  return withoutNegativeZero(reply).replace(
+    /(?:\$\d+\r\n|(,))(-?\d[\d.]*(?:e[+-]\d+)?)(?=\r\n)/g,
+    (_, type: string | undefined, number: string) => `${type ?? '$'}${Number(number)}`,
+  );
 }
 
 function withoutNegativeZero(reply: string): string {

@@ -104,7 +104,7 @@ export async function startServers(
     node.resp,
     async (client) => new Set((await client.call('COMMAND', 'LIST')) as string[]),
   );
-  const allowed = new AllowedDifferences(shards);
+  const allowed = new AllowedDifferences(shards, isNewer);
   const names = [...syntax.keys()].filter(
     (name) =>
       served.has(name.split('|')[0] ?? '') &&

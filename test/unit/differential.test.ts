@@ -45,6 +45,16 @@ it.each([
   [1, 'SRANDMEMBER|a', '$1\r\na\r\n', '$-1\r\n', Verdict.different],
   [1, 'SSCAN|a|0', `*2\r\n$1\r\n0\r\n${array('a b')}`, `*2\r\n$1\r\n0\r\n${array('a')}`, Verdict.different],
   [1, 'TTL|a', ':-1\r\n', ':-2\r\n', Verdict.different],
+  [1, 'LPOS|a|b|RANK|-9223372036854775808', ':1\r\n', '$-1\r\n', Verdict.same],
+  [1, 'LPOS|a|b|RANK|-1', ':1\r\n', '$-1\r\n', Verdict.different],
+  [
+    1,
+    'FUNCTION|LOAD|x',
+    "-ERR Library 'b' already exists\r\n",
+    '-ERR No functions registered\r\n',
+    Verdict.same,
+  ],
+  [1, 'FUNCTION|LOAD|x', "-ERR Library 'b' already exists\r\n", '$1\r\nb\r\n', Verdict.different],
 ])('with %i shards and after 5 s, %s: %j and %j', (shards, words, redis, quorate, verdict) => {
   const exchange = { command: words.split('|'), redis, quorate, elapsedMs: 5000 };
   expect(new AllowedDifferences(shards).compare(exchange)).toBe(verdict);
@@ -113,4 +123,29 @@ it.each([
     .filter(([name]) => name === 'EVAL')
     .map((words) => words.slice(3, 3 + Number(words[2])).join(' '));
   expect(new Set(declared)).toEqual(new Set([keys, '']));
+});
+
+it('allows only a newer Redis to print the same score with other digits', () => {
+  const verdict = (isNewer: boolean, quorate: string): Verdict =>
+    new AllowedDifferences(1, isNewer).compare({
+      command: ['ZSCORE'],
+      redis: ',0.1\r\n',
+      quorate,
+      elapsedMs: 0,
+    });
+  expect(verdict(true, ',0.10000000000000001\r\n')).toBe(Verdict.same);
+  expect(verdict(true, ',0.10000000000000002\r\n')).toBe(Verdict.different);
+  expect(verdict(true, '$3\r\n0.1\r\n')).toBe(Verdict.different);
+  expect(verdict(false, ',0.10000000000000001\r\n')).toBe(Verdict.different);
+});
+
+it.each([
+  [128, Verdict.same],
+  [127, Verdict.different],
+])('an error that quotes %i bytes of a long argument is %s', (bytes, verdict) => {
+  const word = 'x'.repeat(200);
+  const [redis, quorate] = [`-ERR ${word}\r\n`, `-ERR ${word.slice(0, bytes)}\r\n`];
+  expect(new AllowedDifferences(1).compare({ command: ['HGETEX', word], redis, quorate, elapsedMs: 0 })).toBe(
+    verdict,
+  );
 });
