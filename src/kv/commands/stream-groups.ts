@@ -403,7 +403,10 @@ function* runXnack(c: CommandContext): Pausable<void> {
     if (isWord(args, at, 'force')) isForced = true;
     else if (hasValue && isWord(args, at, 'ids')) {
       firstAt = at + 2;
-      endAt = firstAt + integerFrom(args, at + 1, 1, 'ERR numids must be a positive integer');
+      const errorText = 'ERR numids must be a positive integer';
+      const count = integerFrom(args, at + 1, 1, errorText);
+      if (count >= 2 ** 31) reject(errorText);
+      endAt = firstAt + count;
       if (endAt > args.count) reject("ERR number of IDs doesn't match numids");
       at = endAt - 1;
     } else if (hasValue && isWord(args, at, 'retrycount')) {
