@@ -48,6 +48,11 @@ const COMPARISONS = {
     /^-ERR Library '\w+' already exists/.test(redis) && INVALID_LIBRARY.test(quorate),
   'unless the rank overflows': (exchange: Exchange) =>
     / rank -9223372036854775808\b/i.test(exchange.command.join(' ')) && bothSucceed(exchange),
+  'until Redis rejects NX or XX': ({ redis }: Exchange) => /^-ERR unknown argument: [NX]X\s/i.test(redis),
+  'until ACKED trims more': ({ command, redis, quorate }: Exchange) =>
+    command.includes('MAXLEN') &&
+    command.includes('ACKED') &&
+    Number(quorate.slice(1)) > Number(redis.slice(1)),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
   'ignoring idle times and two errors': sameStreamRead,
   'unless the condition is invalid': ({ redis, quorate }: Exchange) =>
@@ -94,6 +99,8 @@ type Rejection = keyof typeof REJECTIONS;
 const ENDING: readonly Comparison[] = [
   'until they differ',
   'until floats differ',
+  'until Redis rejects NX or XX',
+  'until ACKED trims more',
   'by their length, until they differ',
   'unless only Redis aborts',
 ];
@@ -282,8 +289,8 @@ function sameSearch(exchange: Exchange): boolean {
 }
 
 function sameScan(exchange: Exchange): boolean {
-  // As with SCAN, Quorate rejects a cursor that has a sign.
-  if (/^[+-]/.test(exchange.command[2] ?? '')) return exchange.quorate.startsWith('-ERR invalid cursor');
+  // As with SCAN, Quorate rejects a cursor that starts with a sign or a space.
+  if (/^[ +-]/.test(exchange.command[2] ?? '')) return exchange.quorate.startsWith('-ERR invalid cursor');
   if (!bothSucceed(exchange)) return false;
   const name = exchange.command[0]?.toLowerCase();
   const [redis, quorate] = [exchange.redis, exchange.quorate].map((reply) => {

@@ -52,6 +52,7 @@ export class Comparison {
       ),
     );
     if (difference !== null) return difference === Verdict.ends ? null : difference;
+    if (differInUnstoredHashes(stream, redis, quorate)) return null;
     const at = [...redis, ''].findIndex((event, i) => event !== (quorate[i] ?? ''));
     const around = (events: string[]): string => events.slice(Math.max(0, at - 2), at + 3).join(', ');
     return at < 0 ? null : { command: ['(notifications)'], redis: around(redis), quorate: around(quorate) };
@@ -152,4 +153,17 @@ async function takeEvents(port: number, subscriber: RawClient, shards: number): 
     else events.push(`${channel.slice(channel.indexOf(':') + 1)} ${name === 'persist' ? 'expire' : name}`);
   }
   return events.sort((a, b) => keyOf(a).localeCompare(keyOf(b)));
+}
+
+/** An HSETEX whose expiry has passed doesn't create its key in Quorate, and so has no events. */
+function differInUnstoredHashes({ batches }: Stream, redis: string[], quorate: string[]): boolean {
+  const keys = batches.flatMap(({ commands }) =>
+    commands.flatMap((words) => words.filter((_, i) => words[i - 1] === 'HSETEX')),
+  );
+  const without = (events: string[]): string =>
+    keys.reduce(
+      (text, key) => text.replaceAll(`${key} hset,${key} hdel,${key} del,`, ''),
+      [...events, ''].join(),
+    );
+  return without(redis) === without(quorate);
 }

@@ -269,3 +269,7 @@ test("HSETEX has Valkey's conditions on the key", () => {
   );
   expect(replies).toEqual([0n, 1n, 0n, 0n, 1n, '-ERR syntax error']);
 });
+
+test('an error quotes an argument up to its first zero byte', () => {
+  expect(d.do('hgetex h fields 1 a b\0c')).toBe('-ERR unknown argument: b');
+});

@@ -273,3 +273,13 @@ test('an idempotent message expires, and producers that have left take no memory
   expect(d.kv.charge).toBeLessThan(charge + 20);
   expect(String(d.do('xinfo stream s'))).toContain('$pids-tracked,1,$iids-tracked,1,');
 });
+
+test('MAXLEN with ACKED skips any number of pending entries, and keeps the unread ones', () => {
+  const d = withStreams(['s'], 300);
+  d.do('xreadgroup group g c count 150 streams s >');
+  d.do('xreadgroup group g c count 100 noack streams s >');
+  expect(d.do('xtrim s maxlen 290 acked')).toBe(10n);
+  expect(d.do('xtrim s maxlen 0 acked')).toBe(90n);
+  expect([d.do('xrange s 151 250'), d.do('xlen s')]).toEqual([[], 200n]);
+  d.kv.close();
+});
