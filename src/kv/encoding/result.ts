@@ -37,6 +37,7 @@ import {
 } from '../../base/index.js';
 import type { Forest } from '../table/tree.js';
 import { INT64_TEXT_BYTES_MAX, printInteger } from './arguments.js';
+import { formatGeneral } from '../float-format.js';
 
 export const Tag = {
   ok: 0,
@@ -225,11 +226,7 @@ export function formatDouble(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';
   if (Object.is(value, -0)) return '-0';
   if (Number.isSafeInteger(value)) return String(value);
-  const [mantissa = '', power = ''] = value.toExponential(16).split('e');
-  const exponent = Number(power);
-  const trimmed = (text: string): string => (text.includes('.') ? text.replace(/\.?0*$/, '') : text);
-  if (exponent >= -4 && exponent < 17) return trimmed(value.toFixed(16 - exponent));
-  return `${trimmed(mantissa)}e${exponent < 0 ? '-' : '+'}${String(Math.abs(exponent)).padStart(2, '0')}`;
+  return (value < 0 ? '-' : '') + formatGeneral(Math.abs(value), 17);
 }
 
 export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = source.length): void {

@@ -6,6 +6,7 @@
 import type { WorkBudget } from '../../work-budget.js';
 import { binaryExponent, pow, scale } from '../../portable-math.js';
 import { allocateString } from './strings.js';
+import { formatFixed, formatGeneral, formatScientific, POWERS_OF_TEN } from '../../float-format.js';
 
 /** Lua writes numbers with "%.14g". */
 const LUA_PRECISION = 14;
@@ -20,9 +21,6 @@ const FORMAT_STEPS = 30;
 const PARSE_STEPS = 12;
 const POWER_STEPS = 30;
 
-/** 10^0 to 10^22: all powers of ten that are exact in a double. */
-const POWERS_OF_TEN = [1];
-while (POWERS_OF_TEN.length <= 22) POWERS_OF_TEN.push(10 * (POWERS_OF_TEN.at(-1) as number));
 
 /** Lua's `tostring` for a number. */
 export function numberToString(n: number, budget: WorkBudget): string {
@@ -67,54 +65,7 @@ function formatMagnitude(
   budget.charge(FORMAT_STEPS + digits + ((twos * (digits + 8)) >> 7));
   if (conversion === 'f') return formatFixed(x, precision);
   if (conversion === 'g') return formatGeneral(x, Math.max(precision, 1));
-  const [mantissa, exponent] = toScientific(x, precision);
-  return mantissa + formatExponent(exponent);
-}
-
-function formatFixed(x: number, decimals: number): string {
-  if (x < 1e21) return roundTieToEven(x.toFixed(decimals), x, decimals);
-  return BigInt(x).toString() + (decimals > 0 ? '.' + '0'.repeat(decimals) : '');
-}
-
-function formatGeneral(x: number, precision: number): string {
-  const [mantissa, exponent] = toScientific(x, precision - 1);
-  let end = mantissa.length;
-  while (end > 2 && mantissa[end - 1] === '0') end--;
-  const first = mantissa.charAt(0);
-  const rest = mantissa.slice(2, end);
-  if (exponent < -4 || exponent >= precision)
-    return (rest === '' ? first : `${first}.${rest}`) + formatExponent(exponent);
-  if (exponent < 0) return '0.000'.slice(0, 1 - exponent) + first + rest;
-  if (rest.length <= exponent) return first + rest.padEnd(exponent, '0');
-  return `${first}${rest.slice(0, exponent)}.${rest.slice(exponent)}`;
-}
-
-function toScientific(x: number, decimals: number): [mantissa: string, exponent: number] {
-  const text = x.toExponential(decimals);
-  const end = decimals === 0 ? 1 : decimals + 2;
-  let exponent = 0;
-  for (let at = end + 2; at < text.length; at++) exponent = 10 * exponent + text.charCodeAt(at) - 0x30;
-  if (text[end + 1] === '-') exponent = -exponent;
-  return [roundTieToEven(text.slice(0, end), x, decimals - exponent), exponent];
-}
-
-function formatExponent(exponent: number): string {
-  const size = Math.abs(exponent);
-  return `e${exponent < 0 ? '-' : '+'}${size < 10 ? '0' : ''}${size}`;
-}
-
-/**
- * Corrects `digits` to match C, which rounds a tie to an even digit while JavaScript rounds it up. `digits` is
- * JavaScript's text for `x`, rounded to a multiple of 10^-decimals.
- */
-function roundTieToEven(digits: string, x: number, decimals: number): string {
-  const last = digits.charCodeAt(digits.length - 1);
-  if (last % 2 === 0) return digits;
-  // It's a tie if 2 * x * 10^decimals, which equals x * 2^(decimals + 1) * 5^decimals, is an odd integer.
-  const odd = scale(x, decimals + 1);
-  if (!Number.isInteger(odd) || Number.isInteger(odd / 2)) return digits;
-  if (decimals < 0 && odd % scale(POWERS_OF_TEN[-decimals] ?? Infinity, decimals) !== 0) return digits;
-  return digits.slice(0, -1) + String.fromCharCode(last - 1);
+  return formatScientific(x, precision);
 }
 
 /**
