@@ -24,6 +24,8 @@ const REWRITE_ID = '';
 /** The pause after a failed purge doubles, because even a failing purge may rewrite the whole log. */
 const PURGE_RETRY_MS_MIN = 5000;
 const PURGE_RETRY_MS_MAX = 300_000;
+/** The pause stops growing at this part of `erase.withinMs`, so that a round has several attempts. */
+const PURGE_RETRY_RATIO_MAX = 1 / 16;
 const CALL_MS = 3000;
 
 export interface EraserDeps extends MemberContext {
@@ -131,6 +133,7 @@ export class Eraser {
     requests.set(id, nowMs);
     this.wantedMs = this.lastRequestMs = this.lastAskedMs = nowMs;
     this.lastReleaseMs = -Infinity;
+    for (const purge of this.purges) purge.retryMs = PURGE_RETRY_MS_MIN;
     this.schedulePurges(nowMs);
   }
 
@@ -164,7 +167,7 @@ export class Eraser {
       upToMs = Math.min(upToMs, erasure.erasedUpToMs);
       isSettled &&= erasure.isSettled(this.wantedMs, nowMs);
     }
-    for (const purge of this.purges) purge.startIfDue(nowMs, isSettled ? 0 : withinMs / 2, upToMs);
+    for (const purge of this.purges) purge.startIfDue(nowMs, isSettled ? 0 : withinMs / 2, upToMs, withinMs);
     if (isSettled && !this.log.isRunning) for (const done of this.onRewritten.splice(0)) done();
   }
 
@@ -218,11 +221,11 @@ export class Eraser {
 class Purge {
   erasedUpToMs: MonoMs = -Infinity;
   isRunning = false;
+  retryMs = PURGE_RETRY_MS_MIN;
   /** What `erasedUpToMs` becomes if the running purge succeeds. */
   private runningUpToMs: MonoMs = -Infinity;
   private dueSinceMs: MonoMs = Infinity;
   private failure: Error | null = null;
-  private retryMs = PURGE_RETRY_MS_MIN;
 
   constructor(
     private readonly name: string,
@@ -242,7 +245,7 @@ class Purge {
   }
 
   /** Starts a purge that has been due for `delayMs`. The replicas have dropped what was deleted before `upToMs`. */
-  startIfDue(nowMs: MonoMs, delayMs: number, upToMs: MonoMs): void {
+  startIfDue(nowMs: MonoMs, delayMs: number, upToMs: MonoMs, withinMs: number): void {
     if (this.isRunning || nowMs - this.dueSinceMs < delayMs) return;
     this.isRunning = true;
     this.dueSinceMs = Infinity;
@@ -252,7 +255,8 @@ class Purge {
       this.failure = error;
       if (error === null) this.erasedUpToMs = this.runningUpToMs;
       else this.schedule(nowMs + this.retryMs);
-      this.retryMs = error === null ? PURGE_RETRY_MS_MIN : Math.min(2 * this.retryMs, PURGE_RETRY_MS_MAX);
+      const nextMs = Math.min(2 * this.retryMs, PURGE_RETRY_RATIO_MAX * withinMs, PURGE_RETRY_MS_MAX);
+      this.retryMs = Math.max(PURGE_RETRY_MS_MIN, error === null ? 0 : nextMs);
     });
   }
 }

@@ -294,8 +294,23 @@ test('a failing purge is retried less and less often, but a new request retries 
   purge.mockClear();
   world.run(80_000);
   expect(purge).toHaveBeenCalledTimes(4);
-  purge.mockRestore();
+  purge.mockReset().mockImplementationOnce((done) => done(new Error('EIO')));
   await world.json('erase --timeout 10s');
+});
+
+test('a failing purge is retried often enough to meet the deadline once it works again', () => {
+  const { world, isOverdue } = createWorld(1, 1);
+  const purge = vi
+    .spyOn(NodeLogStore.prototype, 'purge')
+    .mockImplementation((done) => done(new Error('EIO')));
+  onTestFinished(() => purge.mockRestore());
+  world.set('erase.withinMs', '60000');
+  world.run(45_000);
+  purge.mockReset();
+  world.run(10_000);
+  expect(purge).toHaveBeenCalled();
+  world.run(6000);
+  expect(isOverdue()).toBe(false);
 });
 
 test("rewriteFiles replaces all files from before a restart, including the meta group's", () => {
