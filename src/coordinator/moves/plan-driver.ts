@@ -153,7 +153,8 @@ export class PlanDriver {
     if (obstacle !== null) {
       // While the move waits, nothing else can be planned for its shard, so abort it eventually. A recovery can't use
       // another node, so it keeps waiting.
-      const isGivenUp = !isRecovery && nowMs - (track.downSinceMs ?? nowMs) >= NODE_DOWN_MS_MAX;
+      const isOverdue = nowMs - (track.downSinceMs ?? nowMs) >= NODE_DOWN_MS_MAX;
+      const isGivenUp = !isRecovery && (isOverdue || move.add.some(({ node }) => isReplaced(state, node)));
       if (isGivenUp) this.perform(plan, index, move, track, advance('aborted', [], obstacle), nowMs);
       return;
     }

@@ -2,7 +2,12 @@
 import { expect, it } from 'vitest';
 import { must } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/coordinator/index.js';
-import { isMoveFinished, type MetaState, type Move } from '../../../../src/meta/index.js';
+import {
+  isMoveFinished,
+  REPLACED_NODES_ENTRY,
+  type MetaState,
+  type Move,
+} from '../../../../src/meta/index.js';
 import type { OrderResponse } from '../../../../src/ports/index.js';
 import { FakedCoordinatorWorld } from '../../../support/loop/coordinator-world.js';
 import { makeState } from '../../../support/loop/meta.js';
@@ -56,6 +61,23 @@ it('a move whose target died before it began is aborted after a while, and its s
     note: `node ${target} isn't responding`,
   });
   expect(faked.moves(1).some((move) => !isMoveFinished(move))).toBe(true);
+});
+
+it('a move whose target is replaced before it began is aborted as soon as the target is down', () => {
+  const { faked, pollUntil } = makeWorld(makeState(4));
+  faked.begin({ kind: 'repair', moves: movesOff(faked.state) });
+  pollUntil(1000);
+  const waiting = faked.moves(1).findIndex(({ phase }) => phase === 'planned');
+  const target = must(faked.moves(1)[waiting]?.add[0], 'a target').node;
+  const { nodes } = faked.state;
+  faked.state = {
+    ...faked.state,
+    nodes: [...nodes, { ...must(nodes[target - 1], 'the target'), id: 5 }],
+    settings: [{ name: REPLACED_NODES_ENTRY, value: String(target) }],
+  };
+  faked.dead.add(target);
+  pollUntil(2000);
+  expect(faked.moves(1)[waiting]?.phase).toBe('aborted');
 });
 
 it('a move whose target is drained before it began is aborted as well', () => {
