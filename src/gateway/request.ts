@@ -179,8 +179,8 @@ export interface GatewayClient {
    */
   hasRoomForReply?(token: number): boolean;
   /**
-   * If set, a request that has to wait for room for its reply gets this deadline, unless its own is later. Otherwise it
-   * keeps its deadline.
+   * If set, a request that has to wait for room for its reply gets this deadline, unless its own is later. Otherwise,
+   * see `PendingTable.reserveTimeToRun`.
    */
   readonly extendedDeadline?: MonoMs | undefined;
   /**
@@ -188,6 +188,8 @@ export interface GatewayClient {
    * That is the caller's own deadline, or Infinity. Without one, the request doesn't wait for a busy shard.
    */
   deadlineMaxOf?(token: number): MonoMs | undefined;
+  /** Whether the caller gives up at the request's deadline despite `deadlineMaxOf`, unless `onShardBusy` is called. */
+  hasOwnTimeout?(token: number): boolean;
   /** Called about twice a second while a request waits for a busy shard. */
   onShardBusy?(token: number): void;
   /**

@@ -553,6 +553,7 @@ export class Pipeline
       hasRoomForReply: () => this.hasRoomForReply(),
       onHeldUp: () => this.onHeldUp(),
       deadlineMaxOf: (token) => this.deadlineMaxOf(token),
+      hasOwnTimeout: (token) => this.hasOwnTimeout(token),
       onShardBusy: (token) => this.onShardBusy(token),
       onResult: (token, bytes, start, end) => {
         this.separateClients.delete(client);
@@ -853,6 +854,10 @@ export class Pipeline
 
   deadlineMaxOf(token: number): MonoMs {
     return this.operations.deadlineMaxOf(token);
+  }
+
+  hasOwnTimeout(token: number): boolean {
+    return (this.operations.flagsOf(token) & REPORTS_WAITING) !== 0;
   }
 
   onShardBusy(token: number): void {

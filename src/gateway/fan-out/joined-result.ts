@@ -85,6 +85,10 @@ export class JoinedResult implements GatewayClient {
     return this.client.deadlineMaxOf?.(this.token);
   }
 
+  hasOwnTimeout(): boolean {
+    return this.client.hasOwnTimeout?.(this.token) ?? false;
+  }
+
   onShardBusy(): void {
     this.client.onShardBusy?.(this.token);
   }

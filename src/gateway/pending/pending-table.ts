@@ -194,12 +194,14 @@ export class PendingTable {
    */
   reserveTimeToRun(pendingIndex: number, nowMs: MonoMs): void {
     if (!this.has(pendingIndex, Mark.needsSession) || this.has(pendingIndex, Mark.reservesTime)) return;
-    if (this.clientOf(pendingIndex).extendedDeadline !== undefined) return;
+    const client = this.clientOf(pendingIndex);
+    if (client.extendedDeadline !== undefined) return;
     let deadline = this.deadlineOf(pendingIndex);
     if (this.reservedMs[pendingIndex] === 0) {
       const leftMs = Math.max(0, deadline - nowMs);
       const deadlineMax = this.deadlineMaxOf(pendingIndex);
-      const addedMs = deadline < deadlineMax ? Math.min(leftMs, deadlineMax - deadline) : 0;
+      const mayAdd = deadline < deadlineMax && client.hasOwnTimeout?.(this.tokenOf(pendingIndex)) !== true;
+      const addedMs = mayAdd ? Math.min(leftMs, deadlineMax - deadline) : 0;
       this.reservedMs[pendingIndex] = Math.max(addedMs, Math.min(RESERVED_RATIO * leftMs, RESERVED_MS_MAX));
       deadline += addedMs;
     }
@@ -226,9 +228,14 @@ export class PendingTable {
     if (this.has(pendingIndex, Mark.pop)) this.sessionOf(pendingIndex)?.keepAlive();
   }
 
-  /** See `GatewayClient.deadlineMaxOf`. */
+  /** See `GatewayClient.deadlineMaxOf`. Like the deadline, it is early while time is reserved. */
   deadlineMaxOf(pendingIndex: number): MonoMs {
-    return this.clientOf(pendingIndex).deadlineMaxOf?.(this.tokenOf(pendingIndex)) ?? -Infinity;
+    const reservedMs = this.has(pendingIndex, Mark.reservesTime)
+      ? (this.reservedMs[pendingIndex] as number)
+      : 0;
+    return (
+      (this.clientOf(pendingIndex).deadlineMaxOf?.(this.tokenOf(pendingIndex)) ?? -Infinity) - reservedMs
+    );
   }
 
   /** Whether the command's deadline can still move while its shard is busy. */

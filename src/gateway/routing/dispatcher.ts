@@ -7,6 +7,7 @@
  * Invariants:
  * - Each request gets exactly one result, never from inside `submit`. The result arrives by the deadline, unless the
  *   request has `AWAITS_OUTCOME`, its client extends the deadline or waits for a busy shard, or a long result is arriving.
+ *   A write that has waited for room may also get more time (`PendingTable.reserveTimeToRun`).
  * - A request is resent only if its last attempt can never be applied.
  * - If a write's result is lost, the dispatcher looks it up in this node's session, where the shard stores the replies
  *   to the node's writes (sessions/session-writes.ts). If that isn't possible, the result is OUTCOME_UNKNOWN.

@@ -129,6 +129,31 @@ test.each([
   },
 );
 
+test("a busy shard doesn't use up the time that a waiting take has reserved for its reply", () => {
+  const { w, node, sink } = setUp(2);
+  const deadline = node.nowMs() + 1000;
+  Object.assign(sink, { hasRoomForReply: () => false, deadlineMaxOf: () => deadline });
+  node.dispatcher.busy.addShard(1, deadline);
+  node.submit(sink, 1, call('getdel', 'b'), 1000);
+  w.run(900);
+  expect(sink.lines).toEqual(['1: OVERLOADED']);
+});
+
+test('a pop that had to wait is abandoned by its deadline if its caller waits longer only for a busy shard', () => {
+  const { w, node, sink } = setUp(2);
+  let hasRoom = false;
+  Object.assign(sink, {
+    hasRoomForReply: () => hasRoom,
+    deadlineMaxOf: () => Infinity,
+    hasOwnTimeout: () => true,
+  });
+  node.submit(sink, 1, POP, 1000);
+  w.run(700);
+  hasRoom = true;
+  w.run(350);
+  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
+});
+
 test.each([
   [950, 1900, '1: "a"'],
   [950, 2100, '1: OUTCOME_UNKNOWN'],
