@@ -21,7 +21,6 @@ const FORMAT_STEPS = 30;
 const PARSE_STEPS = 12;
 const POWER_STEPS = 30;
 
-
 /** Lua's `tostring` for a number. */
 export function numberToString(n: number, budget: WorkBudget): string {
   return formatFloat(n, 'g', LUA_PRECISION, budget);
