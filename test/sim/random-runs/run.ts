@@ -401,6 +401,10 @@ class Run {
     this.until(RECOVERY_MS_MAX, () => this.orphans.missing());
     this.until(RECOVERY_MS_MAX, () => whatIsUnfinished(this.checkers));
     this.until(RECOVERY_MS_MAX, () => whatIsMissing(this.cluster));
+    // A repair can begin soon after the previous plan has finished, and the meta group stays awake during a plan.
+    const isPlanning = (): boolean => whatIsPlanned(this.cluster) !== null;
+    this.until(RECOVERY_MS_MAX, () => (isPlanning() ? null : whatIsAwake(this.cluster)));
+    this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster));
     this.until(RECOVERY_MS_MAX, () => whatIsAwake(this.cluster));
     this.expectRest();
   }
