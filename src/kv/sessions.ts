@@ -92,7 +92,7 @@ export class Sessions {
   protected readonly digest = new Digest();
   /** The fields of the write that was admitted last. */
   readonly fields = new SessionFieldsSlot();
-  /** The current command's session. */
+  /** The current command's session, unless it has been dropped. */
   private current: Session | null = null;
   private isNodeSession = false;
   private timestampMs = 0;
@@ -188,7 +188,9 @@ export class Sessions {
 
   /** Keeps `bytes[start, end)` as the reply of the write that was admitted last. A long result isn't copied. */
   keep(bytes: Uint8Array, start: number, end: number): void {
-    const session = this.current as Session;
+    const session = this.current;
+    // The write itself can drop its session, as the last batch of a slot migration does by advancing the log's time.
+    if (session === null) return;
     const { sequence } = this.fields;
     if (end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session))
       this.addReply(session, sequence, bytes, start, end, this.timestampMs);
@@ -226,6 +228,7 @@ export class Sessions {
       if (session.endMs > nowMs) continue;
       this.byNumber.delete(session.session);
       this.lastFound = undefined;
+      if (session === this.current) this.current = null;
       this.addTotals(session, -1);
     }
   }
@@ -241,6 +244,7 @@ export class Sessions {
   rejectUpTo(grantedMs: number): void {
     this.byNumber.clear();
     this.lastFound = undefined;
+    this.current = null;
     this.kept = this.longBytes = this.sessionsA = this.sessionsB = 0;
     this.raiseCutoff(grantedMs);
   }

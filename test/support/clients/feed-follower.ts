@@ -3,9 +3,9 @@
  * full state only when the feed requires it. It reads only after a notification, so a missed notification leaves it
  * behind.
  */
-import { ByteWriter } from '../../../src/base/index.js';
+import { ALL_SLOTS, ByteWriter, KNOWN_VERSIONS } from '../../../src/base/index.js';
 import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/group/index.js';
-import type { FeedPosition } from '../../../src/kv/index.js';
+import { createKv, type FeedPosition } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
 import { FeedCopy, FeedViolation, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
 
@@ -98,5 +98,20 @@ export function itemsOf(source: SnapshotSource): Items {
   for (let chunk = source.next(CHUNK_BYTES); chunk !== null; chunk = source.next(CHUNK_BYTES))
     chunks.push(chunk.slice());
   source.release();
+  checkLoads(chunks);
   return itemsIn(chunks);
+}
+
+/**
+ * Throws if a replica would reject the snapshot. A running total that is wrong on all replicas doesn't make their state
+ * hashes differ. It shows only when a loader recomputes it.
+ */
+function checkLoads(chunks: readonly Uint8Array[]): void {
+  // Upgrade tests run the next version.
+  const versions = { ...KNOWN_VERSIONS, max: KNOWN_VERSIONS.max + 1 };
+  const kv = createKv({ versions, hashSeed: 0, valueBytesMax: CHUNK_BYTES, ...ALL_SLOTS });
+  const loader = kv.loader();
+  for (const chunk of chunks) loader.push(chunk);
+  loader.finish();
+  kv.close();
 }

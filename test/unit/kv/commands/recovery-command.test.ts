@@ -56,6 +56,12 @@ test('E124 all sessions from before the recovery are rejected, even after a snap
   expect(copyOf(kv).stateHash()).toBe(kv.stateHash());
 });
 
+test('the snapshot loads after a recovery that drops its own session', () => {
+  const kv = createKv(OPTIONS);
+  apply(kv, 1, 1, NOW_MS, cmd.inSession(recovered(), { grantedMs: NOW_MS, sequence: 1 }));
+  expect(copyOf(kv).stateHash()).toBe(kv.stateHash());
+});
+
 test('the rule that rejects old sessions ends when the last of them must have expired', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, recovered());
