@@ -16,3 +16,9 @@ it('hostile programs never throw, stay within their budget, and have the same re
   const { replies, errors, overBudget } = mode.counts;
   expect(Math.min(replies, errors, overBudget)).toBeGreaterThan(PROGRAMS / 20);
 });
+
+it('garbage collection does not keep the strings that it has replaced', async () => {
+  const seed = 798_773_087;
+  expect(limitsOf(seed).steps).toBeGreaterThanOrEqual(LARGE_STEPS);
+  expect(await new HostileMode().check("local s = 'a' while true do s = s .. s end", seed)).toBeNull();
+});

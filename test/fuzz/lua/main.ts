@@ -95,7 +95,9 @@ async function run(createMode: () => Mode): Promise<number> {
   let [count, failures] = [0, 0];
   for (let isLast = false; !isLast;) {
     const seed = firstSeed + count++;
-    const failure = await mode.check(mode.generate(seed), seed);
+    const failure = await mode.check(mode.generate(seed), seed).catch((cause: unknown) => {
+      throw new Error(`could not run seed ${seed}`, { cause });
+    });
     if (failure !== null) {
       failures++;
       // Shrinking gets its own instance, so that it doesn't count in the statistics.

@@ -60,14 +60,10 @@ class Traversal {
 
   /** Returns false, without finishing, if the values need more than `bytesMax`. */
   *run(bytesMax: number): Pausable<boolean> {
-    const { budget, pending, pendingUpvalues, mark } = this;
+    const { budget, pending, pendingUpvalues } = this;
     for (let values = pending.pop(); values !== undefined; values = pending.pop()) {
       for (let i = 0; i < values.length; i++) {
-        const value = values[i];
-        budget.charge(1);
-        if (typeof value === 'string') values[i] = this.visitString(value);
-        else if (typeof value === 'object' && value.mark !== mark && value.id !== SHARED_ID)
-          this.visitObject(value);
+        this.visitAt(values, i);
         while (pendingUpvalues.length > 0) {
           const upvalue = pendingUpvalues.pop() as Upvalue;
           upvalue.value = this.visitString(upvalue.value as string);
@@ -77,7 +73,18 @@ class Traversal {
         if (budget.shouldPause) yield;
       }
     }
+    // The next traversal replaces these strings.
+    this.recent.fill('');
     return true;
+  }
+
+  /** Separate from `run`, whose variables would keep a replaced string alive during a pause. */
+  private visitAt(values: LuaValue[], i: number): void {
+    const value = values[i];
+    this.budget.charge(1);
+    if (typeof value === 'string') values[i] = this.visitString(value);
+    else if (typeof value === 'object' && value.mark !== this.mark && value.id !== SHARED_ID)
+      this.visitObject(value);
   }
 
   /** Returns the string to keep in its place. */
