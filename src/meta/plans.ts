@@ -233,7 +233,8 @@ export function decodePlan(r: ByteReader): Plan {
       sinceMs,
       note: r.string16(),
       add: decodePlacements(r),
-      drop: decodePlacements(r),
+      // A recovery drops all of a group's members, which may be more than a command can list.
+      drop: decodePlacements(r, MOVES_MAX),
     };
   });
   const plan = { id, kind, state, node, begunMs, endedMs, note, moves };
@@ -309,8 +310,8 @@ function encodePlacements(w: ByteWriter, placements: readonly ReplicaPlacement[]
   }
 }
 
-function decodePlacements(r: ByteReader): ReplicaPlacement[] {
-  return listOf(r, PLACEMENTS_MAX, () => ({ node: r.u32(), replica: r.u32() }));
+function decodePlacements(r: ByteReader, countMax = PLACEMENTS_MAX): ReplicaPlacement[] {
+  return listOf(r, countMax, () => ({ node: r.u32(), replica: r.u32() }));
 }
 
 export function listOf<T>(r: ByteReader, max: number, item: () => T): T[] {

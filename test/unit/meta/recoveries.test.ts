@@ -2,11 +2,13 @@
 import { expect, test } from 'vitest';
 import {
   applyMetaCommand,
+  decodeMetaState,
   differencesBetween,
   encodeAdvance,
   EMPTY_META,
   encodeBeginPlan,
   encodeMetaRecovered,
+  encodeMetaState,
   encodeReport,
   encodeSetting,
   encodePlanAction,
@@ -139,4 +141,16 @@ test('E140 of two meta group recoveries, one has higher versions for everything:
   expect((versions[1] ?? 0) - (versions[0] ?? 0)).toBe(VERSION_GAP);
   const changed = applyMetaCommand(lower, encodeSetting('rebalance', 'manual')).state;
   expect(differencesBetween(changed, higher)).toEqual(['rebalance was manual and is now its default']);
+});
+
+test('the state loads after the recovery of a shard that was replacing all of its nine replicas', () => {
+  const replicas = Array.from({ length: 18 }, (_, i) => ({
+    replica: 101 + i,
+    node: 1 + i,
+    isLearner: i >= 9,
+  }));
+  const report = encodeReport(SHARD.id, { configurationVersion: 20, highestId: 118, replicas });
+  const { state } = recover(applyMetaCommand(makeState(18), report).state, 1);
+  expect(state.plans[0]?.moves[0]?.drop).toHaveLength(18);
+  expect(decodeMetaState(encodeMetaState(state)).plans).toEqual(state.plans);
 });
