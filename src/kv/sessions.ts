@@ -192,6 +192,8 @@ export class Sessions {
     // The write itself can drop its session, as the last batch of a slot migration does by advancing the log's time.
     if (session === null) return;
     const { sequence } = this.fields;
+    // An `acknowledge` can release its own sequence number.
+    if (sequence < session.lowest) return;
     if (end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session))
       this.addReply(session, sequence, bytes, start, end, this.timestampMs);
     else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);

@@ -261,3 +261,10 @@ test('E261 a rebuilt shard undoes all pops in order, even if they are large or s
   expect([...d.kv.undoUnacknowledgedPops()].length).toBeGreaterThan(0);
   expect(resultOf(d, request(LIST[1]))).toEqual(before);
 });
+
+test('the snapshot loads after an acknowledgment that releases its own reply', () => {
+  const d = new RuleDriver({});
+  const release = encoded((w) => encodeAcknowledge(w, 77, 2, []));
+  d.run(ofNode(release, 1));
+  expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
+});
