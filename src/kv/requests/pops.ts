@@ -279,9 +279,12 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
     ignored.reset();
     beginNested(c, database, true);
     c.setIgnoresLimits(true);
-    const rest = runNested(c, w.length, ignored, () => runCommand(c, command, args));
-    if (rest !== undefined) yield* rest;
-    c.setIgnoresLimits(false);
+    try {
+      const rest = runNested(c, w.length, ignored, () => runCommand(c, command, args));
+      if (rest !== undefined) yield* rest;
+    } finally {
+      c.setIgnoresLimits(false);
+    }
     c.out = out;
     if (work.shouldPause) yield;
   }
