@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { Prng } from '../src/base/index.js';
+import { META_GROUP, Prng } from '../src/base/index.js';
 import type { ClusterResponse } from '../src/ports/index.js';
 import type { CacheClient } from '../src/client/index.js';
 import { connect, QuorateError, type ConnectOptions } from '../src/sdk.js';
@@ -208,7 +208,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     options.hasTier === true ? await inspect('reading metrics', cluster.metrics(access.httpHeaders)) : null;
   await inspect('closing the client', sdk.close());
   if (hasSlotMigrations && isHealed !== null)
-    await inspect('retiring merged shards', retireMergedShards(cluster));
+    await inspect('retiring merged shards', retireMergedShards(cluster, access.httpHeaders));
   const differences = await inspect('comparing replicas', cluster.verify());
   // Backups are restored into another node, so that can overlap with the wait.
   const restoring = backups && attempts.run('restoring backups', backups.restore(), RESTORES_MS);
@@ -315,13 +315,25 @@ async function injectFaults(
   }
 }
 
-async function retireMergedShards(cluster: ChaosCluster): Promise<void> {
+/** A shard must stay while it has receipts, which the proxy's sessions can leave for up to ten minutes. */
+async function retireMergedShards(
+  cluster: ChaosCluster,
+  headers: Readonly<Record<string, string>>,
+): Promise<void> {
   await cluster.configure('shards.retireAfterMs', String(RETIRE_SOON_MS));
   const isDone = async (): Promise<boolean> => {
     const { shards } = await clusterOf(cluster);
-    return shardsWithSlots(shards).length === shards.length - 1;
+    const metrics = (await cluster.metrics(headers)).join('\n');
+    const hasReceipts = (id: number): boolean =>
+      new RegExp(`^quorate_session_receipts\\{shard="${id}"\\} [1-9]`, 'm').test(metrics);
+    const serving = shardsWithSlots(shards);
+    return shards.every(
+      (shard) => shard.id === META_GROUP || serving.includes(shard) || hasReceipts(shard.id),
+    );
   };
-  await until(isDone, 'every shard without slots is retired');
+  await until(isDone, 'every shard without slots or receipts is retired');
+  // The remaining checks need a list of shards that doesn't change.
+  await cluster.configure('shards.retireAfterMs', '1h');
 }
 
 /**

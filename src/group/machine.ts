@@ -36,6 +36,8 @@ export interface MachineStats {
   readonly sessions: number;
   /** The number of duplicate writes that sessions have detected since the process started. */
   readonly sessionDuplicates: number;
+  /** The stored replies of resumable connections. */
+  readonly receipts: number;
 }
 
 /** The place in the log where applying threw an exception (docs/decisions/0073-apply-failures.md). */

@@ -77,7 +77,10 @@ export type ReadStatus = 'done' | 'needs_time' | 'paused';
  * tier.
  */
 export type KvStats = Readonly<
-  Record<'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates', number>
+  Record<
+    'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates' | 'receipts',
+    number
+  >
 >;
 
 export interface Kv extends StateMachine, ValueLengths {

@@ -653,7 +653,8 @@ class ShardKv implements Kv, LocalState {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
     const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
     const items = itemCount - this.state.slotMigration.orphans.keyCount;
-    return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates };
+    const receipts = this.state.connections.keptReplies;
+    return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates, receipts };
   }
 
   databaseStats(): readonly DatabaseStats[] {

@@ -11,6 +11,7 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   oldNodeContinues: 'E415 a node that the client has left can no longer write',
   oldNodeFollowsKeys: 'E415 nor can it write in a shard that was split off meanwhile',
   receiptsStayBehind: 'E415 receipts are found after a split, and keep a merged shard from being deleted',
+  abandonedReceiptsExpire: 'a merged shard is deleted once its abandoned receipts have expired',
   writeWaitsForRead: 'E416 a resent read sees no later write',
   rejectedInFlight: "E416 a command that was rejected on its way isn't overtaken",
   failedWithoutReceipt: "E416 a failed write doesn't run after a later write",

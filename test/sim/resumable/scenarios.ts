@@ -164,6 +164,17 @@ function receiptsStayBehind(seed: number): void {
   world.until('retired', 60_000, () => (world.cluster.shardIds.includes(target) ? 'it is there' : null));
 }
 
+function abandonedReceiptsExpire(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  world.set('shards.retireAfterMs', '0');
+  const target = world.split(1, MIDDLE_SLOT);
+  connect(world).begin().run(`INCR ${C}`);
+  world.beginSlotMigration(merging(1, target));
+  world.run(20_000);
+  assert.ok(world.cluster.shardIds.includes(target));
+  world.until('retired', 600_000, () => (world.cluster.shardIds.includes(target) ? 'it is there' : null));
+}
+
 function writeWaitsForRead(seed: number): void {
   const world = new ResumableWorld(3, seed);
   ask(world, `SET ${A} x`);
@@ -503,6 +514,7 @@ export const RESUMABLE_SCENARIOS = {
   oldNodeContinues,
   oldNodeFollowsKeys,
   receiptsStayBehind,
+  abandonedReceiptsExpire,
   writeWaitsForRead,
   rejectedInFlight,
   failedWithoutReceipt,
