@@ -17,7 +17,7 @@ const RUNS_MAX = 4;
 const NO_BUG = 'none';
 const HELP = `npm run chaos:bugs -- [options]
   --only BUG     one of ${BUGS.join(', ')}, or ${NO_BUG} for the unmodified build; may be repeated (default: all, then the unmodified build)
-  --seconds N    how long each run injects faults (default 30)
+  --seconds N    how long each run injects faults (default 30); the unmodified build runs longer
   --seed N       seed of each bug's first run (default 1); each bug gets up to ${RUNS_MAX} runs
   --help
 The exit code is 0 only if each bug was found by a checker for its rule, and the unmodified build passed.`;
@@ -33,7 +33,7 @@ const { values } = parseArgs({
 });
 
 async function failedChecks(
-  chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts'>,
+  chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts' | 'atLeast'>,
   seed: number,
 ): Promise<Check[]> {
   const sandbox = new Sandbox();
@@ -75,7 +75,8 @@ async function unmodifiedBuildPasses(): Promise<boolean> {
   for (const evicts of [false, true]) {
     // As with --evict, the keys of a transaction would otherwise be evicted one at a time.
     const workloads = CLIENT_WORKLOADS.filter((name) => !(evicts && ATOMIC_WORKLOADS.includes(name)));
-    const chosen = { bug: null, faults, workloads, evicts };
+    // Two blackouts can fill a short run, which then has few operations and misses most kinds of faults.
+    const chosen = { bug: null, faults, workloads, evicts, atLeast: { faultsOfEachKind: 2 } };
     const failed = await failedChecks(chosen, Number(values.seed));
     const name = evicts ? 'unmodified (--evict)' : 'unmodified';
     process.stdout.write(`${name.padEnd(21)} ${failed.length === 0 ? 'passed' : 'FAILED'}\n`);
