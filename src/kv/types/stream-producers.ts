@@ -4,9 +4,12 @@
  * each a length followed by bytes.
  *
  *   state:        u8 3 | u8 0 | seconds | messages per producer | added | duplicates | producers     (all wide)
- *   by name:      u8 3 | u8 1 | producer | name | ID
- *   by producer:  u8 3 | u8 2 | producer | ID | name
+ *   by name:      u8 3 | u8 1 | producer | name | ID | position, unless it equals the ID
+ *   by producer:  u8 3 | u8 2 | producer | position | name
  *   by age:       u8 3 | u8 3 | ID | producer | name
+ *
+ * Positions order a producer's messages by arrival. A position is the message's ID, or the previous position plus one if
+ * that is higher. It can be, because XIDMPRECORD accepts the ID of any entry.
  */
 import { copyBytes, IDEMPOTENCE_DEFAULT, type ByteWriter } from '../../base/index.js';
 import { beginRecord } from './collection.js';
@@ -71,16 +74,17 @@ export class StreamProducers {
     this.insertRecord(w);
   }
 
-  /** The ranks to pass to `messageAt`, ordered by producer and then by ID. */
+  /** The ranks to pass to `messageAt`, ordered by producer and then by arrival. */
   messageRanks(): Ranks {
     return [this.rankOf(recordOf(Section.byProducer)), this.rankOf(recordOf(Section.byAge))];
   }
 
   messageAt(rank: number): Message {
     const cursor = this.cursor.reset(this.records.read(rank), KEY_HEAD_BYTES);
-    return cursor.bytes[cursor.at - 1] === Section.byAge
-      ? { id: cursor.id(), producer: this.readString(), name: this.readString() }
-      : { producer: this.readString(), id: cursor.id(), name: this.readString() };
+    if (cursor.bytes[cursor.at - 1] === Section.byAge)
+      return { id: cursor.id(), producer: this.readString(), name: this.readString() };
+    const [producer, position, name] = [this.readString(), cursor.id(), this.readString()];
+    return { producer, name, id: this.find(producer, name) ?? position };
   }
 
   /** The ID of a stored message, which may have expired. */
@@ -111,10 +115,14 @@ export class StreamProducers {
 
   /** The message must not be stored yet. */
   add({ producer, name, id }: Message, state = this.readState()): void {
-    if (!this.seek(recordOf(Section.byProducer, producer))) state.producers++;
+    const next = this.nextPosition(producer);
+    if (next === null) state.producers++;
     this.putState(state);
-    this.insertRecord(recordOf(Section.byName, producer, name, id));
-    this.insertRecord(recordOf(Section.byProducer, producer, id, name));
+    const position = next !== null && next.compare(id) > 0 ? next : id;
+    const byName = recordOf(Section.byName, producer, name, id);
+    if (position !== id) position.write(byName);
+    this.insertRecord(byName);
+    this.insertRecord(recordOf(Section.byProducer, producer, position, name));
     this.insertRecord(recordOf(Section.byAge, id, producer, name));
   }
 
@@ -125,10 +133,23 @@ export class StreamProducers {
   }
 
   private remove({ producer, name, id }: Message, state: ProducerState): void {
-    this.removeRecord(recordOf(Section.byName, producer, name, id));
-    this.removeRecord(recordOf(Section.byProducer, producer, id, name));
+    const { cursor } = this;
+    const byName = recordOf(Section.byName, producer, name, id);
+    const position = this.seek(byName) && cursor.at < cursor.end ? cursor.id() : id;
+    this.removeRecord(byName);
+    this.removeRecord(recordOf(Section.byProducer, producer, position, name));
     this.removeRecord(recordOf(Section.byAge, id, producer, name));
     if (!this.seek(recordOf(Section.byProducer, producer))) state.producers--;
+  }
+
+  /** The lowest position for a new message, or null if the producer has no messages. */
+  private nextPosition(producer: Uint8Array): StreamId | null {
+    const [from, to] = this.ranksOf(producer);
+    if (from === to) return null;
+    const keyBytes = recordOf(Section.byProducer, producer).length;
+    const position = this.cursor.reset(this.records.read(to - 1), keyBytes).id();
+    if (!position.isMax) position.step(1);
+    return position;
   }
 
   private ranksOf(producer: Uint8Array): Ranks {

@@ -257,6 +257,23 @@ test('CLAIM delivers released entries in order, then the longest idle ones, then
   expect([claim('claim 50 count 3'), claim('claim 50')]).toEqual(['1,4,5', '6']);
 });
 
+test("a producer's messages are forgotten in their order of arrival, whatever their IDs", () => {
+  const d = new TypesDriver();
+  const idOf = (n: number): string => `9000000000000-${n}`;
+  for (let n = 0; n < 4; n++) d.do(`xadd s ${idOf(n)} f v`);
+  d.do('xcfgset s idmp-maxsize 3');
+  const dump = (): Uint8Array => Buffer.from(String(d.do('dump s')).slice(1), 'latin1');
+  const sequences = [3, 3, 0, 2, 2, 1, 0, 0, 3, 1];
+  for (const [i, n] of sequences.entries()) {
+    d.do(`xidmprecord s p m${9 - i} ${idOf(n)}`);
+    if (i % 2 === 1) expect(d.do('restore s 0', [dump(), 'replace'])).toBe('OK');
+    for (let kept = Math.max(0, i - 2); kept <= i; kept++)
+      expect(d.do(`xadd s idmp p m${9 - kept} * f v`)).toBe(`$${idOf(sequences[kept] as number)}`);
+  }
+  expect(String(d.do('xinfo stream s'))).toContain('$pids-tracked,1,$iids-tracked,3,');
+  expect(d.do('xadd s idmp p m3 * f v')).toBe(`$${idOf(4)}`);
+});
+
 test('an idempotent message expires, and producers that have left take no memory', () => {
   const d = new TypesDriver();
   const add = (producer: number): Shown => d.do(`xadd s maxlen 0 idmp ${producer} m * f v`);
