@@ -249,6 +249,7 @@ export class ConnectionSessions extends Sessions {
   }
 
   override rejectUpTo(grantedMs: number): void {
+    for (const fence of this.fences.values()) grantedMs = Math.max(grantedMs, fence.grantedMs);
     this.fences.clear();
     this.countsByOwner.clear();
     super.rejectUpTo(grantedMs);

@@ -242,8 +242,12 @@ export class Sessions {
     }
   }
 
-  /** Drops all sessions, and rejects any session granted up to this time. */
+  /**
+   * Drops all sessions, and rejects any session granted up to this time. A dropped session must not reopen without its
+   * replies, so the time is raised if a node with a fast clock granted one later.
+   */
   rejectUpTo(grantedMs: number): void {
+    for (const session of this.byNumber.values()) grantedMs = Math.max(grantedMs, session.grantedMs);
     this.byNumber.clear();
     this.lastFound = undefined;
     this.current = null;

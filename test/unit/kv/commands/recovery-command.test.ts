@@ -56,6 +56,14 @@ test('E124 all sessions from before the recovery are rejected, even after a snap
   expect(copyOf(kv).stateHash()).toBe(kv.stateHash());
 });
 
+test("a retry doesn't run again after a recovery if a fast clock granted its session", () => {
+  const kv = createKv(OPTIONS);
+  expect(apply(kv, 1, 1, NOW_MS, incr(9, NOW_MS + 30_000))).toEqual(one);
+  apply(kv, 2, 1000, NOW_MS, recovered());
+  expect(apply(kv, 3, 1000, NOW_MS, incr(9, NOW_MS + 30_000))).toEqual(EXPIRED);
+  expect(apply(kv, 4, 1000, NOW_MS, incr(8, NOW_MS + 30_001))).toEqual(two);
+});
+
 test('the snapshot loads after a recovery that drops its own session', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, cmd.inSession(recovered(), { grantedMs: NOW_MS, sequence: 1 }));

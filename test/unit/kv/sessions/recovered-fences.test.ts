@@ -26,3 +26,11 @@ it('rejects the sessions from before a recovery in the shards that get its keys'
   expect(third.check(tagOf(1500, 1), 2000, false)).toBe(KvError.fenced);
   expect(third.check(tagOf(1500, 2), 2000, false)).toBeNull();
 });
+
+it('rejects a fenced session that a fast clock granted', () => {
+  const sessions = create();
+  expect(sessions.fence(tagOf(30_000, 2), 2000, false)).toEqual([]);
+  sessions.rejectUpTo(3000);
+  expect(sessions.check(tagOf(30_000, 1), 2000, false)).toBe(KvError.fenced);
+  expect(sessions.check(tagOf(30_001, 1), 2000, false)).toBeNull();
+});
