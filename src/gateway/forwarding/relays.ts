@@ -58,11 +58,13 @@ export class Relays {
     if (this.isAble(choice, choice.relay, to)) return choice.relay;
     for (const relay of this.up) {
       if (!this.isAble(choice, relay, to)) continue;
+      // Log once per outage. If the node has crashed, each candidate fails in turn until it has noticed that.
+      if (choice.relay === 0)
+        this.deps.logger.warn('lost the link to a node; relaying its commands through another node', {
+          node: to,
+          via: relay,
+        });
       choice.relay = relay;
-      this.deps.logger.warn('lost the link to a node; relaying its commands through another node', {
-        node: to,
-        via: relay,
-      });
       return relay;
     }
     return 0;

@@ -202,9 +202,8 @@ test('only a directly linked node is used as a relay, and one that fails is avoi
   expect(relays.viaOf(5)).toBe(0);
   at(2000);
   expect([relays.viaOf(2), relays.viaOf(5)]).toEqual([3, 3]);
-  const told = warnings();
   for (let i = 0; i < 100; i++) relays.viaOf(2);
-  expect(warnings()).toBe(told);
+  expect(warnings()).toBe(2); // one for each node, however often its relay changed
   relays.onLinkUp(2);
   expect(relays.viaOf(2)).toBe(0);
 });
