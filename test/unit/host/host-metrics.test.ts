@@ -1,9 +1,10 @@
-/** Duplicate session writes are counted at scrape time. Each counts once, even if the state has been replaced since. */
+/** The metrics of sessions, which are read from the shards at scrape time. */
 import { expect, test } from 'vitest';
-import { type Counter, MetricsRegistry } from '../../../src/base/index.js';
+import { ByteWriter, type Counter, MetricsRegistry } from '../../../src/base/index.js';
 import type { Replica } from '../../../src/group/index.js';
 import { ClockOffsets } from '../../../src/host/clocks.js';
 import { createHostMetrics } from '../../../src/host/host-metrics.js';
+import { ConnectionTag } from '../../../src/kv/index.js';
 import { incrCommand, RecordingSink } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { chunksOf, cmd, KvDriver } from '../kv/kv-driver.js';
@@ -12,18 +13,23 @@ import { chunksOf, cmd, KvDriver } from '../kv/kv-driver.js';
 function scraped(registry: MetricsRegistry, wanted: string): number {
   let value = NaN;
   for (const { name, cells, read } of registry.list()) {
-    read?.();
-    if (name === wanted) value = (cells[0]?.cell as Counter).value;
+    const rows = read?.();
+    if (name === wanted) value = rows?.[0]?.value ?? (cells[0]?.cell as Counter).value;
   }
   return value;
 }
 
-test('session duplicates are counted once, even after a checkpoint replaced the state', () => {
+function leaderWithMetrics(): { t: ReplicaUnderTest; registry: MetricsRegistry } {
   const t = new ReplicaUnderTest().lead();
   const registry = new MetricsRegistry();
   const replicas = new Map<number, Replica>([[1, t.replica]]);
   const { clock, store } = t.host;
   createHostMetrics({ metrics: registry, replicas, clock, store, clockOffsets: new ClockOffsets() });
+  return { t, registry };
+}
+
+test('session duplicates are counted once, even after a checkpoint replaced the state', () => {
+  const { t, registry } = leaderWithMetrics();
   const sink = new RecordingSink();
   const session = { grantedMs: t.host.clock.wallMs(), lifetimeMs: 600_000 };
   const increment = (sequence: number): void => {
@@ -43,4 +49,21 @@ test('session duplicates are counted once, even after a checkpoint replaced the 
   for (const sequence of [4, 4, 4]) increment(sequence);
   expect(sink.take()).toEqual(['4: 1', '4: 1', '4: 1']);
   expect(scraped(registry, 'session_duplicates_total')).toBe(5);
+});
+
+test('receipts are counted until their connection acknowledges them', () => {
+  const { t, registry } = leaderWithMetrics();
+  const session = { session: 1, grantedMs: t.host.clock.wallMs(), attempt: 1 };
+  const increment = (sequence: number, lowestPending: number): void => {
+    const [w, command] = [new ByteWriter(), incrCommand('n')];
+    const tag = Object.assign(new ConnectionTag(), session, { sequence, lowestPending });
+    tag.appendRequest(w, command, 0, command.length);
+    t.replica.submitWrite(w.buffer, 0, w.length, new RecordingSink(), sequence);
+    t.settle();
+  };
+  expect(scraped(registry, 'session_receipts')).toBe(0);
+  for (const sequence of [1, 2, 3]) increment(sequence, 1);
+  expect(scraped(registry, 'session_receipts')).toBe(3);
+  increment(4, 4);
+  expect(scraped(registry, 'session_receipts')).toBe(1);
 });
