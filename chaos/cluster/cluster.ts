@@ -10,6 +10,7 @@ import type { NodeStatus, ReplicaStatus } from '../../src/membership/node-status
 import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
 import {
   nodePorts,
+  readinessOf,
   reportsReady,
   startCluster,
   until,
@@ -456,7 +457,9 @@ export class ChaosCluster {
       }
       return reportsReady(this.node(place));
     };
-    await until(isBack, `node ${place} is ready again`, READY_MS);
+    await until(isBack, `node ${place} is ready again`, READY_MS).catch(async (error: Error) => {
+      throw new Error(`${error.message}; /readyz: ${await readinessOf(this.node(place))}`, { cause: error });
+    });
   }
 
   /** Restarts a node as a supervisor would. If it keeps rejecting its corrupt directory, a new node replaces it. */

@@ -253,6 +253,13 @@ export function reportsReady(node: ServerNode): Promise<boolean> {
   return servesHttp(`http://127.0.0.1:${node.ports.http}/readyz`);
 }
 
+/** Returns the node's reasons for not being ready, or why it couldn't be asked. */
+export function readinessOf(node: ServerNode): Promise<string> {
+  return fetch(`http://127.0.0.1:${node.ports.http}/readyz`, { signal: AbortSignal.timeout(5000) })
+    .then(async (response) => (await response.text()).trim())
+    .catch(String);
+}
+
 /** Like `reportsReady`, but for polling. Fails with the node's last log line if the node has exited. */
 export function isReady(node: ServerNode): Promise<boolean> {
   if (node.running?.isEnded !== true) return reportsReady(node);
