@@ -27,10 +27,10 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { buildSync } from 'esbuild';
-import { rolldown } from 'rolldown';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
-import { EXTERNAL_PACKAGES, licensesOf, root } from './packages/bundling.mjs';
+import { bundleServer } from './packages/bundle-server.mjs';
+import { EXTERNAL_PACKAGES, licensesOf, REQUIRE, root } from './packages/bundling.mjs';
 
 /** `npm run coverage` builds the program from instrumented modules. Other runs don't accept that build as up to date. */
 const isInstrumented = process.env.QUORATE_TEST_COVERAGE !== undefined;
@@ -79,10 +79,6 @@ function sweepStale() {
   }
 }
 
-/** CommonJS modules need `require`. */
-const REQUIRE = `import { createRequire as makeRequire } from 'node:module';
-const require = makeRequire(import.meta.url);`;
-
 /** How `quorate.js` imports the server. */
 const SERVER = './roots/server.js';
 
@@ -105,44 +101,6 @@ function bundleCli(entry, directory) {
     logLevel: 'warning',
   });
   return Object.keys(metafile.inputs);
-}
-
-/**
- * Bundles the server into one CommonJS module, and returns its source files. V8 treats the functions, classes and
- * constants of such a module as compile-time constants, which it doesn't do for an ES module or an esbuild bundle
- * (docs/decisions/0101-fewer-rounds.md).
- */
-async function bundleServer(entry, file) {
-  const bundle = await rolldown({
-    cwd: root,
-    input: entry,
-    platform: 'node',
-    external: EXTERNAL_PACKAGES,
-    optimization: { inlineConst: true },
-    logLevel: 'warn',
-  });
-  const { output } = await bundle.generate({
-    format: 'cjs',
-    strict: true,
-    codeSplitting: { groups: [{ name: 'main', tags: ['$initial'] }] }, // everything that isn't loaded lazily
-    comments: false,
-    entryFileNames: 'server.cjs',
-    chunkFileNames: '[hash].cjs',
-  });
-  const directory = path.dirname(file);
-  mkdirSync(directory);
-  for (const { fileName, code } of output) writeFileSync(path.join(directory, fileName), toAscii(code));
-  const names = output.find(({ isEntry }) => isEntry).exports.join(', ');
-  writeFileSync(file, `${REQUIRE}\nexport const { ${names} } = require('./server.cjs');\n`);
-  return output.flatMap(({ moduleIds }) => moduleIds.map((id) => path.relative(root, id)));
-}
-
-/**
- * Escapes non-ASCII characters. V8 keeps the source in memory, and one wide character makes it use two bytes for every
- * character.
- */
-function toAscii(code) {
-  return code.replaceAll(/[\u0080-\uffff]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
 async function buildProgram(modulesDirectory, directory) {

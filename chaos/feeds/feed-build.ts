@@ -9,22 +9,20 @@ import { makeEditedBuild, type Edit } from '../processes/edited-build.js';
 
 const START = 'node.start((error) => {';
 const OPEN_SOCKET =
-  "void import('../feed-socket.js').then((module) => module.openFeedSocket(node, settings.data));";
+  "void import('../../chaos/feeds/feed-socket.js').then((module) => module.openFeedSocket(node, settings.data));";
 
 /** Creates the build in `directory`, with any additional edits. Returns the script to run. */
 export function makeFeedBuild(directory: string, ...more: readonly Edit[]): string {
   const openSocket: Edit = { file: 'roots/server.js', from: START, to: `${OPEN_SOCKET}\n    ${START}` };
-  const program = makeEditedBuild(directory, openSocket, ...more);
   // esbuild is loaded lazily, because an installed package includes the harness but not esbuild.
   const { buildSync } = createRequire(import.meta.url)('esbuild') as typeof Esbuild;
   buildSync({
-    entryPoints: [path.resolve('chaos/feeds/feed-socket.ts')],
-    outfile: path.join(path.dirname(program), 'feed-socket.js'),
-    bundle: true,
+    entryPoints: ['chaos/feeds/feed-socket.ts', 'chaos/feeds/feed-calls.ts'],
+    outdir: path.join(directory, 'dist', 'chaos', 'feeds'),
     platform: 'node',
     format: 'esm',
     target: 'node20',
     logLevel: 'warning',
   });
-  return program;
+  return makeEditedBuild(directory, openSocket, ...more);
 }

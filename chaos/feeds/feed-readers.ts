@@ -10,11 +10,12 @@ import type { Prng } from '../../src/base/index.js';
 import { FeedCopy, FeedViolation, itemsIn } from '../clients/feed-copy.js';
 import { feedSocketPath, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
 
-const EVERY_MS = 100;
+/** Each read opens a connection, and the readers share the machine with the cluster. */
+const EVERY_MS = 300;
 const REPLY_MS_MAX = 2_000;
 const BYTES_MAX = [100, 1_000, 100_000];
 /** The probability that a reader switches nodes even though its current node is responding. */
-const MOVE_CHANCE = 0.05;
+const MOVE_CHANCE = 0.2;
 
 export interface FeedFindings {
   readonly events: number;
@@ -53,6 +54,8 @@ export class FeedReaderOfShard {
   compared = 0;
   violation: string | null = null;
   private directory: string;
+  /** The version of the last event that the current node had. */
+  private newestVersion = 0;
 
   constructor(
     private readonly group: number,
@@ -67,7 +70,7 @@ export class FeedReaderOfShard {
     while (!isOver() && this.violation === null) {
       const kind = await this.step();
       if (kind === 'elsewhere' || this.prng.chance(MOVE_CHANCE)) this.move();
-      if (kind !== 'changes') await sleep(EVERY_MS);
+      if (kind !== 'changes' || this.copy.position.version >= this.newestVersion) await sleep(EVERY_MS);
     }
   }
 
@@ -100,6 +103,7 @@ export class FeedReaderOfShard {
     const response = await ask(directory, { group, from: copy.position, bytesMax });
     if (response?.kind !== 'events') return 'elsewhere';
     const { reply } = response;
+    if (reply.kind === 'changes') this.newestVersion = reply.newest.version;
     try {
       const items = new Map(response.items.map((item) => [item.version, item]));
       const isFollowing = copy.follow(reply, bytesOf(response.events), (_, version, into) => {

@@ -1,8 +1,14 @@
-/** Creates a standalone copy of the build with a few edits. */
+/**
+ * Creates a standalone copy of the build with a few edits to the server. The server is bundled like the normal one,
+ * because separate modules take twice as long to load.
+ */
+import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-/** `file` is relative to `src`. */
+const SERVER = path.join('roots', 'server.js');
+
+/** `file` is relative to `src`. Only the server is affected, and not the CLI. */
 export interface Edit {
   readonly file: string;
   /** The text to replace, which must occur exactly once in the file. */
@@ -18,7 +24,14 @@ export function makeEditedBuild(directory: string, ...edits: readonly Edit[]): s
   cpSync('package.json', path.join(directory, 'package.json'));
   for (const name of ['proto', 'node_modules']) symlinkSync(path.resolve(name), path.join(directory, name));
   for (const edit of edits) apply(edit, built);
-  return path.join(built, 'quorate.js');
+  const bin = path.join(directory, 'dist', 'bin');
+  cpSync('dist/bin', bin, {
+    recursive: true,
+    filter: (file) => path.basename(file) !== path.dirname(SERVER),
+  });
+  const bundle = ['scripts/packages/bundle-server.mjs', path.join(built, SERVER), path.join(bin, SERVER)];
+  execFileSync(process.execPath, bundle);
+  return path.join(bin, 'quorate.js');
 }
 
 function apply(edit: Edit, built: string): void {

@@ -11,6 +11,10 @@ export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
  */
 export const EXTERNAL_PACKAGES = ['classic-level', 'lz4-napi', '@aws-sdk/client-s3', '@grpc/proto-loader'];
 
+/** CommonJS modules need `require`. */
+export const REQUIRE = `import { createRequire as makeRequire } from 'node:module';
+const require = makeRequire(import.meta.url);`;
+
 /** The licenses of all packages that these files belong to. */
 export function licensesOf(files) {
   const directories = new Set(

@@ -1,6 +1,6 @@
 /**
  * Simulates a newer build with a copy of the current build that also supports a synthetic next cluster version. It edits
- * the bundled program, which starts several times faster than the separate modules that `makeEditedBuild` uses.
+ * the bundled program, because `makeEditedBuild` doesn't edit the CLI.
  */
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
