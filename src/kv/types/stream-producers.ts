@@ -9,7 +9,8 @@
  *   by age:       u8 3 | u8 3 | ID | producer | name
  *
  * Positions order a producer's messages by arrival. A position is the message's ID, or the previous position plus one if
- * that is higher. It can be, because XIDMPRECORD accepts the ID of any entry.
+ * that is higher. It can be, because XIDMPRECORD accepts the ID of any entry. Messages that follow the highest possible
+ * ID share that position, and are ordered by name.
  */
 import { copyBytes, IDEMPOTENCE_DEFAULT, type ByteWriter } from '../../base/index.js';
 import { beginRecord } from './collection.js';
