@@ -10,7 +10,7 @@
  *
  * Corrupt data is always reported as an error and never returned as an entry.
  */
-import { assert, must, type GroupId, type LogIndex, type MonoMs } from '../../base/index.js';
+import { assert, gather, must, type GroupId, type LogIndex, type MonoMs } from '../../base/index.js';
 import { packKey, runOfPackKey, StoredPack } from '../../codec/index.js';
 import type {
   CancelTimer,
@@ -324,6 +324,34 @@ export class Generations {
       const what = `group ${group}: log entry ${lo} is missing or corrupt`;
       done(new StorageError('CORRUPT_ENTRY', what, { cause: error }), null);
     });
+  }
+
+  /**
+   * Like `read`, for a group's consecutive runs, which are read concurrently. Only the first run's error is reported. If
+   * a later run fails, the result ends there, and the next read reports the error.
+   */
+  readRuns(
+    runs: readonly Run[],
+    lo: LogIndex,
+    hi: LogIndex,
+    bytesMax: number,
+    done: (error: Error | null, entries: Entry[] | null) => void,
+  ): void {
+    gather<Run, Error | Entry[]>(
+      runs,
+      (run, reply) =>
+        this.read(run, Math.max(lo, run.firstIndex), hi, bytesMax, (error, entries) =>
+          reply(error ?? must(entries, 'entries of a successful read')),
+        ),
+      (results) => {
+        const found = new FoundEntries(lo, hi, bytesMax);
+        for (const result of results) {
+          if (Array.isArray(result)) found.add(result);
+          else if (found.next === lo) return done(result, null);
+        }
+        done(null, found.entries);
+      },
+    );
   }
 
   /**

@@ -5,6 +5,9 @@ import type { CheckpointPointer } from '../api.js';
 import type { RunTable } from './run-table.js';
 import type { Run } from './run.js';
 
+/** Each run takes a LevelDB scan, and the scans share the thread pool with the log's writes. */
+const RUNS_PER_READ_MAX = 16;
+
 /**
  * A run is a range of consecutive entries from one term (run.ts).
  *
@@ -63,9 +66,21 @@ export class GroupLog implements HardState {
     this.truncatedTerm = term;
   }
 
-  /** Returns the run that contains this entry, which must be in the log. */
-  runOf(index: LogIndex): Run {
-    return this.runs[this.positionOf(index)] as Run;
+  /**
+   * Returns the runs for one read of [lo, hi): the run that contains `lo`, which must be in the log, and the following
+   * runs that fit in `bytesMax`. They are all from one generation, so that a read opens at most one store.
+   */
+  runsToRead(lo: LogIndex, hi: LogIndex, bytesMax: number): Run[] {
+    const position = this.positionOf(lo);
+    const first = this.runs[position] as Run;
+    const runs = [first];
+    let { bytes } = first;
+    for (const run of this.runs.slice(position + 1, position + RUNS_PER_READ_MAX)) {
+      bytes += run.bytes;
+      if (run.firstIndex >= hi || bytes > bytesMax || run.generation !== first.generation) break;
+      runs.push(run);
+    }
+    return runs;
   }
 
   /** Returns the size of the entries after `index`, assuming that all entries in a run are the same size. */

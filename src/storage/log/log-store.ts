@@ -417,7 +417,7 @@ export class NodeLogStore implements LogStore {
       return;
     }
     assert(lo <= log.lastIndex, `group ${group}: fetch at ${lo} is beyond the last index ${log.lastIndex}`);
-    this.deps.generations.read(log.runOf(lo), lo, hi, bytesMax, (error, entries) => {
+    this.deps.generations.readRuns(log.runsToRead(lo, hi, bytesMax), lo, hi, bytesMax, (error, entries) => {
       // The log was truncated or replaced by a snapshot during the read, or the group has a new replica.
       if (this.logs.get(group) !== log || lo <= log.truncatedIndex) return done(null, null);
       if (error instanceof StorageError) this.corruptRecords.inc();

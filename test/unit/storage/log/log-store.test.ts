@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { RecordKind, readRecordKey, type RecordKey } from '../../../../src/codec/index.js';
 import type { Histogram } from '../../../../src/base/index.js';
 import type { Entry } from '../../../../src/raft/index.js';
-import { powerLossOf } from '../../../../src/storage/index.js';
+import { powerLossOf, type LogStore } from '../../../../src/storage/index.js';
 import {
   CONFIGURATION,
   checkpointAt as checkpoint,
@@ -207,6 +207,40 @@ describe('log store', () => {
     const log = makeNode(world, 1, 5);
     const page = world.wait<Entry[] | null>((done) => log.fetch(1, 2, 6, 1, done));
     expect(page?.map((entry) => entry.index)).toEqual([2]);
+  });
+
+  describe('a log with one entry per drain', () => {
+    function makeTrickle(): { world: StorageWorld; log: LogStore } {
+      const world = new StorageWorld();
+      const log = makeNode(world, 1, 1);
+      world.drain();
+      for (const entry of makeEntries(2, 20)) {
+        log.append(1, [entry]);
+        world.flush(log);
+        world.drain();
+      }
+      return { world, log };
+    }
+
+    it.each([
+      ['the limit on runs', 21, 1e6, 17],
+      ['the end of the range', 6, 1e6, 5],
+      ['the byte limit', 21, 1, 2],
+    ])('is fetched in pages that end at %s', (_limit, hi, bytesMax, last) => {
+      const { world, log } = makeTrickle();
+      const page = world.wait<Entry[] | null>((done) => log.fetch(1, 2, hi, bytesMax, done));
+      expect(page?.map(textOf)).toEqual(makeEntries(2, last).map(textOf));
+    });
+
+    it('R9 is fetched up to a corrupt entry, which the next fetch reports', () => {
+      const { world, log } = makeTrickle();
+      let packs = 0;
+      world.disk.flipStoredValue(generationsOf(world)[0] as string, () => ++packs === 5);
+      const page = world.wait<Entry[] | null>((done) => log.fetch(1, 2, 21, 1e6, done));
+      expect(page?.map((entry) => entry.index)).toEqual([2, 3, 4]);
+      expect(world.outcome((done) => log.fetch(1, 5, 21, 1e6, done)).error?.code).toBe('CORRUPT_ENTRY');
+      expect(world.counter('log_corrupt_records_total')).toBe(1);
+    });
   });
 
   it('returns null if the entries were truncated while they were being read', () => {
