@@ -98,7 +98,7 @@ export interface ShardQueue<Stream> {
   replicaQueue: ShardQueue<Stream> | null;
   /**
    * Operations that were never sent. Also writes that were rejected with SEVERAL_SHARDS, and will be sent again without
-   * a session.
+   * a session, and reads that a replica rejected with TOO_STALE.
    */
   readonly fresh: OperationList;
   /** Operations that are waiting for a retry. */
@@ -487,8 +487,8 @@ export class ShardQueues<Stream> {
     const operation = table.operation(pendingIndex);
     const place = table.placeOf(pendingIndex);
     if (place === Place.sent) {
-      // A follower's response implies nothing about the order of operations at the leader.
-      if (queue.leaderQueue === null) this.markSuperseded(pendingIndex, queue);
+      // A read that any replica can serve implies nothing about the order of operations at the leader.
+      if (!isReplicaRead(operation)) this.markSuperseded(pendingIndex, queue);
       if (pendingIndex === queue.trial) queue.trialsUntil = 0;
       this.removeSent(pendingIndex, queue, operation);
       if (queue.sent.count === 0 && hasWaiting(queue)) this.markReady(queue);
@@ -540,9 +540,12 @@ export class ShardQueues<Stream> {
     }
     table.setRejection(pendingIndex, error);
     if (table.isInDoubt(pendingIndex)) this.markSuperseded(pendingIndex, queue);
-    // The replica's state was too old for the read, so send it to the leader.
-    const next = reason === 'TOO_STALE' ? (queue.leaderQueue ?? queue) : queue;
-    this.moveBack(pendingIndex, queue, next);
+    // A read that the replica is too old for goes to the leader as a new operation. As a retry it would stop the leader's
+    // queue for a round trip, and a stream of such reads would starve the shard's writes.
+    const { leaderQueue } = queue;
+    if (reason === 'TOO_STALE' && leaderQueue !== null)
+      this.moveBack(pendingIndex, queue, leaderQueue, leaderQueue.fresh);
+    else this.moveBack(pendingIndex, queue, queue);
     return null;
   }
 

@@ -255,12 +255,36 @@ describe('any-replica reads', () => {
     client.send('one');
     expect(client.reject(read, 'TOO_STALE')).toBeNull();
     expect(queues.queueOf(read)).toBe(leaderQueue);
-    expect(client.send('one')).toEqual([]);
     queues.release(write);
     queues.onSlotsMoved();
     queues.remap(() => 5);
     expect([queues.queueOf(read).shard, queues.queueOf(read).leaderQueue]).toEqual([5, null]);
     expect(client.send('one')).toEqual(['get a']);
+  });
+
+  it("don't hold up the shard's writes when they go to the leader", () => {
+    const client = new Client();
+    for (const key of ['a', 'b', 'c']) {
+      const read = client.call('get', key, { consistency: Consistency.stale });
+      client.send('one');
+      client.reject(read, 'TOO_STALE');
+      client.call('set', key);
+      // The earlier rounds are still in flight.
+      expect(client.send('one')).toEqual([`get ${key}`, `set ${key}`]);
+    }
+  });
+
+  it("don't supersede an earlier write when they go to the leader", () => {
+    const client = new Client();
+    const write = client.call('set', 'a');
+    const read = client.call('get', 'a', { consistency: Consistency.stale });
+    client.send('one');
+    client.reject(read, 'TOO_STALE');
+    expect(client.send('one')).toEqual(['get a']);
+    // A deposed leader still serves such a read.
+    client.reject(write, 'NOT_LEADER');
+    client.queues.release(read);
+    expect(client.send('two')).toEqual(['set a']);
   });
 });
 
