@@ -69,6 +69,16 @@ test('E282 a client that reads nothing for the grace period is disconnected, and
   expect(Number(askRedis(world, via, ['LLEN', 'q']))).toBeGreaterThan(BATCHES - 30);
 });
 
+test.each(['leader', 'follower'])(
+  "E282 a pipeline of reads through the %s isn't cut off because of the replies in its socket's buffer",
+  async (where) => {
+    const { world, via } = setUp(where);
+    askRedis(world, via, ['SET', 'k', 'x'.repeat(300)]);
+    const reads = Array.from({ length: 1000 }, () => ['GET', 'k']);
+    expect(await world.play(() => world.pipeline(via, reads, 100))).toHaveLength(reads.length);
+  },
+);
+
 test('E283 a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
   const { world, via } = setUp('leader');
   const commands = [...Array.from({ length: 3 }, () => ['LPOP', 'q', '4']), ['QUIT']];

@@ -201,8 +201,12 @@ export async function runDrains(seed: number): Promise<string[]> {
   const oversized = workload.oversizedTake(REPLY_RATIO * OUTPUT_BYTES_MAX);
   sendRedis(world, world.leaderOf(1), workload.setUp)();
 
-  const redisClient = async (via: Machine, commands: readonly Command[]): Promise<string[]> => {
-    const replies = await world.pipeline(via, commands, pauseMs());
+  const redisClient = async (
+    via: Machine,
+    commands: readonly Command[],
+    readsAfterMs = pauseMs(),
+  ): Promise<string[]> => {
+    const replies = await world.pipeline(via, commands, readsAfterMs);
     assert.equal(
       replies.length,
       commands.length,
@@ -245,7 +249,7 @@ export async function runDrains(seed: number): Promise<string[]> {
     // Writes need the SDK's long deadline. Reads are much cheaper in one pipeline.
     const isWrite = ([name]: Command): boolean => name === 'SPOP' || name === 'XREADGROUP';
     const reads = workload.leftovers.filter((command) => !isWrite(command));
-    for (const reply of await world.pipeline(prng.pick(cluster.machines), reads, 0)) workload.onReply(reply);
+    for (const reply of await redisClient(prng.pick(cluster.machines), reads, 0)) workload.onReply(reply);
     for (const [name = '', ...args] of workload.leftovers.filter(isWrite))
       workload.onReply(textOf(await reader.call(name, ...args)));
     return taken;

@@ -541,8 +541,10 @@ export class Connection
 
   private checkOutput(): void {
     const { replies } = this.runner;
+    // `flush` fills the stream's buffer whatever the limit is, so that buffer must not cut off a client that is reading.
+    const exemptBytes = replies.exemptBytes + (this.getsMessages ? 0 : this.flow.unsentBytes(0));
     const state = this.flow.checkOutput(
-      this.isOverflowing ? 0 : replies.keptBytes - replies.exemptBytes,
+      this.isOverflowing ? 0 : replies.keptBytes - exemptBytes,
       this.readyBytes,
       replies.outputBytesMax,
     );
