@@ -63,6 +63,8 @@ export interface MessageStream {
 export interface MessageStreamHandler {
   /** Receives one message. The handler takes ownership of the bytes. */
   onMessage(bytes: Uint8Array): void;
+  /** Bytes have arrived that `onMessage` can't be called with yet. */
+  onMessagePart?(): void;
   onDrain(): void;
   /** The client has finished sending messages but is still waiting for replies. */
   onHalfClose(): void;

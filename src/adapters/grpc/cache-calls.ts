@@ -131,6 +131,10 @@ class StreamCall implements MessageStream, MessageStreamHandler {
     else this.handler.onMessage(bytes);
   }
 
+  onMessagePart(): void {
+    this.handler?.onMessagePart?.();
+  }
+
   onHalfClose(): void {
     if (this.handler === null) rejectEmptyRequest(this.call);
     else this.handler.onHalfClose();

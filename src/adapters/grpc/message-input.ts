@@ -23,6 +23,7 @@ export interface MessageReceiver {
   /** The maximum message size, both before and after decompression. */
   readonly messageBytesMax: number;
   onMessage(bytes: Uint8Array): void;
+  onMessagePart?(): void;
   onHalfClose(): void;
   onTooLarge?(): void;
   /** Finishes the call and stops this input. */
@@ -63,6 +64,7 @@ export class MessageInput implements PartialInput {
       this.end = bytes.length;
     } else this.append(bytes);
     this.deliver();
+    if (this.start < this.end) this.receiver.onMessagePart?.();
     // Copy the remainder, because a view would keep the whole socket read in memory.
     if (isBorrowed && this.start < this.end) this.moveTo(this.end - this.start);
   }

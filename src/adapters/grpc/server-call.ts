@@ -213,6 +213,10 @@ export class ServerCall implements MessageReceiver {
     if (!this.isOver) this.handler?.onMessage(bytes);
   }
 
+  onMessagePart(): void {
+    if (!this.isOver) this.handler?.onMessagePart?.();
+  }
+
   onHalfClose(): void {
     if (!this.isOver) this.handler?.onHalfClose();
   }

@@ -213,6 +213,8 @@ export class Pipeline
   private wantsHeartbeat = false;
   /** When the first operation was held up after the last response, or NaN. */
   private heldUpSinceMs: MonoMs = NaN;
+  /** When the incomplete message began to arrive or last got a heartbeat, or NaN if there is no such message. */
+  private arrivingSinceMs: MonoMs = NaN;
   /** The shards whose operations had to be forwarded to other nodes. The next response lists their leaders. */
   private readonly forwardedShards = new Set<number>();
   /**
@@ -264,8 +266,18 @@ export class Pipeline
   onMessage(bytes: Uint8Array): void {
     if (this.phase !== 'open') return;
     this.deps.metrics.bytesIn.inc(bytes.length);
+    this.arrivingSinceMs = NaN;
     this.inbox.push(bytes);
     if (this.flow.isReading) this.readOperations();
+  }
+
+  /** Without heartbeats, the SDK would abandon a slow upload, and start it again on another node. */
+  onMessagePart(): void {
+    const nowMs = this.deps.clock.monoMs();
+    if (Number.isNaN(this.arrivingSinceMs)) this.arrivingSinceMs = nowMs;
+    if (nowMs - this.arrivingSinceMs < HEARTBEAT_MS) return;
+    this.arrivingSinceMs = nowMs;
+    this.sendHeartbeat();
   }
 
   onDrain(): void {
@@ -869,7 +881,11 @@ export class Pipeline
   onHeldUp(): void {
     const nowMs = this.deps.clock.monoMs();
     if (Number.isNaN(this.heldUpSinceMs)) this.heldUpSinceMs = nowMs;
-    if (nowMs - this.heldUpSinceMs < HEARTBEAT_MS || this.flow.isFull) return;
+    if (nowMs - this.heldUpSinceMs >= HEARTBEAT_MS) this.sendHeartbeat();
+  }
+
+  private sendHeartbeat(): void {
+    if (this.flow.isFull) return;
     this.wantsHeartbeat = true;
     this.wake();
   }
