@@ -452,7 +452,7 @@ export class CommandRouter {
     const { nodeId, busy } = this.deps;
     const isAlive = route.target === nodeId || busy.has(route.shard);
     if (isAlive && (target === 0 || target === route.target)) route.restartGrace(nowMs);
-    return route.step(target, this.viaOf(target), nowMs);
+    return route.step(target, nowMs);
   }
 
   /**

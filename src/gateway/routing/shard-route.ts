@@ -9,7 +9,7 @@
  * - Commands are sent in arrival order, to one target at a time, over one path.
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
  *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
- *   is abandoned after `REROUTE_GRACE_MS`.
+ *   is abandoned after `REROUTE_GRACE_MS`, unless it is still the known leader.
  * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
  *   its outcome (sessions/session-writes.ts). The write then either has its result or counts as rejected.
  * - A write that returns data is *delayed* while its client has no room for the reply. Its connection's later commands
@@ -225,20 +225,13 @@ export class ShardRoute {
     return isReady && this.reroutesInRow <= QUICK_REROUTES_MAX;
   }
 
-  /**
-   * Returns what to do during a reroute. `target` and `via` are where commands would be sent now. `target` is 0 if no
-   * leader is known.
-   */
-  step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
+  /** Returns what to do during a reroute. `target` is where commands would be sent now, or 0 if no leader is known. */
+  step(target: NodeId, nowMs: MonoMs): RouteStep {
     if (this.pending === 0)
       return this.waiting > 0 && (target === 0 || nowMs < this.resendAtMs) ? 'wait' : 'resume';
-    // Keep waiting for the outcomes of the writes in doubt. Requesting them again wouldn't make a slow leader any
-    // faster.
-    if (this.isResolving && target === this.target) return 'wait';
-    // If only the path (direct or relayed) has changed, keep waiting. The target will still respond to the commands on
-    // the old path, and commands on the new path must not overtake them.
-    const isOnlyPathNew = target === this.target && via !== this.via;
-    return isOnlyPathNew || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
+    // A target that still leads will respond, even if its commands wait for a lock or their path has changed. Giving up
+    // would only make their outcomes unknown, because the other commands go to the same node.
+    return target === this.target || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }
 
   /** Whether `leader` now leads the shard while commands are still in flight to another node. */

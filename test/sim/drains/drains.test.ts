@@ -11,11 +11,14 @@ import { runDrains, TinyWorld } from './run.js';
 
 const BATCH = 'x'.repeat(10_000);
 const BATCHES = 300;
+/** 258 cut off a client that was reading, and 259 gave up on a healthy leader. */
+const SEEDS_THAT_FAILED = [258, 259];
 const POP_SCRIPT = ['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q'];
 
 test('E281 with tiny limits and slow readers, each element is delivered or still stored', async () => {
   const replies: string[] = [];
-  for (let seed = 1; seed <= Math.max(3, seedsToPlay(8, 400)); seed++)
+  const seeds = Array.from({ length: Math.max(3, seedsToPlay(8, 400)) }, (_, i) => i + 1);
+  for (const seed of new Set([...seeds, ...SEEDS_THAT_FAILED]))
     replies.push(
       ...(await runDrains(seed).catch((error: unknown) => expect.fail(`seed ${seed}: ${String(error)}`))),
     );

@@ -74,16 +74,12 @@ test('a reroute waits up to a second for all replies, and waits for a leader', (
   route.onSent();
   route.beginReroute(100);
   route.beginReroute(500);
-  expect([route.turnTo(2, 0), route.step(3, 0, 1099), route.step(3, 0, 1100)]).toEqual([
-    false,
-    'wait',
-    'give_up',
-  ]);
-  // The same node will reply over another route.
-  expect(route.step(2, 3, 9999)).toBe('wait');
+  expect([route.turnTo(2, 0), route.step(3, 1099), route.step(3, 1100)]).toEqual([false, 'wait', 'give_up']);
+  // A node that still leads will reply.
+  expect(route.step(2, 9999)).toBe('wait');
   route.onGivenUp();
   route.hold(1, 1, BYTES, 0, 1);
-  expect([route.step(0, 0, 9999), route.step(3, 0, 9999)]).toEqual(['wait', 'resume']);
+  expect([route.step(0, 9999), route.step(3, 9999)]).toEqual(['wait', 'resume']);
   expect(resume(route)).toEqual([1]);
   expect(route.turnTo(3, 0)).toBe(true);
 });
@@ -190,7 +186,7 @@ class RandomRun {
 
   private step(): void {
     const { route, nowMs } = this;
-    const next = route.step(route.targetFor(this.known, nowMs), 0, nowMs);
+    const next = route.step(route.targetFor(this.known, nowMs), nowMs);
     if (next === 'give_up') {
       for (const command of (this.wires.get(route.target) as Sent[]).splice(0)) {
         route.onMayHaveRun(command.sink.queue, command.sequence);
