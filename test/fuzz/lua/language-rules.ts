@@ -187,7 +187,7 @@ const EXPRESSIONS: Rules = {
 
   str: `4: $str .. $str | $str .. $real | $real .. $str | $str .. $small + 1 .. $str | tostring($scalar) | type($any)
     | cut(show($any)) | ($str):sub($small, $small) | ($str):upper() | string.lower($str) | ($str):reverse()
-    | ($str):rep($small % 3) | ($bool and $str or $str) | ($str)`,
+    | ($str):rep($small % 3) | (($bool) and $str or $str) | ($str)`,
   strLeaf: '4: $s | 4: $quoted | $numeric | ARGV[1] | [[long]]',
   quoted: `3: '$characters' | "$characters" | '$word'`,
   characters: repeated('$character', 0, 7),
