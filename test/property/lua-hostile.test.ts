@@ -17,8 +17,15 @@ it('hostile programs never throw, stay within their budget, and have the same re
   expect(Math.min(replies, errors, overBudget)).toBeGreaterThan(PROGRAMS / 20);
 });
 
-it('garbage collection does not keep the strings that it has replaced', async () => {
-  const seed = 798_773_087;
+it.each([
+  ['strings that garbage collection has replaced', 798_773_087, "local s = 'a' while true do s = s .. s end"],
+  [
+    'the buffer for a command with many long arguments',
+    798_819_756,
+    "local t, s = {}, ('x'):rep(19800) for i = 1, 3000 do t[i] = s end while true do redis.pcall(unpack(t)) end",
+  ],
+  ['fractional keys and values', 798_820_813, 'local t = {} for i = 1, 1e9 do t[i + 0.5] = i + 0.5 end'],
+])('a script keeps no more memory than it was charged: %s', async (_what, seed, source) => {
   expect(limitsOf(seed).steps).toBeGreaterThanOrEqual(LARGE_STEPS);
-  expect(await new HostileMode().check("local s = 'a' while true do s = s .. s end", seed)).toBeNull();
+  expect(await new HostileMode().check(source, seed)).toBeNull();
 });

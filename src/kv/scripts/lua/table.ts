@@ -11,7 +11,8 @@ import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
 const TABLE_BYTES = 136;
 const PART_BYTES = 160;
 const ELEMENT_BYTES = 24;
-const ENTRY_BYTES = 48;
+/** Two slots with 50% spare capacity, and a boxed number in each. */
+const ENTRY_BYTES = 56;
 /**
  * A script can't pause during a resize, so resizing a huge table would block the node's other work. A table with more
  * elements than this therefore counts as exceeding the memory budget.

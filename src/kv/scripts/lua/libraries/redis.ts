@@ -3,7 +3,6 @@ import { ByteWriter } from '../../../../base/index.js';
 import type { Sha1 } from '../../../../ports/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from '../../../encoding/arguments.js';
 import { Tag } from '../../../encoding/result.js';
-import { makeRoom, needsRoom } from '../../../long-values.js';
 import type { Pausable, RemainingWork, WorkBudget } from '../../../work-budget.js';
 import type { ScriptHost } from '../host.js';
 import { chargeScan, finishJob, PIECE_BYTES, runJob, type FunctionJob } from '../codecs/job.js';
@@ -135,22 +134,27 @@ class CommandBytes implements Arguments {
   /** Encodes any arguments. Returns why they were rejected, or null. */
   *encode({ budget, host }: Runtime, values: readonly LuaValue[]): Pausable<string | null> {
     if (values.length === 0) return 'Please specify at least one argument for this redis lib call';
-    const { out } = this;
-    this.count = out.length = 0;
+    const texts: string[] = [];
+    let totalBytes = 0;
     for (const value of values) {
       const text = typeof value === 'number' ? doubleToString(value, budget) : value;
       if (typeof text !== 'string') return 'Lua redis lib command arguments must be strings or integers';
-      const total = out.length + text.length;
+      texts.push(text);
+      totalBytes += text.length;
       budget.charge(ARGUMENT_STEPS);
-      if (total > COMMAND_BYTES_MAX) {
+      if (totalBytes > COMMAND_BYTES_MAX) {
         host.onLimit(COMMAND_TOO_LARGE);
         return COMMAND_TOO_LARGE;
       }
-      // The buffer grows by doubling.
-      if (total > KEPT_BYTES_MAX) budget.allocate(2 * Math.min(text.length, total - KEPT_BYTES_MAX));
-      if (needsRoom(out, text.length)) yield* makeRoom(budget, out, text.length);
-      out.reserve(text.length);
-      this.bytes = out.buffer;
+      if (budget.shouldPause) yield;
+    }
+    // One allocation of the final size. A buffer that grew in steps would hold several times as much.
+    if (totalBytes > KEPT_BYTES_MAX) budget.allocate(totalBytes);
+    const { out } = this;
+    this.count = out.length = 0;
+    out.reserve(totalBytes);
+    this.bytes = out.buffer;
+    for (const text of texts) {
       for (let at = 0; at < text.length; at += PIECE_BYTES) {
         const end = Math.min(text.length, at + PIECE_BYTES);
         chargeScan(budget, end - at);
