@@ -541,11 +541,11 @@ export class ShardQueues<Stream> {
     table.setRejection(pendingIndex, error);
     if (table.isInDoubt(pendingIndex)) this.markSuperseded(pendingIndex, queue);
     // A read that the replica is too old for goes to the leader as a new operation. As a retry it would stop the leader's
-    // queue for a round trip, and a stream of such reads would starve the shard's writes.
-    const { leaderQueue } = queue;
-    if (reason === 'TOO_STALE' && leaderQueue !== null)
-      this.moveBack(pendingIndex, queue, leaderQueue, leaderQueue.fresh);
-    else this.moveBack(pendingIndex, queue, queue);
+    // queue for a round trip, and a stream of such reads would starve the shard's writes. During a clear it is a retry,
+    // or a rejected clear and the read could wait for each other.
+    const next = reason === 'TOO_STALE' ? (queue.leaderQueue ?? queue) : queue;
+    const isNew = next !== queue && this.barriers.length === 0;
+    this.moveBack(pendingIndex, queue, next, isNew ? next.fresh : next.rejected);
     return null;
   }
 

@@ -274,6 +274,18 @@ describe('any-replica reads', () => {
     }
   });
 
+  it("don't block a rejected clear when they go to the leader", () => {
+    const client = new Client();
+    const read = client.call('get', 'a', { consistency: Consistency.stale });
+    const clear = client.call('clear', 'c', { barrier: client.queues.raiseBarrier() });
+    expect(client.send('one')).toEqual(['get a', 'clear c']);
+    client.reject(clear, 'NOT_LEADER');
+    client.reject(read, 'TOO_STALE');
+    expect(client.send('two')).toEqual(['get a']);
+    client.queues.release(read);
+    expect(client.send('two')).toEqual(['clear c']);
+  });
+
   it("don't supersede an earlier write when they go to the leader", () => {
     const client = new Client();
     const write = client.call('set', 'a');
