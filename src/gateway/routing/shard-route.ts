@@ -231,7 +231,9 @@ export class ShardRoute {
       return this.waiting > 0 && (target === 0 || nowMs < this.resendAtMs) ? 'wait' : 'resume';
     // A target that still leads will respond, even if its commands wait for a lock or their path has changed. Giving up
     // would only make their outcomes unknown, because the other commands go to the same node.
-    return target === this.target || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
+    const isOnlyAvoided = target === 0 && this.avoided === this.target && nowMs < this.avoidedUntilMs;
+    if (target === this.target || isOnlyAvoided) return 'wait';
+    return nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }
 
   /** Whether `leader` now leads the shard while commands are still in flight to another node. */

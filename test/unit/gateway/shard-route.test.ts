@@ -84,6 +84,16 @@ test('a reroute waits up to a second for all replies, and waits for a leader', (
   expect(route.turnTo(3, 0)).toBe(true);
 });
 
+test("a late rejection doesn't make a reroute abandon a target that still leads", () => {
+  const route = new ShardRoute(1);
+  route.turnTo(2, 0);
+  for (let i = 0; i < 3; i++) route.onSent();
+  route.onRejected(0, 100);
+  route.onRejected(0, 2000);
+  const stepAt = (leader: number, nowMs: number): string => route.step(route.targetFor(leader, nowMs), nowMs);
+  expect([stepAt(2, 2010), stepAt(2, 2100), stepAt(3, 2010)]).toEqual(['wait', 'wait', 'give_up']);
+});
+
 test('a target that rejected a command is avoided for a while, unless the leader changes', () => {
   const route = new ShardRoute(1);
   route.turnTo(2, 0);
