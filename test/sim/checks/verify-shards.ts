@@ -9,7 +9,7 @@ import type { SimCluster } from '../world/cluster.js';
 type Verified = ControlMethods['verify']['response'];
 
 export class ShardVerification {
-  private readonly left: GroupId[];
+  private left: GroupId[];
   private asking = false;
   private last = 'not asked yet';
 
@@ -23,6 +23,8 @@ export class ShardVerification {
    */
   missing(): string | null {
     const { cluster } = this;
+    // A merged shard may have been retired since the verification began.
+    if (!this.asking) this.left = this.left.filter((id) => cluster.shardIds.includes(id));
     const [group] = this.left;
     if (group === undefined) return null;
     if (!this.asking) {
