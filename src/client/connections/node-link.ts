@@ -28,6 +28,16 @@ const DEADLINE_MS_MAX = 0xffffffff;
 const SHARED_DEADLINE_MIN = 0.5;
 const SHARED_DEADLINE_MAX = 1.1;
 
+/** A window that stays full for this long may be held by one shard, so the other shards can use the reserve. */
+const STALLED_MS = 200;
+/** What the reserve holds. A queue can use it only while it has few operations in flight. */
+const RESERVE_COUNT = 64;
+const RESERVE_COUNT_PER_QUEUE = 8;
+const RESERVE_OPERATION_BYTES_MAX = 1024;
+const RESERVE_REPLY_BYTES = 512 * 1024;
+/** With more bytes in flight, a further write might wait behind an upload, and time out with an unknown outcome. */
+const RESERVE_BYTES_AHEAD_MAX = 512 * 1024;
+
 export interface NodeLinkPorts {
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -57,6 +67,11 @@ export class NodeLink {
   openingSince: MonoMs = 0;
   /** Tracks the operations in flight. */
   private readonly window = new SendWindow();
+  /** When the window last became full. */
+  private fullSince: MonoMs = 0;
+  /** The operations that were sent while the window was full. They don't count toward it, so that it can reopen. */
+  private readonly reserve = new Set<ClientOperation>();
+  private reserveReadCount = 0;
   /** The in-flight operation whose round-trip time is being measured. */
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
@@ -106,12 +121,28 @@ export class NodeLink {
   }
 
   get sentCount(): number {
-    return this.window.count;
+    return this.window.count + this.reserve.size;
   }
 
   /** Whether more operations can be sent now. If not, `owner.onRoom` is called when they can. */
   get hasRoom(): boolean {
     return !this.isFull && !this.window.isFull;
+  }
+
+  /**
+   * Whether this operation can be sent although the window is full. `queueSentCount` is the number of operations that its
+   * queue has in flight. `owner.onRoom` isn't called when this becomes true.
+   */
+  hasReserveFor(operation: ClientOperation, queueSentCount: number, now: MonoMs): boolean {
+    const { window } = this;
+    return (
+      now - this.fullSince >= STALLED_MS &&
+      queueSentCount < RESERVE_COUNT_PER_QUEUE &&
+      this.reserve.size < RESERVE_COUNT &&
+      window.bytes <= RESERVE_BYTES_AHEAD_MAX &&
+      operationBytes(operation) <= RESERVE_OPERATION_BYTES_MAX &&
+      (!isRead(operation) || (this.reserveReadCount + 1) * window.valueBytesMean <= RESERVE_REPLY_BYTES)
+    );
   }
 
   /** Records that a sent operation of this size is no longer waiting for a response. */
@@ -120,7 +151,9 @@ export class NodeLink {
       this.timed = null;
       this.window.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
     }
-    if (this.window.remove(bytes, isRead(operation))) this.owner.onRoom(this);
+    if (this.reserve.size > 0 && this.reserve.delete(operation)) {
+      if (isRead(operation)) this.reserveReadCount--;
+    } else if (this.window.remove(bytes, isRead(operation))) this.owner.onRoom(this);
   }
 
   /** Records the size of a read's response, to estimate the size of later responses. */
@@ -241,7 +274,7 @@ export class NodeLink {
     this.batchCount++;
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();
-    this.window.add(bytes, isRead(operation));
+    this.countInFlight(operation, bytes);
     if (this.timed === null) {
       this.timed = operation;
       this.timedSince = this.ports.clock.monoMs();
@@ -255,6 +288,16 @@ export class NodeLink {
     this.batchBytes = 0;
     const message = this.writer.finish();
     if (this.stream !== null && !this.stream.write(message)) this.isFull = true;
+  }
+
+  private countInFlight(operation: ClientOperation, bytes: number): void {
+    if (this.window.isFull) {
+      this.reserve.add(operation);
+      if (isRead(operation)) this.reserveReadCount++;
+      return;
+    }
+    this.window.add(bytes, isRead(operation));
+    if (this.window.isFull) this.fullSince = this.ports.clock.monoMs();
   }
 
   private setSession(session: SessionMessage): void {
@@ -327,9 +370,9 @@ const WEIGHT = 1 / 16;
  */
 export class SendWindow {
   count = 0;
-  private bytes = 0;
+  bytes = 0;
   private readCount = 0;
-  private valueBytesMean = FIRST_VALUE_BYTES;
+  valueBytesMean = FIRST_VALUE_BYTES;
   private part = PART_FIRST;
   private quickestMs = QUICKEST_MS_MAX;
   /** Stays true until half of the window is free, so that the queues aren't checked after every response. */

@@ -328,11 +328,11 @@ export class RequestDispatcher {
     if (!queues.begin(queue, link)) return;
     while (!link.isFull) {
       const pendingIndex = queues.next(queue);
-      if (
-        pendingIndex === NO_INDEX ||
-        (!link.hasRoom && queues.table.operation(pendingIndex).isProbe !== true)
-      )
-        return;
+      if (pendingIndex === NO_INDEX) return;
+      if (!link.hasRoom) {
+        const operation = queues.table.operation(pendingIndex);
+        if (operation.isProbe !== true && !link.hasReserveFor(operation, queue.sent.count, now)) return;
+      }
       const failure = queues.failureBeforeSending(pendingIndex, now);
       if (failure !== null) queues.release(pendingIndex).onFailure(failure);
       else if (this.hasSession(pendingIndex, now)) this.sendTo(link, pendingIndex, now);

@@ -88,6 +88,8 @@ export class FakeNode {
   isFull = false;
   mapVersion = 0;
   reject: (operation: SeenOperation) => Rejection | null = () => null;
+  /** Selects operations that never get a response. */
+  ignores: (operation: SeenOperation) => boolean = () => false;
   hints: { shard: number; node: number; term: number }[] = [];
   readonly seen: SeenOperation[] = [];
   messages = 0;
@@ -167,6 +169,7 @@ export class FakeNode {
     const writer = new PipelineResponseWriter();
     writer.begin();
     for (const operation of operations) {
+      if (this.ignores(operation)) continue;
       const rejection = this.reject(operation);
       if (rejection === null) this.cluster.applyOnce(writer, operation);
       else {
