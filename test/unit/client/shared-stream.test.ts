@@ -56,31 +56,25 @@ describe('a window that one shard has filled', () => {
     expect(small.code).toBe('DEADLINE_EXCEEDED');
   });
 
-  it('reopens while other shards keep using the reserve', async () => {
-    const world = new ClientWorld(1, 1);
-    world.cluster.map = world.cluster.mapOf(1, 1, new Array<number>(16).fill(1));
+  it('lets few large values through at a time', async () => {
+    const { world, client } = await twoShards();
     const node = world.cluster.node(1);
-    const client = await world.client({ deadline: '1m' });
-    const keepWriting = (key: string): void => {
-      client.set(key, 'v'.repeat(900)).then(
-        () => keepWriting(key),
-        () => undefined,
-      );
-    };
-    const respondSlowly = async (times: number): Promise<void> => {
-      for (let i = 0; i < times; i++) {
-        node.holds = true;
-        await world.run(950);
-        node.release();
-        node.holds = true;
-        await world.run(10);
-      }
-    };
-    for (let i = 0; i < 300; i++) keepWriting(`key:${i}`);
-    await respondSlowly(10);
-    const large = outcomeOf(client.set('large', 'v'.repeat(2000)));
-    await respondSlowly(30);
-    expect(large.state).toBe('ok');
+    world.cluster.store.set(HEALTHY, { value: 'v'.repeat(200_000), version: 1 });
+    const readMany = (): Promise<unknown> =>
+      Promise.all(Array.from({ length: 100 }, () => client.get(HEALTHY)));
+    const first = outcomeOf(readMany());
+    await world.run(100);
+    expect(first.state).toBe('ok');
+    outcomeOf(setEach(client, STUCK, 10_000));
+    await world.run(20);
+    const sentCount = node.seen.length;
+    node.holds = true;
+    const second = outcomeOf(readMany());
+    await world.run(500);
+    expect(node.seen.length - sentCount).toBe(2);
+    node.release();
+    await world.run(500);
+    expect(second.state).toBe('ok');
   });
 
   it('admits only a bounded number of further calls, however many shards there are', async () => {
