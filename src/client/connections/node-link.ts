@@ -35,8 +35,6 @@ const RESERVE_COUNT = 64;
 const RESERVE_COUNT_PER_QUEUE = 8;
 const RESERVE_OPERATION_BYTES_MAX = 1024;
 const RESERVE_REPLY_BYTES = 512 * 1024;
-/** With more bytes in flight, a further write might wait behind an upload, and time out with an unknown outcome. */
-const RESERVE_BYTES_AHEAD_MAX = 512 * 1024;
 
 export interface NodeLinkPorts {
   readonly clock: Clock;
@@ -131,7 +129,7 @@ export class NodeLink {
 
   /**
    * Whether this operation can be sent although the window is full. `queueSentCount` is the number of operations that its
-   * queue has in flight. `owner.onRoom` isn't called when this becomes true.
+   * queue has in flight. The caller must ask again periodically, because no event marks the start of a stall.
    */
   hasReserveFor(operation: ClientOperation, queueSentCount: number, now: MonoMs): boolean {
     const { window } = this;
@@ -139,7 +137,7 @@ export class NodeLink {
       now - this.fullSince >= STALLED_MS &&
       queueSentCount < RESERVE_COUNT_PER_QUEUE &&
       this.reserve.size < RESERVE_COUNT &&
-      window.bytes <= RESERVE_BYTES_AHEAD_MAX &&
+      !window.isOverrun &&
       operationBytes(operation) <= RESERVE_OPERATION_BYTES_MAX &&
       (!isRead(operation) || (this.reserveReadCount + 1) * window.valueBytesMean <= RESERVE_REPLY_BYTES)
     );
@@ -153,6 +151,8 @@ export class NodeLink {
     }
     if (this.reserve.size > 0 && this.reserve.delete(operation)) {
       if (isRead(operation)) this.reserveReadCount--;
+      // Waking every queue lets them take turns. Otherwise the queue that got the response would refill the reserve.
+      if (this.reserve.size === RESERVE_COUNT - 1) this.owner.onRoom(this);
     } else if (this.window.remove(bytes, isRead(operation))) this.owner.onRoom(this);
   }
 
@@ -275,10 +275,6 @@ export class NodeLink {
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();
     this.countInFlight(operation, bytes);
-    if (this.timed === null) {
-      this.timed = operation;
-      this.timedSince = this.ports.clock.monoMs();
-    }
     if (this.batchCount >= BATCH_OPERATIONS_MAX || this.batchBytes >= BATCH_BYTES_MAX) this.flush();
   }
 
@@ -298,6 +294,11 @@ export class NodeLink {
     }
     this.window.add(bytes, isRead(operation));
     if (this.window.isFull) this.fullSince = this.ports.clock.monoMs();
+    // The reserve isn't timed, because its fast responses would enlarge a window that a stuck shard holds.
+    if (this.timed === null) {
+      this.timed = operation;
+      this.timedSince = this.ports.clock.monoMs();
+    }
   }
 
   private setSession(session: SessionMessage): void {
@@ -342,6 +343,8 @@ function serverMs(leftMs: number): number {
 const COUNT_MAX = 8192;
 const BYTES_MAX = 4 * 1024 * 1024;
 const REPLY_BYTES_MAX = 8 * 1024 * 1024;
+/** A window admits a request of any size. If that exceeds its limit by this much, the window counts as overrun. */
+const OVERRUN_BYTES = 512 * 1024;
 /** The fraction of these limits that a new stream gets, and the smallest fraction that a slow stream gets. */
 const PART_FIRST = 1 / 4;
 const PART_MIN = 1 / 64;
@@ -370,7 +373,7 @@ const WEIGHT = 1 / 16;
  */
 export class SendWindow {
   count = 0;
-  bytes = 0;
+  private bytes = 0;
   private readCount = 0;
   valueBytesMean = FIRST_VALUE_BYTES;
   private part = PART_FIRST;
@@ -410,6 +413,14 @@ export class SendWindow {
     if (waitedMs > SLOW_MS) this.part = Math.max(PART_MIN, this.part / 2);
     else if (waitedMs < QUICK_MS && this.wasFull) this.part = Math.min(1, this.part * 2);
     this.wasFull = this.isFull;
+  }
+
+  /**
+   * Whether a further request might wait behind a long upload, or go unread because the node has paused the stream. A
+   * write that times out there has an unknown outcome.
+   */
+  get isOverrun(): boolean {
+    return this.bytes >= Math.min(BYTES_MAX, BYTES_MAX * this.part + OVERRUN_BYTES);
   }
 
   /** The fraction of the window in use. The window is full at 1 or more. */

@@ -1,19 +1,21 @@
 /** Shards that share a stream: one that doesn't respond mustn't shut out the others, and flow control must still hold. */
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
-import type { CacheClient } from '../../../src/client/index.js';
+import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
 const STUCK = '{b}';
 const HEALTHY = '{a}';
 
 /** Two shards on one node. The first shard never responds. */
-async function twoShards(): Promise<{ world: ClientWorld; client: CacheClient }> {
+async function twoShards(
+  options: Partial<ConnectOptions> = {},
+): Promise<{ world: ClientWorld; client: CacheClient }> {
   expect([STUCK, HEALTHY].map((tag) => slotOfKey(encodeUtf8(tag)) < SLOT_COUNT / 2)).toEqual([true, false]);
   const world = new ClientWorld(1, 1);
   world.cluster.map = world.cluster.mapOf(1, 1, [1, 1]);
   world.cluster.node(1).ignores = ({ key }) => key.startsWith(STUCK);
-  return { world, client: await world.client() };
+  return { world, client: await world.client(options) };
 }
 
 function setEach(client: CacheClient, prefix: string, count: number, value = 'v'): Promise<unknown> {
@@ -23,6 +25,7 @@ function setEach(client: CacheClient, prefix: string, count: number, value = 'v'
 describe('a window that one shard has filled', () => {
   it.each([
     ['many writes', (client: CacheClient) => setEach(client, STUCK, 5000)],
+    ['writes of 2 KB', (client: CacheClient) => setEach(client, STUCK, 2000, 'v'.repeat(2000))],
     [
       'many reads',
       (client: CacheClient) => Promise.all(Array.from({ length: 5000 }, () => client.get(STUCK))),
@@ -35,6 +38,73 @@ describe('a window that one shard has filled', () => {
     const read = outcomeOf(client.get(`${HEALTHY}499`));
     await world.run(500);
     expect([stuck.state, writes.state, read.value]).toEqual(['pending', 'ok', 'v']);
+  });
+
+  it("lets another shard's calls through after it has grown to its largest size", async () => {
+    const { world, client } = await twoShards();
+    const warmUp = outcomeOf(setEach(client, HEALTHY, 30_000));
+    await world.run(200);
+    expect(warmUp.state).toBe('ok');
+    const { seen } = world.cluster.node(1);
+    const sentCount = seen.length;
+    outcomeOf(setEach(client, STUCK, 10_000));
+    await world.run(20);
+    expect(seen.length - sentCount).toBe(8192);
+    const write = outcomeOf(client.set(HEALTHY, 'v'));
+    await world.run(500);
+    expect(write.state).toBe('ok');
+  });
+
+  it('sends no more than a node reads, however small the calls are', async () => {
+    const { world, client } = await twoShards();
+    outcomeOf(setEach(client, HEALTHY, 30_000));
+    await world.run(200);
+    outcomeOf(setEach(client, STUCK, 3000, 'v'.repeat(2000)));
+    await world.run(20);
+    const write = outcomeOf(client.set(HEALTHY, 'v', { deadline: '900ms' }));
+    await world.run(1000);
+    expect(write.code).toBe('DEADLINE_EXCEEDED');
+  });
+
+  it("doesn't grow because the other shard responds quickly", async () => {
+    const { world, client } = await twoShards({ deadline: '1m' });
+    const node = world.cluster.node(1);
+    const stuckCount = (): number => node.seen.filter(({ key }) => key.startsWith(STUCK)).length;
+    // The first call is timed. Its fast response doubles the window to 2 MiB, and 11 writes keep it over half full.
+    node.holds = true;
+    outcomeOf(client.set(HEALTHY, 'v'));
+    await world.run(5);
+    const value = 'v'.repeat(100_000);
+    for (let i = 0; i < 100; i++)
+      outcomeOf(client.set(STUCK + i, value, i < 11 ? { deadline: '900ms' } : {}));
+    await world.run(20);
+    node.release();
+    const writes = outcomeOf(setEach(client, HEALTHY, 100));
+    await world.run(600);
+    expect([writes.state, stuckCount()]).toEqual(['ok', 11]);
+    await world.run(600);
+    expect(stuckCount()).toBe(11 + 21);
+  });
+
+  it('lets the shards take turns if they need more than the reserve', async () => {
+    const world = new ClientWorld(1, 1);
+    world.cluster.map = world.cluster.mapOf(1, 1, new Array<number>(32).fill(1));
+    const node = world.cluster.node(1);
+    node.ignores = ({ key }) => key.startsWith(STUCK);
+    const client = await world.client({ deadline: '1m' });
+    outcomeOf(setEach(client, STUCK, 5000));
+    await world.run(20);
+    const shardOf = (key: string): number => Math.floor((slotOfKey(encodeUtf8(key)) * 32) / SLOT_COUNT);
+    const sentCount = node.seen.length;
+    node.holds = true;
+    outcomeOf(setEach(client, 'key:', 16_000));
+    await world.run(500);
+    for (let i = 0; i < 40; i++) {
+      node.release();
+      node.holds = true;
+      await world.run(5);
+    }
+    expect(new Set(node.seen.slice(sentCount).map(({ key }) => shardOf(key))).size).toBe(31);
   });
 
   it('holds back large requests, and more calls of that shard', async () => {
