@@ -79,7 +79,7 @@ export class HaltedReplicas {
 
   constructor(private readonly deps: HaltedReplicasDeps) {
     const { store, metrics } = deps;
-    this.records = decode(store.recovered.values.get(VALUE_HALTS));
+    this.records = decodeHalts(store.recovered.values.get(VALUE_HALTS));
     const counter = (during: string): Counter =>
       metrics.counter('replica_failures_total', 'Exceptions thrown by shard state machines', { during });
     this.failures = { apply: counter('apply'), read: counter('read') };
@@ -158,7 +158,7 @@ export class HaltedReplicas {
   }
 
   private save(): void {
-    this.deps.store.putNodeValue(VALUE_HALTS, encode(this.records));
+    this.deps.store.putNodeValue(VALUE_HALTS, encodeHalts(this.records));
   }
 
   private forgetRebuilt(): void {
@@ -278,7 +278,7 @@ export function canDoWithout(
   return outgoing.length === 0 && (!voters.includes(id) || 2 * remaining.length > voters.length);
 }
 
-function encode(records: ReadonlyMap<GroupId, HaltRecord>): Uint8Array {
+export function encodeHalts(records: ReadonlyMap<GroupId, Pick<HaltRecord, 'replica' | 'halt'>>): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(VERSION);
   for (const [group, { replica, halt }] of records) {
@@ -291,7 +291,7 @@ function encode(records: ReadonlyMap<GroupId, HaltRecord>): Uint8Array {
   return w.take();
 }
 
-function decode(bytes: Uint8Array | undefined): Map<GroupId, HaltRecord> {
+export function decodeHalts(bytes: Uint8Array | undefined): Map<GroupId, HaltRecord> {
   const records = new Map<GroupId, HaltRecord>();
   if (bytes === undefined) return records;
   const r = new ByteReader(bytes);

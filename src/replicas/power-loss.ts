@@ -49,7 +49,7 @@ export class PowerLoss {
   private isAsking = false;
 
   constructor(private readonly deps: PowerLossDeps) {
-    this.resumed = decode(deps.store.recovered.values.get(VALUE_RESUMED));
+    this.resumed = decodeResumed(deps.store.recovered.values.get(VALUE_RESUMED));
   }
 
   /**
@@ -120,7 +120,7 @@ export class PowerLoss {
     if (together === null && canBeLedWithout(configuration, losses)) return;
     const { store, logger, lifecycle } = this.deps;
     this.resumed.set(group, together ?? [...new Set(losses.values())]);
-    store.putNodeValue(VALUE_RESUMED, encode(this.resumed));
+    store.putNodeValue(VALUE_RESUMED, encodeResumed(this.resumed));
     logger.error(
       'most replicas of a group lost power while log.sync was off: acknowledged writes may be lost',
       {
@@ -144,7 +144,7 @@ export function canBeLedWithout(
   );
 }
 
-function encode(resumed: ReadonlyMap<GroupId, readonly string[]>): Uint8Array {
+export function encodeResumed(resumed: ReadonlyMap<GroupId, readonly string[]>): Uint8Array {
   const w = new ByteWriter(256);
   w.u8(VERSION);
   for (const [group, boots] of resumed) {
@@ -155,7 +155,7 @@ function encode(resumed: ReadonlyMap<GroupId, readonly string[]>): Uint8Array {
   return w.take();
 }
 
-function decode(bytes: Uint8Array | undefined): Map<GroupId, readonly string[]> {
+export function decodeResumed(bytes: Uint8Array | undefined): Map<GroupId, readonly string[]> {
   const resumed = new Map<GroupId, readonly string[]>();
   if (bytes === undefined) return resumed;
   const r = new ByteReader(bytes);

@@ -132,8 +132,10 @@ describe('records', () => {
     );
     const keys = encodeKeysFile({ secrets: [keyNumbered(2)], acceptsPlaintext: true }, cipherOf(1), crc32);
     expect(keys).toHaveLength(8192);
+    const rotating = { secrets: [keyNumbered(3), keyNumbered(2)], acceptsPlaintext: false };
     const samples = {
       KEYS: toHex(keys.subarray(0, 85)),
+      'KEYS during a rotation': toHex(encodeKeysFile(rotating, cipherOf(1), crc32).subarray(0, 117)),
       'journal batch': toHex(
         batch.finish({ salt: new Uint8Array(8), sectorBytes: 64, fileBytes: 256 }, 5, 4, crc32),
       ),
