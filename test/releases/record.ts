@@ -19,8 +19,8 @@ const EXPIRY_MS = 7_258_118_400_000;
 /** More elements than the packed encoding holds, so that both encodings of each collection are recorded. */
 const LARGE_COUNT = 600;
 
-/** Files that a node doesn't read back, or that contain paths and ports of the machine. */
-const OMITTED = /\/(audit\/|cold\/|ballast$|settings\.json$|LOG(\.old)?$|LOCK$|PROCESS$)/;
+/** Files that hold no data that a node needs, or that contain paths and ports of the machine. */
+const OMITTED = /\/(audit\/|cold\/|ballast$|settings\.json$|LOG(\.old)?$|LOCK$|OPENINGS$|PROCESS$)/;
 
 const split = (line: string): string[] => line.split(' ');
 
@@ -44,6 +44,7 @@ function writes(prefix: string): string[] {
     `PFADD ${prefix}hyperloglog a b c`,
     `GEOADD ${prefix}places 13.4 52.5 berlin`,
     `SET limited:${prefix} indexed`,
+    `SETRANGE cold:${prefix} 100000 end`,
     `SADD ${prefix}set member`,
     `SADD ${prefix}large-set ${many((i) => `m${i}`)}`,
     `ZADD ${prefix}zset 1.5 a 2 b`,
@@ -75,6 +76,7 @@ function reads(prefix: string): string[] {
     `PFCOUNT ${prefix}hyperloglog`,
     `GEOHASH ${prefix}places berlin`,
     `GET limited:${prefix}`,
+    `GETRANGE cold:${prefix} 100000 -1`,
     `SMEMBERS ${prefix}set`,
     `SCARD ${prefix}large-set`,
     `SISMEMBER ${prefix}large-set m599`,
@@ -115,13 +117,18 @@ export async function record(sandbox: Sandbox): Promise<Files> {
   if (!node) throw new Error('no node was created');
   await startCluster(sandbox, [node], 2, ['--replicas', '1']);
   let client = await RespClient.connect(node.resp);
-  const run = async (...args: string[]): Promise<void> => {
-    const { code, err } = await sandbox.run(...args, '--endpoint', node.grpc);
+  const run = async (...args: string[]): Promise<string> => {
+    const { code, out, err } = await sandbox.run(...args, '--endpoint', node.grpc);
     if (code !== 0) throw new Error(`quorate ${args.join(' ')} exited with code ${code}: ${err}`);
+    return out;
   };
   writeFileSync(sandbox.path('backup.key'), randomBytes(32).toString('hex'));
 
   await run('rules', 'set', 'limited:*', '--max-memory', '1mb', '--ordered', '--yes');
+  await run('rules', 'set', 'cold:*', '--max-memory', '64kb', '--max-disk', '10mb', '--yes');
+  await run('config', 'set', 'erase.withinMs', '24h');
+  await run('config', 'set', 'health.logWriteMs', '250');
+  await run('config', 'set', 'limits.valueBytesMax', '2mb');
   await run('place', 'prefix', 'placed:');
   await call(client, split('ACL SETUSER ada on >secret ~ada:* +get'));
   await call(client, [
@@ -131,6 +138,7 @@ export async function record(sandbox: Sandbox): Promise<Files> {
   ]);
   for (const line of writes('checkpoint:')) await call(client, split(line));
   await run('shard', 'split', '1');
+  await until(async () => (await run('rules', 'list', '--json')).includes('"coldKeys": 1'), 'a key is cold');
   // A backup makes every shard write a checkpoint, so the later writes are only in the log.
   await run('backup', 'create', 'backup', '--key-file', 'backup.key');
   const backup = await recordReplies(client, reads('checkpoint:'));

@@ -79,8 +79,21 @@ async function expectReplies(node: ServerNode, recorded: RecordedReplies): Promi
 
 async function expectRecordedData(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
   await expectReplies(node, recordedIn(sandbox, name));
-  expect((await runInProcess('rules', 'list', '--endpoint', node.grpc)).out).toContain('limited:');
-  expect((await runInProcess('place', 'list', '--endpoint', node.grpc)).out).toContain('placed:');
+  const run = async (...args: string[]): Promise<string> =>
+    (await runInProcess(...args, '--endpoint', node.grpc)).out;
+  expect(JSON.parse(await run('rules', 'list', '--json'))).toMatchObject({
+    rules: [
+      { pattern: 'cold:*', maxMemoryBytes: 64 * 1024, maxDiskBytes: 10 * 1024 * 1024 },
+      { pattern: 'limited:*', maxMemoryBytes: 1024 * 1024, ordered: true },
+    ],
+  });
+  expect(await run('place', 'list')).toContain('placed:');
+  expect(await run('config', 'get', 'erase.withinMs')).toContain('= 86400000');
+  expect(await run('config', 'get', 'health.logWriteMs')).toContain('= 250');
+  // A restore leaves out the overrides of node settings.
+  expect(await run('config', 'get', 'limits.valueBytesMax')).toContain(
+    name === 'backup.json' ? '= node' : '= 2mb',
+  );
 }
 
 async function expectImport(sandbox: Sandbox, node: ServerNode): Promise<void> {
