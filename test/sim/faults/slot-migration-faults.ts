@@ -31,11 +31,12 @@ export interface MachineFaults {
 }
 
 /** Picks a random split, merge or boundary move that is valid for the current map. */
-export function drawSlotMigration(state: MetaState, prng: Prng): AdminRequest {
+export function drawSlotMigration(state: MetaState, prng: Prng, prefersMerge = false): AdminRequest {
   const shards = state.shards.filter(hasSlots).sort((a, b) => a.firstSlot - b.firstSlot);
   const shard = prng.pick(shards);
   const neighbors = shards.filter((_, i) => Math.abs(i - shards.indexOf(shard)) === 1);
   const { id, firstSlot, lastSlot } = shard;
+  if (prefersMerge && neighbors.length > 0) return merging(prng.pick(neighbors).id, id);
   const at = slotCountOf(shard) > 1 ? prng.between(firstSlot + 1, lastSlot) : null;
   const maySplit = at !== null && shards.length < SHARDS_MAX;
   if (maySplit && (neighbors.length === 0 || prng.chance(0.35)))
@@ -61,13 +62,14 @@ export class SlotMigrationFaults {
   /**
    * Requests a slot migration through a random node. The request is rejected if another slot migration is in progress.
    */
-  begin(prng: Prng): void {
+  begin(prng: Prng, prefersMerge = false): void {
     const { cluster, checkers } = this.world;
     const { state } = checkers.truth;
     const up = cluster.machines.filter(({ life }) => life !== null);
     if (state === null || up.length === 0) return;
     this.late ??= new LateCommands(this.world, prng.stream('late'));
-    if (prng.chance(0.75)) return this.administrators.request(prng, drawSlotMigration(state, prng));
+    if (prefersMerge || prng.chance(0.75))
+      return this.administrators.request(prng, drawSlotMigration(state, prng, prefersMerge));
     const placed = placementsOf(state).list.map(({ database, prefix }) => ({ database, prefix }));
     const request: PlaceRequest =
       placed.length > 0 && prng.chance(0.4)
@@ -80,8 +82,10 @@ export class SlotMigrationFaults {
    * Requests a slot migration, and injects a fault the next time that a slot migration reaches a randomly chosen step.
    */
   strike(prng: Prng): void {
-    this.armed = [...this.armed, { step: prng.pick(STEPS), prng }].slice(-ARMED_MAX);
-    this.begin(prng);
+    const step = prng.pick(STEPS);
+    this.armed = [...this.armed, { step, prng }].slice(-ARMED_MAX);
+    // Only a merge retires a shard.
+    this.begin(prng, step === 'retiring');
   }
 
   stop(): void {
