@@ -120,6 +120,9 @@ export class Memory {
       proposeShares: deps.proposeShares,
     });
     this.settings = clusterSettingsOf(deps.view.state);
+    // The node may have stopped before the last slot migration's memory was returned.
+    if (deps.view.state.plans.some((plan) => plan.slotMigration !== undefined))
+      this.migratesSlotsUntilMs = PRESSURE_MS;
     this.onMap(deps.view.state);
     const { metrics, host } = deps;
     metrics.gaugeValue(
@@ -203,8 +206,12 @@ export class Memory {
   }
 
   poll(nowMs: MonoMs): void {
+    // Only a coordinator can return a slot migration's memory, and a new one has to start over.
+    const coordinator = this.deps.leaderOf(META_GROUP);
+    const isReturnDelayed =
+      this.polledAtMs < this.migratesSlotsUntilMs && (coordinator === 0 || coordinator !== this.reportedTo);
     this.polledAtMs = nowMs;
-    if (this.isMigratingSlots) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
+    if (this.isMigratingSlots || isReturnDelayed) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
     const isUrgent = nowMs < this.migratesSlotsUntilMs;
     if (isUrgent) {
       this.allocator.hurryUntil(this.migratesSlotsUntilMs);
@@ -217,7 +224,7 @@ export class Memory {
       this.hasUpdate(nowMs) ||
       isUrgent ||
       nowMs - this.reportedAtMs >= REPORT_MS ||
-      this.deps.leaderOf(META_GROUP) !== this.reportedTo
+      coordinator !== this.reportedTo
     )
       this.report(nowMs);
     if (this.shares.length > 0 && nowMs - this.limitsSentAtMs >= REPORT_MS) this.sendLimits(nowMs);

@@ -102,6 +102,19 @@ test.each(['none', 'lru'])(
   },
 );
 
+test('a write that exceeds the budget can be retried if the node restarted just after a slot migration', () => {
+  const world = limitedWorld(3, 'none', 1);
+  world.split(1);
+  for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
+  world.run(10_000);
+  for (const machine of world.cluster.machines) world.cluster.start(machine);
+  world.run(1000);
+  const write = (): string => JSON.stringify(world.ask(['SET', 'key', 'v'.repeat(4 * MIB)]));
+  expect(write()).toContain('Retry in a few seconds');
+  world.run(7000);
+  expect(write()).toContain('too large');
+});
+
 test('a copy has to fit into memory.maxItems too', () => {
   const world = new ReshardingWorld(1, 6, undefined, { nodes: 1 });
   world.set('memory.maxItems', '1000');
