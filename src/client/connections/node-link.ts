@@ -381,6 +381,11 @@ export class SendWindow {
   /** Stays true until half of the window is free, so that the queues aren't checked after every response. */
   isFull = false;
   private wasFull = false;
+  /**
+   * Whether a further request might wait behind a long upload, or go unread because the node has paused the stream. A
+   * write that times out there has an unknown outcome. Like the node's pause, this lasts until half of the window is free.
+   */
+  isOverrun = false;
 
   add(bytes: number, isRead: boolean): void {
     this.count++;
@@ -389,6 +394,7 @@ export class SendWindow {
     if (this.use < 1) return;
     this.isFull = true;
     this.wasFull = true;
+    this.isOverrun = this.bytes >= Math.min(BYTES_MAX, BYTES_MAX * this.part + OVERRUN_BYTES);
   }
 
   /** Removes an operation that is no longer waiting for a response. Returns true if more operations can now be sent. */
@@ -398,6 +404,7 @@ export class SendWindow {
     if (isRead) this.readCount--;
     if (!this.isFull || (this.use > 0.5 && this.count > 0)) return false;
     this.isFull = false;
+    this.isOverrun = false;
     return true;
   }
 
@@ -413,14 +420,6 @@ export class SendWindow {
     if (waitedMs > SLOW_MS) this.part = Math.max(PART_MIN, this.part / 2);
     else if (waitedMs < QUICK_MS && this.wasFull) this.part = Math.min(1, this.part * 2);
     this.wasFull = this.isFull;
-  }
-
-  /**
-   * Whether a further request might wait behind a long upload, or go unread because the node has paused the stream. A
-   * write that times out there has an unknown outcome.
-   */
-  get isOverrun(): boolean {
-    return this.bytes >= Math.min(BYTES_MAX, BYTES_MAX * this.part + OVERRUN_BYTES);
   }
 
   /** The fraction of the window in use. The window is full at 1 or more. */

@@ -59,7 +59,10 @@ describe('a window that one shard has filled', () => {
     const { world, client } = await twoShards();
     outcomeOf(setEach(client, HEALTHY, 30_000));
     await world.run(200);
-    outcomeOf(setEach(client, STUCK, 3000, 'v'.repeat(2000)));
+    // The node reads again only when half of these are done, so it isn't enough that one of them times out.
+    const value = 'v'.repeat(100_000);
+    for (let i = 0; i < 50; i++)
+      outcomeOf(client.set(STUCK + i, value, i === 1 ? { deadline: '100ms' } : {}));
     await world.run(20);
     const write = outcomeOf(client.set(HEALTHY, 'v', { deadline: '900ms' }));
     await world.run(1000);
