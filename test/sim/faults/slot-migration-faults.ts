@@ -19,6 +19,8 @@ const PLACED = [
   ...[1, 6, 8, 15].map((database) => ({ database, prefix: '' })),
 ];
 const STRIKE_KINDS = ['crash', 'crash', 'crash', 'isolate', 'isolate', 'freeze', 'pause', 'abort'] as const;
+/** Only a merge that finishes retires a shard, so that step is chosen more often. */
+const STRIKE_STEPS: readonly Step[] = [...STEPS, 'retiring', 'retiring'];
 /** The maximum number of strikes that can wait for their steps at the same time. */
 const ARMED_MAX = 3;
 
@@ -79,13 +81,13 @@ export class SlotMigrationFaults {
   }
 
   /**
-   * Requests a slot migration, and injects a fault the next time that a slot migration reaches a randomly chosen step.
+   * Requests a slot migration, and injects a fault the next time that a slot migration reaches each of two randomly
+   * chosen steps.
    */
   strike(prng: Prng): void {
-    const step = prng.pick(STEPS);
-    this.armed = [...this.armed, { step, prng }].slice(-ARMED_MAX);
-    // Only a merge retires a shard.
-    this.begin(prng, step === 'retiring');
+    const steps = [prng.pick(STRIKE_STEPS), prng.pick(STRIKE_STEPS)];
+    this.armed = [...this.armed, ...steps.map((step) => ({ step, prng }))].slice(-ARMED_MAX);
+    this.begin(prng, steps.includes('retiring'));
   }
 
   stop(): void {
