@@ -99,9 +99,25 @@ async function connectAll(seeds: readonly ServerNode[], plain: ServerNode): Prom
   ];
 }
 
+/**
+ * Waits until `node` sees a leader for every slot, and `count` nodes that lead a shard. Any replica can win an election,
+ * so a node may lead nothing until leadership has moved back to the preferred replicas.
+ */
+async function untilLeadersAreSpread(node: ServerNode, count: number): Promise<void> {
+  const client = await RespClient.connect(node.moved);
+  try {
+    await expect
+      .poll(async () => String(await client.call('CLUSTER', 'INFO')).split('\r\n'))
+      .toEqual(expect.arrayContaining(['cluster_state:ok', `cluster_size:${count}`]));
+  } finally {
+    client.close();
+  }
+}
+
 it('standalone and Cluster clients recover when a leader is killed, and no acknowledged write is lost', async () => {
   const [killed, plain] = nodes;
   if (!killed || !plain) throw new Error('no nodes');
+  await untilLeadersAreSpread(killed, 3);
   const before = await RespClient.connect(killed.moved);
   expect(String(await before.call('CLUSTER', 'NODES'))).toMatch(/myself,master - 0 0 \d+ connected \d/);
   before.close();
@@ -140,11 +156,7 @@ it('standalone and Cluster clients recover when a leader is killed, and no ackno
     }
     reader.close();
     expect(lost).toEqual([]);
-    const slots = await RespClient.connect(plain.moved);
-    const info = String(await slots.call('CLUSTER', 'INFO'));
-    slots.close();
-    expect(info).toContain('cluster_state:ok');
-    expect(info).toContain('cluster_size:2');
+    await untilLeadersAreSpread(plain, 2);
   } finally {
     for (const client of clients) client.close();
     await Promise.all(writers.map((writer) => writer.stop()));
