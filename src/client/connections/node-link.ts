@@ -381,11 +381,18 @@ export class SendWindow {
   /** Stays true until half of the window is free, so that the queues aren't checked after every response. */
   isFull = false;
   private wasFull = false;
+  /** The size at which the window is overrun. It is set when the window fills, because the window may shrink later. */
+  private overrunAtBytes = Infinity;
+  /** Whether the node has stopped reading the stream. It resumes when half of its limits are free. */
+  private isNodePaused = false;
+
   /**
    * Whether a further request might wait behind a long upload, or go unread because the node has paused the stream. A
-   * write that times out there has an unknown outcome. Like the node's pause, this lasts until half of the window is free.
+   * write that times out there has an unknown outcome.
    */
-  isOverrun = false;
+  get isOverrun(): boolean {
+    return this.isNodePaused || this.bytes >= this.overrunAtBytes;
+  }
 
   add(bytes: number, isRead: boolean): void {
     this.count++;
@@ -394,7 +401,8 @@ export class SendWindow {
     if (this.use < 1) return;
     this.isFull = true;
     this.wasFull = true;
-    this.isOverrun = this.bytes >= Math.min(BYTES_MAX, BYTES_MAX * this.part + OVERRUN_BYTES);
+    this.overrunAtBytes = BYTES_MAX * this.part + OVERRUN_BYTES;
+    if (this.bytes >= BYTES_MAX) this.isNodePaused = true;
   }
 
   /** Removes an operation that is no longer waiting for a response. Returns true if more operations can now be sent. */
@@ -402,9 +410,9 @@ export class SendWindow {
     this.count--;
     this.bytes -= bytes;
     if (isRead) this.readCount--;
+    if (this.bytes <= BYTES_MAX / 2 && this.count <= COUNT_MAX / 2) this.isNodePaused = false;
     if (!this.isFull || (this.use > 0.5 && this.count > 0)) return false;
     this.isFull = false;
-    this.isOverrun = false;
     return true;
   }
 

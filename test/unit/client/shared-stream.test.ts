@@ -129,6 +129,33 @@ describe('a window that one shard has filled', () => {
     expect(small.code).toBe('DEADLINE_EXCEEDED');
   });
 
+  it.each([2_000_000, 5_000_000])(
+    'lets calls through again once a write of %i bytes has been answered',
+    async (bytes) => {
+      const { world, client } = await twoShards();
+      // Just over half of the window, so it doesn't reopen.
+      const stuck = outcomeOf(setEach(client, STUCK, 1100));
+      await world.run(20);
+      const large = outcomeOf(client.set(HEALTHY, 'v'.repeat(bytes)));
+      await world.run(20);
+      const small = outcomeOf(client.set(HEALTHY, 'v'));
+      await world.run(500);
+      expect([stuck.state, large.state, small.state]).toEqual(['pending', 'ok', 'ok']);
+    },
+  );
+
+  it("lets another shard's calls through after it has shrunk", async () => {
+    const { world, client } = await twoShards({ deadline: '1m' });
+    // The first call is timed, and its timeout halves the window.
+    const timed = outcomeOf(client.set(STUCK, 'v', { deadline: '950ms' }));
+    await world.run(5);
+    outcomeOf(setEach(client, STUCK, 20, 'v'.repeat(100_000)));
+    await world.run(1000);
+    const write = outcomeOf(client.set(HEALTHY, 'v'));
+    await world.run(500);
+    expect([timed.state, write.state]).toEqual(['failed', 'ok']);
+  });
+
   it('lets few large values through at a time', async () => {
     const { world, client } = await twoShards();
     const node = world.cluster.node(1);
