@@ -9,6 +9,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
+import { untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const SHARDS = 4;
 const CONNECTIONS = 24;
@@ -32,6 +33,7 @@ beforeAll(async () => {
   ]);
   await startCluster(sandbox, nodes, SHARDS);
   await Promise.all(nodes.map(untilServing));
+  await untilPreferredLeaders((nodes[0] as ServerNode).grpc);
 });
 afterAll(() => sandbox.close());
 

@@ -18,29 +18,22 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
-import { RunningCluster } from '../../../chaos/running/running-cluster.js';
+import { STABLE_LEADER_FLAGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const HAS_TOOLS = hasTool('redis-cli') && hasTool('redis-benchmark');
 const KEYS = 200;
 const SHARDS = 8;
-/** Keep leaders stable even on a busy machine, because a node that leads nothing isn't a master for these clients. */
-const FLAGS = ['--raft-election-ticks', '40', '--raft-disk-stall-ms', '60000'];
 
 let sandbox: Sandbox;
 let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  nodes = await createNodes(sandbox, 3, FLAGS);
+  // A node that leads nothing isn't a master for these clients.
+  nodes = await createNodes(sandbox, 3, STABLE_LEADER_FLAGS);
   await startCluster(sandbox, nodes, SHARDS);
   // Until the leaders are balanced, a node may give up its shards before it gets those that prefer it.
-  const admin = new RunningCluster([nodeAt(0).grpc], {});
-  await until(async () => {
-    const status = await admin.fetchStatus();
-    return (
-      status?.shards.every(({ id, leader, replicas }) => id === 0 || leader === replicas[0]?.node) === true
-    );
-  }, 'every shard has its preferred leader').finally(() => admin.close());
+  await untilPreferredLeaders(nodeAt(0).grpc);
   for (const node of nodes) {
     const client = await RespClient.connect(node.moved);
     await until(async () => {

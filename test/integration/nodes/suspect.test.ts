@@ -32,6 +32,7 @@ interface Row {
   readonly suspect: string | null;
   readonly applied: number;
   readonly hash: string;
+  readonly configuration: { readonly voters: readonly number[]; readonly outgoing: readonly number[] };
 }
 
 async function rowsOf(node: ServerNode): Promise<Row[]> {
@@ -85,8 +86,14 @@ it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing i
   // The new replicas are voters, so after another node fails, the remaining two still serve everything.
   await until(
     async () => {
-      const shards = (await statusOf(sandbox, first.grpc))?.shards ?? [];
-      return shards.every(({ replicas }) => replicas.every(({ learner }) => !learner));
+      const rows = await rowsOf(damaged);
+      const isVoter = ({ replica, configuration: { voters, outgoing } }: Row): boolean =>
+        voters.includes(replica) && outgoing.length === 0;
+      const shards = (await statusOf(sandbox, first.grpc))?.shards;
+      return (
+        rows.filter(isVoter).length === SHARDS + 1 &&
+        shards?.every(({ replicas }) => replicas.every(({ learner }) => !learner)) === true
+      );
     },
     'the fresh replicas are voters',
     60_000,

@@ -12,6 +12,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { STABLE_LEADER_FLAGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const SLOW_MS = 180_000;
 const REJECTED = 3;
@@ -29,8 +30,9 @@ let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  nodes = await createNodes(sandbox, 4);
+  nodes = await createNodes(sandbox, 4, STABLE_LEADER_FLAGS);
   await startCluster(sandbox, nodes.slice(0, 3), 4);
+  await untilPreferredLeaders(at(0).grpc);
 }, SLOW_MS);
 afterAll(() => sandbox.close());
 
@@ -38,10 +40,16 @@ function at(index: number): ServerNode {
   return nodes[index] as ServerNode;
 }
 
+/** Waits for a coordinator, because draining a node may replace it. */
 async function rows(): Promise<NodeRow[]> {
   const endpoints = nodes.map(({ grpc }) => grpc).join(',');
-  const { code, out } = await sandbox.run('node', 'list', '--json', '--endpoint', endpoints);
-  return code === 0 ? (JSON.parse(out) as { nodes: NodeRow[] }).nodes : [];
+  let out = '';
+  await until(async () => {
+    const listed = await sandbox.run('node', 'list', '--json', '--endpoint', endpoints);
+    out = listed.out;
+    return listed.code === 0;
+  }, 'the coordinator lists the nodes');
+  return (JSON.parse(out) as { nodes: NodeRow[] }).nodes;
 }
 
 async function idOf({ grpc }: ServerNode): Promise<string> {
@@ -68,8 +76,9 @@ it(
 
     const removed = await sandbox.run('node', 'remove', leaving, '--yes', '--json', '--endpoint', at(0).grpc);
     expect([removed.code, JSON.parse(removed.out)]).toMatchObject([0, { plan: { state: 'done' } }]);
-    const status = await sandbox.run('status', '--endpoint', at(1).grpc);
-    expect(status.out).toMatch(/^cluster \w+: 3 nodes, 4 shards, 3 replicas per shard/);
+    await expect
+      .poll(async () => (await sandbox.run('status', '--endpoint', at(1).grpc)).out)
+      .toMatch(/^cluster \w+: 3 nodes, 4 shards, 3 replicas per shard/);
     for (let n = 0; n < KEYS; n++) expect(await client.call('GET', `k${n}`)).toBe(`v${n}`);
     client.close();
   },

@@ -59,7 +59,7 @@ describe('quorate dev', () => {
       expect(await client.call('SET', `from:${node.id}`, 'kept')).toBe('OK');
       client.close();
       const ofCluster = await RespClient.connect(node.moved);
-      expect(await ofCluster.call('CLUSTER', 'INFO')).toContain('cluster_state:ok');
+      await expect.poll(() => ofCluster.call('CLUSTER', 'INFO')).toContain('cluster_state:ok');
       expect(await ofCluster.call('CLUSTER', 'NODES')).toContain(`${node.moved}@`);
       ofCluster.close();
       expect((await fetch(`http://${node.http}/readyz`)).status).toBe(200);
@@ -92,8 +92,10 @@ describe('quorate dev', () => {
       'the restart line is printed',
     );
     for (const node of others) expect(isAlive(node.pid)).toBe(true);
-    const status = await sandbox.run('status');
-    expect([status.code, status.out]).toEqual([0, expect.stringContaining(': 3 nodes, 4 shards, ')]);
+    // The dead node was probably the coordinator, so the others have to elect one first.
+    await expect
+      .poll(() => sandbox.run('status'))
+      .toMatchObject({ code: 0, out: expect.stringContaining(': 3 nodes, 4 shards, ') });
 
     await dev.kill('SIGKILL');
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');

@@ -132,6 +132,13 @@ async function showsFourNodes(): Promise<boolean> {
   return nodes.filter(({ state, alive }) => state === 'up' && alive).length === 4;
 }
 
+function isRestartedNodeReady(): Promise<boolean> {
+  return fetch(withOwnPorts('http://127.0.0.1:7701/readyz')).then(
+    ({ ok }) => ok,
+    () => false,
+  );
+}
+
 it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async (context) => {
   const [first, second, ...blocks] = [
     ...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm),
@@ -143,19 +150,17 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');
   const notInstalled = new Set<string>();
   for (const [, language, code = ''] of blocks) {
-    if (code.includes('shard split')) await until(showsFourNodes, '`quorate status` shows four nodes');
+    if (code.includes('shard split')) {
+      // The killed node counts as alive for a few seconds, so `status` alone doesn't show that it is back.
+      await until(isRestartedNodeReady, 'the node that the reader restarted is ready');
+      await until(showsFourNodes, '`quorate status` shows four nodes');
+    }
     const missing = missingFor(code);
     if (missing !== undefined) notInstalled.add(missing);
     else await (language === 'js' ? runRecipe(code) : type(shell, code));
   }
 
-  const restarted = withOwnPorts('http://127.0.0.1:7701/readyz');
-  const isReady = (): Promise<boolean> =>
-    fetch(restarted).then(
-      ({ ok }) => ok,
-      () => false,
-    );
-  await until(isReady, 'the node that the reader restarted is ready');
+  await until(isRestartedNodeReady, 'the node that the reader restarted is ready');
   process.kill(-cluster.pid, 'SIGINT');
   await cluster.ended;
   await startDevCluster();

@@ -72,6 +72,17 @@ function upgrade(...words: string[]): Promise<Finished> {
   return runInProcess('upgrade', ...words, '--endpoint', (nodes[2] as ServerNode).grpc);
 }
 
+interface UpgradeStatus {
+  readonly nodes: readonly { readonly address: string; readonly max: number }[];
+  readonly shardsBehind: readonly unknown[];
+}
+
+/** Returns null while there is no coordinator. */
+async function upgradeStatus(): Promise<UpgradeStatus | null> {
+  const { code, out } = await upgrade('status', '--json');
+  return code === 0 ? (JSON.parse(out) as UpgradeStatus) : null;
+}
+
 async function restartWith(node: ServerNode, program: string): Promise<void> {
   await node.kill('SIGTERM');
   node.program = program;
@@ -79,6 +90,11 @@ async function restartWith(node: ServerNode, program: string): Promise<void> {
   isStarting = true;
   await until(() => isReady(node), `node ${node.number} is ready`, READY_MS_MAX);
   isStarting = false;
+  // A node reports its versions to the coordinator in the background, possibly after it is ready.
+  const version = program === newer ? NEXT_VERSION : CURRENT;
+  const isRegistered = async (): Promise<boolean> =>
+    (await upgradeStatus())?.nodes.find(({ address }) => address === node.grpc)?.max === version;
+  await until(isRegistered, `the coordinator knows the build of node ${node.number}`, READY_MS_MAX);
 }
 
 /** Starts an older build that must refuse to start, and returns its output. */
@@ -133,9 +149,7 @@ it(
       0,
       `version ${NEXT_VERSION} is active; older builds are now rejected\n`,
     ]);
-    const isRaised = async (): Promise<boolean> =>
-      (JSON.parse((await upgrade('status', '--json')).out) as { shardsBehind: unknown[] }).shardsBehind
-        .length === 0;
+    const isRaised = async (): Promise<boolean> => (await upgradeStatus())?.shardsBehind.length === 0;
     await until(isRaised, 'every shard has the next version', READY_MS_MAX);
     await goOn();
     isOver = true;
