@@ -12,6 +12,7 @@ import type { Tty } from '../../../src/cli/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
 import { connect, type CacheClient } from '../../../src/sdk.js';
 import { runCommand } from '../../support/clients/command-line.js';
+import { STABLE_LEADER_SETTINGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 import { Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 
 const PATIENT = { deadline: '60s' } as const;
@@ -24,7 +25,9 @@ let cluster: TestCluster;
 let cache: CacheClient;
 
 beforeAll(async () => {
-  cluster = await testCluster({ ...PATIENT, shards: 4, settings: { feed: { eventsMax: EVENTS_MAX } } });
+  const settings = { ...STABLE_LEADER_SETTINGS, feed: { eventsMax: EVENTS_MAX } };
+  cluster = await testCluster({ ...PATIENT, shards: 4, settings });
+  await untilPreferredLeaders(cluster.endpoints[0] ?? '');
   cache = await cluster.connect(PATIENT);
 });
 afterAll(async () => {
@@ -307,7 +310,8 @@ describe('explain', () => {
     await cache.set('{busy}early', 'x');
     await cache.delete('{busy}early');
     expect((await explained('{busy}never')).gone?.cause).toBe('never_seen');
-    await cache.setMany(Array.from({ length: EVENTS_MAX }, () => ['{busy}other', 'x']));
+    // The keys differ, because the SDK can't retry a write while a later write to its key is in flight.
+    await cache.setMany(Array.from({ length: EVENTS_MAX }, (_, i) => [`{busy}${i}`, 'x']));
     for (const key of ['{busy}early', '{busy}never'])
       expect(await out(`explain ${key}`)).toContain(`not found in its shard's last ${EVENTS_MAX} changes`);
   });
