@@ -14,6 +14,7 @@ export function runDiskArena(seed: number): void {
     if (prng.chance(0.4)) damage(model, prng);
   });
   crashDuringStalledDrain(seed);
+  crashDuringJournalWrites(seed);
 }
 
 /** Random changes rarely lap the journal during one drain, because any large batch waits for that drain. */
@@ -29,6 +30,22 @@ function crashDuringStalledDrain(seed: number): void {
   }
   model.crash('power');
   model.recover();
+}
+
+/** A random crash rarely tears a journal write that follows an acknowledged batch which hasn't been drained yet. */
+function crashDuringJournalWrites(seed: number): void {
+  const prng = new Prng(seed);
+  const model = new LogModel(tinyWorld(seed), prng);
+  model.create(1);
+  for (let life = 0; life < 10; life++) {
+    model.append(1, [prng.below(60)]);
+    model.commit();
+    model.append(1, [prng.below(60)]);
+    model.eventsLeft = prng.between(1, 2);
+    model.commit();
+    model.crash('power');
+    model.recover();
+  }
 }
 
 export function damage(model: LogModel, prng: Prng): void {
