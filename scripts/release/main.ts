@@ -21,7 +21,7 @@ import { Command } from 'commander';
 
 import { VERSION } from '../../src/base/index.js';
 import { apparentBytes, ARTIFACTS, installInNewProject, RELEASE_DIRECTORY } from './artifacts.js';
-import { CHART_DIRECTORY, declaredVersions, versionProblems } from './versions.js';
+import { CHART_DIRECTORY, declaredVersions, freezeProblems, versionProblems } from './versions.js';
 
 const INSTALLED_BYTES_MAX = 40_000_000;
 const ARCHIVE_TESTS = [
@@ -50,10 +50,8 @@ const megabytes = (bytes: number): string => `${(bytes / 1_000_000).toFixed(1)} 
 
 function checkPrerequisites(): void {
   const problems = versionProblems(declaredVersions(), tag);
+  if (tag !== undefined) problems.push(...freezeProblems(VERSION));
   if (problems.length > 0) fail(problems.join('; '));
-  const archive = `test/releases/${VERSION}.tar.gz`;
-  if (tag !== undefined && !existsSync(archive))
-    fail(`${archive} is missing; run \`npm run freeze\` and commit the file before you tag a release`);
   if (spawnSync('helm', ['version']).status !== 0)
     fail('packaging the chart needs `helm`; install it, and add it to PATH');
   run('npm', ['run', '--silent', 'check:dependencies', '--', ...(requireAudit ? ['--require-audit'] : [])]);

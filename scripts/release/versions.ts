@@ -1,5 +1,5 @@
-/** Checks that every part of a release has the same version. */
-import { readFileSync } from 'node:fs';
+/** Checks that every part of a release has the same version, and that its formats are frozen. */
+import { existsSync, readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 
 import { VERSION } from '../../src/base/index.js';
@@ -33,4 +33,13 @@ export function versionProblems(versions: Readonly<Record<string, unknown>>, tag
   if (tag !== undefined && tag !== `v${expected}`)
     problems.push(`the tag is ${tag}, but it must be v${expected}`);
   return problems;
+}
+
+/** A version may be tagged or published only with its archive (docs/decisions/0123-frozen-formats.md). */
+export function freezeProblems(version: string, directory = 'test/releases'): string[] {
+  const archive = `${directory}/${version}.tar.gz`;
+  if (existsSync(archive)) return [];
+  return [
+    `${archive} is missing; run \`npm run freeze\` and commit the file before you tag or publish a release`,
+  ];
 }

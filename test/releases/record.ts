@@ -104,7 +104,7 @@ async function recordReplies(client: RespClient, lines: string[]): Promise<Recor
   return replies;
 }
 
-function addDirectory(files: Files, name: string, directory: string): void {
+export function addDirectory(files: Files, name: string, directory: string): void {
   for (const entry of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort()) {
     const file = path.join(directory, entry);
     const archived = `${name}/${entry.replaceAll(path.sep, '/')}`;

@@ -2,7 +2,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { archivePath, readArchive, releasedVersions } from '../releases/release-archive.js';
+import { addDirectory } from '../releases/record.js';
+import { archivePath, readArchive, releasedVersions, type Files } from '../releases/release-archive.js';
 
 /** Returns the path of each value in `released` that is missing or different in `current`. */
 function changedSamples(released: unknown, current: unknown, path: string): string[] {
@@ -19,13 +20,25 @@ it('detects changed and removed samples, and allows added ones', () => {
   expect(changedSamples(released, current, 'file')).toEqual(['file > changed > inner', 'file > removed']);
 });
 
-it.each(releasedVersions())('the golden samples of version %s are unchanged', async (version) => {
-  const files = [...(await readArchive(archivePath(version)))].filter(([name]) => name.startsWith('golden/'));
+/** Compares the golden samples in an archive with those in the repository. */
+function changedSince(archive: Files): string[] {
+  const files = [...archive].filter(([name]) => name.startsWith('golden/'));
   expect(files.length).toBeGreaterThan(0);
-  const changed = files.flatMap(([name, bytes]) => {
+  return files.flatMap(([name, bytes]) => {
     const path = `test/${name}`;
     const current: unknown = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : null;
     return changedSamples(JSON.parse(bytes.toString()), current, path);
   });
-  expect(changed).toEqual([]);
+}
+
+it('accepts the samples that this build would freeze, and detects a file that was removed since', () => {
+  const archive: Files = new Map();
+  addDirectory(archive, 'golden', 'test/golden');
+  expect(changedSince(archive)).toEqual([]);
+  archive.set('golden/removed.json', Buffer.from('{"sample":"01"}'));
+  expect(changedSince(archive)).toEqual(['test/golden/removed.json']);
+});
+
+it.each(releasedVersions())('the golden samples of version %s are unchanged', async (version) => {
+  expect(changedSince(await readArchive(archivePath(version)))).toEqual([]);
 });

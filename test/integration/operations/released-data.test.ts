@@ -10,7 +10,9 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
+  isReady,
   Sandbox,
+  until,
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
@@ -24,6 +26,7 @@ import {
 } from '../../releases/release-archive.js';
 import { runInProcess } from '../../support/processes/run-in-process.js';
 
+const REJECTED = /Nothing was changed.*quorate export.*quorate import/;
 const RESTORE = ['restore', 'backup', '--key-file', 'backup.key', '--yes'];
 
 /** Extracts an archive into a new sandbox before the tests of the enclosing `describe`. */
@@ -77,10 +80,14 @@ async function expectReplies(node: ServerNode, recorded: RecordedReplies): Promi
   expect(await client.call('SET', 'new', 'value')).toBe('OK');
 }
 
+function runOn(node: ServerNode): (...args: string[]) => Promise<string> {
+  return async (...args) => (await runInProcess(...args, '--endpoint', node.grpc)).out;
+}
+
+/** Checks the keys, users, functions, rules and placements. */
 async function expectRecordedData(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
   await expectReplies(node, recordedIn(sandbox, name));
-  const run = async (...args: string[]): Promise<string> =>
-    (await runInProcess(...args, '--endpoint', node.grpc)).out;
+  const run = runOn(node);
   expect(JSON.parse(await run('rules', 'list', '--json'))).toMatchObject({
     rules: [
       { pattern: 'cold:*', maxMemoryBytes: 64 * 1024, maxDiskBytes: 10 * 1024 * 1024 },
@@ -88,6 +95,11 @@ async function expectRecordedData(sandbox: Sandbox, node: ServerNode, name: stri
     ],
   });
   expect(await run('place', 'list')).toContain('placed:');
+}
+
+async function expectRecordedState(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
+  await expectRecordedData(sandbox, node, name);
+  const run = runOn(node);
   expect(await run('config', 'get', 'erase.withinMs')).toContain('= 86400000');
   expect(await run('config', 'get', 'health.logWriteMs')).toContain('= 250');
   // A restore leaves out the overrides of node settings.
@@ -126,18 +138,18 @@ describe.each([
 
   it('a node starts from its data directory', async () => {
     const node = await startNode(sandbox, 'data');
-    await expectRecordedData(sandbox, node, 'data.json');
+    await expectRecordedState(sandbox, node, 'data.json');
   });
 
   it('a node starts from its encrypted data directory', async () => {
     const node = await startNode(sandbox, 'encrypted', '--encryption-key-file', 'master.key');
-    await expectRecordedData(sandbox, node, 'encrypted.json');
+    await expectRecordedState(sandbox, node, 'encrypted.json');
   });
 
   it('its backup can be restored', async () => {
     const node = await startEmptyNode(sandbox, 'restored');
     expect(await sandbox.run(...RESTORE, '--endpoint', node.grpc)).toMatchObject({ code: 0 });
-    await expectRecordedData(sandbox, node, 'backup.json');
+    await expectRecordedState(sandbox, node, 'backup.json');
   });
 
   it('its export can be imported', async () => {
@@ -164,5 +176,46 @@ describe('a development build with format 8', () => {
       err: expect.stringMatching(/has format 3.*Nothing was changed.*quorate export.*quorate import/),
     });
     await expectImport(sandbox, node);
+  });
+});
+
+// These formats were never released, so this build may reject them. It must not read them as different data.
+describe('a development build with format 16', () => {
+  const sandbox = extracted(() => 'test/data/format-16.tar.gz');
+
+  it.each([
+    { directory: 'data', flags: [] },
+    { directory: 'encrypted', flags: ['--encryption-key-file', 'master.key'] },
+  ])('its directory $directory loads, or is rejected and left untouched', async ({ directory, flags }) => {
+    const before = checksumsIn(sandbox.path(directory));
+    const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(directory), ...flags])) as [
+      ServerNode,
+    ];
+    node.start();
+    onTestFinished(async () => void (await node.kill()));
+    const hasExited = (): boolean => node.running?.isEnded === true;
+    await until(() => hasExited() || isReady(node), 'the node is ready or has exited');
+    if (!hasExited()) {
+      await expectRecordedData(sandbox, node, `${directory}.json`);
+    } else {
+      expect((await node.running?.ended)?.code).toBe(78);
+      expect(node.log()).toMatch(REJECTED);
+      expect(checksumsIn(sandbox.path(directory))).toEqual(before);
+    }
+  });
+
+  it('its backup restores the same data, or is rejected and restores nothing', async () => {
+    const node = await startEmptyNode(sandbox, 'restored');
+    const restore = await sandbox.run(...RESTORE, '--endpoint', node.grpc);
+    if (restore.code === 0) {
+      await expectRecordedData(sandbox, node, 'backup.json');
+    } else {
+      expect(restore).toMatchObject({ code: 3, err: expect.stringMatching(REJECTED) });
+      await expectReplies(node, [[['DBSIZE'], 0]]);
+    }
+  });
+
+  it('its export can be imported', async () => {
+    await expectImport(sandbox, await startEmptyNode(sandbox, 'imported'));
   });
 });

@@ -1,7 +1,7 @@
 /** The version check of `npm run release`. */
 import { expect, it } from 'vitest';
 
-import { declaredVersions, versionProblems } from '../../../scripts/release/versions.js';
+import { declaredVersions, freezeProblems, versionProblems } from '../../../scripts/release/versions.js';
 
 it('the packages, the program and the chart have the same version', () => {
   expect(versionProblems(declaredVersions())).toEqual([]);
@@ -12,4 +12,9 @@ it('names each version that differs from package.json, and a tag that does not m
   const problem = 'chart has the version 1.1.0, but package.json has 1.2.0';
   expect(versionProblems(versions, 'v1.2.0')).toEqual([problem]);
   expect(versionProblems(versions, '1.2.0')).toEqual([problem, 'the tag is 1.2.0, but it must be v1.2.0']);
+});
+
+it('a release needs the archive of its own version', () => {
+  expect(freezeProblems('format-16', 'test/data')).toEqual([]);
+  expect(freezeProblems('1.2.0', 'test/data')).toEqual([expect.stringContaining('1.2.0.tar.gz is missing')]);
 });
