@@ -9,7 +9,6 @@ import net from 'node:net';
 
 import { readNodeFaults } from '../cluster/node-faults.js';
 import { DurableNotes } from '../cluster/durable-notes.js';
-import { optimizeOnlyHotFunctions } from './compiler.js';
 import { faultyDate } from './faulty-clock.js';
 import { FaultyDisk, type Level } from './faulty-disk.js';
 import { evictionNotes } from './eviction-notes.js';
@@ -23,8 +22,6 @@ if (data === undefined || address === undefined)
   throw new Error(
     'set CHAOS_DATA to the data directory, and CHAOS_ADDRESS to the source address for outgoing connections',
   );
-
-optimizeOnlyHotFunctions();
 
 let faults = readNodeFaults(data);
 setInterval(() => (faults = readNodeFaults(data)), POLL_MS).unref();
