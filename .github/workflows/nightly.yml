@@ -1,10 +1,15 @@
-# Runs each part of .ci/nightly on its own machine.
+# Runs each part of .ci/nightly on its own machine. "Re-run failed jobs" continues a run, with the same seed.
 name: Nightly
 
 on:
   schedule:
     - cron: '17 2 * * *'
   workflow_dispatch:
+    inputs:
+      all:
+        description: Include every long run
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -19,12 +24,24 @@ jobs:
     timeout-minutes: 5
     outputs:
       parts: ${{ steps.list.outputs.parts }}
+      seed: ${{ steps.list.outputs.seed }}
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: '26'
+          cache: npm
+      # No progress is saved between the workflow's runs, so their number selects the long runs.
       - id: list
-        run: echo "parts=$(.ci/nightly --list | jq --raw-input . | jq --slurp --compact-output .)" >> "$GITHUB_OUTPUT"
+        run: |
+          if [ "$ALL" = true ]; then tier=(--all); else tier=(--turn "$GITHUB_RUN_NUMBER"); fi
+          parts=$(.ci/nightly --list "${tier[@]}" | jq --raw-input . | jq --slurp --compact-output .)
+          echo "parts=$parts" >> "$GITHUB_OUTPUT"
+          echo "seed=$((GITHUB_RUN_ID % 1000000000))" >> "$GITHUB_OUTPUT"
+        env:
+          ALL: ${{ inputs.all }}
 
   part:
     name: ${{ matrix.part }}
@@ -52,6 +69,7 @@ jobs:
       - run: .ci/nightly "$PART"
         env:
           PART: ${{ matrix.part }}
+          QUORATE_TEST_SEED: ${{ needs.list.outputs.seed }}
       - uses: actions/upload-artifact@v7
         if: failure()
         with:

@@ -1,5 +1,5 @@
 /**
- * `npm run coverage`: runs CI's tests, and reports the line coverage of src/ (docs/internals/testing.md#coverage).
+ * `npm run coverage`: runs the tests, and reports the line coverage of src/ (docs/internals/testing.md#coverage).
  *
  * Istanbul instruments each source file before it is bundled, so all bundles number the statements alike. V8's own coverage
  * would lose the servers, which the tests kill, and wouldn't see the code that a bundler drops.
@@ -98,13 +98,17 @@ function runTests(paths: readonly string[]): boolean {
     run(['node_modules/vitest/vitest.mjs', 'run', WARM_UP], { QUORATE_TEST_LENGTH: 'short' });
   writeModules();
   assert(run(['scripts/build.mjs']), 'the instrumented build failed');
-  const hasPassed = run(['scripts/test.mjs', '--ci', ...paths]);
+  const hasPassed = run(['scripts/test.mjs', '--all', ...paths], {
+    QUORATE_TEST_PART: 'coverage',
+    // The tests connect only to this machine, and extra certificates slow down the start of every process.
+    NODE_EXTRA_CA_CERTS: undefined,
+  });
   const isRestored = run(['scripts/build.mjs'], { QUORATE_TEST_COVERAGE: undefined });
   return isWarm && hasPassed && isRestored;
 }
 
 const command = new Command('npm run coverage --')
-  .description("run CI's tests, and report the line coverage of src/")
+  .description('run the tests, and report the line coverage of src/')
   .argument('[paths...]', 'run only these test files or directories')
   .option('--add', 'add to the previous results; source files that have changed start from zero', false)
   .option('--report', 'run no tests, and report the results so far', false)

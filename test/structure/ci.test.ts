@@ -8,6 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { readCommandLine } from '../../chaos/options.js';
 import { SUITES } from '../../scripts/bench/suite-list.js';
+import { partsOf, SCHEDULE, type Parts } from '../../scripts/nightly/parts.js';
 import { skipWithout } from '../support/platforms/features.js';
 import { filesExcludedFrom, NIGHTLY_ONLY, TEST_PARTS, testFiles } from '../support/runner/test-parts.js';
 import { TEST_SEED } from '../support/runner/test-seed.js';
@@ -27,8 +28,8 @@ const HELP_FILES: Readonly<Record<string, string>> = {
 };
 
 const read = (file: string): string => readFileSync(file, 'utf8');
-const [, table = ''] = /<<'END'\n([^]*?)\nEND/.exec(read('.ci/nightly')) ?? [];
-const commands = table.split('\n').map((line) => line.replace(/^\S+ +/, ''));
+const commandsOf = (parts: Parts): string[] => Object.values(parts).flat(2);
+const commands = commandsOf(partsOf(SCHEDULE, null));
 /** The environment without the settings of the run that this test is part of. */
 const ENVIRONMENT = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !/^(QUORATE_TEST_|VITEST)/.test(name)),
@@ -53,19 +54,32 @@ describe('every test file', () => {
     expect(expected.filter((file) => !listed.has(file))).toEqual([]);
   });
 
-  it('is run by exactly one part of the nightly run', () => {
-    const run = commands.flatMap((command) => {
-      const [, part] = /^run_tests (\S+)$/.exec(command) ?? [];
-      const excluded = new Set(part === undefined ? files : filesExcludedFrom(part));
-      return files.filter((file) => !excluded.has(file));
-    });
-    expect(run.sort()).toEqual(files.toSorted());
+  const filesRunBy = (command: string): string[] => {
+    const [, part] = /QUORATE_TEST_PART=(\S+)/.exec(command) ?? [];
+    const excluded = new Set(part === undefined ? files : filesExcludedFrom(part));
+    return files.filter((file) => !excluded.has(file));
+  };
+
+  it('is run by exactly one part of every nightly run', () => {
+    expect(commandsOf(SCHEDULE.everyRun).flatMap(filesRunBy).sort()).toEqual(files.toSorted());
   });
+
+  it('is run at its full length by exactly one part of `.ci/nightly --all`', () => {
+    const long = commands.filter((command) => command.includes('QUORATE_TEST_LENGTH=long'));
+    expect(long.flatMap(filesRunBy).sort()).toEqual(files.toSorted());
+  });
+});
+
+it('each nightly part has its own name, and the docs state the length of the rotation', () => {
+  const names = [SCHEDULE.everyRun, ...SCHEDULE.turns].flatMap((parts) => Object.keys(parts));
+  expect(names).toEqual([...new Set(names)]);
+  expect(read('docs/internals/testing.md')).toContain(`${SCHEDULE.turns.length} consecutive runs`);
 });
 
 it('the lists of test files name only files that exist, and CI keeps a test of each part', () => {
   const files = testFiles();
   expect(NIGHTLY_ONLY.filter((file) => !files.includes(file))).toEqual([]);
+  expect(filesExcludedFrom('coverage').filter((file) => !files.includes(file))).toEqual([]);
   for (const [part, prefixes] of Object.entries(TEST_PARTS)) {
     expect(prefixes.filter((prefix) => !files.some((file) => file.startsWith(`test/${prefix}`)))).toEqual([]);
     const excluded = new Set([...filesExcludedFrom(part), ...filesExcludedFrom('ci')]);

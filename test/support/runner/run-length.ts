@@ -2,7 +2,7 @@
  * How much a test run covers, set by QUORATE_TEST_LENGTH:
  *   short   `npm test`: a sample of the tests of whole nodes, and a quarter of the seeds
  *   (unset) the usual seeds: `npm test -- --all`, CI, and `npx vitest run PATH`
- *   long    `.ci/nightly`: more seeds or rounds in the slowest ones
+ *   long    `.ci/nightly --all`, and most parts of `.ci/nightly`: more seeds or rounds in the slowest ones
  */
 const LENGTH = process.env['QUORATE_TEST_LENGTH'];
 

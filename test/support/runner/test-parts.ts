@@ -2,6 +2,7 @@
  * Which test files a run includes, set by QUORATE_TEST_PART:
  *   (unset)  all files
  *   ci       `.ci/run`: all files except those in NIGHTLY_ONLY
+ *   coverage `npm run coverage`: all files except those in NOT_MEASURED
  *   NAME     one part of `.ci/nightly`. Each file belongs to exactly one part.
  */
 import { readdirSync } from 'node:fs';
@@ -70,11 +71,30 @@ function partOf(file: string): string | undefined {
   )?.[0];
 }
 
+/** The slow files that `npm run coverage` leaves out. It doesn't depend on which tier runs the other files. */
+const NOT_MEASURED: readonly string[] = [
+  'clients/sdk-package',
+  'operations/platforms',
+  'kubernetes/chart-api-server',
+  'kubernetes/lifecycle',
+  'kubernetes/recovery',
+  'operations/compose',
+  'operations/systemd',
+  'http/console',
+  'chaos/timeline',
+  'operations/administration',
+  'operations/rolling-restart',
+  'nodes/changed-addresses',
+].map((name) => `test/integration/${name}.test.ts`);
+
 export function filesExcludedFrom(part: string | undefined): readonly string[] {
   if (part === undefined) return [];
   if (part === 'ci') return NIGHTLY_ONLY;
+  if (part === 'coverage') return NOT_MEASURED;
   if (!(part in TEST_PARTS))
-    throw new Error(`QUORATE_TEST_PART must be ci, ${Object.keys(TEST_PARTS).join(', ')}; got "${part}"`);
+    throw new Error(
+      `QUORATE_TEST_PART must be ci, coverage, ${Object.keys(TEST_PARTS).join(', ')}; got "${part}"`,
+    );
   // This file reports missing libraries in place of their tests.
   return [...testFiles(), 'test/libraries/not-installed.ts'].filter((file) => partOf(file) !== part);
 }
