@@ -182,7 +182,7 @@ export class ServerNode {
     return `127.0.0.1:${this.ports.moved}`;
   }
 
-  /** The first start passes every flag. Later starts pass only the data directory and `changes`. */
+  /** The first start passes every flag. Later starts leave out the addresses, which the node remembers. */
   start(wrap: readonly string[] = this.wrap, changes: readonly string[] = []): void {
     const flags = (['grpc', 'peer', 'http'] as const).flatMap((name) => [
       `--${name}`,
@@ -196,7 +196,8 @@ export class ServerNode {
       'server',
       '--data',
       this.directory,
-      ...(isFirst ? [...flags, ...join, ...this.extra] : []),
+      ...(isFirst ? [...flags, ...join] : []),
+      ...this.extra,
       ...(STOPS_BY_INPUT ? ['--watch-parent'] : []),
       ...changes,
     ];

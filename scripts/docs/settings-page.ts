@@ -9,6 +9,7 @@ import {
   isOverrideName,
   loadSettings,
   nodeSettingsSchema,
+  REMEMBERED,
   RESTART_REASONS,
   SETTING_NAMES,
   SETTINGS,
@@ -32,7 +33,7 @@ setting is defined in more than one place, the order of precedence is:
 1. A command-line flag
 2. An environment variable
 3. The settings file
-4. A flag from an earlier start, which is stored in the data directory
+4. A [remembered flag](#remembered-flags) from an earlier start
 5. The default
 
 Relative paths in flags are stored as absolute paths. Relative paths in the file are relative to the file's directory.
@@ -58,6 +59,16 @@ orchestrators define such variables on their own.
 quorate config check --config quorate.yaml    # lists all errors (exit code 2), or the settings that a node would use
 quorate server --print-config                 # the same, including flags, with the origin of each value; accepts --json
 \`\`\`
+`;
+
+const REMEMBERED_TEXT = `### Remembered flags
+
+A node remembers only the flags that identify, size or protect it, and every other flag applies only to the start that has
+it. If dropping a flag could be harmful too (an address that other machines can reach, a listener's own TLS options, or lease
+reads), the node refuses to start until you pass the flag again or choose another value.
+
+These settings are remembered, in the data directory: ${REMEMBERED.map((name) => `\`${name}\``).join(', ')}.
+To change one, pass a new value, such as \`--label ""\`. Environment variables and the settings file are never remembered.
 `;
 
 const CLUSTER_HEAD = `## Cluster settings
@@ -123,6 +134,7 @@ export function settingsPage(): string {
   return [
     HEAD,
     table(['Name', 'Description', 'Flag and environment variable', 'Unit', 'Default', 'Range'], rows),
+    REMEMBERED_TEXT,
     CLUSTER_HEAD,
     table(['Name', 'Description', 'Default', 'Accepted values'], cluster),
     RESTART_HEAD,

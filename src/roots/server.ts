@@ -304,6 +304,7 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
     flags: new Map([['data', directory]]),
     configPath: null,
     environment: process.env,
+    isOffline: true,
   });
   if (!read.ok) {
     const next = "run this with the node's environment; QUORATE_CONFIG selects its settings file";

@@ -1,11 +1,10 @@
 /**
  * Combines a node's settings from all sources. The order of precedence is flags, the environment, the settings file,
- * the values stored in the data directory, and the defaults. This code is pure; the caller reads the files and the
+ * the flags that the data directory remembers, and the defaults. This code is pure; the caller reads the files and the
  * environment.
  *
- * Settings that were given as flags are stored in the data directory because, unlike the file and the environment, a
- * flag may be missing at the next start. The `data` setting (the data directory's path) is never stored. Stored paths
- * are absolute, and paths in the file are relative to the file.
+ * Flags are stored in the data directory, and stored-flags.ts decides which of them a later start still uses. Stored
+ * paths are absolute, and paths in the file are relative to the file.
  */
 import { parse as parseYaml, stringify } from 'yaml';
 import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
@@ -21,6 +20,7 @@ import {
 } from './names.js';
 import { nearestName } from './nearest.js';
 import { nodeSettingsSchema, type NodeSettings } from './schema.js';
+import { missingFlagProblem, REMEMBERED } from './stored-flags.js';
 import {
   flattenSettings,
   nestSettings,
@@ -56,6 +56,8 @@ export interface SettingsSources {
   readonly file: SettingsText | null;
   /** What an earlier start stored in the data directory. */
   readonly stored: SettingsText | null;
+  /** Use every stored flag. This is for a tool that acts for a stopped node, and opens no listener. */
+  readonly isOffline?: boolean;
   /** Resolves paths to an absolute path, like `path.resolve`. If absent, paths are left unchanged. */
   readonly resolvePath?: (...paths: string[]) => string;
 }
@@ -148,10 +150,10 @@ export function loadSettings(sources: SettingsSources): LoadResult {
   const collector = new Collector(sources);
   const stored = readStored(sources.stored, collector);
   if (collector.problems.length > 0) return { ok: false, reason: 'rejected', problems: collector.problems };
-  for (const [name, value] of stored) collector.put(name, value, 'stored', sources.stored?.name ?? 'stored');
   readFile(sources.file, collector);
   readEnvironment(sources.environment, collector);
   for (const [name, text] of sources.flags) collector.putText(name, text, 'flag', `--${flagOf(name)}`);
+  recallFlags(stored, sources, collector);
   deriveAddresses(collector);
   readOpenTelemetry(sources.environment, collector);
 
@@ -302,6 +304,22 @@ function readStored(stored: SettingsText | null, collector: Collector): Map<Sett
   return values;
 }
 
+/** Handles the stored flags of the settings that this start has no value for. */
+function recallFlags(
+  stored: ReadonlyMap<SettingName, unknown>,
+  { stored: file, isOffline = false }: SettingsSources,
+  collector: Collector,
+): void {
+  for (const [name, value] of stored) {
+    if (collector.given.has(name)) continue;
+    const problem = isOffline ? null : missingFlagProblem(name, value);
+    if (problem !== null) collector.problems.push(problem);
+    else if (isOffline || REMEMBERED.includes(name))
+      collector.put(name, value, 'stored', file?.name ?? 'stored');
+    else collector.warnings.push(`the last start had --${flagOf(name)}, which is no longer in effect`);
+  }
+}
+
 function encodeStored(
   settings: NodeSettings,
   stored: ReadonlyMap<SettingName, unknown>,
@@ -311,7 +329,7 @@ function encodeStored(
   for (const name of SETTING_NAMES) {
     if (NEVER_STORED.includes(name)) continue;
     if (flags.has(name)) toStore[name] = settingOf(settings, name);
-    else if (stored.has(name)) toStore[name] = stored.get(name);
+    else if (stored.has(name) && REMEMBERED.includes(name)) toStore[name] = stored.get(name);
   }
   return `${JSON.stringify({ format: STORED_FORMAT, settings: toStore }, null, 2)}\n`;
 }

@@ -1,6 +1,6 @@
 /**
  * Reads the settings files: quorate.yaml, and `settings.json` in the data directory. `settings.json` stores the
- * settings that were passed as flags, so that `--data DIR` alone is enough to restart a node.
+ * flags, some of which a later start remembers (settings/stored-flags.ts).
  */
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import path from 'node:path';
@@ -26,10 +26,12 @@ export interface SettingsRequest {
    * variable, quorate.yaml in the current directory is used if it exists.
    */
   readonly configPath: string | null;
+  /** See `SettingsSources`. */
+  readonly isOffline?: boolean;
 }
 
 export function readSettings(request: SettingsRequest): LoadResult {
-  const { flags, environment } = request;
+  const { flags, environment, isOffline = false } = request;
   try {
     const configPath = request.configPath ?? environment['QUORATE_CONFIG'] ?? null;
     const file = readText(configPath ?? DEFAULT_CONFIG);
@@ -40,7 +42,7 @@ export function readSettings(request: SettingsRequest): LoadResult {
     const directory = dataDirectoryOf(given);
     const stored = hasStoredSettings(given) ? readStored(directory) : null;
     if (typeof stored === 'string') return { ok: false, reason: 'rejected', problems: [stored] };
-    return loadSettings({ ...given, stored });
+    return loadSettings({ ...given, stored, isOffline });
   } catch (error) {
     return { ok: false, reason: 'usage', problems: [error instanceof Error ? error.message : String(error)] };
   }

@@ -25,12 +25,13 @@ const EXAMPLES = [
   'quorate server --storage memory --single',
   '    A throwaway cache that writes nothing to disk.',
   'quorate server --data ./n2',
-  '    Restarts a node. Its identity and settings are stored in its data directory.',
+  '    Restarts a local node. Its data directory has its identity and addresses.',
 ];
 
 const NOTES = `
 You can also put any setting in quorate.yaml (as raft: { tickMs: 50 }) or in the environment (as QUORATE_RAFT_TICK_MS).
-The order of precedence is flags, the environment, the file, and then the values stored in the data directory.
+The order of precedence is flags, the environment, the file, and then the flags that the node remembers.
+A node remembers only the flags that identify, size or protect it. Pass all other flags at every start.
 Exit codes: 2 usage error, 69 port in use, 70 internal error, 74 disk error, 78 unusable data directory or cluster.`;
 
 export function define(server: Command, { deps, setExitCode }: CommandSetup): void {

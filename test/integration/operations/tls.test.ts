@@ -195,7 +195,7 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   const ca = sandbox.path('certs', 'ca.crt');
   const encrypted = countWith(await client(nodes, ca), 'encrypted');
   await finish([plain]);
-  await restartEach(nodes, [encrypted], ['--tls-mode', 'required']);
+  await restartEach(nodes, [encrypted], tlsFlags('certs'));
   const endpoints = [nodes[0]?.grpc ?? ''];
   await untilRejected({ endpoints }, /TLS/);
 

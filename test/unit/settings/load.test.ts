@@ -41,7 +41,7 @@ function problems(given: Parameters<typeof sources>[0]): string {
   return result.ok ? '' : result.problems.join('\n');
 }
 
-const STORED = JSON.stringify({ format: 1, settings: { shards: 2, 'raft.tickMs': 20 } });
+const STORED = JSON.stringify({ format: 1, settings: { shards: 2, weight: 2 } });
 
 describe('the table of names', () => {
   it('lists exactly the leaves of the schema', () => {
@@ -85,7 +85,7 @@ describe('precedence', () => {
     expect(origins.get('grpc')).toBe('flag');
     expect(origins.get('shards')).toBe('environment');
     expect(origins.get('http')).toBe('file');
-    expect(origins.get('raft.tickMs')).toBe('stored');
+    expect(origins.get('weight')).toBe('stored');
     expect(origins.get('peer')).toBe('derived');
     expect(origins.get('log.sync')).toBe('default');
   });
@@ -106,7 +106,7 @@ describe('storing', () => {
     });
     expect(JSON.parse(toStore)).toEqual({
       format: 1,
-      settings: { shards: 2, 'raft.tickMs': 20, 'log.sync': false },
+      settings: { shards: 2, weight: 2, 'log.sync': false },
     });
   });
 
@@ -117,7 +117,7 @@ describe('storing', () => {
     const flags = { shards: '2', 'raft.tickMs': '20', resp: '127.0.0.1:7379' } as const;
     const pinned = golden['settings.json'] ?? '';
     expect(load({ flags }).toStore).toBe(pinned);
-    expect(load({ stored: pinned }).settings).toEqual(load({ flags }).settings);
+    expect(load({ stored: pinned }).settings).toEqual(load({ flags: { shards: '2' } }).settings);
   });
 
   it('reads back what it stored', () => {

@@ -52,7 +52,7 @@ spec:
         - name: quorate
           {{- include "quorate.nodeContainer" . | nindent 10 }}
           command: [quorate]
-          {{- /* Use environment variables, not flags. A node saves its flags, so removing one later has no effect. */}}
+          {{- /* Use environment variables, not flags. A node remembers some flags after they are removed. */}}
           args: [server]
           ports:
             - { name: grpc, containerPort: 7600 }

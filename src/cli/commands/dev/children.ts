@@ -125,7 +125,7 @@ function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[
   return words;
 }
 
-/** The command that restarts a node. The node's settings are stored in its data directory. */
+/** The command that restarts a node. The node remembers its addresses and its size. */
 export function restartCommand(launcher: Launcher, node: PlannedNode): string {
   return commandLine(launcher, ['server', '--data', node.directory]);
 }
