@@ -8,42 +8,67 @@ const LEVELS = {
   ports: 1,
   settings: 1,
   raft: 1,
-  kv: 1,
+  compute: 1,
+  rdb: 1,
   meta: 1,
   topology: 1,
-  codec: 2,
-  access: 2,
-  storage: 3,
-  adapters: 3,
-  group: 4,
-  host: 5,
-  coordinator: 6,
-  bus: 6,
-  gateway: 7,
-  membership: 7,
-  client: 7,
-  replicas: 8,
-  operations: 8,
-  api: 9,
-  monitor: 10,
-  admin: 10,
-  proxy: 10,
-  node: 11,
-  cli: 11,
-  roots: 12,
+  protocol: 2,
+  store: 3,
+  lua: 3,
+  kv: 4,
+  codec: 5,
+  access: 5,
+  storage: 6,
+  adapters: 6,
+  group: 7,
+  host: 8,
+  coordinator: 9,
+  bus: 9,
+  gateway: 10,
+  membership: 10,
+  client: 10,
+  replicas: 11,
+  operations: 11,
+  api: 12,
+  monitor: 13,
+  admin: 13,
+  proxy: 13,
+  node: 14,
+  cli: 14,
+  roots: 15,
 };
 
 /** The replicated state machines are told of the world by its types alone. */
-const TYPES_OF_PORTS = ['kv', 'meta'];
+const TYPES_OF_PORTS = ['store', 'lua', 'kv', 'meta'];
 
 /** Besides the lower levels' rule: all that these may see. */
 const ONLY = {
   raft: ['base'],
   topology: ['base'],
-  kv: ['base', 'ports'],
+  compute: ['base'],
+  rdb: ['base'],
+  protocol: ['base', 'compute'],
+  store: ['base', 'ports', 'compute', 'protocol'],
+  lua: ['base', 'ports', 'compute', 'protocol'],
+  kv: ['base', 'ports', 'compute', 'rdb', 'protocol', 'store', 'lua'],
   meta: ['base', 'ports'],
   client: ['base', 'ports', 'codec', 'topology'],
-  operations: ['base', 'ports', 'settings', 'kv', 'meta', 'topology', 'codec', 'client'],
+  operations: [
+    'base',
+    'ports',
+    'settings',
+    'compute',
+    'rdb',
+    'protocol',
+    'store',
+    'lua',
+    'kv',
+    'meta',
+    'topology',
+    'codec',
+    'client',
+  ],
+  proxy: ['base', 'ports', 'protocol', 'kv', 'api'],
 };
 
 /** npm packages outside adapters/: who may use which. */
@@ -51,7 +76,7 @@ const PACKAGES = { settings: ['zod', 'yaml'], api: ['zod'], cli: ['commander'] }
 
 /** Entries besides a directory's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
-  '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk|tar)|settings/(flags|rules))/index\\.ts$';
+  '^src/(base/(addresses|errors|protobuf)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk|tar)|settings/(flags|rules))/index\\.ts$';
 
 /** What the front ends may know of the gateway. It has no way to group keys by shard, or to wait for a key. */
 const GATEWAY_PORT = '^src/gateway/port\\.ts$';
@@ -111,7 +136,7 @@ module.exports = {
     {
       name: 'ports-as-types',
       severity: 'error',
-      comment: 'kv and meta are pure: of ports they know the types',
+      comment: 'The state machines are pure, so they import only types from ports',
       from: { path: anyOf(TYPES_OF_PORTS) },
       to: { path: anyOf(['ports']), dependencyTypesNot: ['type-only'] },
     },
@@ -124,7 +149,7 @@ module.exports = {
     {
       name: 'nobody-imports-roots',
       severity: 'error',
-      from: { path: '^src/[^/]+/', pathNot: anyOf(['roots']) },
+      from: { path: '^src/[^/]+/' },
       to: { path: '^src/[^/]+\\.ts$' },
     },
     {

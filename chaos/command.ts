@@ -3,7 +3,7 @@
  * dist/chaos/harness.js, which no other command loads (docs/decisions/0068-chaos-in-the-package.md).
  */
 import type { ChaosFlags, ChaosOutcome, ChaosRequest } from '../src/cli/runtime/cli-deps.js';
-import type { ConnectOptions } from '../src/sdk.js';
+import type { ConnectOptions } from '../src/roots/sdk.js';
 import { readCommandLine, UsageError, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { hasPassed, type Report } from './report/report.js';

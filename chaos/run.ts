@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { META_GROUP, Prng } from '../src/base/index.js';
 import type { ClusterResponse } from '../src/ports/index.js';
 import type { CacheClient } from '../src/client/index.js';
-import { connect, QuorateError, type ConnectOptions } from '../src/sdk.js';
+import { connect, QuorateError, type ConnectOptions } from '../src/roots/sdk.js';
 import { toOperation } from './history/evictions.js';
 import { History } from './history/history-record.js';
 import { until, type Sandbox } from './processes/process-cluster.js';

@@ -88,7 +88,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     sdkOptions = { ...sdkOptions, ...login };
   },
   connect: async (options, cluster) =>
-    (await import('./sdk.js')).connect(cluster === 'other' ? options : { ...sdkOptions, ...options }),
+    (await import('./roots/sdk.js')).connect(cluster === 'other' ? options : { ...sdkOptions, ...options }),
   findContextsFile,
   defaultEndpoints,
   print: (line) => void process.stdout.write(`${line}\n`),

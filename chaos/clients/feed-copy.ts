@@ -5,15 +5,8 @@
  */
 import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/base/index.js';
 import type { FeedReply } from '../../src/group/index.js';
-import {
-  EventKind,
-  FEED_START,
-  FeedEvents,
-  Item,
-  STRING_TYPE,
-  type FeedResult,
-  type FeedPosition,
-} from '../../src/kv/index.js';
+import { EventKind, FEED_START, FeedEvents, type FeedPosition, type FeedResult } from '../../src/kv/index.js';
+import { Item, STRING_TYPE } from '../../src/store/index.js';
 
 export class FeedViolation extends Error {
   override readonly name = 'FeedViolation';

@@ -13,7 +13,7 @@ import {
   loadClientCertificates,
 } from '../../src/adapters/index.js';
 import type { UsersRequest } from '../../src/ports/index.js';
-import type { ConnectOptions } from '../../src/sdk.js';
+import type { ConnectOptions } from '../../src/roots/sdk.js';
 import { RespClient } from '../clients/resp-client.js';
 import type { Sandbox } from '../processes/process-cluster.js';
 import { PROXY_HOST } from './links.js';

@@ -8,7 +8,7 @@
 import { appendFileSync } from 'node:fs';
 
 import { ByteReader } from '../../src/base/index.js';
-import { Item } from '../../src/kv/index.js';
+import { Item } from '../../src/store/index.js';
 import type { ShardState } from '../../src/kv/state/shard-state.js';
 import { recordedValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';

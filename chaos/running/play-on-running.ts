@@ -10,7 +10,7 @@ import { Prng, type SlotRange } from '../../src/base/index.js';
 import type { ChaosFlags } from '../../src/cli/runtime/cli-deps.js';
 import type { CacheClient } from '../../src/client/index.js';
 import type { ClusterResponse } from '../../src/ports/index.js';
-import { connect, type ConnectOptions } from '../../src/sdk.js';
+import { connect, type ConnectOptions } from '../../src/roots/sdk.js';
 import { History } from '../history/history-record.js';
 import { until } from '../processes/process-cluster.js';
 import { Attempts } from '../attempts.js';

@@ -12,7 +12,7 @@ import {
 import { readTlsOptions } from '../../src/client/index.js';
 import type { NodeStatus } from '../../src/membership/node-status.js';
 import type { ClusterResponse, ControlMethod, ControlMethods } from '../../src/ports/index.js';
-import type { ConnectOptions } from '../../src/sdk.js';
+import type { ConnectOptions } from '../../src/roots/sdk.js';
 import { RespClient } from '../clients/resp-client.js';
 import type { RespConnection } from '../clients/workers.js';
 import { findZombies } from '../verdict/check-zombies.js';

@@ -1,6 +1,6 @@
 /**
- * Level 3 (see docs/architecture.md): the Node.js implementations of the ports, which do the server's I/O. Only the
- * composition roots (roots/ and quorate.ts) import it.
+ * The Node.js implementations of the ports, which do the server's I/O. Only the composition roots (roots/ and
+ * quorate.ts) import it.
  */
 export { ClientSockets, SocketAllowLists } from './tcp/admission.js';
 export { createSystemEntropy, systemClock, systemTimers } from './system.js';

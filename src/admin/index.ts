@@ -1,4 +1,4 @@
-/** Level 10 (see docs/architecture.md): the calls that change a cluster, back it up, and manage its users. */
+/** The calls that change a cluster, back it up, and manage its users. */
 export { CallLogins } from './access/call-logins.js';
 export { permissionFor } from './access/call-permissions.js';
 export { NodeAccess } from './access/node-access.js';

@@ -4,16 +4,8 @@
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
 import { decodeUtf8, type MonoMs } from '../base/index.js';
-import {
-  firstKeyAt,
-  isRedisCommand,
-  lastKeyAt,
-  notServedText,
-  textOf,
-  Verdict,
-  type Arguments,
-  type Command,
-} from '../kv/index.js';
+import { firstKeyAt, isRedisCommand, lastKeyAt, notServedText, Verdict, type Command } from '../kv/index.js';
+import { textOf, type Arguments } from '../protocol/index.js';
 
 /**
  * Arguments up to this size are always accepted, so that names and keys work even if `limits.valueBytesMax` is tiny.

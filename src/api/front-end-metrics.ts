@@ -4,7 +4,7 @@
  * looked up once, on first use.
  */
 import type { Counter, ErrorReason, Histogram, MetricsRegistry } from '../base/index.js';
-import { Outcome } from '../kv/index.js';
+import { Outcome } from '../protocol/index.js';
 
 const MS_A_SECOND = 1000;
 

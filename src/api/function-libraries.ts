@@ -10,11 +10,11 @@ import { ByteReader, ByteWriter, decodeLatin1, ShortBytesError } from '../base/i
 import {
   functionsOfLibrary,
   INVALID_NAME,
-  putValue,
   SCRIPT_FLAGS,
   VALID_NAME,
   type FunctionInfo,
-} from '../kv/index.js';
+} from '../lua/index.js';
+import { putValue } from '../protocol/index.js';
 import { FUNCTION_TABLE_BYTES_MAX } from '../meta/index.js';
 
 export const LIBRARIES_TOO_LARGE = `ERR function libraries are limited to ${FUNCTION_TABLE_BYTES_MAX} bytes in total`;

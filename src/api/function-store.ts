@@ -3,8 +3,9 @@
  * table to the meta group, and is retried if another change got there first. Each node runs one change at a time.
  */
 import { EMPTY_BYTES, encodeUtf8, equalBytes, hashBytes } from '../base/index.js';
-import { dumpLibraries } from '../base/rdb/index.js';
-import { lengthOf, SCRIPTS_DISABLED, textOf, type Arguments, type Script } from '../kv/index.js';
+import { dumpLibraries } from '../rdb/index.js';
+import { lengthOf, textOf, type Arguments, type Script } from '../protocol/index.js';
+import { SCRIPTS_DISABLED } from '../kv/index.js';
 import type { CallHandlers } from '../membership/index.js';
 import { encodeMetaState, FUNCTION_TABLE_BYTES_MAX, readOnlyValueOf } from '../meta/index.js';
 import type { ControlFailure, CreateSha1 } from '../ports/index.js';

@@ -10,7 +10,11 @@ import {
   MATCH_STEPS_MAX,
 } from '../base/index.js';
 import { BLOCKED_KEYS_MAX, WAITERS_BYTES_MAX } from '../gateway/port.js';
+import * as compute from '../compute/index.js';
 import * as kv from '../kv/index.js';
+import * as lua from '../lua/index.js';
+import * as protocol from '../protocol/index.js';
+import * as store from '../store/index.js';
 import type { ClusterSettingName, SettingName } from '../settings/index.js';
 import {
   BATCH_OPERATIONS_MAX,
@@ -80,13 +84,13 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   {
     name: 'work_debt',
     what: 'The work of long requests that reach one shard at the same time. It grows with `work.stepsMax`, and the request can be retried',
-    value: { fixed: `${kv.WORK_LIMITS.debtStepsMax} steps`, why: 'Bounds the replay of the log' },
+    value: { fixed: `${compute.WORK_LIMITS.debtStepsMax} steps`, why: 'Bounds the replay of the log' },
     errors: ['busy with long scripts'],
   },
   {
     name: 'key_bytes',
     what: 'A key, or the name of a consumer group or consumer',
-    value: { fixed: `${kv.KEY_BYTES_MAX} bytes`, why: 'Part of the storage format' },
+    value: { fixed: `${protocol.KEY_BYTES_MAX} bytes`, why: 'Part of the storage format' },
     redis: BULK,
     errors: ['ERR key is longer than', 'a key can be at most', 'consumer is longer than'],
   },
@@ -100,7 +104,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   {
     name: 'grown_value_bytes',
     what: 'A string that `APPEND` or `SETRANGE` grows',
-    value: { fixed: `${kv.GROWN_VALUE_BYTES_MAX} bytes`, why: ONE_TURN },
+    value: { fixed: `${protocol.GROWN_VALUE_BYTES_MAX} bytes`, why: ONE_TURN },
     redis: BULK,
     errors: ['string exceeds maximum allowed size'],
   },
@@ -170,7 +174,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'pattern_bytes',
     what: 'The pattern of a scan or subscription',
     value: {
-      fixed: `${kv.PATTERN_BYTES_MAX} bytes, or less if it is matched with a very long member`,
+      fixed: `${protocol.PATTERN_BYTES_MAX} bytes, or less if it is matched with a very long member`,
       why: ONE_TURN,
     },
     errors: ['ERR pattern is longer than', 'pattern is too long for a member', "a scan's prefix must be"],
@@ -185,7 +189,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'reply_bytes',
     what: 'A reply that is built whole, such as that of a pop, a script, or a transaction that writes. Reads of collections are [streamed](../decisions/0133-streamed-replies.md) and have no limit, also in [read-only transactions](../decisions/0133-streamed-replies.md#read-only-transactions). A larger `MGET` is [streamed or read in pages](../decisions/0133-streamed-replies.md#mget). Other reads, such as `DUMP` or a transaction of many `GET`s, may exceed the limit with half of the free memory for clients, up to 1 GiB',
     value: {
-      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../decisions/0133-streamed-replies.md#across-shards), \`memory.max\` limits the total in the same way. ${kv.RESULT_BYTES_MAX} bytes and ${kv.REPLY_ELEMENTS_MAX} elements for each call of a script, and in gRPC [without parts](grpc.md#long-replies)`,
+      fixed: `A quarter of the shard's memory, but at least ${protocol.RESULT_BYTES_MAX} bytes and at most ${protocol.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../decisions/0133-streamed-replies.md#across-shards), \`memory.max\` limits the total in the same way. ${protocol.RESULT_BYTES_MAX} bytes and ${kv.REPLY_ELEMENTS_MAX} elements for each call of a script, and in gRPC [without parts](grpc.md#long-replies)`,
       why: MEMORY,
     },
     errors: [
@@ -217,7 +221,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'transaction_commands',
     what: 'The commands of a transaction',
     value: {
-      fixed: `${resp.QUEUED_COMMANDS_MAX} after \`MULTI\`, and ${kv.TRANSACTION_COMMANDS_MAX} in gRPC`,
+      fixed: `${resp.QUEUED_COMMANDS_MAX} after \`MULTI\`, and ${protocol.TRANSACTION_COMMANDS_MAX} in gRPC`,
       why: MEMORY,
     },
     errors: ['a transaction can have at most'],
@@ -231,14 +235,14 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   {
     name: 'cross_shard_bytes',
     what: "The values that a command or script moves between shards, if they can't be placed automatically. Too many keys get the same error",
-    value: { fixed: `${kv.REMOTE_KEY_BYTES_MAX} bytes`, why: 'They are copied through the log' },
+    value: { fixed: `${protocol.REMOTE_KEY_BYTES_MAX} bytes`, why: 'They are copied through the log' },
     redis: 'Redis Cluster rejects keys in different slots',
     errors: ['too many or too large'],
   },
   {
     name: 'script_bytes',
     what: "A script's source code. A very long name or very dense code is rejected too",
-    value: { fixed: `${kv.SCRIPT_BYTES_MAX} bytes`, why: ONE_TURN },
+    value: { fixed: `${lua.SCRIPT_BYTES_MAX} bytes`, why: ONE_TURN },
     redis: BULK,
     errors: ['script is longer than', 'script is too complex', 'a name is longer than'],
   },
@@ -255,7 +259,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   {
     name: 'function_load_steps',
     what: "The work of a function library's top-level code",
-    value: { fixed: `${kv.LOAD_STEPS_MAX} steps`, why: ONE_TURN },
+    value: { fixed: `${lua.LOAD_STEPS_MAX} steps`, why: ONE_TURN },
     redis: '500 ms',
     errors: ['FUNCTION LOAD timeout'],
   },
@@ -263,7 +267,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'script_stack',
     what: "A script's calls and values",
     value: {
-      fixed: `${kv.LUA_DEPTH_MAX} nested calls (fewer through \`pcall\`, metamethods, coroutines and nested data), ${kv.LUA_VALUES_MAX} values in one call, ${kv.LUA_STACK_SLOTS_MAX} on the stack, and ${kv.LUA_REPLY_DEPTH_MAX} levels in the reply`,
+      fixed: `${lua.LUA_DEPTH_MAX} nested calls (fewer through \`pcall\`, metamethods, coroutines and nested data), ${lua.LUA_VALUES_MAX} values in one call, ${lua.LUA_STACK_SLOTS_MAX} on the stack, and ${lua.LUA_REPLY_DEPTH_MAX} levels in the reply`,
       why: MEMORY,
     },
     redis: 'About 16,000 nested calls, 8,000 values from `unpack`, and 8,000 levels in the reply',
@@ -273,7 +277,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'script_value_size',
     what: 'A Lua string or table',
     value: {
-      fixed: `${kv.STRING_BYTES_MAX} bytes for a string. ${kv.TABLE_ELEMENTS_MAX} array elements and ${kv.TABLE_ENTRIES_MAX} other keys for a table`,
+      fixed: `${lua.STRING_BYTES_MAX} bytes for a string. ${lua.TABLE_ELEMENTS_MAX} array elements and ${lua.TABLE_ENTRIES_MAX} other keys for a table`,
       why: ONE_TURN,
     },
     errors: ['a Lua string or table is too large'],
@@ -281,13 +285,13 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   {
     name: 'script_pattern_bytes',
     what: 'A Lua string pattern',
-    value: { fixed: `${kv.LUA_PATTERN_BYTES_MAX} bytes`, why: ONE_TURN },
+    value: { fixed: `${lua.LUA_PATTERN_BYTES_MAX} bytes`, why: ONE_TURN },
     errors: ['pattern too long'],
   },
   {
     name: 'script_call_bytes',
     what: 'The arguments of one `redis.call`',
-    value: { fixed: `${kv.LUA_COMMAND_BYTES_MAX} bytes`, why: MEMORY },
+    value: { fixed: `${lua.LUA_COMMAND_BYTES_MAX} bytes`, why: MEMORY },
     errors: ["command's arguments are larger than"],
   },
   {
@@ -300,7 +304,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'channel_bytes',
     what: "A channel's name",
     value: {
-      fixed: `${resp.MAPPED_NAME_BYTES_MAX} bytes to subscribe, and ${kv.KEY_BYTES_MAX} bytes to publish`,
+      fixed: `${resp.MAPPED_NAME_BYTES_MAX} bytes to subscribe, and ${protocol.KEY_BYTES_MAX} bytes to publish`,
       why: 'Longer names are slow to look up',
     },
     redis: BULK,
@@ -316,7 +320,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'tracked_prefixes',
     what: "One client's prefixes for `CLIENT TRACKING`",
     value: {
-      fixed: `${resp.TRACKED_PREFIXES_MAX} of ${kv.PATTERN_BYTES_MAX} bytes each`,
+      fixed: `${resp.TRACKED_PREFIXES_MAX} of ${protocol.PATTERN_BYTES_MAX} bytes each`,
       why: 'Each changed key is compared with all of them',
     },
     errors: ['a client can track at most'],
@@ -519,7 +523,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   {
     name: 'shard_bytes',
     what: "The data of a shard that can't be split",
-    value: { fixed: `${kv.SHARD_BYTES_MAX} bytes`, why: "A shard's table can't address more" },
+    value: { fixed: `${store.SHARD_BYTES_MAX} bytes`, why: "A shard's table can't address more" },
     effect: 'Keys are evicted, or writes fail with `SHARD_FULL` (`OOM the shard has reached its size limit`)',
   },
   {

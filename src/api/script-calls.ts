@@ -7,18 +7,16 @@ import type { ByteWriter } from '../base/index.js';
 import {
   beginScript,
   failureText,
-  isCompileLimit,
   KEY_BYTES_MAX,
-  KEY_TOO_LONG,
   lengthOf,
   NO_SCRIPT,
   NOT_AN_INTEGER,
   parseInteger,
   putValue,
-  SCRIPT_BYTES_MAX,
   type Arguments,
-  type Command,
-} from '../kv/index.js';
+} from '../protocol/index.js';
+import { isCompileLimit, SCRIPT_BYTES_MAX } from '../lua/index.js';
+import { KEY_TOO_LONG, type Command } from '../kv/index.js';
 import type { ScriptStore } from './script-store.js';
 import type { StoredScript } from './stored-script.js';
 import { NO_LEASE } from './function-store.js';

@@ -24,16 +24,9 @@ import {
 import { internalClient, Request, type CommandGateway } from '../gateway/port.js';
 import { BusTopic, type BusListener, type MessageBus } from '../bus/index.js';
 import { type ClusterDirectory } from '../topology/index.js';
-import {
-  encodeStoreScript,
-  SCRIPT_BYTES_MAX,
-  SCRIPT_FLAGS,
-  SCRIPT_KEPT_MS,
-  Tag,
-  type CompiledScripts,
-  type Script,
-  type Arguments,
-} from '../kv/index.js';
+import { encodeStoreScript, Tag, type Arguments, type Script } from '../protocol/index.js';
+import { SCRIPT_BYTES_MAX, SCRIPT_FLAGS } from '../lua/index.js';
+import { SCRIPT_KEPT_MS, type CompiledScripts } from '../kv/index.js';
 import type { Clock, CreateSha1 } from '../ports/index.js';
 import type { FunctionStore } from './function-store.js';
 import { describeScript, type StoredScript } from './stored-script.js';

@@ -1,6 +1,6 @@
 /** What a node knows about a script or a function before it sends it to a shard. */
 import { decodeUtf8, fromHex } from '../base/index.js';
-import type { Script } from '../kv/index.js';
+import type { Script } from '../protocol/index.js';
 import type { CreateSha1 } from '../ports/index.js';
 import { needsOf, type ScriptNeeds } from './script-needs.js';
 

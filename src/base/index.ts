@@ -1,7 +1,4 @@
-/**
- * Level 0 (see docs/architecture.md). Any module may use this code, and it depends on no other module. It is pure, with
- * no clock, randomness or I/O.
- */
+/** Any module may use this code, and it depends on no other module. It is pure, with no clock, randomness or I/O. */
 export * from './addresses/index.js';
 export * from './assert.js';
 export * from './backoff.js';

@@ -1,4 +1,4 @@
-/** Level 6 (see docs/architecture.md): best-effort messages between nodes, and the key changes and shards' messages that they carry. */
+/** Best-effort messages between nodes, and the key changes and shards' messages that they carry. */
 export {
   BusTopic,
   Interest,

@@ -3,7 +3,7 @@
  * (docs/decisions/0043-messages-between-clients.md). Every replica produces the same messages when it applies an entry,
  * and the leader sends them.
  *
- *   shardMessages       u32 shard | u64 term | u64 index | u32 ordinal | u8 1 for a repeat | messages (kv/encoding/messages.ts)
+ *   shardMessages       u32 shard | u64 term | u64 index | u32 ordinal | u8 1 for a repeat | messages (protocol/messages.ts)
  *   shardMessagesSync   a request: u8 1 if the receiver must first sync with the nodes that it sends messages to
  *                       | u64 receipt
  *   its reply           u32 how many clients got the message with that receipt
@@ -18,12 +18,8 @@
  */
 import { ByteReader, ByteWriter, type GroupId, type MonoMs, type NodeId, type Term } from '../base/index.js';
 import type { Replica } from '../group/index.js';
-import {
-  MESSAGE_BATCH_BYTES,
-  readReceipts,
-  SCRIPT_MESSAGES_BYTES_MAX,
-  type MessagePosition,
-} from '../kv/index.js';
+import { MESSAGE_BATCH_BYTES, readReceipts, type MessagePosition } from '../protocol/index.js';
+import { SCRIPT_MESSAGES_BYTES_MAX } from '../kv/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
 

@@ -1,6 +1,6 @@
 /**
- * Level 11: the command line. It parses flags, calls the cluster or an operation, and prints the result. `CliDeps`
- * lists its external dependencies.
+ * The command line. It parses flags, calls the cluster or an operation, and prints the result. `CliDeps` lists its
+ * external dependencies.
  */
 export { defaultEndpoints, runCommandLine } from './program.js';
 export type {

@@ -1,6 +1,6 @@
 /**
- * Level 7: the SDK. `connectWith` creates a client from ports (interfaces for the clock, timers and transport), and
- * src/sdk.ts supplies the real implementations. This directory contains no server code.
+ * The SDK. `connectWith` creates a client from ports (interfaces for the clock, timers and transport), and
+ * src/roots/sdk.ts supplies the real implementations. This directory contains no server code.
  */
 export {
   BulkClient,

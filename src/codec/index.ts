@@ -1,7 +1,4 @@
-/**
- * Level 2 in the import hierarchy (see docs/architecture.md): encodes values as bytes and decodes them. Each format has
- * a version byte.
- */
+/** Encodes values as bytes and decodes them. Each format has a version byte. */
 export * from './backup-records.js';
 export * from './configuration.js';
 export { MalformedFrame } from './malformed.js';

@@ -1,7 +1,4 @@
-/**
- * Level 6 (see docs/architecture.md): cluster-wide decisions, such as the initial state, which nodes hold which
- * replicas, and which replicas lead.
- */
+/** Cluster-wide decisions, such as the initial state, which nodes hold which replicas, and which replicas lead. */
 export { needsMemory, type SlotMigrationMemory } from './copy-memory.js';
 export { MemoryAllocator, PRESSURE_MS, type MemoryAllocatorDeps } from './memory-allocator.js';
 export { chargeBytesMax, hasSpareMemory, type NodeLimits } from './memory-shares.js';

@@ -13,7 +13,7 @@
  * copy (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
-import { SHARD_BYTES_MAX } from '../kv/index.js';
+import { SHARD_BYTES_MAX } from '../store/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
 /**

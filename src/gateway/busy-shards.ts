@@ -9,7 +9,8 @@
 import { ByteReader, ByteWriter, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import { BusTopic, type BusListener, type ClusterBus } from '../bus/index.js';
 import type { Replica } from '../group/index.js';
-import { putTransactionId, readTransactionId, transactionKeyOf, type TransactionId } from '../kv/index.js';
+import { putTransactionId, readTransactionId, type TransactionId } from '../protocol/index.js';
+import { transactionKeyOf } from '../kv/index.js';
 
 /** How long an announcement is valid. A node repeats its announcements several times in this period. */
 const ANNOUNCEMENT_MS = 1000;

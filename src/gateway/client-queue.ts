@@ -13,7 +13,7 @@ import type { ShardMap } from '../topology/index.js';
 import { divide, needsTransaction, type Indivisible, type Origin } from './fan-out/division.js';
 import { NEVER, type ShardView } from './shard-view.js';
 import { planOf, type Round } from './transactions/plans.js';
-import type { ConnectionTag } from '../kv/index.js';
+import type { ConnectionTag } from '../protocol/index.js';
 
 /**
  * What a queue's first held request is waiting for:

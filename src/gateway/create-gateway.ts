@@ -1,7 +1,7 @@
 /** Creates a node's gateway, and the parts that serve other nodes' gateways. */
 import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId, WallMs } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
-import { slicedReplyBytesMaxOf } from '../kv/index.js';
+import { slicedReplyBytesMaxOf } from '../protocol/index.js';
 import type { Entropy, Logger, PeerNetwork, Tracer } from '../ports/index.js';
 import { memoryPlan, type NodeSettings } from '../settings/index.js';
 import type { ClusterDirectory, Reachability } from '../topology/index.js';

@@ -14,7 +14,8 @@ import {
   type KeyPlacements,
   type Slot,
 } from '../base/index.js';
-import { KvError, Tag, type Arguments, type Command } from '../kv/index.js';
+import { KvError, Tag, type Arguments } from '../protocol/index.js';
+import type { Command } from '../kv/index.js';
 import { BlockedCommand, BlockedCommands, mayBlock, type BlockingDeps } from './blocking/blocked-command.js';
 import { divide, fixedResultOf, needsTransaction, type Piece } from './fan-out/division.js';
 import { JoinedResult } from './fan-out/joined-result.js';

@@ -1,6 +1,6 @@
 /**
- * Level 7 (see docs/architecture.md): owns each client request from `submit` to its result. The front ends import only
- * port.ts. This file adds the parts that a node is assembled from.
+ * Owns each client request from `submit` to its result. The front ends import only port.ts. This file adds the parts
+ * that a node is assembled from.
  */
 export * from './port.js';
 export { createGateway, type GatewayParts } from './create-gateway.js';

@@ -3,7 +3,8 @@
  * rest: ordering, routing, fan-out, transactions, blocking, retries, and requeueing undelivered pops.
  */
 import type { ClientMemory, GroupId, KeyPlacements, Slot } from '../base/index.js';
-import type { Arguments, Command } from '../kv/index.js';
+import type { Arguments } from '../protocol/index.js';
+import type { Command } from '../kv/index.js';
 import type { GatewayClient, Request } from './request.js';
 import type { ResultStreams } from './streams/result-streams.js';
 import type { ConnectionSessions } from './sessions/connection-sessions.js';

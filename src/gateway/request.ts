@@ -10,7 +10,8 @@ import {
   type Slot,
 } from '../base/index.js';
 import { CommandFlag } from '../group/index.js';
-import type { Arguments, Command, Script } from '../kv/index.js';
+import type { Arguments, Script } from '../protocol/index.js';
+import type { Command } from '../kv/index.js';
 import type { Span } from '../ports/index.js';
 import { ClientQueue } from './client-queue.js';
 import type { Atomicity } from './fan-out/division.js';
@@ -32,7 +33,7 @@ export const READS_IN_LOG = CommandFlag.readInLog;
  */
 export class Request {
   /**
-   * `bytes[start, end)` is the encoded request (kv/encoding/command-encoding.ts). The byte for the routing epoch in its
+   * `bytes[start, end)` is the encoded request (protocol/command-encoding.ts). The byte for the routing epoch in its
    * header belongs to the gateway, which overwrites it.
    */
   bytes: Uint8Array = EMPTY_BYTES;
@@ -155,7 +156,7 @@ export interface GatewayClient {
   /** If this is absent, a request whose keys are in several shards fails with `KvError.severalShards`. */
   readonly atomicity?: Atomicity | undefined;
   /**
-   * Receives a request's result (kv/encoding/result.ts). `bytes[start, end)` is valid only during the call. The result
+   * Receives a request's result (protocol/result.ts). `bytes[start, end)` is valid only during the call. The result
    * of a request with `mayBlock` may be empty. The client must then be disconnected without a reply.
    */
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;

@@ -7,7 +7,8 @@
  * applied. While a snapshot is being installed, no reader sees the old state.
  */
 import { EMPTY_BYTES, type ByteWriter, type Counter, type LogIndex, type Term } from '../base/index.js';
-import type { ChangeFeed, FeedResult, FeedPosition, Item } from '../kv/index.js';
+import type { ChangeFeed, FeedPosition, FeedResult } from '../kv/index.js';
+import type { Item } from '../store/index.js';
 import type { SnapshotSource } from '../ports/index.js';
 import type { Machine } from './machine.js';
 

@@ -1,6 +1,6 @@
 /** Defines how commands are passed to a replica: a command's flags, and the sink that receives its outcome. */
 import { ByteWriter, ERROR_REASONS, type Consistency, type ErrorReason, type NodeId } from '../base/index.js';
-import { putFailed, Tag } from '../kv/index.js';
+import { putFailed, Tag } from '../protocol/index.js';
 
 // ---- command flags ----------------------------------------------------------------------------------------------
 //

@@ -1,7 +1,4 @@
-/**
- * Level 4 (see docs/architecture.md): one replica of a Raft group. replica.ts drives the replica, and each other file
- * covers one concern.
- */
+/** One replica of a Raft group. replica.ts drives the replica, and each other file covers one concern. */
 export type { CheckpointLimits, CheckpointOutcome } from './snapshots/replica-checkpoints.js';
 export {
   ChangeSubscriptions,

@@ -20,16 +20,18 @@
 import { assert, copyBytes, keepCommand, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
   coordinatorOf,
-  Footprint,
   isBatch,
   isLockedResult,
   KvError,
-  LOCKED_KEY_NAME_BYTES_MAX,
-  LockTable,
   Op,
   PartFlag,
   partFlagsOf,
   Tag,
+} from '../protocol/index.js';
+import {
+  Footprint,
+  LOCKED_KEY_NAME_BYTES_MAX,
+  LockTable,
   type KeyHasher,
   type LockSet,
   type ShardTransactions,

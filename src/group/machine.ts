@@ -3,27 +3,22 @@
  * hashes and memory management.
  */
 import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term } from '../base/index.js';
+import type { Budget, ColdTier, EvictionPolicy, Evictor, Item, ItemRef } from '../store/index.js';
 import type {
-  Budget,
   ChangeFeed,
-  ColdTier,
   DatabaseStats,
-  EvictionPolicy,
-  Evictor,
-  Item,
-  ItemRef,
   KeySampler,
-  MessageListener,
+  ReadOnlyMode,
+  ReadStatus,
   RetentionCheck,
   Rule,
   SessionPops,
   ShardRules,
   ShardTransactions,
-  ValueLengths,
-  ReadOnlyMode,
   ShardWorkLimits,
-  ReadStatus,
+  ValueLengths,
 } from '../kv/index.js';
+import type { MessageListener } from '../protocol/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 
 export interface MachineStats {

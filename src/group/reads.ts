@@ -16,7 +16,8 @@ import {
   type Term,
   type WallMs,
 } from '../base/index.js';
-import { isLockedResult, releaseResult, type ReadStatus } from '../kv/index.js';
+import { isLockedResult, releaseResult } from '../protocol/index.js';
+import type { ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
 import {
   replyWithInternalError,

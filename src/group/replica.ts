@@ -24,7 +24,7 @@ import {
   type Term,
   type WallMs,
 } from '../base/index.js';
-import type { MessagePosition } from '../kv/index.js';
+import type { MessagePosition } from '../protocol/index.js';
 import type { Logger } from '../ports/index.js';
 import type {
   ChangeResult,

@@ -26,7 +26,7 @@ import {
   type ReplicaHost,
   CommandStages,
 } from '../group/index.js';
-import type { MessagePosition } from '../kv/index.js';
+import type { MessagePosition } from '../protocol/index.js';
 import type {
   Clock,
   Logger,

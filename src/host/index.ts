@@ -1,4 +1,4 @@
-/** Level 5 (see docs/architecture.md): the loop that drives all of a node's replicas. */
+/** The loop that drives all of a node's replicas. */
 export type { ReceiveStatus } from './snapshot-transfers.js';
 export { CLOCK_OFFSET_MAX_MS } from './clocks.js';
 export { CheckpointQueue, Host, type HostOptions } from './host.js';

@@ -1,13 +1,18 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
-import type { StreamOpener } from './encoding/result.js';
+import type { StreamOpener } from './result-source.js';
 import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
-import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
-import type { MessageListener } from './encoding/messages.js';
-import type { Budget } from './eviction/budget.js';
-import type { EvictionPolicy, Evictor } from './eviction/evictor.js';
+import type {
+  Budget,
+  ColdTier,
+  ColdTierDeps,
+  EvictionPolicy,
+  Evictor,
+  Item,
+  ItemRef,
+} from '../store/index.js';
+import type { MessageListener } from '../protocol/index.js';
 import type { ChangeFeed, FeedLimits } from './feed/feed.js';
-import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseStats } from './state/databases.js';
 import type { RetentionCheck } from './state/retained-values.js';
@@ -16,7 +21,6 @@ import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
 import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
-import type { ItemRef } from './table/table.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';

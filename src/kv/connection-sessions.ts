@@ -11,14 +11,17 @@ import { ALL_SLOTS, ByteReader, NO_SLOTS, type ByteWriter, type SlotRange } from
 import {
   ATTEMPT_MAX,
   CONNECTION_LIFETIME_MS,
+  KvError,
+  putError,
+  readKeysApart,
   SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
+  Tag,
   type ConnectionGrant,
   type ConnectionTag,
   type Fence,
   type ReceiptInfo,
-} from './encoding/connection-encoding.js';
-import { KvError, putError, readKeysApart, Tag } from './encoding/result.js';
+} from '../protocol/index.js';
 import { REJECTION, SESSION_AHEAD_MS_MAX, SESSION_SHARE_BYTES, Sessions, type Session } from './sessions.js';
 import { isStranded, type UnacknowledgedPops } from './state/unacknowledged-pops.js';
 

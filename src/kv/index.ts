@@ -1,11 +1,7 @@
-/**
- * Level 1 (see docs/architecture.md): one shard's state machine, and the binary encoding of its commands and results.
- */
+/** One shard's state machine: commands, state, transactions, sessions and rules. */
 export type { Kv, KvOptions, ReadStatus } from './api.js';
+export type { ResultSource, StreamOpener } from './result-source.js';
 export { createKv, DEFAULT_FEED } from './kv.js';
-export { SHARED_ARENAS } from './table/arenas.js';
-export { reclaimFreedMemory } from './table/compact-table.js';
-export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export {
   encodeAddLinks,
   encodeEvict,
@@ -20,7 +16,6 @@ export {
 export { EXPIRY_MS_MAX, KEY_TOO_LONG } from './commands/command-context.js';
 export * from './commands/command.js';
 export { encodeLoadPiece, encodeReadRange, encodeStagePiece } from './commands/copies.js';
-export { keepItem, readPiece, releaseKept } from './types/kept-collections.js';
 export { limitErrorOf, type ValueLengths } from './commands/growth.js';
 export { checkDatabase, int32At } from './commands/keys.js';
 export {
@@ -45,32 +40,8 @@ export {
 } from './commands/registry.js';
 export { encodePublishWith } from './commands/publishing.js';
 export * from './commands/validation.js';
-export { CR, FORMAT_BYTES, RespType } from './scripts/lua/codecs/resp-types.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
-export * from './encoding/arguments.js';
-export * from './encoding/command-encoding.js';
-export * from './encoding/slot-migration-encoding.js';
-export * from './encoding/result.js';
-export {
-  putMessage,
-  MESSAGE_BATCH_BYTES,
-  readMessage,
-  readReceipts,
-  type MessageListener,
-  type MessagePosition,
-} from './encoding/messages.js';
-export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
-export { HUGE_COLLECTION_BYTES } from './table/large-items.js';
-export {
-  chargeOf,
-  isLargestBudget,
-  ITEM_CHARGE_BYTES,
-  NO_BUDGET,
-  SHARD_BYTES_MAX,
-  type Budget,
-} from './eviction/budget.js';
-export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 export { encodePopRanges, readPopRanges } from './commands/pop-ranges.js';
 export {
   isStranded,
@@ -130,12 +101,6 @@ export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { encodeSetWorkLimits, type ShardWorkLimits } from './state/work-limits.js';
 export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/databases.js';
 export { SnapshotReader } from './state/snapshot.js';
-export { Item, STRING_TYPE } from './table/item.js';
-export { endMsOf } from './table/field-expiry.js';
-export { typeNameOf } from './types/value-types.js';
-export { bytesOnlyHeldBy } from './table/tree.js';
-export { SlicedEncoder } from './resp/sliced-encoder.js';
-export type { ItemRef } from './table/table.js';
 export {
   KEY_BYTES_SHOWN_MAX,
   KeySampler,
@@ -157,29 +122,11 @@ export {
   mayMoveValues,
   versionErrorOf,
 } from './requests/admission.js';
-export * from './resp/error-texts.js';
-export * from './resp/reply-writer.js';
-export { ResultEncoder } from './resp/reply-writer.js';
 export { CompiledScripts } from './scripts/compiled-scripts.js';
-export {
-  compileScript,
-  functionsOfLibrary,
-  INVALID_NAME,
-  LOAD_STEPS_MAX,
-  SCRIPT_FLAGS,
-  VALID_NAME,
-  type FunctionInfo,
-  isCompileLimit,
-  runScript,
-  SCRIPT_BYTES_MAX,
-  type CompiledScript,
-} from './scripts/lua/engine.js';
 export { scriptErrorOf, type ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
-export { BudgetExceededError, SLICE_STEPS, WORK_LIMITS, type Pausable } from './work-budget.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';
 export { NO_LINKS } from './state/key-links.js';
-export * from './encoding/transaction-encoding.js';
 export { encodeExportKey, encodeImportKey } from './commands/key-images.js';
 export {
   transactionKeyOf,
@@ -199,32 +146,9 @@ export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js
 export { LONG_REPLY_BYTES_MAX, SESSIONS_MAX } from './sessions.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
-export { REPLY_DEPTH_MAX as LUA_REPLY_DEPTH_MAX } from './scripts/lua/codecs/resp-writer.js';
-export { COMMAND_BYTES_MAX as LUA_COMMAND_BYTES_MAX } from './scripts/lua/libraries/redis.js';
-export { STRING_BYTES_MAX } from './scripts/lua/strings.js';
-export { ELEMENTS_MAX as TABLE_ELEMENTS_MAX, ENTRIES_MAX as TABLE_ENTRIES_MAX } from './scripts/lua/table.js';
-export { PATTERN_BYTES_MAX as LUA_PATTERN_BYTES_MAX } from './scripts/lua/text/matcher.js';
-export { DEPTH_MAX as LUA_DEPTH_MAX } from './scripts/lua/values.js';
-export {
-  STACK_SLOTS_MAX as LUA_STACK_SLOTS_MAX,
-  VALUES_MAX as LUA_VALUES_MAX,
-} from './scripts/lua/vm/machine.js';
 export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';
 export { linkOfDeclaredKeys, withKnownUser } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt, isLikeScript } from './transactions/transaction.js';
-export { passesHyperLogLogTest } from './types/hyperloglog.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
 export { CONNECTION_SESSIONS_MAX, USER_SESSIONS_MAX } from './connection-sessions.js';
-export {
-  ATTEMPT_MAX,
-  CONNECTION_LIFETIME_MS,
-  CONNECTION_WINDOW,
-  ConnectionTag,
-  hasTag,
-  readFenceResult,
-  SHAPE_AFTER_FAILURE,
-  SHAPE_TRY,
-  type ConnectionGrant,
-  type ReceiptInfo,
-} from './encoding/connection-encoding.js';

@@ -18,9 +18,8 @@ import {
   type Slot,
   type WallMs,
 } from '../base/index.js';
-import { chargeOfItem } from './eviction/budget.js';
+import { chargeOfItem, type Item, type StoredItem } from '../store/index.js';
 import { EventKind } from './feed/feed-events.js';
-import type { Item, StoredItem } from './table/item.js';
 
 export interface TimeStep<T> {
   /** The start of the step. It is a multiple of the step's length, so that the steps of all nodes line up. */

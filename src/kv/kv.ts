@@ -28,28 +28,41 @@ import {
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
 import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
-import type { ColdTier } from './cold/cold-tier.js';
-import type { Budget } from './eviction/budget.js';
-import { isWriteOp, Op } from './encoding/command-encoding.js';
+import {
+  createEvictor,
+  Digest,
+  endMsOf,
+  isDue,
+  Item,
+  PIECE_BYTES,
+  zeroFreedBuffers,
+  type Budget,
+  type ColdTier,
+  type EvictionPolicy,
+  type Evictor,
+  type ItemRef,
+} from '../store/index.js';
+import {
+  hasTag,
+  isWriteOp,
+  KvError,
+  Op,
+  releaseResult,
+  Tag,
+  type MessageListener,
+} from '../protocol/index.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
-import { Digest } from './table/hashing.js';
-import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
-import { Item } from './table/item.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
 import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
-import type { MessageListener } from './encoding/messages.js';
-import { KvError, releaseResult, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, keepSnapshotShapes, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
-import { endMsOf, isDue } from './table/field-expiry.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { SessionPops } from './state/unacknowledged-pops.js';
-import type { ItemRef } from './table/table.js';
 import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner } from './requests/request-runner.js';
 import { ResultStreamer } from './result-streamer.js';
@@ -57,15 +70,12 @@ import { encodeRuleCommand } from './requests/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
-import { SLICE_STEPS, stepsForBytes, WorkDebt } from './work-budget.js';
+import { SLICE_STEPS, stepsForBytes, WorkDebt } from '../compute/index.js';
 import { NO_LINKS } from './state/key-links.js';
 import { RequestClock } from './state/request-clock.js';
 import { watchRetainedValues, type RetentionCheck } from './state/retained-values.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
-import { zeroFreedBuffers } from './table/freed-buffers.js';
-import { PIECE_BYTES } from './table/large-items.js';
-import { hasTag } from './encoding/connection-encoding.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 

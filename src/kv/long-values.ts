@@ -5,9 +5,9 @@
  * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.
  */
 import type { ByteWriter } from '../base/index.js';
-import { RESULT_BYTES_MAX } from './encoding/result.js';
-import { PIECE_BYTES } from './table/large-items.js';
-import { stepsForBytes, type Pausable, type WorkBudget } from './work-budget.js';
+import { RESULT_BYTES_MAX } from '../protocol/index.js';
+import { PIECE_BYTES } from '../store/index.js';
+import { stepsForBytes, type Pausable, type WorkBudget } from '../compute/index.js';
 
 /**
  * A value above this size is long. A long stored value has its own buffer. So a view of it stays valid during a pause,

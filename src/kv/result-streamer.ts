@@ -6,10 +6,11 @@
  * Only the replica that serves a read has a streamer, so nothing here has to be deterministic.
  */
 import { ByteReader, ByteWriter, copyBytes } from '../base/index.js';
-import { isStringTag, skipHead, type ResultSource, type StreamOpener } from './encoding/result.js';
+import { isStringTag, skipHead } from '../protocol/index.js';
+import type { ResultSource, StreamOpener } from './result-source.js';
 import { shouldPauseAfter } from './long-values.js';
-import type { Forest } from './table/tree.js';
-import type { Pausable, WorkBudget } from './work-budget.js';
+import type { Forest } from '../store/index.js';
+import type { Pausable, WorkBudget } from '../compute/index.js';
 
 /** The limit on the bytes that a read writes. Their buffer may be twice as large. */
 export const BUFFERED_RESULT_BYTES_MAX = 1024 * 1024 * 1024;

@@ -26,17 +26,19 @@ import {
   writeU32,
   type ByteReader,
 } from '../base/index.js';
-import { putValue, SessionFieldsSlot, type SessionGrant } from './encoding/command-encoding.js';
 import {
   KvError,
   LONG_RESULT_BYTES,
   putError,
+  putValue,
   RESULT_BYTES_MAX,
+  SessionFieldsSlot,
   SLICED_RESULT_BYTES_MAX,
   Tag,
-} from './encoding/result.js';
+  type SessionGrant,
+} from '../protocol/index.js';
 import { UnacknowledgedPops } from './state/unacknowledged-pops.js';
-import { Digest } from './table/hashing.js';
+import { Digest } from '../store/index.js';
 
 /** Maximum number of sessions per shard, including expired sessions that haven't been dropped yet. */
 export const SESSIONS_MAX = 16_384;

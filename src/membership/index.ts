@@ -1,4 +1,4 @@
-/** Level 7 (see docs/architecture.md): a node's identity, its view of the cluster, and its calls to other nodes. */
+/** A node's identity, its view of the cluster, and its calls to other nodes. */
 export {
   STILL_STARTING,
   advertisedAddress,

@@ -16,7 +16,7 @@ import {
 } from '../base/index.js';
 import type { CommandSink, Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { Tag } from '../kv/index.js';
+import { Tag } from '../protocol/index.js';
 import {
   decodeMetaState,
   differencesBetween,

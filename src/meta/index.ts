@@ -1,6 +1,6 @@
 /**
- * Level 1 (see docs/architecture.md): the meta group's state machine. It is pure. state.ts defines the state, and
- * commands.ts defines the commands that change it.
+ * The meta group's state machine. It is pure. state.ts defines the state, and commands.ts defines the commands that
+ * change it.
  */
 export * from './commands.js';
 export * from './state.js';

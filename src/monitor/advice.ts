@@ -16,7 +16,8 @@ import {
   widestLink,
   type LinkedKeys,
 } from '../base/index.js';
-import { MEMORY_FACTORS, SHARD_BYTES_MAX, sumByPrefix, type PrefixCounts } from '../kv/index.js';
+import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../kv/index.js';
+import { SHARD_BYTES_MAX } from '../store/index.js';
 import { placementsOf, shardWithId, wantedReplicas, type MetaState } from '../meta/index.js';
 import type { Advice, AdviceResponse, LimitUsage, ShardUsage, UsageResponse } from '../ports/index.js';
 import {

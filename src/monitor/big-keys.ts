@@ -6,7 +6,8 @@
 import { copyBytes, decodeLatin1, type GroupId, type MonoMs } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { databaseOfCursor, Item, KEY_BYTES_SHOWN_MAX, typeNameOf } from '../kv/index.js';
+import { databaseOfCursor, KEY_BYTES_SHOWN_MAX } from '../kv/index.js';
+import { Item, typeNameOf } from '../store/index.js';
 import type { BigKey, Clock, Timers, TopKeysResponse } from '../ports/index.js';
 
 export const TOP_KEYS_MAX = 100;

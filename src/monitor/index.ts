@@ -1,3 +1,3 @@
-/** Level 10 (see docs/architecture.md): statistics, events and advice about a running cluster. */
+/** Statistics, events and advice about a running cluster. */
 export { createMonitoring, type MonitoringParts } from './create-monitoring.js';
 export { EventQueue } from './event-log.js';

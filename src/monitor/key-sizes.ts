@@ -4,7 +4,8 @@
  * So are huge collections, because a sample would miss one long queue among many small keys.
  */
 import type { Machine } from '../group/index.js';
-import { chargeOf, databaseOfCursor, firstCursorOf, HUGE_COLLECTION_BYTES, Item } from '../kv/index.js';
+import { chargeOf, HUGE_COLLECTION_BYTES, Item } from '../store/index.js';
+import { databaseOfCursor, firstCursorOf } from '../kv/index.js';
 
 /** Ends the sample early if keys are longer than this on average. */
 const BYTES_PER_KEY_MAX = 256;

@@ -15,7 +15,7 @@ import {
 import { chargeBytesMax, SPREAD_BYTES_RATIO, STEPS_PER_WINDOW, tooLargeBytes } from '../coordinator/index.js';
 import type { MachineMemory, Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { SHARD_BYTES_MAX } from '../kv/index.js';
+import { SHARD_BYTES_MAX } from '../store/index.js';
 import type { ClusterView } from '../membership/index.js';
 import { openSlotMigration, SHARDS_MAX } from '../meta/index.js';
 import type { LimitUsage } from '../ports/index.js';

@@ -1,6 +1,6 @@
 /**
- * Level 11 (see docs/architecture.md): one node. `createNode` builds it from settings and ports (interfaces for the
- * clock, timers, disk and network). The entry points in roots/ and the simulator call that function.
+ * One node. `createNode` builds it from settings and ports (interfaces for the clock, timers, disk and network). The
+ * entry points in roots/ and the simulator call that function.
  */
 export type { CreateNode, Node, CreateNodeOptions } from './api.js';
 export { createNode } from './create-node.js';

@@ -5,7 +5,7 @@
 import { QuorateError } from '../base/errors/index.js';
 import { NO_PLACEMENTS, SLOT_COUNT } from '../base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
-import { chargeOf, ITEM_CHARGE_BYTES } from '../kv/index.js';
+import { chargeOf, ITEM_CHARGE_BYTES } from '../store/index.js';
 import type { AdminClient } from './cluster.js';
 import { Claim, claimOptionsOf, Promoted, withBulk, type CopyOptions } from './copies/claim.js';
 import { entriesOf, reportTo } from './copies/file-entries.js';

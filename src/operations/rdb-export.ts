@@ -15,8 +15,8 @@ import {
   type CollectionType,
   type Element,
 } from '../base/index.js';
-import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../base/rdb/index.js';
-import { readPiece, STRING_TYPE, typeNameOf, type Item } from '../kv/index.js';
+import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../rdb/index.js';
+import { readPiece, STRING_TYPE, typeNameOf, type Item } from '../store/index.js';
 import { BackupWriter } from './backups/backup-writer.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import { BackupKey } from './backups/encryption.js';

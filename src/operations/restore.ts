@@ -4,7 +4,7 @@
  */
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../base/index.js';
-import { chargeOf } from '../kv/index.js';
+import { chargeOf } from '../store/index.js';
 import type { MetaBackup, RestoreState } from '../ports/index.js';
 import { isSettingName } from '../settings/flags/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';

@@ -1,6 +1,6 @@
 /**
- * Level 1 (see docs/architecture.md): interfaces to the outside world. This directory contains only types, constants
- * and tables. The implementations are in adapters/ and test/sim/.
+ * Interfaces to the outside world. This directory contains only types, constants and tables. The implementations are in
+ * adapters/ and test/sim/.
  */
 export * from './bytes-tools.js';
 export * from './cache-calls.js';

@@ -3,7 +3,8 @@
  * complete commands, so that both count the same commands.
  */
 import { Parsed, RespParser } from '../api/index.js';
-import { COMMANDS, findCommandIndex, hasWord, isWord, textOf, type Command } from '../kv/index.js';
+import { COMMANDS, findCommandIndex, type Command } from '../kv/index.js';
+import { hasWord, isWord, textOf } from '../protocol/index.js';
 import { clientIdAt, Kind, kindOf, loginOf, optionAt, REJECTED } from './commands.js';
 import { isClientReply } from './connection-state.js';
 import { bytesOf, contentOf, elementsOf, ERROR, errorFrame, writeCommand, type Words } from './frames.js';

@@ -1,6 +1,7 @@
 /** What the proxy knows about commands, and the queue of those that have no reply yet. */
 import { ByteWriter } from '../base/index.js';
-import { COMMANDS, isWord, type Arguments } from '../kv/index.js';
+import { COMMANDS } from '../kv/index.js';
+import { isWord, type Arguments } from '../protocol/index.js';
 import { shrink, trim, type Words } from './frames.js';
 
 export const Kind = {

@@ -1,6 +1,6 @@
 /** Finds the boundaries of RESP frames (replies and push messages), and reads and writes the few that the proxy needs. */
 import { copyBytes, decodeLatin1, type ByteWriter } from '../base/index.js';
-import { writeArray, writeBulkBytes } from '../kv/index.js';
+import { writeArray, writeBulkBytes } from '../protocol/index.js';
 import { COPIED_WRITE_BYTES, type ByteStream } from '../ports/index.js';
 
 export const ERROR = 45;

@@ -11,7 +11,7 @@
  * - A pop isn't acknowledged on any link until its reply has reached the application.
  */
 import { Backoff, ByteWriter, type Counter } from '../base/index.js';
-import { writeBulkBytes } from '../kv/index.js';
+import { writeBulkBytes } from '../protocol/index.js';
 import type { CancelTimer } from '../ports/index.js';
 import { CommandQueue, isSameLogin, Kind, optionAt } from './commands.js';
 import { ConnectionState, type StateListener } from './connection-state.js';

@@ -1,13 +1,8 @@
 /** Creates the components that load, check, repair and remove a cluster member's replicas. */
 import { JANITOR_HELP, type VersionRange } from '../base/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
-import {
-  reclaimFreedMemory,
-  type createKv,
-  type ScriptRunner,
-  type StreamOpener,
-  type KeyObservers,
-} from '../kv/index.js';
+import { reclaimFreedMemory } from '../store/index.js';
+import type { createKv, KeyObservers, ScriptRunner, StreamOpener } from '../kv/index.js';
 import {
   logLostHistory,
   type CallHandlers,

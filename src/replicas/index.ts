@@ -1,4 +1,4 @@
-/** Level 8 (see docs/architecture.md): creates, checks, repairs and removes this node's replicas. */
+/** Creates, checks, repairs and removes this node's replicas. */
 export { createReplicas, type ReplicaOptions, type ReplicaParts } from './create-replicas.js';
 export { asMembers } from './lifecycle.js';
 export { partsOfCharge, type Memory } from './memory.js';

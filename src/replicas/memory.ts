@@ -27,7 +27,8 @@ import {
 } from '../coordinator/index.js';
 import { NO_REPLY, CommandFlag, type Replica, type Machine, type MachineMemory } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { encodeSetBudget, type EvictionPolicy, type Rule } from '../kv/index.js';
+import { encodeSetBudget, type Rule } from '../kv/index.js';
+import type { EvictionPolicy } from '../store/index.js';
 import {
   isRetired,
   openSlotMigration,

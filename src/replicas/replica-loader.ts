@@ -9,16 +9,10 @@ import {
 } from '../base/index.js';
 import type { Halt, Machine, Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import {
-  APPLY_VALUE_BYTES_MAX,
-  putFailed,
-  SHARED_ARENAS,
-  SLICE_STEPS,
-  type ColdTierDeps,
-  type Kv,
-  type KvOptions,
-  type FeedLimits,
-} from '../kv/index.js';
+import { APPLY_VALUE_BYTES_MAX, putFailed } from '../protocol/index.js';
+import { SHARED_ARENAS, type ColdTierDeps } from '../store/index.js';
+import { SLICE_STEPS } from '../compute/index.js';
+import type { FeedLimits, Kv, KvOptions } from '../kv/index.js';
 import { isRetired, MetaMachine, type MetaState } from '../meta/index.js';
 import { feedBytesMax, memoryPlan, tailBytesMax, type NodeSettings } from '../settings/index.js';
 import {

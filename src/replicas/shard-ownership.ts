@@ -7,7 +7,7 @@
 import { ByteWriter, type MapVersion, type MonoMs } from '../base/index.js';
 import { CommandFlag, type CommandSink, type Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { encodeDropOrphans, encodeSetOwnership } from '../kv/index.js';
+import { encodeDropOrphans, encodeSetOwnership } from '../protocol/index.js';
 import { ownershipOf } from '../meta/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { ClusterView } from '../membership/index.js';

@@ -21,7 +21,8 @@ import {
 } from '../base/index.js';
 import type { CommandSink, Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { encodeMark, Tag } from '../kv/index.js';
+import { encodeMark } from '../kv/index.js';
+import { Tag } from '../protocol/index.js';
 import type {
   AuditRequest,
   AuditResponse,

@@ -1,4 +1,4 @@
-/** Node settings and cluster settings. Level 1 in the module hierarchy (see docs/architecture.md). */
+/** Node settings and cluster settings. */
 export * from './schema.js';
 export {
   addressSchema,

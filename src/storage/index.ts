@@ -1,7 +1,4 @@
-/**
- * Level 3 (see docs/architecture.md): the Raft logs of all groups, and checkpoint files. See docs/internals/formats.md
- * for the on-disk formats.
- */
+/** The Raft logs of all groups, and checkpoint files. See docs/internals/formats.md for the on-disk formats. */
 export type * from './api.js';
 export { openCheckpoints, SNAPSHOTS_FAILED_HELP } from './checkpoints/checkpoints.js';
 export { BufferedColdStore } from './buffered-cold-store.js';

@@ -1,4 +1,4 @@
-/** Level 1: slots, the shard map, placement, leader hints. Pure functions and values. */
+/** Slots, the shard map, placement, leader hints. Pure functions and values. */
 export {
   planFirstPlacement,
   planLeaders,

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { createNodes, untilReady, type Sandbox } from '../../chaos/processes/process-cluster.js';
 import { Prng } from '../../src/base/index.js';
-import { RESULT_BYTES_MAX } from '../../src/kv/index.js';
+import { RESULT_BYTES_MAX } from '../../src/protocol/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX } from '../support/drain-workload.js';
 import { RawClient, type Command } from './raw-client.js';
 

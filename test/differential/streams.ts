@@ -3,6 +3,7 @@ import fc from 'fast-check';
 
 import { ByteWriter } from '../../src/base/index.js';
 import * as kv from '../../src/kv/index.js';
+import * as protocol from '../../src/protocol/index.js';
 import { FUTURE_KEY, LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
 import { ANY_WORD, KEYS, LIBRARIES } from './redis-syntax.js';
@@ -103,8 +104,8 @@ export function commandListsOf(
 /** The positions that the command treats as keys. Any word can be there, such as `WEIGHTS` in `ZINTER 2 a WEIGHTS`. */
 function keyPositionsOf(words: Command): Set<number> {
   const w = new ByteWriter();
-  for (const word of words) kv.putValue(w, Buffer.from(word, 'latin1'));
-  const args = kv.argumentsFrom(new kv.EncodedArguments().read(w.buffer, 0, w.length), 1);
+  for (const word of words) protocol.putValue(w, Buffer.from(word, 'latin1'));
+  const args = protocol.argumentsFrom(new protocol.EncodedArguments().read(w.buffer, 0, w.length), 1);
   const positions = new Set<number>();
   for (const spec of kv.COMMANDS[kv.findCommandIndex(args)]?.resolve(args).keys ?? [])
     for (let at = kv.firstKeyAt(spec, args); at <= kv.lastKeyAt(spec, args); at += spec.step)

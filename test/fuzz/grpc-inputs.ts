@@ -1,5 +1,5 @@
 /** Inputs for the gRPC port, based on calls from the SDK, a generic gRPC client and the CLI. */
-import { connect, type CacheClient } from '../../src/sdk.js';
+import { connect, type CacheClient } from '../../src/roots/sdk.js';
 import { GrpcClient, reflectedServices } from '../support/clients/grpc-client.js';
 import type { FuzzedCluster } from './cluster.js';
 import { callsIn, drawCalls } from './grpc-calls.js';

@@ -12,7 +12,7 @@ import { must, type Prng } from '../../src/base/index.js';
 import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/codec/index.js';
 import { ForwardKind } from '../../src/codec/peer/forward-frame.js';
 import { PIECE_HEADER_BYTES, putPiece } from '../../src/codec/peer/framing.js';
-import { connect } from '../../src/sdk.js';
+import { connect } from '../../src/roots/sdk.js';
 import { decodeSecretFile } from '../../src/storage/secret-file.js';
 import { until, type ServerNode } from '../../chaos/processes/process-cluster.js';
 import { authenticatorOf } from '../unit/adapters/node-auth/authenticators.js';

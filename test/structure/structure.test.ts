@@ -30,7 +30,8 @@ const RULES: Readonly<Record<string, Rule>> = {
     about: 'a directory imports only lower levels, through their index, without cycles',
     breaking: {
       'higher-level': ['lower-levels-only-raft', 'sees-only-raft'],
-      'same-level': ['lower-levels-only-kv', 'sees-only-kv'],
+      'same-level': ['lower-levels-only-store', 'sees-only-store'],
+      'shard-parts-mixed': ['sees-only-lua', 'sees-only-protocol', 'sees-only-proxy'],
       circle: ['no-circle'],
       'type-of-higher-level': ['lower-levels-only-base'],
       'adapter-inside': ['adapters-from-roots'],

@@ -23,7 +23,7 @@ import {
   type TransactionCoordinatorDeps,
 } from '../../src/gateway/transactions/coordinator.js';
 import { planOf } from '../../src/gateway/transactions/plans.js';
-import { isSliced, isWriteOp } from '../../src/kv/index.js';
+import { isSliced, isWriteOp } from '../../src/protocol/index.js';
 import type { Clock, Timers } from '../../src/ports/index.js';
 import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
 

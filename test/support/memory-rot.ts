@@ -1,6 +1,6 @@
 /** Simulates memory corruption by changing a table's internal bytes directly. */
 import { assert, encodeUtf8 } from '../../src/base/index.js';
-import { Item } from '../../src/kv/table/item.js';
+import { Item } from '../../src/store/table/item.js';
 import type { Kv } from '../../src/kv/index.js';
 import type { ShardState } from '../../src/kv/state/shard-state.js';
 

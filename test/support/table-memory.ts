@@ -1,9 +1,9 @@
-/** Controls the memory that all tables in a worker share (src/kv/table/arenas.ts). */
+/** Controls the memory that all tables in a worker share (src/store/table/arenas.ts). */
 import { afterAll, beforeAll } from 'vitest';
 
-import { FramePool, FrameSlot, SHARED_ARENAS, SHARED_FRAMES } from '../../src/kv/table/arenas.js';
-import { reclaimFreedMemory } from '../../src/kv/table/compact-table.js';
-import { Segment } from '../../src/kv/table/segment-store.js';
+import { FramePool, FrameSlot, SHARED_ARENAS, SHARED_FRAMES } from '../../src/store/table/arenas.js';
+import { reclaimFreedMemory } from '../../src/store/table/compact-table.js';
+import { Segment } from '../../src/store/table/segment-store.js';
 
 /**
  * Makes a table's `memoryBytes` independent of earlier tests. A table that reuses a 64 KiB slot normally reports the

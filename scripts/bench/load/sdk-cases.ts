@@ -5,7 +5,7 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 
-import type { CacheClient, ConnectOptions } from '../../../src/sdk.js';
+import type { CacheClient, ConnectOptions } from '../../../src/roots/sdk.js';
 import type { Figure } from '../results/samples.js';
 import { median } from '../results/statistics.js';
 import { readConfig } from './meter.js';

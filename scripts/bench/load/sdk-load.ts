@@ -2,7 +2,7 @@
  * SDK load in a separate process: `clients` workers share one SDK client, each with `pipeline` operations in flight.
  * Each operation is randomly a read or a write. The same load can run through ioredis for comparison.
  */
-import type { CacheClient as SdkClient } from '../../../src/sdk.js';
+import type { CacheClient as SdkClient } from '../../../src/roots/sdk.js';
 import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { Random, keyName } from './random.js';

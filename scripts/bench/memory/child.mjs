@@ -7,9 +7,9 @@ import { readFileSync } from 'node:fs';
 import { PerformanceObserver } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { CompactTable } from '../../../dist/src/kv/table/compact-table.js';
-import { Item } from '../../../dist/src/kv/table/item.js';
-import { KeyHasher } from '../../../dist/src/kv/table/hashing.js';
+import { CompactTable } from '../../../dist/src/store/table/compact-table.js';
+import { Item } from '../../../dist/src/store/table/item.js';
+import { KeyHasher } from '../../../dist/src/store/table/hashing.js';
 
 // Copied from cases.ts, which this process must not load.
 const KEY_BYTES = 16;

@@ -5,7 +5,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { appendCommand, beginEntry, ByteWriter, finishEntry } from '../../../dist/src/base/index.js';
-import { beginCall, commandNamed, createKv, NO_FEED, putValue } from '../../../dist/src/kv/index.js';
+import { commandNamed, createKv, NO_FEED } from '../../../dist/src/kv/index.js';
+import { beginCall, putValue } from '../../../dist/src/protocol/index.js';
 
 const ENTRY_COMMANDS = 100;
 const WARM_UP_COUNT = 30_000;

@@ -44,7 +44,7 @@ const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
   [/@grpc|\/src\/(api\/(resp|grpc)|adapters\/grpc|codec\/cache)\//, 'parse'],
   [/\/src\/(api|topology|codec\/peer\/forward)/, 'route'],
   [/\/src\/group\/(writes|reads\/read-(queue|index))/, 'batch'],
-  [/\/src\/(group\/(entry-applier|reads)|kv\/(?!encoding))/, 'apply'],
+  [/\/src\/(group\/(entry-applier|reads)|(kv|store|lua|compute|protocol\/resp)\/)/, 'apply'],
   [/\/src\/(raft|codec\/peer|adapters\/tcp|host|group)\//, 'replicate'],
 ];
 

@@ -10,7 +10,7 @@ import path from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 
 import { ByteWriter } from '../../../src/base/index.js';
-import { putLength, STRING_TYPE, writeCrc64 } from '../../../src/base/rdb/index.js';
+import { putLength, STRING_TYPE, writeCrc64 } from '../../../src/rdb/index.js';
 import { numberOption, print, type BenchContext } from '../bench-context.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';
 

@@ -79,7 +79,7 @@ export class ChangingCluster {
 
   /** Connects the built SDK to all current nodes. */
   async connect(): Promise<SdkClient> {
-    const sdk = (await import(pathToFileURL(path.resolve('dist/src/sdk.js')).href)) as {
+    const sdk = (await import(pathToFileURL(path.resolve('dist/src/roots/sdk.js')).href)) as {
       connect(options: { endpoints: readonly string[] }): Promise<SdkClient>;
     };
     return sdk.connect({ endpoints: this.nodes.map(({ grpc }) => grpc) });

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Browser, Page } from 'playwright-core';
 
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { openBrowser } from '../../../test/support/clients/browser.js';
 import { createNodes, isReady, Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
 import { ShopLoad } from './shop-load.js';

@@ -1,7 +1,8 @@
 /**
  * Runs backup and restore commands on a local replica. They bypass the gateway, which rejects clients during a restore.
  */
-import { encodeRouteStatus, Tag } from '../../kv/index.js';
+import { encodeRouteStatus } from '../../kv/index.js';
+import { Tag } from '../../protocol/index.js';
 import { ByteReader, ByteWriter, Consistency, reasonFromNumber, type ErrorReason } from '../../base/index.js';
 import { readFlags, type CommandSink, type Replica } from '../../group/index.js';
 import type { ControlFailure, Timers } from '../../ports/index.js';

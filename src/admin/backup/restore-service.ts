@@ -20,11 +20,6 @@ import {
   beginCall,
   beginNestedCommands,
   beginTransaction,
-  commandNamed,
-  encodeLoadPiece,
-  encodeSkipVersions,
-  encodeStagePiece,
-  EXPIRY_MS_MAX,
   finishTransaction,
   HeaderFlag,
   KvError,
@@ -34,6 +29,13 @@ import {
   putWord,
   Tag,
   TRANSACTION_COMMANDS_MAX,
+} from '../../protocol/index.js';
+import {
+  commandNamed,
+  encodeLoadPiece,
+  encodeSkipVersions,
+  encodeStagePiece,
+  EXPIRY_MS_MAX,
 } from '../../kv/index.js';
 import { SETTING_VALUE_MAX, USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
 import type { Clock, ControlFailure, ControlMethods, RestoreState, Timers } from '../../ports/index.js';

@@ -27,13 +27,13 @@ import {
 import {
   ARRAY_HEAD_BYTES,
   beginCall,
-  commandNamed,
   KEY_BYTES_MAX,
   KvError,
   putValue,
   skipResult,
   Tag,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { commandNamed } from '../../kv/index.js';
 import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
 import { askedMsOf, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import { BATCH_OPERATIONS_MAX } from './limits.js';

@@ -12,7 +12,8 @@ import {
   type GatewayClient,
   type Pop,
 } from '../../gateway/port.js';
-import { putFailed, Tag, type Arguments, type Command } from '../../kv/index.js';
+import { putFailed, Tag, type Arguments } from '../../protocol/index.js';
+import type { Command } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers, WriteListener } from '../../ports/index.js';
 import type { OperationGuard } from './operation-guard.js';
 import { STOPPING, type Rejection } from './operation.js';

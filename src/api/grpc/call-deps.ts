@@ -4,7 +4,7 @@ import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
 import type { CommandGateway, Request } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
-import type { SessionFieldsSlot } from '../../kv/index.js';
+import type { SessionFieldsSlot } from '../../protocol/index.js';
 import type { Clock, Tracer } from '../../ports/index.js';
 import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore } from '../script-store.js';

@@ -34,10 +34,8 @@ import { ACROSS_SHARDS, READS_IN_LOG } from '../../gateway/port.js';
 import {
   allowSlices,
   argumentsFrom,
-  COMMANDS,
   encodeCall,
   EncodedArguments,
-  findCommandIndex,
   KvError,
   kvErrorText,
   parseDigits,
@@ -45,9 +43,13 @@ import {
   putValue,
   readErrorText,
   Tag,
+  type Arguments,
+} from '../../protocol/index.js';
+import {
+  COMMANDS,
+  findCommandIndex,
   validateCommand,
   validateData,
-  type Arguments,
   type Command,
   type CommandCaller,
   type CommandError,
@@ -334,7 +336,7 @@ export class CommandCall implements CallCounts, CommandCaller {
     else this.putError(w, error);
   }
 
-  /** Converts the result at the reader (kv/encoding/result.ts) to the fields of a `Reply`. */
+  /** Converts the result at the reader (protocol/result.ts) to the fields of a `Reply`. */
   putReply(w: WireWriter, r: ByteReader): void {
     const tag = r.u8();
     switch (tag) {

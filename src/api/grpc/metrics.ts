@@ -1,7 +1,7 @@
 /** The gRPC front end's metrics, which are those common to all front ends plus the number of pending operations. */
 import { OVERLOADED_HELP, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import { Outcome, outcomeOf } from '../../kv/index.js';
+import { Outcome, outcomeOf } from '../../protocol/index.js';
 import { FrontEndMetrics, type CacheUse } from '../front-end-metrics.js';
 import { COMMAND_ERRORS } from './operation-outcome.js';
 

@@ -12,15 +12,8 @@ import {
   type MonoMs,
 } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import {
-  commandNamed,
-  DATABASE_COUNT,
-  EncodedArguments,
-  Verdict,
-  type Arguments,
-  type Command,
-  type KeySpec,
-} from '../../kv/index.js';
+import { commandNamed, Verdict, type Command, type KeySpec } from '../../kv/index.js';
+import { DATABASE_COUNT, EncodedArguments, type Arguments } from '../../protocol/index.js';
 import { noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
 import type { CallerOutput } from '../../ports/index.js';
 import { invalid, type KeyOperation, type Rejection } from './operation.js';

@@ -16,7 +16,7 @@ import {
   type PipelineResponseWriter,
 } from '../../codec/cache/index.js';
 import type { ClusterDirectory } from '../../topology/index.js';
-import { KvError, readErrorText, Tag } from '../../kv/index.js';
+import { KvError, readErrorText, Tag } from '../../protocol/index.js';
 import type { CacheFailure } from '../../ports/index.js';
 import { invalid, ResultFlag, type Rejection } from './operation.js';
 
@@ -173,7 +173,7 @@ const TTL_OF_ABSENT = -2;
 export class UnexpectedResult extends Error {}
 
 /**
- * Decodes an operation's outcome from the state machine's result (kv/encoding/result.ts). All of a server's calls share
+ * Decodes an operation's outcome from the state machine's result (protocol/result.ts). All of a server's calls share
  * one instance, which holds the most recently decoded outcome. A key's value isn't copied: the outcome points into the
  * result's bytes.
  */

@@ -16,8 +16,6 @@ import {
 import { readFlags } from '../../group/index.js';
 import {
   beginCall,
-  commandNamed,
-  EXPIRY_MS_MAX,
   hasSession,
   HeaderFlag,
   KEY_BYTES_MAX,
@@ -25,9 +23,9 @@ import {
   putSessionFields,
   putValue,
   putWord,
-  type Command,
   type SessionFieldsSlot,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { commandNamed, EXPIRY_MS_MAX, type Command } from '../../kv/index.js';
 import { SESSION_LIFETIME_MS } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 

@@ -47,13 +47,13 @@ import {
 } from '../../gateway/port.js';
 import {
   beginCommand,
-  encodeAcknowledge,
   hasSession,
   HeaderFlag,
   heldBytesOf,
   Op,
   putSessionFields,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { encodeAcknowledge } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
   PENDING_COMMANDS_MAX,

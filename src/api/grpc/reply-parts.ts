@@ -8,7 +8,7 @@ import type { ByteReader } from '../../base/index.js';
 import { WireWriter } from '../../base/protobuf/index.js';
 import { ReplyListTag, ReplyTag } from '../../codec/cache/index.js';
 import type { ResultStream } from '../../gateway/port.js';
-import { ResultWalk, resultsIn, Tag } from '../../kv/index.js';
+import { resultsIn, ResultWalk, Tag } from '../../protocol/index.js';
 import type { CommandCall } from './command-call.js';
 import { UnexpectedResult } from './operation-outcome.js';
 import { open, putFlatScriptReply, putSize } from './script-reply.js';

@@ -7,7 +7,7 @@
  * because it may be the only copy. Instead, the gateway delays further writes while `hasRoomForWrite` is false.
  */
 import type { ClientMemory } from '../../base/index.js';
-import { hasSession, isWriteOp } from '../../kv/index.js';
+import { hasSession, isWriteOp } from '../../protocol/index.js';
 import type { CallerOutput } from '../../ports/index.js';
 import { MESSAGE_MARGIN_BYTES, type GrpcLimits } from './call-deps.js';
 import type { Rejection } from './operation.js';

@@ -8,7 +8,8 @@ import {
   ReplyMapTag,
   ReplyTag,
 } from '../../codec/cache/index.js';
-import { CR, FORMAT_BYTES, parseDigits, RespType } from '../../kv/index.js';
+import { CR, FORMAT_BYTES, RespType } from '../../lua/index.js';
+import { parseDigits } from '../../protocol/index.js';
 
 /** An integer with at most this many digits is exact as a double. */
 export const EXACT_DIGITS_MAX = 15;

@@ -15,7 +15,7 @@ import {
   type SessionGrants,
 } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../topology/index.js';
-import { SessionFieldsSlot } from '../../kv/index.js';
+import { SessionFieldsSlot } from '../../protocol/index.js';
 import type {
   CacheFailure,
   CacheHandler,

@@ -21,7 +21,7 @@ import {
   type KeyRequest,
   type RequestHeader,
 } from '../../codec/cache/index.js';
-import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
+import { hasSession, HeaderFlag, putSessionFields } from '../../protocol/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span, WriteListener } from '../../ports/index.js';
 import { ACROSS_SHARDS, ClientQueue, type GatewayClient, type Pop } from '../../gateway/port.js';
 import { BlockingCall, deliveryOf, type BlockingCallOwner } from './blocking-call.js';

@@ -29,10 +29,10 @@ import {
   decodeChanges,
   encodeChanges,
   EventKind,
-  Tag,
   type Changes,
   type ChangesFilter,
 } from '../../kv/index.js';
+import { Tag } from '../../protocol/index.js';
 import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { CallDeps } from './call-deps.js';
 import { WATCH_FILTER_BYTES_MAX, WATCHES_MAX } from './limits.js';

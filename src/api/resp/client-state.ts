@@ -4,7 +4,7 @@
  */
 import { DEFAULT_USER, type Principal } from '../../access/index.js';
 import type { GroupId, MonoMs, NodeId } from '../../base/index.js';
-import type { RespVersion } from '../../kv/index.js';
+import type { RespVersion } from '../../protocol/index.js';
 import type { ClientSubscriptions, PushReceiver } from './pubsub/subscriptions.js';
 import type { TrackingClient } from './pubsub/tracking-client.js';
 import { ClientTransaction } from './transactions/client-transaction.js';

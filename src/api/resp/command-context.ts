@@ -18,11 +18,9 @@ import {
   writeErrorBytes,
   writeSimple,
   type Arguments,
-  type Command,
-  type CommandDocs,
-  type RequestClock,
   type Script,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import type { Command, CommandDocs, RequestClock } from '../../kv/index.js';
 import type { Clock, Entropy } from '../../ports/index.js';
 import type { CommandGateway, ConnectionSession } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
@@ -149,7 +147,7 @@ export interface CommandContext {
   /**
    * Defers the reply, which will come from something other than a shard. `start` is called once all of this
    * connection's earlier writes have finished. If there are none (see `hasPendingWrites`), it is called immediately.
-   * `start` must call `reply` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to
+   * `start` must call `reply` with a result (protocol/result.ts), or with empty bytes for no reply. Replies to
    * later commands wait until then.
    */
   replyLater(start: (reply: (result: Uint8Array) => void) => void): void;

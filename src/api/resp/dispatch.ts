@@ -6,11 +6,13 @@ import {
   encodeCall,
   isWord,
   LimitError,
-  notServedText,
   Outcome,
-  validateData,
   writeInt,
   type Arguments,
+} from '../../protocol/index.js';
+import {
+  notServedText,
+  validateData,
   type Command,
   type CommandDefinition,
   type Join,

@@ -10,7 +10,8 @@
  * `forward` listener.
  */
 import { slotOfKey, UNPLACED, type GroupId, type MonoMs, type NodeId, type Slot } from '../../base/index.js';
-import { firstKeyAt, lastKeyAt, type Arguments, type Command } from '../../kv/index.js';
+import { firstKeyAt, lastKeyAt, type Command } from '../../kv/index.js';
+import type { Arguments } from '../../protocol/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
 import {
   SEVERAL_SLOTS,

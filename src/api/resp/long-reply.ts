@@ -1,7 +1,7 @@
 /** A reply that is encoded a slice at a time, as its client reads it (docs/decisions/0133-streamed-replies.md). */
 import type { ByteWriter } from '../../base/index.js';
 import type { ResultStream } from '../../gateway/port.js';
-import { SlicedEncoder, type Outcome, type RespVersion, type ResultEncoder } from '../../kv/index.js';
+import { SlicedEncoder, type Outcome, type RespVersion, type ResultEncoder } from '../../protocol/index.js';
 
 /** `waiting` means that the next slice hasn't arrived, and `failed` that it never will. */
 export type LongReplyState = 'ready' | 'waiting' | 'failed';

@@ -17,7 +17,8 @@ import {
   type ConnectionSession,
   type Request,
 } from '../../gateway/port.js';
-import { CONNECTION_WINDOW, isWriteOp, Outcome, Tag, type Command } from '../../kv/index.js';
+import { CONNECTION_WINDOW, isWriteOp, Outcome, Tag } from '../../protocol/index.js';
+import type { Command } from '../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 
 /** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for receipts. */

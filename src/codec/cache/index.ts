@@ -1,7 +1,6 @@
 /**
- * Level 2 in the import hierarchy (see docs/architecture.md): the public protocol (proto/quorate/v1/cache.proto). This
- * is a separate entry point into `codec` for the SDK, which must not load server code. It imports only `base`, and
- * `codec/index.ts` doesn't import it.
+ * The public protocol (proto/quorate/v1/cache.proto). This is a separate entry point into `codec` for the SDK, which
+ * must not load server code. It imports only `base`, and `codec/index.ts` doesn't import it.
  */
 export { Consistency } from '../../base/index.js';
 export { MalformedMessage } from '../../base/protobuf/index.js';

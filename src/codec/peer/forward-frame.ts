@@ -519,7 +519,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
 //                    | u64 queue bytes | u64 orphaned bytes | u64 evictable bytes | u8 isUnderPressure)…
-//   access stats  u32 group | u32 count | u32 word…                        from a leader (kv/eviction/evictor.ts)
+//   access stats  u32 group | u32 count | u32 word…                        from a leader (store/eviction/evictor.ts)
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
 //   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)

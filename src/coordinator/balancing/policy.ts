@@ -15,7 +15,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { SHARD_BYTES_MAX } from '../../kv/index.js';
+import { SHARD_BYTES_MAX } from '../../store/index.js';
 import {
   holdsOf,
   isHoldExpired,

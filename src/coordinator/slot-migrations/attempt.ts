@@ -39,8 +39,8 @@ import {
   encodeSeal,
   encodeSetOwnership,
   forEachRecord,
+  KeyCounts,
   LIST_COPY_END,
-  NO_LINKS,
   readBatch,
   readOwnershipStatus,
   readReceipt,
@@ -48,10 +48,10 @@ import {
   RECORD_LENGTH_BYTES,
   RecordKind,
   Tag,
-  KeyCounts,
   type Batch,
   type Summary,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { NO_LINKS } from '../../kv/index.js';
 import {
   openSlotMigration,
   ownershipOf,

@@ -6,7 +6,7 @@
  * several large batches at a time.
  */
 import { Trend, type MonoMs } from '../../base/index.js';
-import { SHARD_BYTES_MAX } from '../../kv/index.js';
+import { SHARD_BYTES_MAX } from '../../store/index.js';
 
 export interface RoundPace {
   /** The size of the newly copied keys in one batch. */

@@ -13,7 +13,7 @@ import {
   type GroupId,
   type MonoMs,
 } from '../../base/index.js';
-import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
+import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../protocol/index.js';
 import {
   encodeSlotMigrationStep,
   encodePlanAction,

@@ -33,12 +33,9 @@ import {
 import {
   ArgumentError,
   beginCall,
-  beginReadiness,
   CALL_HEAD_BYTES,
-  commandOfCall,
   databaseOf,
   EncodedArguments,
-  encodeForKey,
   isSliced,
   keepResult,
   KvError,
@@ -51,9 +48,8 @@ import {
   slicedLike,
   Tag,
   type Arguments,
-  type Command,
-  type Wait,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { beginReadiness, commandOfCall, encodeForKey, type Command, type Wait } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { BlockingRequest, ClientQueue } from '../client-queue.js';

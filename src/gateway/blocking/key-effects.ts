@@ -6,19 +6,15 @@ import { ByteReader, EMPTY_BYTES, ShortBytesError } from '../../base/index.js';
 import {
   databaseOf,
   EncodedArguments,
-  firstKeyAt,
   forEachNested,
   keyCountOfScriptAt,
-  lastKeyAt,
   Op,
   partAt,
-  readCall,
   readKey,
   readOp,
   readValue,
-  type Command,
-  type KeySpec,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { firstKeyAt, lastKeyAt, readCall, type Command, type KeySpec } from '../../kv/index.js';
 
 /** Bit flags. A script's declared keys have both `adds` and `removes`. */
 export const Effect = {

@@ -24,17 +24,13 @@ import {
 import { readFlags, type CommandSink, type FeedReader, type Replica } from '../../group/index.js';
 import {
   beginReadiness,
-  EncodedArguments,
   EventKind,
   FEED_START,
   FeedEvents,
-  putDatabase,
-  putValue,
   READINESS_STEP,
-  Tag,
-  textOf,
   type FeedPosition,
 } from '../../kv/index.js';
+import { EncodedArguments, putDatabase, putValue, Tag, textOf } from '../../protocol/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
 import { hashOfKey } from './key-effects.js';

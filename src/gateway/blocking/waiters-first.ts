@@ -17,7 +17,8 @@
  */
 import { assert, copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../../base/index.js';
 import type { CommandSink, Replica, WriteGate } from '../../group/index.js';
-import { commandOfCall, Op, PartFlag, partFlagsOf } from '../../kv/index.js';
+import { commandOfCall } from '../../kv/index.js';
+import { Op, PartFlag, partFlagsOf } from '../../protocol/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import { commandEffectsOf, Effect, EffectReader, type EffectVisitor } from './key-effects.js';

@@ -17,9 +17,9 @@ import {
   PART_REJECTIONS,
   putErrorText,
   Tag,
-  type Pausable,
   type Script,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import type { Pausable } from '../../compute/index.js';
 import type { CancelTimer, Timers } from '../../ports/index.js';
 import type { ClientQueue } from '../client-queue.js';
 import type { GatewayClient } from '../request.js';

@@ -3,7 +3,8 @@
  * whenever they have done enough for one event loop turn.
  */
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, readU32 } from '../../base/index.js';
-import { ARRAY_HEAD_BYTES, putArray, skipHead, Tag, type Pausable } from '../../kv/index.js';
+import { ARRAY_HEAD_BYTES, putArray, skipHead, Tag } from '../../protocol/index.js';
+import type { Pausable } from '../../compute/index.js';
 import type { JoinOrder, ResultStreams } from '../streams/result-streams.js';
 import { headOfTables, isProblem, resultOf, tablesOf } from './results.js';
 

@@ -1,13 +1,7 @@
 /** Finds the shard of a command's keys, without allocating. */
 import { PlacementHint, SLOT_COUNT, type Slot } from '../../base/index.js';
-import {
-  firstKeyAt,
-  lastKeyAt,
-  lengthOf,
-  type Arguments,
-  type Command,
-  type KeySpec,
-} from '../../kv/index.js';
+import { firstKeyAt, lastKeyAt, type Command, type KeySpec } from '../../kv/index.js';
+import { lengthOf, type Arguments } from '../../protocol/index.js';
 import type { ShardMap } from '../../topology/index.js';
 
 /** The pseudo-slot of a request whose keys are in several shards. */

@@ -1,4 +1,4 @@
-/** Joins the results that a divided request's pieces got (kv/encoding/result.ts). */
+/** Joins the results that a divided request's pieces got (protocol/result.ts). */
 import {
   ByteReader,
   ByteWriter,
@@ -19,8 +19,8 @@ import {
   readErrorText,
   Tag,
   worseFailure,
-  type Join,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import type { Join } from '../../kv/index.js';
 
 export function resultOf(put: (w: ByteWriter) => void): Uint8Array {
   const w = new ByteWriter(64);

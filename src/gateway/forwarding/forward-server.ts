@@ -10,16 +10,8 @@ import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } fr
 import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.js';
 import { isInLog, type Replica, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import {
-  BUFFERED_RESULT_BYTES_MAX,
-  completesWrites,
-  isCoordinatorOp,
-  isWriteOp,
-  keepResult,
-  Op,
-  putFailed,
-  Tag,
-} from '../../kv/index.js';
+import { BUFFERED_RESULT_BYTES_MAX, completesWrites } from '../../kv/index.js';
+import { isCoordinatorOp, isWriteOp, keepResult, Op, putFailed, Tag } from '../../protocol/index.js';
 import type { Tracer } from '../../ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';

@@ -21,7 +21,7 @@ import {
 import { ForwardRequestWriter } from '../../codec/index.js';
 import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { isWriteOp, KvError, readStreamHandle, Tag, type StreamHandle } from '../../kv/index.js';
+import { isWriteOp, KvError, readStreamHandle, Tag, type StreamHandle } from '../../protocol/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { Mark, type PendingTable } from '../pending/pending-table.js';
 import type { ResultStreams } from '../streams/result-streams.js';

@@ -13,7 +13,7 @@ import {
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
-import { putFailed, Tag } from '../../kv/index.js';
+import { putFailed, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import type { GatewayClient, Pop } from '../request.js';

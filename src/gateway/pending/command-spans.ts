@@ -13,7 +13,7 @@ import {
   type FollowedCommand,
   type Replica,
 } from '../../group/index.js';
-import { Tag } from '../../kv/index.js';
+import { Tag } from '../../protocol/index.js';
 import type { Span } from '../../ports/index.js';
 
 interface TracedCommand {

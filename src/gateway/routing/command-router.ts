@@ -14,7 +14,7 @@ import {
 } from '../../base/index.js';
 import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { COMMAND_HEADER_BYTES } from '../../kv/index.js';
+import { COMMAND_HEADER_BYTES } from '../../protocol/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints } from '../../topology/index.js';
 import type { BusyShards } from '../busy-shards.js';

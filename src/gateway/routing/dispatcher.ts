@@ -45,7 +45,6 @@ import type { Host } from '../../host/index.js';
 import {
   appendWithoutSession,
   COMMAND_HEADER_BYTES,
-  completesWrites,
   hasSession,
   hasTag,
   isCall,
@@ -58,11 +57,9 @@ import {
   KvError,
   putRoutingEpoch,
   readKeysApart,
-  withKnownUser,
   Tag,
-  Taking,
-  takingOf,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { completesWrites, Taking, takingOf, withKnownUser } from '../../kv/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints, ShardMap } from '../../topology/index.js';
 import { BusyShards } from '../busy-shards.js';

@@ -14,13 +14,12 @@ import {
 import {
   isScript,
   KvError,
-  linkOfDeclaredKeys,
   putErrorText,
   readKeysApart,
   REMOTE_KEY_BYTES_MAX,
   Tag,
-  withKnownUser,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { linkOfDeclaredKeys, withKnownUser } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { HeldRequest } from '../client-queue.js';
 import { divide, parse } from '../fan-out/division.js';

@@ -7,13 +7,12 @@
 import { hashBytes, readU32, type KeyPlacements, type Slot } from '../../base/index.js';
 import {
   COMMAND_HEADER_BYTES,
-  firstScriptAt,
-  isLikeScript,
+  endOfScriptAt,
   isScript,
   isTransaction,
-  endOfScriptAt,
   keyCountOfScriptAt,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { firstScriptAt, isLikeScript } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 
 /** With two shards, an undeclared key is in the script's shard half of the time, so one trial would prove little. */

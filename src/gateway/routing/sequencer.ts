@@ -29,7 +29,7 @@ import {
   routingEpochOf,
   Tag,
   type KeysApart,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
 import { fixedResultOf, sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';

@@ -19,13 +19,8 @@ import {
   type MonoMs,
   type Ownership,
 } from '../../base/index.js';
-import {
-  encodeRouteStatus,
-  encodeSetOwnership,
-  FIRST_ROUTING_EPOCH,
-  readRouteStatus,
-  type RouteStatus,
-} from '../../kv/index.js';
+import { encodeRouteStatus, readRouteStatus, type RouteStatus } from '../../kv/index.js';
+import { encodeSetOwnership, FIRST_ROUTING_EPOCH } from '../../protocol/index.js';
 import { EMPTY_SHARD_MAP, type ShardMap } from '../../topology/index.js';
 import { internalClient, type GatewayClient } from '../request.js';
 import { ShardView } from '../shard-view.js';

@@ -27,7 +27,7 @@ import {
   Tag,
   type ConnectionGrant,
   type ReceiptInfo,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
 import type { Clock, Entropy, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { QueueSession } from '../client-queue.js';

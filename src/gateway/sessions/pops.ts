@@ -6,17 +6,13 @@
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   appendRequeue,
-  beginCommand,
   hasElements,
-  isLockedResult,
-  keepResult,
   keyOfUndo,
-  Op,
   readRequeueResult,
-  Tag,
   UNDO_PIECE_BYTES,
   UndoPieces,
 } from '../../kv/index.js';
+import { beginCommand, isLockedResult, keepResult, Op, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { NodeSession, SubmitOwnWrite } from './sessions.js';

@@ -23,7 +23,14 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { appendWithoutSession, COMMAND_HEADER_BYTES, hasSession, KvError, Op, Tag } from '../../kv/index.js';
+import {
+  appendWithoutSession,
+  COMMAND_HEADER_BYTES,
+  hasSession,
+  KvError,
+  Op,
+  Tag,
+} from '../../protocol/index.js';
 import type { NodeSession, NodeSessions } from './sessions.js';
 import { isSessionRejection } from '../forwarding/shard-forwarder.js';
 import type { CommandReplies } from '../pending/command-replies.js';

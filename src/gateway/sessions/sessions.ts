@@ -12,14 +12,12 @@ import {
 } from '../../base/index.js';
 import {
   appendWithSession,
-  encodeAcknowledge,
   HeaderFlag,
-  NODE_SESSION_WINDOW,
-  SESSION_SHARE_BYTES,
   SessionFieldsSlot,
   Tag,
   type SessionGrant,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { encodeAcknowledge, NODE_SESSION_WINDOW, SESSION_SHARE_BYTES } from '../../kv/index.js';
 import type { Clock, Entropy, Timers } from '../../ports/index.js';
 import { ClientQueue } from '../client-queue.js';
 import type { GatewayClient } from '../request.js';

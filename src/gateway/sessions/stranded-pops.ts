@@ -10,16 +10,14 @@ import { ByteWriter, type GroupId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import {
   appendRequeue,
-  beginCommand,
   encodeAcknowledge,
   isStranded,
-  Op,
   readRequeueResult,
-  Tag,
   UndoPieces,
   withStranded,
   type SessionPops,
 } from '../../kv/index.js';
+import { beginCommand, Op, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { SubmitOwnWrite } from './sessions.js';

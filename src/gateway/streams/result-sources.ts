@@ -12,13 +12,9 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import {
-  bytesOnlyHeldBy,
-  LONG_RESULT_BYTES,
-  putStreamHandle,
-  type ResultSource,
-  type StreamOpener,
-} from '../../kv/index.js';
+import { bytesOnlyHeldBy } from '../../store/index.js';
+import { LONG_RESULT_BYTES, putStreamHandle } from '../../protocol/index.js';
+import type { ResultSource, StreamOpener } from '../../kv/index.js';
 import type { Timers } from '../../ports/index.js';
 
 /** A source that hasn't been read or renewed for this long is dropped. */

@@ -34,7 +34,7 @@ import {
   STREAM_HANDLE_BYTES,
   Tag,
   type StreamHandle,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import { UNUSED_MS_MAX, type ResultSources } from './result-sources.js';
 

@@ -4,7 +4,7 @@
  * which bounds the memory of incomplete results.
  */
 import type { NodeId } from '../../base/index.js';
-import type { StreamHandle } from '../../kv/index.js';
+import type { StreamHandle } from '../../protocol/index.js';
 import type { ResultStream, ResultStreams } from './result-streams.js';
 
 export interface ResultReceiver {

@@ -2,15 +2,14 @@
 import { hashBytes, readU32, type GroupId } from '../../base/index.js';
 import {
   COMMAND_HEADER_BYTES,
-  Footprint,
   hasRequestFields,
   HeaderFlag,
   isTransaction,
   isWriteOp,
   Op,
-  type KeyHasher,
-  type Pausable,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { Footprint, type KeyHasher } from '../../kv/index.js';
+import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import { Effect, EffectReader } from '../blocking/key-effects.js';
 import type { HeldRequest } from '../client-queue.js';

@@ -27,7 +27,6 @@ import {
   beginDecide,
   beginPrepare,
   beginReadPart,
-  BUFFERED_RESULT_BYTES_MAX,
   COMMAND_HEADER_BYTES,
   encodeFinish,
   encodeForget,
@@ -46,9 +45,10 @@ import {
   RESULT_BYTES_MAX,
   Tag,
   type PartHead,
-  type Pausable,
   type TransactionId,
-} from '../../kv/index.js';
+} from '../../protocol/index.js';
+import { BUFFERED_RESULT_BYTES_MAX } from '../../kv/index.js';
+import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import type { BusyShards } from '../busy-shards.js';

@@ -19,15 +19,10 @@ import {
   beginCall,
   beginWithRemoteKeys,
   CALL_HEAD_BYTES,
-  commandNamed,
   EncodedArguments,
-  encodeExportKey,
-  encodeImportKey,
-  REMOTE_KEY_BYTES_MAX,
   isScript,
   isWriteOp,
   KEY_BYTES_MAX,
-  KEY_TOO_LONG,
   keyIdOf,
   KvError,
   markAsBatch,
@@ -36,11 +31,18 @@ import {
   putInt,
   putText,
   putValue,
-  readOptionsOf,
+  REMOTE_KEY_BYTES_MAX,
   Tag,
+} from '../../protocol/index.js';
+import {
+  commandNamed,
+  encodeExportKey,
+  encodeImportKey,
+  KEY_TOO_LONG,
+  readOptionsOf,
   type Command,
-  type Pausable,
 } from '../../kv/index.js';
+import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import {
   crossesDatabases,

@@ -6,14 +6,8 @@
  */
 import { assert, ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
-import {
-  encodeFinish,
-  encodeResolveTransaction,
-  Tag,
-  type CommitRecord,
-  type PreparedPart,
-  type ShardTransactions,
-} from '../../kv/index.js';
+import { encodeFinish, encodeResolveTransaction, Tag } from '../../protocol/index.js';
+import type { CommitRecord, PreparedPart, ShardTransactions } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';

@@ -3,7 +3,7 @@
  * count toward the node's memory for clients, and the streams that they name are renewed until the attempt ends.
  */
 import type { ClientMemory, GroupId, MemoryAccount, MonoMs } from '../../base/index.js';
-import { allowSlices, handlesOfPart, keepResult, markAsBatch, Op, Tag } from '../../kv/index.js';
+import { allowSlices, handlesOfPart, keepResult, markAsBatch, Op, Tag } from '../../protocol/index.js';
 import type { Clock, Span, Timers } from '../../ports/index.js';
 import { ClientQueue } from '../client-queue.js';
 import { COPIES, NEVER_EVICTED, NO_MEMORY } from '../fan-out/results.js';

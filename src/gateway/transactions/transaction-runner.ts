@@ -10,7 +10,7 @@
  */
 import { Consistency, type GroupId, type MonoMs } from '../../base/index.js';
 import { consistencyOf, readFlags } from '../../group/index.js';
-import { isLockedResult, isSliced, putFailed, Tag } from '../../kv/index.js';
+import { isLockedResult, isSliced, putFailed, Tag } from '../../protocol/index.js';
 import type { Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ClientQueue, HeldRequest } from '../client-queue.js';

@@ -3,14 +3,8 @@
  * items from disk back into memory, and undoing pop commands whose replies may have been lost.
  */
 import { ByteReader, ByteWriter, type Counter, type LogIndex, type MonoMs } from '../../base/index.js';
-import {
-  ARRAY_HEAD_BYTES,
-  encodePromote,
-  encodeRedeliver,
-  needsCommand,
-  Tag,
-  type Rule,
-} from '../../kv/index.js';
+import { ARRAY_HEAD_BYTES, Tag } from '../../protocol/index.js';
+import { encodePromote, encodeRedeliver, needsCommand, type Rule } from '../../kv/index.js';
 import { NO_REPLY, type CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 

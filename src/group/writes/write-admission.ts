@@ -42,17 +42,9 @@ import {
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import {
-  growth,
-  growthOf,
-  isLargestBudget,
-  limitGrowth,
-  mayMoveValues,
-  SHARD_BYTES_MAX,
-  Tag,
-  type Budget,
-  type ItemRef,
-} from '../../kv/index.js';
+import { growth, growthOf, limitGrowth, mayMoveValues } from '../../kv/index.js';
+import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../store/index.js';
+import { Tag } from '../../protocol/index.js';
 import type { CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { Machine, MachineMemory } from '../machine.js';

@@ -20,7 +20,8 @@ import {
   type LargeBuffers,
   type NodeId,
 } from '../../base/index.js';
-import { hasTag, isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
+import { hasTag, isWriteOp, putError } from '../../protocol/index.js';
+import { versionErrorOf } from '../../kv/index.js';
 import type { CommandSink } from '../commands.js';
 
 /** How much memory a proposed batch will add when it is applied, and how much it will free. */

@@ -15,7 +15,7 @@ import {
   type MonoMs,
   type Term,
 } from '../../base/index.js';
-import { putFailed } from '../../kv/index.js';
+import { putFailed } from '../../protocol/index.js';
 import type { Clock } from '../../ports/index.js';
 import { replyWithInternalError, isRejectionFor, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';

@@ -4,25 +4,27 @@
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import {
+  GROWN_VALUE_BYTES_MAX,
   hasWord,
   INT64_MAX,
   int64At,
   isWord,
   lengthOf,
   parseInteger,
+  putArray,
+  putInt,
+  putNil,
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
-} from '../encoding/arguments.js';
-import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import { putArray, putInt, putNil } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { BAD_BIT_OFFSET, checkBitOffset } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { EventName } from '../feed/feed-events.js';
 
 /** The maximum number of actions (GET, SET or INCRBY) in one command. It bounds the time that the command takes. */

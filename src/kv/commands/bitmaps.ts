@@ -4,19 +4,20 @@
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import {
+  GROWN_VALUE_BYTES_MAX,
   int64At,
   integerAt,
   isWord,
   parseInteger,
+  putError,
+  putInt,
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
-} from '../encoding/arguments.js';
-import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import { putError, putInt } from '../encoding/result.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+} from '../../protocol/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { toOffset } from './strings.js';

@@ -1,34 +1,30 @@
 /** Helpers shared by the list, hash, set and sorted set commands: partial definitions, arguments, replies and scans. */
 import { copyBytes, equalBytes, Glob, MATCH_STEPS_MAX } from '../../base/index.js';
 import {
-  int64At,
   INT64_MAX,
   INT64_MIN,
+  int64At,
   integerAt,
   isWord,
   lengthOf,
   LimitError,
   parseDigits,
   patternAt,
-  reject,
-  SYNTAX_ERROR,
-  textOf,
-  wordAt,
-  type Arguments,
-} from '../encoding/arguments.js';
-import {
   putArray,
   putBytes,
   putNil,
   putNullArray,
   putPairs,
   putString,
+  reject,
   REPLY_TOO_LARGE,
-} from '../encoding/result.js';
-import { chargeOfRecord } from '../table/tree.js';
-import type { ValueType } from '../types/collection.js';
-import type { Members } from '../types/members.js';
-import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
+  SYNTAX_ERROR,
+  textOf,
+  wordAt,
+  type Arguments,
+} from '../../protocol/index.js';
+import { chargeOfRecord, type Members, type ValueType } from '../../store/index.js';
+import { stepsForBytes, type Pausable, type RemainingWork } from '../../compute/index.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition, type Wait } from './command.js';
 import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';

@@ -16,29 +16,41 @@ import {
   type PlacementHint,
   type LinkedKeys,
 } from '../../base/index.js';
-import { EncodedArguments, lengthOf, rejectOverLimit, type Arguments } from '../encoding/arguments.js';
-import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import {
+  EncodedArguments,
+  GROWN_VALUE_BYTES_MAX,
+  KEY_BYTES_MAX,
   KvError,
+  lengthOf,
   PREFIX_FULL,
   putBytes,
   Rejection,
+  rejectOverLimit,
   slicedReplyBytesMaxOf,
   Tag,
   WRONG_TYPE,
-} from '../encoding/result.js';
-import { chargeLimit, isLargestBudget } from '../eviction/budget.js';
+  type Arguments,
+} from '../../protocol/index.js';
+import {
+  baseTypeOf,
+  chargeLimit,
+  EXPIRING_HASH_TYPE,
+  isLargestBudget,
+  PACKED_COUNT_MAX,
+  STRING_TYPE,
+  takeCollection,
+  type Collection,
+  type CollectionHost,
+  type Forest,
+  type StoredItem,
+  type ValueType,
+} from '../../store/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import { seedOf, type RequestClock } from '../state/request-clock.js';
-import { EXPIRING_HASH_TYPE } from '../table/field-expiry.js';
-import { baseTypeOf } from '../types/value-types.js';
 import type { ShardState } from '../state/shard-state.js';
-import { STRING_TYPE, type StoredItem } from '../table/item.js';
-import type { Forest } from '../table/tree.js';
-import { takeCollection, type Collection, type CollectionHost, type ValueType } from '../types/collection.js';
 import {
   BudgetExceededError,
   stepsForBytes,
@@ -48,8 +60,7 @@ import {
   type Pausable,
   type RemainingWork,
   type WorkBudget,
-} from '../work-budget.js';
-import { PACKED_COUNT_MAX } from '../types/records.js';
+} from '../../compute/index.js';
 import { UsedKeys } from '../state/used-keys.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
 import { appendInPieces, appendOnlyValue, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';

@@ -4,8 +4,8 @@
  */
 import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
 import { KeyUse, type Action, type Grant, type Permissions } from '../acl/index.js';
-import { ArgumentError, isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
-import type { RemainingWork } from '../work-budget.js';
+import { ArgumentError, isWord, lengthOf, parseInteger, type Arguments } from '../../protocol/index.js';
+import type { RemainingWork } from '../../compute/index.js';
 import type { CommandContext } from './command-context.js';
 
 /** What Redis' COMMAND reports about a command. `redis-cli command info NAME` shows the values to use. */

@@ -19,15 +19,31 @@ import {
   type CollectionType,
   type Element,
 } from '../../base/index.js';
-import { integerAt, lengthOf, reject, SYNTAX_ERROR, type Arguments } from '../encoding/arguments.js';
-import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
-import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
+import {
+  beginCall,
+  integerAt,
+  lengthOf,
+  putArray,
+  putBytes,
+  putInt,
+  putNil,
+  putNumber,
+  putValue,
+  reject,
+  SYNTAX_ERROR,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { STRING_TYPE, type StoredItem } from '../table/item.js';
-import type { Collection, ValueType } from '../types/collection.js';
-import { hostForReading, readPiece } from '../types/kept-collections.js';
-import { valueTypeNamed } from '../types/value-types.js';
-import type { Pausable } from '../work-budget.js';
+import {
+  hostForReading,
+  readPiece,
+  STRING_TYPE,
+  valueTypeNamed,
+  type Collection,
+  type StoredItem,
+  type ValueType,
+} from '../../store/index.js';
+import type { Pausable } from '../../compute/index.js';
 import { EXPIRY_MS_MAX, type CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { EMPTY_STREAM_BYTES } from './stream-arguments.js';

@@ -3,7 +3,7 @@
  *
  *   u8 type | value | u16 version | u64 CRC-64 of everything before it
  *
- * The numbers in the footer are little-endian. The value encodings are in base/rdb. RESTORE also reads the encodings of
+ * The numbers in the footer are little-endian. The value encodings are in rdb. RESTORE also reads the encodings of
  * later versions.
  */
 import {
@@ -33,23 +33,26 @@ import {
   valueTypeOf,
   WHOLE_STRING,
   type ValueLayout,
-} from '../../base/rdb/index.js';
+} from '../../rdb/index.js';
 import {
+  GROWN_VALUE_BYTES_MAX,
   integerAt,
   isWord,
+  KvError,
   parseInteger,
+  putError,
+  putNil,
+  putOk,
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
+  Tag,
   wordAt,
   type Arguments,
-} from '../encoding/arguments.js';
-import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import { KvError, putError, putNil, putOk, Tag } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import type { Collection } from '../types/collection.js';
-import { valueTypeNamed, valueTypeWithCode } from '../types/value-types.js';
-import { stepsForBytes, type Pausable } from '../work-budget.js';
+import { valueTypeNamed, valueTypeWithCode, type Collection } from '../../store/index.js';
+import { stepsForBytes, type Pausable } from '../../compute/index.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,

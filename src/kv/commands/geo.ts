@@ -1,8 +1,21 @@
 /** Geospatial commands. They work on sorted sets whose scores are positions (types/geometry.ts). */
-import { integerAt, isWord, reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
-import { putArray, putDoubleText, putInt, putNil, putNullArray, putString } from '../encoding/result.js';
+import {
+  integerAt,
+  isWord,
+  putArray,
+  putDoubleText,
+  putInt,
+  putNil,
+  putNullArray,
+  putString,
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import {
+  ABSENT,
   boxAround,
   circleAround,
   DISTANCE_STEPS,
@@ -15,12 +28,12 @@ import {
   Polygon,
   scoreOf,
   scoreRangesOf,
+  SORTED_SET,
   type Area,
   type Point,
-} from '../types/geometry.js';
-import { ABSENT } from '../types/members.js';
-import { SORTED_SET, type SortedSet } from '../types/sorted-set.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+  type SortedSet,
+} from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   addsElements,
   findArgument,

@@ -4,14 +4,13 @@
  * prefix limits, and to enforce a node's value size limit.
  */
 import { equalBytes } from '../../base/index.js';
-import { ArgumentError, lengthOf, type Arguments } from '../encoding/arguments.js';
-import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
-import { chargeOf, chargeOfItem } from '../eviction/budget.js';
+import { ArgumentError, KEY_BYTES_MAX, lengthOf, type Arguments } from '../../protocol/index.js';
+import { chargeOf, chargeOfItem } from '../../store/index.js';
 import { comparePrefix } from '../rules/rule-encoding.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import type { ReplicatedRule, ReplicatedState } from '../state/replicated-state.js';
-import { stepsForLookup, type Pausable } from '../work-budget.js';
+import { stepsForLookup, type Pausable } from '../../compute/index.js';
 import { KEY_TOO_LONG, valueTooLongText } from './command-context.js';
 import { firstKeyAt, lastKeyAt, type Command, type Growth, type KeySpec } from './command.js';
 

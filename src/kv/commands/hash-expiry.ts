@@ -3,19 +3,19 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  putArray,
+  putInt,
+  putNil,
   quoted,
   reject,
   SYNTAX_ERROR,
   wordAt,
   wrongArityText,
   type Arguments,
-} from '../encoding/arguments.js';
-import { putArray, putInt, putNil } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { PAGE_BYTES } from '../table/pages.js';
-import { chargeOfRecord } from '../table/tree.js';
-import { ABSENT, HASH, type Hash } from '../types/members.js';
-import type { RemainingWork } from '../work-budget.js';
+import { ABSENT, chargeOfRecord, HASH, PAGE_BYTES, type Hash } from '../../store/index.js';
+import type { RemainingWork } from '../../compute/index.js';
 import { findArgument, integerFrom, POPS, RANDOM } from './collections.js';
 import { invalidExpireText, KEEP_EXPIRY, NO_EXPIRY, type CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';

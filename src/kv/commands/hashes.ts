@@ -2,13 +2,9 @@
 import {
   INT64_TEXT_BYTES_MAX,
   int64At,
+  KvError,
   parseInt64,
   printInteger,
-  reject,
-  wrongArityText,
-} from '../encoding/arguments.js';
-import {
-  KvError,
   putArray,
   putBytes,
   putError,
@@ -17,10 +13,12 @@ import {
   putMap,
   putNil,
   putOk,
-} from '../encoding/result.js';
+  reject,
+  wrongArityText,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { ABSENT, HASH, type Hash } from '../types/members.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+import { ABSENT, HASH, type Hash } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,

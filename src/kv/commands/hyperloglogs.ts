@@ -6,13 +6,17 @@ import { KeyUse } from '../acl/index.js';
 import {
   INT64_MAX,
   lengthOf,
+  putArray,
+  putInt,
+  putOk,
+  putString,
+  putText,
   quoted,
   reject,
   rejectOverLimit,
   wordAt,
   type Arguments,
-} from '../encoding/arguments.js';
-import { putArray, putInt, putOk, putString, putText } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { forEachPiece } from '../long-values.js';
 import {
@@ -31,8 +35,8 @@ import {
   registerOf,
   SPARSE_BYTES_MAX,
   toSparse,
-} from '../types/hyperloglog.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+} from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { KEEP_EXPIRY, valueTooLongText, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 

@@ -5,13 +5,18 @@ import {
   INT64_MAX,
   INT64_MIN,
   INT64_TEXT_BYTES_MAX,
+  KvError,
   parseInt64,
+  putArray,
+  putBytes,
+  putError,
+  putInt,
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
+  Tag,
   wordAt,
-} from '../encoding/arguments.js';
-import { KvError, putArray, putBytes, putError, putInt, Tag } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { KEEP_EXPIRY, NO_EXPIRY, valueTooLongText, type CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';

@@ -15,15 +15,22 @@ import {
   typeOfPiece,
   type CollectionType,
 } from '../../base/index.js';
-import { integerAt, lengthOf, type Arguments } from '../encoding/arguments.js';
-import { beginCall, malformed, putDatabase, putNumber, putValue } from '../encoding/command-encoding.js';
-import { putInt, putOk, Tag } from '../encoding/result.js';
+import {
+  beginCall,
+  integerAt,
+  lengthOf,
+  malformed,
+  putDatabase,
+  putInt,
+  putNumber,
+  putOk,
+  putValue,
+  Tag,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
-import { STRING_TYPE } from '../table/item.js';
-import type { Collection } from '../types/collection.js';
-import { readPiece } from '../types/kept-collections.js';
-import { valueTypeNamed } from '../types/value-types.js';
-import type { Pausable } from '../work-budget.js';
+import { readPiece, STRING_TYPE, valueTypeNamed, type Collection } from '../../store/index.js';
+import type { Pausable } from '../../compute/index.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { addElement, estimateCharge } from './copies.js';

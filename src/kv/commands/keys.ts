@@ -1,21 +1,15 @@
 /** Commands on keys of any type. Commands on the whole keyspace are in keyspace.ts. DUMP and RESTORE are in dump.ts. */
 import { EMPTY_BYTES, equalBytes, PlacementHint } from '../../base/index.js';
 import {
+  DATABASE_COUNT,
   INT64_MIN,
   int64At,
   integerAt,
   isWord,
+  KvError,
   NOT_AN_INTEGER,
   parseInt64,
   parseInteger,
-  quoted,
-  reject,
-  SYNTAX_ERROR,
-  type Arguments,
-} from '../encoding/arguments.js';
-import { DATABASE_COUNT } from '../encoding/command-encoding.js';
-import {
-  KvError,
   putArray,
   putError,
   putInt,
@@ -23,13 +17,14 @@ import {
   putOk,
   putString,
   putText,
-} from '../encoding/result.js';
-import { chargeOfItem } from '../eviction/budget.js';
+  quoted,
+  reject,
+  SYNTAX_ERROR,
+  type Arguments,
+} from '../../protocol/index.js';
+import { chargeOfItem, Item, typeNameOf, valueTypeWithCode, watchedVersionOf } from '../../store/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
-import { Item } from '../table/item.js';
-import { watchedVersionOf } from '../table/field-expiry.js';
-import { typeNameOf, valueTypeWithCode } from '../types/value-types.js';
-import { stepsForWrite, type RemainingWork } from '../work-budget.js';
+import { stepsForWrite, type RemainingWork } from '../../compute/index.js';
 import { EXPIRY_MS_MAX, invalidExpireText, KeysApartError, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';

@@ -24,33 +24,33 @@ import {
 } from '../../base/index.js';
 import { KeyUse } from '../acl/index.js';
 import {
+  beginCall,
   integerAt,
   isWord,
   lengthOf,
   parseDigits,
   patternAt,
-  reject,
-  SYNTAX_ERROR,
-  textOf,
-  wordAt,
-  type Arguments,
-} from '../encoding/arguments.js';
-import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
-import {
   putArray,
   putBytes,
   putInt,
   putNil,
+  putNumber,
   putOk,
   putString,
+  putValue,
+  reject,
   REPLY_TOO_LARGE,
+  SYNTAX_ERROR,
   Tag,
-} from '../encoding/result.js';
+  textOf,
+  wordAt,
+  type Arguments,
+} from '../../protocol/index.js';
 import { isInRange, type KeyRange, type OrderedIndex } from '../rules/ordered-index.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { linkOfDatabases } from '../state/used-keys.js';
-import { baseTypeOf, typeCodeOf } from '../types/value-types.js';
-import { stepsForLookup, type Pausable } from '../work-budget.js';
+import { baseTypeOf, typeCodeOf } from '../../store/index.js';
+import { stepsForLookup, type Pausable } from '../../compute/index.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
@@ -68,7 +68,7 @@ const PAGE_BYTES_MAX = 1024 * 1024;
 /** A page also ends after this many steps of pattern matching, which take a few milliseconds. */
 const PAGE_STEPS_MAX = 1_000_000;
 /**
- * A page is read in parts of this many work steps (see kv/work-budget.ts), and the read can pause between parts. This
+ * A page is read in parts of this many work steps (see compute/work-budget.ts), and the read can pause between parts. This
  * matters for keys on disk, which are slow to read.
  */
 const PART_STEPS = 200_000;

@@ -3,9 +3,20 @@
  * as in Redis.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
-import { integerAt, isWord, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
-import { KvError, putArray, putBytes, putError, putInt, putMap, putString } from '../encoding/result.js';
-import { STRING_TYPE } from '../table/item.js';
+import {
+  integerAt,
+  isWord,
+  KvError,
+  putArray,
+  putBytes,
+  putError,
+  putInt,
+  putMap,
+  putString,
+  reject,
+  SYNTAX_ERROR,
+} from '../../protocol/index.js';
+import { STRING_TYPE } from '../../store/index.js';
 import { countBits } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';

@@ -2,13 +2,6 @@
 import {
   integerAt,
   isWord,
-  reject,
-  SYNTAX_ERROR,
-  wordAt,
-  wrongArityText,
-  type Arguments,
-} from '../encoding/arguments.js';
-import {
   KvError,
   putArray,
   putError,
@@ -17,10 +10,15 @@ import {
   putNil,
   putNullArray,
   putOk,
-} from '../encoding/result.js';
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  wrongArityText,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { LIST, type List } from '../types/list.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+import { LIST, type List } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,

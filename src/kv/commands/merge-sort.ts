@@ -1,5 +1,5 @@
 /** A stable sort that can pause. Unlike with the built-in sort, its comparisons and so its cost are the same everywhere. */
-import type { Pausable } from '../work-budget.js';
+import type { Pausable } from '../../compute/index.js';
 import type { CommandContext } from './command-context.js';
 
 const MOVE_STEPS = 3;

@@ -3,19 +3,17 @@
  * values are copied to a temporary list, which is then streamed (docs/decisions/0133-streamed-replies.md).
  */
 import { ByteReader, EMPTY_BYTES } from '../../base/index.js';
-import { ARRAY_HEAD_BYTES, putArray, putNil, REPLY_TOO_LARGE, Tag } from '../encoding/result.js';
+import { ARRAY_HEAD_BYTES, putArray, putNil, REPLY_TOO_LARGE, Tag } from '../../protocol/index.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
 import type { ResultStreamer } from '../result-streamer.js';
-import { STRING_TYPE } from '../table/item.js';
-import { chargeOfRecord } from '../table/tree.js';
-import { LIST } from '../types/list.js';
+import { chargeOfRecord, LIST, STRING_TYPE } from '../../store/index.js';
 import {
   BudgetExceededError,
   stepsForBytes,
   stepsForLookup,
   type Pausable,
   type RemainingWork,
-} from '../work-budget.js';
+} from '../../compute/index.js';
 import { putElement } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { putOrStream } from './streamed-result.js';

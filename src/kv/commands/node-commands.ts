@@ -4,7 +4,7 @@
  * The RESP listener implements them.
  */
 import { KeyUse } from '../acl/index.js';
-import { isWord } from '../encoding/arguments.js';
+import { isWord } from '../../protocol/index.js';
 import {
   allKeys,
   allowsNamesLike,

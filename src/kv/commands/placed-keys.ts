@@ -11,10 +11,19 @@ import {
   type KeyPlacements,
   type Slot,
 } from '../../base/index.js';
-import { integerAt, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
-import { beginCall, DATABASE_COUNT, putNumber, putValue } from '../encoding/command-encoding.js';
-import { putArray, putInt, Tag } from '../encoding/result.js';
-import { chargeOfItem, COLD_ITEM_CHARGE_BYTES } from '../eviction/budget.js';
+import {
+  beginCall,
+  DATABASE_COUNT,
+  integerAt,
+  putArray,
+  putInt,
+  putNumber,
+  putValue,
+  reject,
+  SYNTAX_ERROR,
+  Tag,
+} from '../../protocol/index.js';
+import { chargeOfItem, COLD_ITEM_CHARGE_BYTES } from '../../store/index.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';

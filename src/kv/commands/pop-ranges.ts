@@ -5,8 +5,7 @@
  *   result:  bytes that contain (u64 session | u16 slot | u64 lowest sequence | u64 highest sequence)…
  */
 import { ByteWriter, equalBytes, slotOfKey, type ByteReader, type Slot } from '../../base/index.js';
-import { beginCall, putValue } from '../encoding/command-encoding.js';
-import { putBytes } from '../encoding/result.js';
+import { beginCall, putBytes, putValue } from '../../protocol/index.js';
 import { keyOfUndo } from '../state/unacknowledged-pops.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';

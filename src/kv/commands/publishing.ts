@@ -8,9 +8,7 @@
  * key if it moves to another shard, and doesn't read it.
  */
 import { ByteReader, copyBytes, type ByteWriter } from '../../base/index.js';
-import { beginCall, putValue } from '../encoding/command-encoding.js';
-import { readReceipts } from '../encoding/messages.js';
-import { putOk } from '../encoding/result.js';
+import { beginCall, putOk, putValue, readReceipts } from '../../protocol/index.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 

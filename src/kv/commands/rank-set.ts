@@ -1,5 +1,5 @@
 /** Marks members of a collection by their ranks. It never takes more than one bit for each member of the collection. */
-import type { WorkBudget } from '../work-budget.js';
+import type { WorkBudget } from '../../compute/index.js';
 
 /** The memory of one number in a `Set`. */
 const ENTRY_BYTES = 64;

@@ -14,15 +14,20 @@ import {
 } from '../../base/index.js';
 import {
   ArgumentError,
+  KvError,
   LimitError,
   lower,
+  malformed,
+  Op,
+  putError,
+  putErrorText,
   reject,
+  Rejection,
+  Tag,
   wrongArityText,
   type Arguments,
   type EncodedArguments,
-} from '../encoding/arguments.js';
-import { malformed, Op } from '../encoding/command-encoding.js';
-import { KvError, putError, putErrorText, Rejection, Tag } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import {
   ARGUMENT_STEPS,
   NESTED_COMMAND_STEPS,
@@ -30,7 +35,7 @@ import {
   stepsForBytes,
   type Pausable,
   type RemainingWork,
-} from '../work-budget.js';
+} from '../../compute/index.js';
 import { BITFIELD_COMMANDS } from './bitfield.js';
 import { BITMAP_COMMANDS } from './bitmaps.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';

@@ -2,13 +2,10 @@
  * Unions, intersections and differences of sets and sorted sets. The result is built in a temporary collection, so a
  * command that exceeds its work budget changes nothing.
  */
-import { integerAt, isWord, reject, SYNTAX_ERROR, wordAt } from '../encoding/arguments.js';
-import { putInt } from '../encoding/result.js';
+import { integerAt, isWord, putInt, reject, SYNTAX_ERROR, wordAt } from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import type { ValueType } from '../types/collection.js';
-import { ABSENT, SET, type Members } from '../types/members.js';
-import { SORTED_SET, SortedSet } from '../types/sorted-set.js';
-import type { Pausable } from '../work-budget.js';
+import { ABSENT, SET, SORTED_SET, SortedSet, type Members, type ValueType } from '../../store/index.js';
+import type { Pausable } from '../../compute/index.js';
 import { floatAt, integerFrom, READS, storesResult, UNORDERED } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { countedKeys, key, keysFrom, type CommandDefinition } from './command.js';

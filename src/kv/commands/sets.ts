@@ -1,10 +1,9 @@
 /** Commands on sets. Unions, intersections and differences are in set-algebra.ts. */
 import { readU32 } from '../../base/index.js';
-import { reject, SYNTAX_ERROR } from '../encoding/arguments.js';
-import { putArray, putInt, putNil, putSet } from '../encoding/result.js';
+import { putArray, putInt, putNil, putSet, reject, SYNTAX_ERROR } from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { ABSENT, SET, type Hash } from '../types/members.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+import { ABSENT, SET, type Hash } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,

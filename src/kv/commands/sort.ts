@@ -7,22 +7,31 @@ import { KeyUse } from '../acl/index.js';
 import {
   integerAt,
   isWord,
+  KEY_BYTES_MAX,
   lengthOf,
+  putArray,
+  putInt,
+  putNil,
   reject,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
-} from '../encoding/arguments.js';
-import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
-import { putArray, putInt, putNil } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { UNKNOWN_USER } from '../state/used-keys.js';
-import type { RecordView } from '../table/pages.js';
-import { List, LIST } from '../types/list.js';
-import { ABSENT, HASH, SET, type Members } from '../types/members.js';
-import { SORTED_SET, SortedSet } from '../types/sorted-set.js';
-import { typeNameOf } from '../types/value-types.js';
-import { stepsForBytes, type Pausable, type WorkBudget } from '../work-budget.js';
+import {
+  ABSENT,
+  HASH,
+  List,
+  LIST,
+  SET,
+  SORTED_SET,
+  SortedSet,
+  typeNameOf,
+  type Members,
+  type RecordView,
+} from '../../store/index.js';
+import { stepsForBytes, type Pausable, type WorkBudget } from '../../compute/index.js';
 import { floatAt, parseShortFloat, putElement, replyCount, storesResult } from './collections.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { key, keyAfter, Verdict, type AccessCheck, type CommandDefinition } from './command.js';

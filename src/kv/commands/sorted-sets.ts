@@ -3,17 +3,10 @@
  * non-blocking form, as it does in a transaction.
  */
 import {
+  formatDouble,
   integerAt,
   isWord,
   lengthOf,
-  reject,
-  SYNTAX_ERROR,
-  wordAt,
-  wrongArityText,
-  type Arguments,
-} from '../encoding/arguments.js';
-import {
-  formatDouble,
   putArray,
   putDouble,
   putErrorText,
@@ -22,12 +15,15 @@ import {
   putNullArray,
   putPairs,
   putString,
-} from '../encoding/result.js';
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  wrongArityText,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { ABSENT } from '../types/members.js';
-import { PACKED_BYTES_MAX } from '../types/records.js';
-import { SORTED_SET, type SortedSet } from '../types/sorted-set.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+import { ABSENT, PACKED_BYTES_MAX, SORTED_SET, type SortedSet } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,

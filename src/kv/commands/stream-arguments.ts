@@ -4,17 +4,16 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  putArray,
+  putInt,
   quoted,
   reject,
   SYNTAX_ERROR,
   textOf,
   type Arguments,
-} from '../encoding/arguments.js';
-import { putArray, putInt } from '../encoding/result.js';
-import { PAGE_BYTES } from '../table/pages.js';
-import { ID_TEXT_BYTES_MAX, StreamId } from '../types/stream-id.js';
-import { STREAM, type Stream } from '../types/stream.js';
-import type { Pausable } from '../work-budget.js';
+} from '../../protocol/index.js';
+import { ID_TEXT_BYTES_MAX, PAGE_BYTES, STREAM, StreamId, type Stream } from '../../store/index.js';
+import type { Pausable } from '../../compute/index.js';
 import { putElement } from './collections.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { putOrStream } from './streamed-result.js';

@@ -9,14 +9,6 @@ import {
   integerAt,
   isWord,
   lengthOf,
-  quoted,
-  reject,
-  rejectOverLimit,
-  SYNTAX_ERROR,
-  wordAt,
-  type Arguments,
-} from '../encoding/arguments.js';
-import {
   putArray,
   putErrorText,
   putInt,
@@ -24,21 +16,28 @@ import {
   putOk,
   putTable,
   putText,
-} from '../encoding/result.js';
+  quoted,
+  reject,
+  rejectOverLimit,
+  SYNTAX_ERROR,
+  wordAt,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
-import { INLINE_BYTES_MAX } from '../table/pages.js';
-import { chargeOfRecord } from '../table/tree.js';
 import {
+  chargeOfRecord,
+  INLINE_BYTES_MAX,
   isReleased,
   NAME_BYTES_MAX,
+  STREAM,
+  StreamId,
   type Consumer,
   type Group,
   type Pending,
-} from '../types/stream-groups.js';
-import { StreamId } from '../types/stream-id.js';
-import { STREAM, type Stream } from '../types/stream.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+  type Stream,
+} from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { integerFrom, putArgument, RANDOM, REMOVES } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';

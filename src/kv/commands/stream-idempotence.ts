@@ -1,21 +1,20 @@
 /** XCFGSET and XIDMPRECORD, and what XADD needs for IDMP and IDMPAUTO (docs/decisions/0148-newer-commands.md). */
 import {
   integerAt,
+  KvError,
   lengthOf,
+  putError,
+  putOk,
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
-} from '../encoding/arguments.js';
-import { KvError, putError, putOk } from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
-import { INLINE_BYTES_MAX } from '../table/pages.js';
-import { chargeOfRecord } from '../table/tree.js';
-import { NAME_BYTES_MAX } from '../types/stream-groups.js';
-import { PRODUCER_LIMITS } from '../types/stream-producers.js';
-import type { Pausable } from '../work-budget.js';
+import { chargeOfRecord, INLINE_BYTES_MAX, NAME_BYTES_MAX, PRODUCER_LIMITS } from '../../store/index.js';
+import type { Pausable } from '../../compute/index.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import { findStream, idAt, STREAM_DOCS, streamTimeMs } from './stream-arguments.js';

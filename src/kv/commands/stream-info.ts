@@ -1,7 +1,8 @@
 /** Commands that describe a stream and its consumer groups: XPENDING and XINFO. */
 import type { ByteWriter } from '../../base/index.js';
-import { integerAt, isWord, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
 import {
+  integerAt,
+  isWord,
   KvError,
   putArray,
   putError,
@@ -10,10 +11,11 @@ import {
   putNil,
   putNullArray,
   putString,
-} from '../encoding/result.js';
-import { isReleased, type Consumer, type Group, type Ranks } from '../types/stream-groups.js';
-import type { Stream } from '../types/stream.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+  reject,
+  SYNTAX_ERROR,
+} from '../../protocol/index.js';
+import { isReleased, type Consumer, type Group, type Ranks, type Stream } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { putElement, RANDOM, READS } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';

@@ -2,13 +2,18 @@
  * Removing stream entries with regard to the consumer groups that refer to them. KEEPREF leaves their pending entries,
  * DELREF removes those too, and ACKED removes only entries that every group has read and acknowledged.
  */
-import { isWord, reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
-import { putArray, putInt } from '../encoding/result.js';
+import {
+  isWord,
+  putArray,
+  putInt,
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import type { Group } from '../types/stream-groups.js';
-import { StreamId } from '../types/stream-id.js';
-import type { Stream } from '../types/stream.js';
-import type { Pausable } from '../work-budget.js';
+import { StreamId, type Group, type Stream } from '../../store/index.js';
+import type { Pausable } from '../../compute/index.js';
 import { integerFrom, REMOVES } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';

@@ -4,13 +4,18 @@
  * They need nothing else from their shard.
  */
 import { ByteWriter } from '../../base/index.js';
-import { REPLY_TOO_LARGE } from '../encoding/result.js';
+import { REPLY_TOO_LARGE } from '../../protocol/index.js';
 import type { ElementRun, ResultStreamer } from '../result-streamer.js';
-import { Item } from '../table/item.js';
-import type { Forest } from '../table/tree.js';
-import { takeCollection, type Collection, type CollectionHost, type ValueType } from '../types/collection.js';
-import { hostForReading } from '../types/kept-collections.js';
-import { WorkBudget, type Pausable } from '../work-budget.js';
+import {
+  hostForReading,
+  Item,
+  takeCollection,
+  type Collection,
+  type CollectionHost,
+  type Forest,
+  type ValueType,
+} from '../../store/index.js';
+import { WorkBudget, type Pausable } from '../../compute/index.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 
 /** Appends the reply for the element with this index. */

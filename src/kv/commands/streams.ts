@@ -2,16 +2,8 @@
 import {
   integerAt,
   isWord,
-  lengthOf,
-  reject,
-  rejectOverLimit,
-  SYNTAX_ERROR,
-  wordAt,
-  wrongArityText,
-  type Arguments,
-} from '../encoding/arguments.js';
-import {
   KvError,
+  lengthOf,
   putArray,
   putError,
   putErrorText,
@@ -20,13 +12,17 @@ import {
   putNullArray,
   putOk,
   putTable,
+  reject,
+  rejectOverLimit,
   RESULT_BYTES_MAX,
-} from '../encoding/result.js';
+  SYNTAX_ERROR,
+  wordAt,
+  wrongArityText,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { chargeOfRecord } from '../table/tree.js';
-import { NUMBER_BYTES_MAX, StreamId } from '../types/stream-id.js';
-import { STREAM, type Stream } from '../types/stream.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+import { chargeOfRecord, NUMBER_BYTES_MAX, STREAM, StreamId, type Stream } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { INSPECTS, putArgument, RANDOM, READS, REMOVES } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';

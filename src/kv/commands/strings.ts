@@ -1,26 +1,17 @@
 /** Commands on strings. LCS is in lcs.ts, and the commands on bits are in bitmaps.ts and bitfield.ts. */
 import { EMPTY_BYTES, encodeUtf8, equalBytes } from '../../base/index.js';
 import {
+  GROWN_VALUE_BYTES_MAX,
   hasWord,
   INT64_MAX,
   INT64_MIN,
   INT64_TEXT_BYTES_MAX,
   int64At,
   integerAt,
+  KvError,
   lengthOf,
   parseInt64,
   printInteger,
-  reject,
-  rejectOverLimit,
-  SYNTAX_ERROR,
-  textOf,
-  wordAt,
-  wrongArityText,
-  type Arguments,
-} from '../encoding/arguments.js';
-import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import {
-  KvError,
   putArray,
   putBytes,
   putError,
@@ -28,11 +19,18 @@ import {
   putNil,
   putOk,
   putString,
+  reject,
+  rejectOverLimit,
+  STRING_TOO_LONG,
+  SYNTAX_ERROR,
+  textOf,
+  wordAt,
   WRONG_TYPE,
-} from '../encoding/result.js';
-import { STRING_TYPE } from '../table/item.js';
-import { STRING_TOO_LONG } from '../resp/error-texts.js';
-import type { Pausable, RemainingWork } from '../work-budget.js';
+  wrongArityText,
+  type Arguments,
+} from '../../protocol/index.js';
+import { STRING_TYPE } from '../../store/index.js';
+import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,

@@ -5,7 +5,7 @@
  * new cluster version.
  */
 import { KNOWN_VERSIONS } from '../../base/index.js';
-import { quoted, wrongArityText, type Arguments } from '../encoding/arguments.js';
+import { quoted, wrongArityText, type Arguments } from '../../protocol/index.js';
 import type { Command } from './command.js';
 import { limitErrorOf } from './growth.js';
 

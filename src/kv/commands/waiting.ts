@@ -15,14 +15,22 @@
  *   error   the reply for a blocked client whose stream or group was deleted
  */
 import type { ByteWriter } from '../../base/index.js';
-import { integerAt, isWord, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
-import { beginCall, putValue } from '../encoding/command-encoding.js';
-import { putArray, putErrorText, putInt, putNil, putString } from '../encoding/result.js';
-import type { ValueType } from '../types/collection.js';
-import { LIST } from '../types/list.js';
-import { SORTED_SET } from '../types/sorted-set.js';
-import { STREAM } from '../types/stream.js';
-import type { RemainingWork } from '../work-budget.js';
+import {
+  beginCall,
+  integerAt,
+  isWord,
+  putArray,
+  putErrorText,
+  putInt,
+  putNil,
+  putString,
+  putValue,
+  SYNTAX_ERROR,
+  wordAt,
+  type Arguments,
+} from '../../protocol/index.js';
+import { LIST, SORTED_SET, STREAM, type ValueType } from '../../store/index.js';
+import type { RemainingWork } from '../../compute/index.js';
 import type { CommandContext } from './command-context.js';
 import { keysFrom, type Command, type CommandDefinition, type Wait } from './command.js';
 import { findStream, streamTimeMs, xreadIdAt } from './stream-arguments.js';

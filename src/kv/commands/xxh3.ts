@@ -6,7 +6,7 @@
  * their loop represents each 64-bit number as two 32-bit words.
  */
 import { forEachPiece } from '../long-values.js';
-import type { Pausable, WorkBudget } from '../work-budget.js';
+import type { Pausable, WorkBudget } from '../../compute/index.js';
 const SECRET = fromHex(
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671fcb79e64eccc0e578825ad07dccff7221' +
     'b8084674f743248ee03590e6813a264c3c2852bb91c300cb88d0658b1b532ea371644897a20df94e3819ef46a9deacd8a8' +

@@ -23,7 +23,7 @@ import {
   type MapVersion,
   type OwnedKeys,
 } from '../../base/index.js';
-import { beginCommand, Op, putKey } from '../encoding/command-encoding.js';
+import { beginCommand, Op, putKey } from '../../protocol/index.js';
 import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 

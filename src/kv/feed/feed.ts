@@ -18,7 +18,7 @@ import {
   type OwnedKeys,
   type Term,
 } from '../../base/index.js';
-import { Item } from '../table/item.js';
+import { Item } from '../../store/index.js';
 import { ChangedFields } from './changed-fields.js';
 import { EVENT_HEAD_BYTES, EventKind, EventName, Prior } from './feed-events.js';
 import { lockOf } from '../lock-table.js';

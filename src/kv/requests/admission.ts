@@ -7,25 +7,28 @@ import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/in
 import type { Command } from '../commands/command.js';
 import { GrowthEstimate, type ValueLengths } from '../commands/growth.js';
 import { commandWithId, readCall } from '../commands/registry.js';
-import { EncodedArguments } from '../encoding/arguments.js';
 import {
   COMMAND_HEADER_BYTES,
   databaseOf,
+  EncodedArguments,
+  forEachNested,
   isCall,
   isTransaction,
   keyCountOfScriptAt,
+  KvError,
   NESTED_LENGTH_BYTES,
   nestedCommandsOf,
   Op,
   operandsAt,
+  partAt,
+  PartFlag,
+  partFlagsOf,
   readOp,
-} from '../encoding/command-encoding.js';
-import { KvError } from '../encoding/result.js';
-import { COLD_ITEM_CHARGE_BYTES, ITEM_CHARGE_BYTES } from '../eviction/budget.js';
+} from '../../protocol/index.js';
+import { COLD_ITEM_CHARGE_BYTES, ITEM_CHARGE_BYTES } from '../../store/index.js';
 import type { Rule } from '../rules/rule.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import type { ShardState } from '../state/shard-state.js';
-import { forEachNested, partAt, PartFlag, partFlagsOf } from '../encoding/transaction-encoding.js';
 
 /** The result of `growthOf`. It is shared, to avoid allocating an object for each command. */
 export const growth = new GrowthEstimate();

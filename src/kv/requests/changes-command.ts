@@ -11,8 +11,7 @@ import {
   type MapVersion,
   type OwnedKeys,
 } from '../../base/index.js';
-import { expectEnd, malformed, putKey, putValue, readFlag, readKey } from '../encoding/command-encoding.js';
-import { Tag } from '../encoding/result.js';
+import { expectEnd, malformed, putKey, putValue, readFlag, readKey, Tag } from '../../protocol/index.js';
 import {
   ChangesFlag,
   ChangesStart,
@@ -27,7 +26,7 @@ import {
 import { EventKind, FeedEvents } from '../feed/feed-events.js';
 import type { ChangeFeed, FeedSlotMigration, FeedPosition } from '../feed/feed.js';
 import type { ShardState } from '../state/shard-state.js';
-import { STRING_TYPE, type StoredItem } from '../table/item.js';
+import { STRING_TYPE, type StoredItem } from '../../store/index.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 
 /** Maximum feed bytes that one command scans, which is a few thousand events. */

@@ -2,11 +2,18 @@
 import { ByteWriter, copyBytes } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import type { StoredReceipt } from '../connection-sessions.js';
-import { expectEnd, Op } from '../encoding/command-encoding.js';
-import { ConnectionTag, putReceiptInfo } from '../encoding/connection-encoding.js';
-import { keepResult, putBytes, putError, putOk } from '../encoding/result.js';
+import {
+  ConnectionTag,
+  expectEnd,
+  keepResult,
+  Op,
+  putBytes,
+  putError,
+  putOk,
+  putReceiptInfo,
+} from '../../protocol/index.js';
 import type { ShardState } from '../state/shard-state.js';
-import type { Pausable } from '../work-budget.js';
+import type { Pausable } from '../../compute/index.js';
 import { checkLockOf, undoUnacknowledged } from './pops.js';
 
 export function* runConnectionOp(c: CommandContext, state: ShardState, op: number): Pausable<void> {

@@ -36,20 +36,32 @@ import {
   type LinkedKeys,
   type VersionRange,
 } from '../../base/index.js';
-import { PROMOTE_COUNT_MAX } from '../cold/cold-tier.js';
+import {
+  ANY_VERSION,
+  chargeOfItem,
+  expiredFieldCount,
+  HASH,
+  PROMOTE_COUNT_MAX,
+  type Budget,
+  type ItemRef,
+  type StoredItem,
+} from '../../store/index.js';
 import type { CommandContext } from '../commands/command-context.js';
-import { beginCommand, DATABASE_COUNT, expectEnd, malformed, Op } from '../encoding/command-encoding.js';
-import { putArray, putInt, putOk } from '../encoding/result.js';
-import { chargeOfItem, type Budget } from '../eviction/budget.js';
+import {
+  beginCommand,
+  DATABASE_COUNT,
+  expectEnd,
+  malformed,
+  Op,
+  putArray,
+  putInt,
+  putOk,
+} from '../../protocol/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { readReadOnlyMode } from '../state/read-only.js';
-import { expiredFieldCount } from '../table/field-expiry.js';
 import { readWorkLimits } from '../state/work-limits.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
-import type { StoredItem } from '../table/item.js';
-import { ANY_VERSION, type ItemRef } from '../table/table.js';
-import { HASH } from '../types/members.js';
-import { stepsForLookup } from '../work-budget.js';
+import { stepsForLookup } from '../../compute/index.js';
 import type { ShardState } from '../state/shard-state.js';
 
 /** u64 hash | u64 version */

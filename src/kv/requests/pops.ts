@@ -20,29 +20,32 @@ import {
 import type { CommandContext } from '../commands/command-context.js';
 import type { Command, Push } from '../commands/command.js';
 import { beginNested, commandNamed, readCall, runCommand, runNested } from '../commands/registry.js';
-import { EncodedArguments } from '../encoding/arguments.js';
 import {
   beginCommand,
   COMMAND_ID_BYTES,
   DATABASE_COUNT,
   databaseOf,
+  EncodedArguments,
   expectEnd,
   HeaderFlag,
+  LONG_RESULT_BYTES,
   malformed,
   Op,
   operandsAt,
+  putArray,
+  putInt,
   putKey,
   putValue,
   putWord,
   readKey,
   readOp,
   readValue,
-} from '../encoding/command-encoding.js';
-import { LONG_RESULT_BYTES, putArray, putInt, Tag } from '../encoding/result.js';
+  Tag,
+} from '../../protocol/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { ShardState } from '../state/shard-state.js';
 import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unacknowledged-pops.js';
-import { WORK_LIMITS, type Pausable } from '../work-budget.js';
+import { WORK_LIMITS, type Pausable } from '../../compute/index.js';
 import { commandOfCall } from './admission.js';
 
 /**

@@ -10,52 +10,52 @@
 import { areTogether, ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
 import { KeysApartError, WrongShardError, type CommandContext } from '../commands/command-context.js';
 import { readCall, runCommand } from '../commands/registry.js';
-import { ArgumentError, LimitError } from '../encoding/arguments.js';
 import {
+  ArgumentError,
+  ARRAY_HEAD_BYTES,
   COMMAND_HEADER_BYTES,
+  ConnectionTag,
   databaseOf,
   expectEnd,
   hasSession,
+  hasTag,
   HeaderFlag,
   isBatch,
   isCall,
   isClientWrite,
+  isNoTouch,
   isScript,
   isSliced,
   isStreamed,
   isSubjectToWorkSettings,
   isTransaction,
   isWriteOp,
+  KvError,
+  LimitError,
   malformed,
   Op,
-  readOp,
-  routingEpochOf,
-  isNoTouch,
-} from '../encoding/command-encoding.js';
-import {
-  ARRAY_HEAD_BYTES,
-  KvError,
   putArray,
   putError,
   putErrorText,
   putFailed,
   putInt,
   putKeysApart,
+  readOp,
   Rejection,
+  routingEpochOf,
   Tag,
-} from '../encoding/result.js';
+} from '../../protocol/index.js';
 import { ClientMemoryFullError, type ResultStreamer } from '../result-streamer.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
-import { zeroFreedBuffers } from '../table/freed-buffers.js';
-import { reclaimPages } from '../table/pages.js';
+import { reclaimPages, zeroFreedBuffers } from '../../store/index.js';
 import {
   BudgetExceededError,
   stepsForBytes,
   type Pausable,
   type RemainingWork,
   type WorkDebt,
-} from '../work-budget.js';
+} from '../../compute/index.js';
 import { runChanges } from './changes-command.js';
 import {
   runDropOrphans,
@@ -94,7 +94,6 @@ import { NO_LINKS } from '../state/key-links.js';
 import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
 import { makeRoom, needsRoom } from '../long-values.js';
-import { ConnectionTag, hasTag } from '../encoding/connection-encoding.js';
 import { runConnectionOp } from './connection-commands.js';
 
 /**

@@ -12,8 +12,7 @@ import {
   type Ownership,
 } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
-import { beginCommand, expectEnd, Op } from '../encoding/command-encoding.js';
-import { putBytes, Tag } from '../encoding/result.js';
+import { beginCommand, expectEnd, Op, putBytes, Tag } from '../../protocol/index.js';
 import type { ShardState } from '../state/shard-state.js';
 
 export interface RouteStatus {

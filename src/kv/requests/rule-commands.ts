@@ -11,15 +11,17 @@
 import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { encodeEvictForRules } from './internal-commands.js';
-import { beginCommand, DATABASE_COUNT, expectEnd, Op } from '../encoding/command-encoding.js';
-import { putInt, putOk } from '../encoding/result.js';
+import { beginCommand, DATABASE_COUNT, expectEnd, Op, putInt, putOk } from '../../protocol/index.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
-import type { SweepSource } from '../eviction/evictor.js';
-import { chargeOfItem, SHARD_BYTES_MAX } from '../eviction/budget.js';
+import {
+  chargeOfItem,
+  SHARD_BYTES_MAX,
+  type Item,
+  type ItemRef,
+  type SweepSource,
+} from '../../store/index.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
-import type { Item } from '../table/item.js';
-import type { ItemRef } from '../table/table.js';
 import { putRuleList, readRuleList, type RuleList } from '../rules/rule-encoding.js';
 import type { RuleEvictor } from '../rules/rule-evictor.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';

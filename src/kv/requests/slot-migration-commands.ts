@@ -20,32 +20,38 @@ import {
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 import {
   DATABASE_COUNT,
+  Edit,
   expectEnd,
+  forEachRecord,
   malformed,
+  putArray,
+  putBytes,
+  putInt,
   putKey,
+  putNil,
   readFlag,
   readKey,
-} from '../encoding/command-encoding.js';
-import {
-  Edit,
-  forEachRecord,
-  RECORD_LENGTH_BYTES,
   readSummary,
   Receipt,
+  RECORD_LENGTH_BYTES,
   RecordKind,
   type Summary,
-} from '../encoding/slot-migration-encoding.js';
-import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
-import { chargeLimit, itemsLimit } from '../eviction/budget.js';
+} from '../../protocol/index.js';
+import {
+  chargeLimit,
+  Forest,
+  HashWalk,
+  Item,
+  itemsLimit,
+  PACKED_BYTES_MAX,
+  STRING_TYPE,
+  Tree,
+  valueTypeWithCode,
+} from '../../store/index.js';
 import { listOrphans, putUnmatchedOffers } from '../state/kept-copy.js';
 import { KeySender } from '../state/key-sender.js';
 import type { ShardState } from '../state/shard-state.js';
-import { HashWalk } from '../table/hash-walk.js';
-import { Item, STRING_TYPE } from '../table/item.js';
-import { Forest, Tree } from '../table/tree.js';
-import { PACKED_BYTES_MAX } from '../types/records.js';
-import { valueTypeWithCode } from '../types/value-types.js';
-import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
+import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../../compute/index.js';
 import { KeyLinks } from '../state/key-links.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
 

@@ -1,6 +1,6 @@
 /**
- * The keys of an `ordered` rule in byte order, in one B+tree per database (docs/decisions/0156-range-scans.md). A record
- * is a key without the rule's prefix.
+ * The keys of an `ordered` rule in byte order, in one B+tree per database (docs/decisions/0156-range-scans.md). A
+ * record is a key without the rule's prefix.
  *
  * Invariant: a tree has exactly the prefix's stored keys, even expired or orphaned ones, whose hashes are below
  * `indexedTo`. So it is the same on all replicas, and a snapshot needs only:
@@ -8,11 +8,9 @@
  *   for each database: u64 indexedTo
  */
 import { concatBytes, EMPTY_BYTES, type ByteReader, type ByteWriter } from '../../base/index.js';
-import { DATABASE_COUNT } from '../encoding/command-encoding.js';
-import type { StoredItem } from '../table/item.js';
-import { emptyRecordView } from '../table/pages.js';
-import { chargeOfRecord, Tree, TreeReader } from '../table/tree.js';
-import { stepsForIndexEdit, type WorkBudget } from '../work-budget.js';
+import { DATABASE_COUNT } from '../../protocol/index.js';
+import { chargeOfRecord, emptyRecordView, Tree, TreeReader, type StoredItem } from '../../store/index.js';
+import { stepsForIndexEdit, type WorkBudget } from '../../compute/index.js';
 import { comparePrefix } from './rule-encoding.js';
 import { END_OF_HASHES } from './rule-usage.js';
 

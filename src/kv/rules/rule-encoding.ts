@@ -7,7 +7,7 @@
  * bits are the rule's `redeliver` and `ordered` options.
  */
 import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
-import { putKey } from '../encoding/command-encoding.js';
+import { putKey } from '../../protocol/index.js';
 
 /**
  * A rule's eviction policies. The array index is stored on disk. `inherited` uses the policy of the rule with the next

@@ -6,13 +6,15 @@
  *
  * The evictor isn't part of the replicated state. Each call does a bounded amount of work.
  */
-import type { SweepSource } from '../eviction/evictor.js';
-import { chargeOfItem } from '../eviction/budget.js';
-import { FrequencyRanking } from '../eviction/frequency-ranking.js';
-import type { Ranking } from '../eviction/ranking.js';
-import { RecencyRanking } from '../eviction/recency-ranking.js';
-import { Item } from '../table/item.js';
-import type { ItemRef } from '../table/table.js';
+import {
+  chargeOfItem,
+  FrequencyRanking,
+  Item,
+  RecencyRanking,
+  type ItemRef,
+  type Ranking,
+  type SweepSource,
+} from '../../store/index.js';
 import type { RuleUsage } from './rule-usage.js';
 
 /**

@@ -9,7 +9,7 @@
  * `coldBytes` and `coldItems` count the subset that is on disk, and are recomputed from a snapshot's cold items.
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
-import { DATABASE_COUNT } from '../encoding/command-encoding.js';
+import { DATABASE_COUNT } from '../../protocol/index.js';
 
 /** The exclusive upper bound for hashes. */
 export const END_OF_HASHES = 2 ** 32;

@@ -7,14 +7,17 @@
  * An item's *charge* is the number of bytes that it counts for against the limits.
  */
 import { ByteWriter, type ByteReader } from '../../base/index.js';
-import { PREFIX_FULL } from '../encoding/result.js';
-import { chargeOfItem } from '../eviction/budget.js';
-import type { EvictionPolicy } from '../eviction/evictor.js';
-import { Digest } from '../table/hashing.js';
-import { endMsOf } from '../table/field-expiry.js';
-import { Item, type StoredItem } from '../table/item.js';
-import type { Table } from '../table/table.js';
-import type { WorkBudget } from '../work-budget.js';
+import { PREFIX_FULL } from '../../protocol/index.js';
+import {
+  chargeOfItem,
+  Digest,
+  endMsOf,
+  Item,
+  type EvictionPolicy,
+  type StoredItem,
+  type Table,
+} from '../../store/index.js';
+import type { WorkBudget } from '../../compute/index.js';
 import type { OrderedIndex } from './ordered-index.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
 import { Rule } from './rule.js';

@@ -4,9 +4,8 @@
  */
 import { copyBytes, equalBytes, toHex } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
-import type { Script } from '../encoding/command-encoding.js';
-import type { CompiledScript } from './lua/engine.js';
-import { compileScript } from './lua/engine.js';
+import type { Script } from '../../protocol/index.js';
+import { compileScript, type CompiledScript } from '../../lua/index.js';
 
 const CACHE_BYTES_MAX = 64 * 1024 * 1024;
 /** The memory overhead of an entry, in addition to its text and code. */

@@ -5,9 +5,9 @@
  *   (u8 kind | u64 number | u64 version | value name)…
  */
 import { ByteReader, decodeUtf8, equalBytes, Glob, type ByteWriter } from '../../base/index.js';
-import { malformed, putValue } from '../encoding/command-encoding.js';
-import type { StoredItem } from '../table/item.js';
-import { stepsForBytes, type WorkBudget } from '../work-budget.js';
+import { malformed, putValue } from '../../protocol/index.js';
+import type { StoredItem } from '../../store/index.js';
+import { stepsForBytes, type WorkBudget } from '../../compute/index.js';
 
 export const Fact = {
   /** For these three, the number counts the name's subscribers on one node. */

@@ -23,32 +23,32 @@ import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-
 import { beginNested, COMMANDS, findCommandIndex, runCommand, runNested } from '../commands/registry.js';
 import { validateCommand, type CommandCaller } from '../commands/validation.js';
 import {
+  GROWN_VALUE_BYTES_MAX,
   hasWord,
   lengthOf,
+  MESSAGE_BATCH_BYTES,
   PATTERN_BYTES_MAX,
-  reject,
-  rejectOverLimit,
-  textOf,
-  wrongArityText,
-  type Arguments,
-} from '../encoding/arguments.js';
-import { GROWN_VALUE_BYTES_MAX, readValue } from '../encoding/command-encoding.js';
-import { MESSAGE_BATCH_BYTES, putMessage } from '../encoding/messages.js';
-import {
   putArray,
   putBytes,
   putError,
   putErrorText,
   putInt,
+  putMessage,
   putOk,
   putString,
   putText,
+  readValue,
+  reject,
+  rejectOverLimit,
   Tag,
-} from '../encoding/result.js';
-import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
+  textOf,
+  wrongArityText,
+  type Arguments,
+} from '../../protocol/index.js';
+import { chargeLimit, NO_BUDGET } from '../../store/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
-import { stepsForBytes, type RemainingWork } from '../work-budget.js';
-import type { ScriptHost, ScriptInput } from './lua/host.js';
+import { stepsForBytes, type RemainingWork } from '../../compute/index.js';
+import type { ScriptHost, ScriptInput } from '../../lua/index.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/used-keys.js';
 import type { ScriptFacts } from './script-facts.js';

@@ -7,21 +7,24 @@
 import { decodeUtf8, equalBytes, type ByteReader } from '../../base/index.js';
 import { Permissions } from '../acl/index.js';
 import type { CommandContext } from '../commands/command-context.js';
-import { rejectOverLimit } from '../encoding/arguments.js';
 import {
+  beginReply,
+  endReply,
   expectEnd,
   malformed,
+  putInt,
   readDigest,
   readFlag,
   readFunctionName,
   readValue,
+  rejectOverLimit,
+  REPLY_TOO_LARGE,
+  writeErrorBytes,
   type Script,
-} from '../encoding/command-encoding.js';
-import { beginReply, endReply, putInt, REPLY_TOO_LARGE } from '../encoding/result.js';
-import { writeErrorBytes } from '../resp/reply-writer.js';
-import type { Pausable, WorkBudget } from '../work-budget.js';
+} from '../../protocol/index.js';
+import type { Pausable, WorkBudget } from '../../compute/index.js';
 import type { CompiledScripts } from './compiled-scripts.js';
-import { errorOfReply, isCompileLimit, runScript, type CompiledScript } from './lua/engine.js';
+import { errorOfReply, isCompileLimit, runScript, type CompiledScript } from '../../lua/index.js';
 import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 import { ScriptFacts } from './script-facts.js';
 import { ScriptTracker } from './script-tracker.js';

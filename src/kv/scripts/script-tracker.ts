@@ -1,11 +1,10 @@
 /** Reports the keys of one run of a script to a client with CLIENT TRACKING. It has no effect on the script. */
 import { ByteReader, copyBytes, equalBytes } from '../../base/index.js';
 import { firstKeyAt, lastKeyAt, type Command } from '../commands/command.js';
-import type { Arguments } from '../encoding/arguments.js';
+import { KEY_BYTES_MAX, type Arguments } from '../../protocol/index.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
-import type { ScriptInput } from './lua/host.js';
+import type { ScriptInput } from '../../lua/index.js';
 import { Fact, type ScriptFacts } from './script-facts.js';
-import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 
 /** The limit on each of the lists of keys, which are searched linearly. */
 const LISTED_KEYS_MAX = 32;

@@ -6,16 +6,21 @@
  * Database 0 always has a table. Any other database gets a table on its first write, and loses it if it is empty while
  * the shard is idle.
  */
-import type { ColdItems } from '../cold/cold-items.js';
-import type { ColdTier } from '../cold/cold-tier.js';
-import { TieredTable } from '../cold/tiered-table.js';
-import { DATABASE_COUNT } from '../encoding/command-encoding.js';
-import type { SweepSource } from '../eviction/evictor.js';
-import { CompactTable } from '../table/compact-table.js';
-import type { BufferHold } from '../table/freed-buffers.js';
-import { Digest, type KeyHasher } from '../table/hashing.js';
-import type { Item } from '../table/item.js';
-import type { FrozenItems, ItemRef, Table } from '../table/table.js';
+import {
+  CompactTable,
+  Digest,
+  TieredTable,
+  type BufferHold,
+  type ColdItems,
+  type ColdTier,
+  type FrozenItems,
+  type Item,
+  type ItemRef,
+  type KeyHasher,
+  type SweepSource,
+  type Table,
+} from '../../store/index.js';
+import { DATABASE_COUNT } from '../../protocol/index.js';
 
 /** A sweep cursor is database * HASH_COUNT + the cursor within that database's table. */
 const HASH_COUNT = 2 ** 32;

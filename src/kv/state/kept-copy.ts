@@ -3,18 +3,17 @@
  * (docs/decisions/0135-migration-slices.md#placement-changes-keep-their-copy). Nothing here changes a shard.
  */
 import { ByteReader, must, type ByteWriter } from '../../base/index.js';
-import { DATABASE_COUNT, malformed } from '../encoding/command-encoding.js';
 import {
   beginRecord,
+  DATABASE_COUNT,
   endRecord,
   forEachRecord,
   LIST_COPY_DATABASE,
   LIST_COPY_END,
+  malformed,
   RecordKind,
-} from '../encoding/slot-migration-encoding.js';
-import { HashWalk } from '../table/hash-walk.js';
-import { Digest } from '../table/hashing.js';
-import { Item } from '../table/item.js';
+} from '../../protocol/index.js';
+import { Digest, HashWalk, Item } from '../../store/index.js';
 import type { Databases } from './databases.js';
 import type { SlotMigrationState } from './slot-migration-state.js';
 

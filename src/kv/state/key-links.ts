@@ -16,7 +16,7 @@ import {
   type LinkedKeys,
   type LinkPart,
 } from '../../base/index.js';
-import { Digest } from '../table/hashing.js';
+import { Digest } from '../../store/index.js';
 
 /** The minimum interval between renewals of a link's timestamp. */
 export const LINK_RENEW_MS = 3_600_000;

@@ -1,5 +1,5 @@
 /** How a node learns about uses of keys that the change feed doesn't show (docs/decisions/0149-facts-outside-the-state.md). */
-import type { Arguments } from '../encoding/arguments.js';
+import type { Arguments } from '../../protocol/index.js';
 
 /** What a script of a client with CLIENT TRACKING has done. Its keys are valid during the call. */
 export type ScriptKeyUse =

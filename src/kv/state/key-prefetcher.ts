@@ -6,9 +6,8 @@
  * time.
  */
 import { EMPTY_BYTES, readU32 } from '../../base/index.js';
-import { isCall, operandsAt } from '../encoding/command-encoding.js';
-import type { KeyHasher } from '../table/hashing.js';
-import type { Table } from '../table/table.js';
+import { isCall, operandsAt } from '../../protocol/index.js';
+import type { KeyHasher, Table } from '../../store/index.js';
 
 /**
  * The maximum number of keys that are prefetched together, in one round. Their memory must stay in the cache until they

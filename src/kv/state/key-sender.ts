@@ -17,29 +17,35 @@ import {
   type OwnedKeys,
   type Ownership,
 } from '../../base/index.js';
-import { DATABASE_COUNT, putKey, readKey } from '../encoding/command-encoding.js';
 import {
   BATCH_RATIO_MAX,
   BatchState,
   beginRecord,
+  DATABASE_COUNT,
   Edit,
   endRecord,
   forEachRecord,
+  KeyCounts,
+  putKey,
   putSummary,
+  readKey,
   RECORD_LENGTH_BYTES,
   RecordKind,
-  KeyCounts,
-} from '../encoding/slot-migration-encoding.js';
-import { HashWalk } from '../table/hash-walk.js';
-import { Digest } from '../table/hashing.js';
-import { Item } from '../table/item.js';
-import type { RecordView } from '../table/pages.js';
-import { diffTrees, type TreeEdits } from '../table/tree-diff.js';
-import { Tree, type Forest } from '../table/tree.js';
+  type Fence,
+} from '../../protocol/index.js';
+import {
+  diffTrees,
+  Digest,
+  HashWalk,
+  Item,
+  Tree,
+  type Forest,
+  type RecordView,
+  type TreeEdits,
+} from '../../store/index.js';
 import type { Databases } from './databases.js';
 import { COLD_WORK, loadValue, putOffer } from './kept-copy.js';
 import type { KeyLinks } from './key-links.js';
-import type { Fence } from '../encoding/connection-encoding.js';
 
 /**
  * The work limits per batch, in items or records. The walk gets a millisecond or two for a batch of the usual size. Its

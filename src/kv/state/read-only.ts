@@ -5,7 +5,7 @@
  *   u64 version | u8 isOn | u64 writer
  */
 import { ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
-import { beginCommand, Op } from '../encoding/command-encoding.js';
+import { beginCommand, Op } from '../../protocol/index.js';
 
 export interface ReadOnlyMode {
   /** The version of the shard map that set this mode, or 0 if the shard's mode has never changed. */

@@ -6,8 +6,7 @@
  */
 import type { Rule } from '../rules/rule.js';
 import type { ShardRules } from '../rules/shard-rules.js';
-import type { StoredItem } from '../table/item.js';
-import type { Table } from '../table/table.js';
+import type { StoredItem, Table } from '../../store/index.js';
 import type { ShardState } from './shard-state.js';
 import type { UnacknowledgedPops } from './unacknowledged-pops.js';
 

@@ -3,7 +3,7 @@
  * those values, so erasure waits until they are gone (docs/decisions/0153-erasure.md). The state isn't changed.
  */
 import { readU32 } from '../../base/index.js';
-import { ARRAY_HEAD_BYTES, KvError, Tag } from '../encoding/result.js';
+import { ARRAY_HEAD_BYTES, KvError, Tag } from '../../protocol/index.js';
 import { SWEEP_MS, type Session } from '../sessions.js';
 import type { ShardState } from './shard-state.js';
 

@@ -9,8 +9,8 @@
  *   snapshot: 20 bytes digest | u64 renewedMs | u32 length | text
  */
 import { ByteWriter, copyBytes, equalBytes, type ByteReader } from '../../base/index.js';
-import { putDigest, putValue, readDigest, type Script } from '../encoding/command-encoding.js';
-import { Digest } from '../table/hashing.js';
+import { putDigest, putValue, readDigest, type Script } from '../../protocol/index.js';
+import { Digest } from '../../store/index.js';
 
 export const SCRIPT_KEPT_MS = 300_000;
 export const STORED_SCRIPTS_MAX = 1024;

@@ -29,33 +29,44 @@ import {
   type SlotRange,
   ByteWriter,
 } from '../../base/index.js';
-import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
-import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
-import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import {
   chargeLimit,
   COLD_ITEM_CHARGE_BYTES,
+  ColdTier,
+  endMsOf,
+  EXPIRING_HASH_TYPE,
+  Item,
   ITEM_CHARGE_BYTES,
   itemsLimit,
+  KeptVersions,
+  KeyHasher,
+  MEMORY_COLD_STORE,
+  nextExpiryMsOf,
   NO_BUDGET,
+  PIECE_BYTES,
+  SEGMENT_BYTES,
+  typeNameOf,
+  visitExpiredFields,
   type Budget,
-} from '../eviction/budget.js';
-import type { Evictor } from '../eviction/evictor.js';
+  type ColdTierDeps,
+  type Evictor,
+  type Forest,
+  type StoredItem,
+  type Table,
+} from '../../store/index.js';
+import {
+  DATABASE_COUNT,
+  RESULT_BYTES_MAX,
+  SLICED_RESULT_BYTES_MAX,
+  type Arguments,
+} from '../../protocol/index.js';
 import { EventKind, EventName, isLoadLease, Prior } from '../feed/feed-events.js';
 import { appendField, truncateFields } from '../feed/changed-fields.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
 import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
-import { Item, type StoredItem } from '../table/item.js';
-import { KeyHasher } from '../table/hashing.js';
-import { SEGMENT_BYTES } from '../table/arenas.js';
-import { RESULT_BYTES_MAX, SLICED_RESULT_BYTES_MAX } from '../encoding/result.js';
 import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions.js';
-import type { Table } from '../table/table.js';
-import type { Forest } from '../table/tree.js';
-import { endMsOf, EXPIRING_HASH_TYPE, nextExpiryMsOf, visitExpiredFields } from '../table/field-expiry.js';
-import { KeptVersions } from '../types/kept-collections.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
@@ -72,7 +83,7 @@ import {
   WorkDebt,
   type Pausable,
   type RemainingWork,
-} from '../work-budget.js';
+} from '../../compute/index.js';
 import { KeyPrefetcher } from './key-prefetcher.js';
 import { UndoJournal } from './undo-journal.js';
 import { SlotMigrationState } from './slot-migration-state.js';
@@ -84,12 +95,9 @@ import { NO_LINKS } from './key-links.js';
 import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
-import { PIECE_BYTES } from '../table/large-items.js';
 import { ConnectionSessions, USER_SESSIONS_MAX } from '../connection-sessions.js';
 import { IdleTimes } from './idle-times.js';
 import { KeyObservers, type ScriptKeyUse } from './key-observers.js';
-import type { Arguments } from '../encoding/arguments.js';
-import { typeNameOf } from '../types/value-types.js';
 
 /** The initial parameters of a shard's state. */
 export interface StateSeed extends SlotRange {

@@ -10,18 +10,22 @@
  *        | u64 clockUs | u32 salt | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
  */
 import { assert, ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
-import { expectEnd, malformed, putKey, readFlag, readKey } from '../encoding/command-encoding.js';
 import {
+  expectEnd,
+  malformed,
+  putKey,
   putShards,
   putTransactionId,
+  readFlag,
+  readKey,
   readShards,
   readTransactionId,
   type TransactionId,
-} from '../encoding/transaction-encoding.js';
-import { Digest } from '../table/hashing.js';
+} from '../../protocol/index.js';
+import { Digest } from '../../store/index.js';
 import { lockOf, LockTable, type LockSet } from '../lock-table.js';
 import { copyInPieces, forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
-import type { Pausable, WorkBudget } from '../work-budget.js';
+import type { Pausable, WorkBudget } from '../../compute/index.js';
 
 /** What a part's results depend on, besides its keys. */
 export interface PartMoment {

@@ -7,9 +7,8 @@
  *   | u8 dropDatabase | [u8 stripeBits | u64 position]
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
-import { DATABASE_COUNT, FIRST_ROUTING_EPOCH, malformed } from '../encoding/command-encoding.js';
-import { KeyCounts } from '../encoding/slot-migration-encoding.js';
-import { HashWalk, STRIPE_BITS_MAX } from '../table/hash-walk.js';
+import { DATABASE_COUNT, FIRST_ROUTING_EPOCH, KeyCounts, malformed } from '../../protocol/index.js';
+import { HashWalk, STRIPE_BITS_MAX } from '../../store/index.js';
 
 const FLAGS = ['isSealed', 'isPrepared', 'isBroken', 'isDropping', 'areOrphansUncounted'] as const;
 const HAS_WALK = 1 << FLAGS.length;

@@ -60,8 +60,23 @@ import {
   type VersionRange,
 } from '../../base/index.js';
 import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
-import type { ColdTierDeps } from '../cold/cold-tier.js';
-import { DATABASE_COUNT } from '../encoding/command-encoding.js';
+import {
+  Digest,
+  emptyRecordView,
+  Forest,
+  ForestWalk,
+  freeBuffer,
+  Item,
+  PACKED_BYTES_MAX,
+  reclaimPages,
+  STRING_TYPE,
+  Tree,
+  valueTypeWithCode,
+  zeroFreedBuffers,
+  type ColdTierDeps,
+  type RecordView,
+} from '../../store/index.js';
+import { DATABASE_COUNT, putFences, readFences } from '../../protocol/index.js';
 import { ShardRules } from '../rules/shard-rules.js';
 import {
   CHUNK_KEPT,
@@ -71,20 +86,12 @@ import {
   readSession,
   type Sessions,
 } from '../sessions.js';
-import { Digest } from '../table/hashing.js';
-import { Item, STRING_TYPE } from '../table/item.js';
-import { freeBuffer, zeroFreedBuffers } from '../table/freed-buffers.js';
-import { emptyRecordView, reclaimPages, type RecordView } from '../table/pages.js';
-import { Forest, ForestWalk, Tree } from '../table/tree.js';
-import { PACKED_BYTES_MAX } from '../types/records.js';
-import { valueTypeWithCode } from '../types/value-types.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
 import { putWorkLimits, readWorkLimits } from './work-limits.js';
 import { KeyLinks } from './key-links.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
-import { putFences, readFences } from '../encoding/connection-encoding.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;

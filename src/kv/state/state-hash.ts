@@ -4,11 +4,17 @@
  */
 import { ByteWriter, hex32, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
-import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
-import { Item } from '../table/item.js';
-import { emptyRecordView } from '../table/pages.js';
-import type { FrozenItems } from '../table/table.js';
-import { chargeOfRecord, ForestWalk, Summary, type Forest } from '../table/tree.js';
+import {
+  chargeOfRecord,
+  Digest,
+  DIGEST_BLOCK_BYTES,
+  emptyRecordView,
+  ForestWalk,
+  Item,
+  Summary,
+  type Forest,
+  type FrozenItems,
+} from '../../store/index.js';
 import type { ShardState } from './shard-state.js';
 
 /**

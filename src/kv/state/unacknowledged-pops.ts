@@ -12,7 +12,7 @@
  * an outage.
  */
 import { copyBytes, type LogIndex } from '../../base/index.js';
-import { Digest } from '../table/hashing.js';
+import { Digest } from '../../store/index.js';
 
 /**
  * When the unacknowledged pops take up at least this many bytes, the shard rejects new pops in a node's session. Pops

@@ -15,11 +15,14 @@ import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index
 import { EventKind, EventName, Prior } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
-import { ForestHistory } from '../table/forest-history.js';
-import { Item, STRING_TYPE } from '../table/item.js';
-import { SMALL_BYTES_MAX } from '../table/segment-store.js';
-import type { Table } from '../table/table.js';
-import type { Forest } from '../table/tree.js';
+import {
+  ForestHistory,
+  Item,
+  SMALL_BYTES_MAX,
+  STRING_TYPE,
+  type Forest,
+  type Table,
+} from '../../store/index.js';
 import {
   BYTES_PER_STEP,
   stepsForBytes,
@@ -27,7 +30,7 @@ import {
   type Pausable,
   type RemainingWork,
   type WorkBudget,
-} from '../work-budget.js';
+} from '../../compute/index.js';
 import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
 /**

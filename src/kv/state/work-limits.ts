@@ -12,7 +12,7 @@ import {
   type ByteWriter,
   type WorkLimits,
 } from '../../base/index.js';
-import { beginCommand, Op } from '../encoding/command-encoding.js';
+import { beginCommand, Op } from '../../protocol/index.js';
 
 export interface ShardWorkLimits extends WorkLimits {
   /** The version of the shard map that set these limits, or 0 if they have never changed. */

@@ -5,17 +5,19 @@
 import { ByteReader, EMPTY_BYTES, ShortBytesError } from '../../base/index.js';
 import { firstKeyAt, lastKeyAt } from '../commands/command.js';
 import { readCall } from '../commands/registry.js';
-import { EncodedArguments } from '../encoding/arguments.js';
 import {
+  EncodedArguments,
+  forEachNested,
+  isStepOfRead,
   isWriteOp,
   keyCountOfScriptAt,
   Op,
+  partAt,
   readKey,
   readOp,
   readValue,
   WRITER_DATABASE,
-} from '../encoding/command-encoding.js';
-import { forEachNested, isStepOfRead, partAt } from '../encoding/transaction-encoding.js';
+} from '../../protocol/index.js';
 import { lockOf, type LockSet } from '../lock-table.js';
 import { readStamp } from './parts.js';
 

@@ -5,9 +5,9 @@
  */
 import { copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
-import { KvError, Rejection } from '../encoding/result.js';
+import { KvError, Rejection } from '../../protocol/index.js';
 import type { ShardState } from '../state/shard-state.js';
-import { nextExpiryMsOf } from '../table/field-expiry.js';
+import { nextExpiryMsOf } from '../../store/index.js';
 import type { PreparedPart } from '../state/shard-transactions.js';
 import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from '../lock-table.js';
 

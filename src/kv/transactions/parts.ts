@@ -19,46 +19,47 @@ import {
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { beginNested, checkManyKeys, readCall, runCommand } from '../commands/registry.js';
 import {
+  ConnectionTag,
   databaseOf,
   expectEnd,
+  hasRequestFields,
   HeaderFlag,
   isBatch,
   isCall,
   isClientWrite,
+  isNoTouch,
   isScript,
   isTransaction,
   isWriteOp,
+  KvError,
   malformed,
   Op,
-  readFlag,
-  readOp,
-  hasRequestFields,
-  isNoTouch,
-} from '../encoding/command-encoding.js';
-import {
-  KvError,
+  PartFlag,
   putArray,
   putBytes,
   putError,
   putInt,
   putOk,
+  readFlag,
+  readOp,
+  readPartHead,
+  readShards,
+  readTransactionId,
   Rejection,
   REPLY_TOO_LARGE,
   STREAM_HANDLE_BYTES,
   Tag,
-} from '../encoding/result.js';
-import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
+} from '../../protocol/index.js';
 import { runTransaction, type TransactionMode } from './transaction.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { runEval, type ScriptRunner } from '../scripts/script-runner.js';
 import { RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
 import { transactionKeyOf, type PartMoment, type PreparedPart } from '../state/shard-transactions.js';
-import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../work-budget.js';
+import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../../compute/index.js';
 import { runWithRemoteKeys } from './remote-keys.js';
 import { CommittedKeys, LockCollector, ReadCollector, TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 import { LOCK_CONFLICT, type LockSet } from '../lock-table.js';
-import { ConnectionTag } from '../encoding/connection-encoding.js';
 import { forEachPiece } from '../long-values.js';
 
 // These limits affect command results, so changing them requires a new cluster version.

@@ -8,26 +8,28 @@
 import { appendCommand, ByteReader, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, KeysApartError, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
-import { rejectOverLimit } from '../encoding/arguments.js';
 import {
   DATABASE_COUNT,
   databaseOf,
   KEY_BYTES_MAX,
   keyCountOfScriptAt,
+  keyIdOf,
   malformed,
   Op,
+  putArray,
+  putBytes,
   readKey,
   readOp,
   readValue,
-} from '../encoding/command-encoding.js';
-import { putArray, putBytes } from '../encoding/result.js';
-import { REMOTE_KEY_BYTES_MAX, keyIdOf } from '../encoding/transaction-encoding.js';
+  rejectOverLimit,
+  REMOTE_KEY_BYTES_MAX,
+} from '../../protocol/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import { ShardState } from '../state/shard-state.js';
-import type { Item } from '../table/item.js';
-import { stepsForLookup, type Pausable } from '../work-budget.js';
+import type { Item } from '../../store/index.js';
+import { stepsForLookup, type Pausable } from '../../compute/index.js';
 import { TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 
 const ONLY_DECLARED_KEYS =

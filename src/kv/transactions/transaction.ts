@@ -17,38 +17,36 @@ import {
   runCommand,
   runNested,
 } from '../commands/registry.js';
-import { EncodedArguments } from '../encoding/arguments.js';
 import {
   DATABASE_COUNT,
   databaseOf,
+  EncodedArguments,
   expectEnd,
+  forEachNested,
+  hasRequestFields,
   isCall,
+  isNoTouch,
   isScript,
   isWriteOp,
+  KvError,
   malformed,
   NESTED_LENGTH_BYTES,
   Op,
   operandsAt,
-  readKey,
-  readOp,
-  hasRequestFields,
-  WRITER_DATABASE,
-  isNoTouch,
-} from '../encoding/command-encoding.js';
-import { watchedVersionOf } from '../table/field-expiry.js';
-import {
-  KvError,
   putArray,
   putError,
   putNil,
   putOk,
+  readKey,
+  readOp,
   Rejection,
   REPLY_TOO_LARGE,
   Tag,
-} from '../encoding/result.js';
-import { forEachNested } from '../encoding/transaction-encoding.js';
+  WRITER_DATABASE,
+} from '../../protocol/index.js';
+import { watchedVersionOf } from '../../store/index.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
-import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
+import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../../compute/index.js';
 
 const ABSENT = 0;
 const TOO_LARGE = new Rejection(KvError.transactionTooLarge);

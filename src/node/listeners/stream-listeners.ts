@@ -1,6 +1,6 @@
 /** The listeners for Redis clients, before and after the node becomes a cluster member. */
 import { encodeUtf8 } from '../../base/index.js';
-import { FAILURE_TEXTS } from '../../kv/index.js';
+import { FAILURE_TEXTS } from '../../protocol/index.js';
 import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '../../ports/index.js';
 
 export interface StreamAddress {

@@ -1,14 +1,8 @@
 /** Checks the types and sizes of a sample of a Redis server's keys. It reads no values. */
 import { isCollectionType, type CollectionType } from '../../base/index.js';
-import {
-  chargeOf,
-  GROWN_VALUE_BYTES_MAX,
-  ITEM_CHARGE_BYTES,
-  KEY_BYTES_MAX,
-  REPLY_ELEMENTS_MAX,
-  RESULT_BYTES_MAX,
-  SHARD_BYTES_MAX,
-} from '../../kv/index.js';
+import { chargeOf, ITEM_CHARGE_BYTES, SHARD_BYTES_MAX } from '../../store/index.js';
+import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX, RESULT_BYTES_MAX } from '../../protocol/index.js';
+import { REPLY_ELEMENTS_MAX } from '../../kv/index.js';
 import { lineOf } from '../bytes-text.js';
 import { listOf, textOf, type RedisConnection } from '../copies/redis/redis-connection.js';
 import { databaseSizesOf, inDatabase } from '../copies/redis/redis-servers.js';

@@ -1,14 +1,7 @@
 /** Watches a Redis server with MONITOR, and applies a node's own size checks to each command. */
 import { ByteWriter } from '../../base/index.js';
-import {
-  ARGUMENTS_MAX,
-  COMMANDS,
-  EncodedArguments,
-  isRedisCommand,
-  scriptErrorOf,
-  textOf,
-  validateData,
-} from '../../kv/index.js';
+import { ARGUMENTS_MAX, EncodedArguments, textOf } from '../../protocol/index.js';
+import { COMMANDS, isRedisCommand, scriptErrorOf, validateData } from '../../kv/index.js';
 import type { RedisConnection } from '../copies/redis/redis-connection.js';
 import { checkName, checkScript, scriptNameOf } from './commands.js';
 import { DEFAULT_LIMITS, type Concerns } from './concerns.js';

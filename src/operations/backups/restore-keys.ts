@@ -21,15 +21,8 @@ import {
   type KeyView,
   type ValueView,
 } from '../../codec/index.js';
-import {
-  endMsOf,
-  Item,
-  keepItem,
-  KEY_BYTES_MAX,
-  readPiece,
-  releaseKept,
-  STRING_TYPE,
-} from '../../kv/index.js';
+import { endMsOf, Item, keepItem, readPiece, releaseKept, STRING_TYPE } from '../../store/index.js';
+import { KEY_BYTES_MAX } from '../../protocol/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 

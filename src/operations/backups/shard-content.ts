@@ -21,18 +21,10 @@ import {
   readSectionHead,
   SECTION_HEAD_BYTES,
 } from '../../codec/index.js';
-import {
-  APPLY_VALUE_BYTES_MAX,
-  CompiledScripts,
-  createKv,
-  encodeFinish,
-  NO_FEED,
-  ScriptRunner,
-  SLICE_STEPS,
-  SnapshotReader,
-  type Item,
-  type Kv,
-} from '../../kv/index.js';
+import { APPLY_VALUE_BYTES_MAX, encodeFinish } from '../../protocol/index.js';
+import { CompiledScripts, createKv, NO_FEED, ScriptRunner, SnapshotReader, type Kv } from '../../kv/index.js';
+import { SLICE_STEPS } from '../../compute/index.js';
+import type { Item } from '../../store/index.js';
 import type { SnapshotLoader } from '../../ports/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';

@@ -2,7 +2,7 @@
 import { isError, QuorateError } from '../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../client/index.js';
-import { MalformedRdb, RdbReader } from '../../base/rdb/index.js';
+import { MalformedRdb, RdbReader } from '../../rdb/index.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { ExportReader, MalformedExport } from './json-lines.js';
 import type { SourceLibraries } from './libraries.js';

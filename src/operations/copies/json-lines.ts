@@ -24,7 +24,7 @@ import {
   type Element,
 } from '../../base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../../client/index.js';
-import { Crc64 } from '../../base/rdb/index.js';
+import { Crc64 } from '../../rdb/index.js';
 import { fieldOf, jsonLineOf } from '../bytes-text.js';
 
 const FORMAT = 'quorate-export';

@@ -8,7 +8,8 @@ import {
   type SlotRange,
 } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
-import { DATABASE_COUNT, EXPIRY_MS_MAX, KEY_BYTES_MAX } from '../../kv/index.js';
+import { DATABASE_COUNT, KEY_BYTES_MAX } from '../../protocol/index.js';
+import { EXPIRY_MS_MAX } from '../../kv/index.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { skippedLibrariesText, type SourceLibraries } from './libraries.js';

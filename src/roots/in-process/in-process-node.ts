@@ -23,7 +23,7 @@ import {
   type ErrorReason,
   type FatalReason,
 } from '../../base/index.js';
-import { reclaimFreedMemory } from '../../kv/index.js';
+import { reclaimFreedMemory } from '../../store/index.js';
 import { createNode, type Node } from '../../node/index.js';
 import { type NodeStatus } from '../../membership/index.js';
 import type { Clock, LogFields, Logger, NodePorts } from '../../ports/index.js';

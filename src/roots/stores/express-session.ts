@@ -5,7 +5,7 @@
  * that it read. Neither operation brings the session back, because a session that came from the store is written only
  * if its key still exists.
  */
-import type { CacheClient, Duration } from '../../sdk.js';
+import type { CacheClient, Duration } from '../sdk.js';
 import { checkClient, checkPrefix, entriesOf, keysOf } from './prefixed-keys.js';
 
 export interface SessionStoreOptions {

@@ -1,5 +1,5 @@
 /** `quorate/keyv`: a store for Keyv 5, and therefore for cache-manager. See docs/guides/adapters.md for examples. */
-import type { CacheClient } from '../../sdk.js';
+import type { CacheClient } from '../sdk.js';
 import { checkClient, entriesOf, expiryOf } from './prefixed-keys.js';
 
 /**

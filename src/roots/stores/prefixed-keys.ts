@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 
-import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../../sdk.js';
+import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../sdk.js';
 
 const PAGE_KEYS = 500;
 

@@ -1,5 +1,5 @@
 /** `quorate/unstorage`: a driver for unstorage 1. See docs/guides/adapters.md for examples. */
-import type { CacheClient, Value, Watch } from '../../sdk.js';
+import type { CacheClient, Value, Watch } from '../sdk.js';
 import { checkClient, checkPrefix, expiryOf, keysOf } from './prefixed-keys.js';
 
 export interface ItemOptions {

@@ -16,10 +16,15 @@ import {
   putNil,
   putOk,
   putString,
-} from '../../../src/kv/encoding/result.js';
-import { compileScript, runScript, type CompiledScript } from '../../../src/kv/scripts/lua/engine.js';
-import type { ScriptHost } from '../../../src/kv/scripts/lua/host.js';
-import { BudgetExceededError, SLICE_STEPS, WorkBudget, type Pausable } from '../../../src/kv/work-budget.js';
+} from '../../../src/protocol/result.js';
+import { compileScript, runScript, type CompiledScript } from '../../../src/lua/engine.js';
+import type { ScriptHost } from '../../../src/lua/host.js';
+import {
+  BudgetExceededError,
+  SLICE_STEPS,
+  WorkBudget,
+  type Pausable,
+} from '../../../src/compute/work-budget.js';
 import { elementsOf } from '../../differential/raw-client.js';
 import { bytesOf } from '../mutations.js';
 import { generateHostileProgram, LARGE_STEPS, limitsOf, PROBE, type Limits } from './hostile-programs.js';

@@ -1,7 +1,7 @@
 /** Blocking pops from the SDK, gRPC and HTTP, on three real processes. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { ConnectedClient } from '../../../src/client/cache-client.js';
-import { connect, type CacheClient } from '../../../src/sdk.js';
+import { connect, type CacheClient } from '../../../src/roots/sdk.js';
 import {
   createNodes,
   isReady,

@@ -349,7 +349,7 @@ describe('quorate', () => {
   });
 
   it('can be imported only through its entry points', async () => {
-    const { err } = await runFile(withBoth, 'wrong.mjs', `import 'quorate/dist/src/sdk.js';`);
+    const { err } = await runFile(withBoth, 'wrong.mjs', `import 'quorate/dist/src/roots/sdk.js';`);
     expect(err).toContain('ERR_PACKAGE_PATH_NOT_EXPORTED');
   });
 

@@ -3,7 +3,7 @@
  * must survive, every call must settle in time, and an increment with an unknown outcome must count at most once.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { BatchError, connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
+import { BatchError, connect, QuorateError, type CacheClient } from '../../../src/roots/sdk.js';
 import {
   createNodes,
   isReady,

@@ -4,7 +4,7 @@
  * unknown.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
+import { connect, QuorateError, type CacheClient } from '../../../src/roots/sdk.js';
 import {
   createNodes,
   isReady,

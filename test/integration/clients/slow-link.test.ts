@@ -10,7 +10,7 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 
 const LINK = { delayMs: 5, bytesPerSecond: 1_000_000 };
 const VALUE_BYTES = 3_000_000;

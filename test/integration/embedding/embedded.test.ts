@@ -9,7 +9,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { TurnLoop } from '../../../src/host/turn-loop.js';
-import { SHARED_ARENAS, SHARED_FRAMES } from '../../../src/kv/table/arenas.js';
+import { SHARED_ARENAS, SHARED_FRAMES } from '../../../src/store/table/arenas.js';
 import {
   startNode,
   type EmbeddedNode,

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
 import { testCluster } from '../../../src/roots/testing.js';
 import type { LogEntry, TestCluster, TestClusterOptions, TestNode } from '../../../src/roots/testing.js';
-import type { CacheClient } from '../../../src/sdk.js';
+import type { CacheClient } from '../../../src/roots/sdk.js';
 import { STABLE_LEADER_SETTINGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const PATIENT = { deadline: '60s' } as const;

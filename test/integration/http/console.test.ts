@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
-import { connect as connectSdk } from '../../../src/sdk.js';
+import { connect as connectSdk } from '../../../src/roots/sdk.js';
 import { CHROMIUM, NO_BROWSER, openBrowser } from '../../support/clients/browser.js';
 import { OpenApiClient } from '../../support/clients/openapi-client.js';
 import {

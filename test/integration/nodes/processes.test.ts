@@ -4,7 +4,7 @@ import { Cluster } from 'ioredis';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,

@@ -23,7 +23,7 @@ import { checkDisks } from '../../../chaos/verdict/check-disks.js';
 import { readDisk } from '../../../chaos/verdict/read-disks.js';
 import { slotCountOf } from '../../../src/base/index.js';
 import type { AdminRequest, ClusterResponse } from '../../../src/ports/index.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { IS_LONG } from '../../support/runner/run-length.js';
 
 /** Four shards are enough to split a new shard again, and to merge in both directions. */

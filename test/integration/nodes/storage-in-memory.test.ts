@@ -4,7 +4,7 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { startNode } from '../../../src/roots/embedded.js';
 import { testCluster } from '../../../src/roots/testing.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import {
   createNodes,
   Sandbox,

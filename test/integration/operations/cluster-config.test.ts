@@ -7,7 +7,7 @@ import http2 from 'node:http2';
 import net from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { CLUSTER_SETTING_NAMES } from '../../../src/settings/index.js';
 import {
   createNodes,

@@ -10,7 +10,7 @@ import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import type { Explanation } from '../../../src/operations/explain.js';
 import type { Tty } from '../../../src/cli/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { connect, type CacheClient } from '../../../src/sdk.js';
+import { connect, type CacheClient } from '../../../src/roots/sdk.js';
 import { runCommand } from '../../support/clients/command-line.js';
 import { STABLE_LEADER_SETTINGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 import { Sandbox, until } from '../../../chaos/processes/process-cluster.js';

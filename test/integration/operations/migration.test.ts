@@ -11,11 +11,11 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } 
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
-import { RdbReader } from '../../../src/base/rdb/index.js';
+import { RdbReader } from '../../../src/rdb/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
 import { BulkClient } from '../../../src/client/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { AS_SERVER, hasRedis, PROGRAM } from '../../differential/servers.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/cluster-keys.js';

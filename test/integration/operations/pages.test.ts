@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import {
   createNodes,
   Sandbox,

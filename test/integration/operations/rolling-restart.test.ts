@@ -4,7 +4,7 @@
  * since the machine may be busy.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { connect, type CacheClient } from '../../../src/sdk.js';
+import { connect, type CacheClient } from '../../../src/roots/sdk.js';
 import {
   createNodes,
   isReady,

@@ -12,7 +12,7 @@ import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
 import type { Assessment } from '../../../src/operations/assess.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import {
   AS_SERVER,
   hasNewerRedis,

@@ -3,7 +3,7 @@
  */
 import { expect, it, onTestFinished } from 'vitest';
 
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,

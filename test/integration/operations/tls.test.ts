@@ -9,7 +9,7 @@ import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { connect, type CacheClient, type ConnectOptions } from '../../../src/sdk.js';
+import { connect, type CacheClient, type ConnectOptions } from '../../../src/roots/sdk.js';
 import { Counter } from '../../support/clients/counter.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {

@@ -12,7 +12,7 @@ import { parse } from 'yaml';
 
 import { asIs, toBuffer } from '../../../src/adapters/tcp/buffers.js';
 import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { loadSettings } from '../../../src/settings/index.js';
 import { OtlpReceiver } from '../../support/clients/otlp-receiver.js';
 import { startSingle } from '../../support/processes/live-node.js';

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
-import { connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
+import { connect, QuorateError, type CacheClient } from '../../../src/roots/sdk.js';
 import { makeNewerBuild, NEXT_VERSION } from '../../support/processes/newer-build.js';
 import {
   createNodes,

@@ -19,7 +19,7 @@ import {
   loadClientCertificates,
 } from '../../../src/adapters/control/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
-import { connect, type ConnectOptions } from '../../../src/sdk.js';
+import { connect, type ConnectOptions } from '../../../src/roots/sdk.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { runCommand } from '../../support/clients/command-line.js';
 import {

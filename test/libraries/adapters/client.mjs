@@ -1,7 +1,7 @@
 /** SDK clients for the tests in this directory. They use the cluster from `../cluster.ts`. */
 import { afterAll, inject } from 'vitest';
 
-import { connect } from '../../../src/sdk.js';
+import { connect } from '../../../src/roots/sdk.js';
 
 export const { endpoints } = inject('cluster');
 

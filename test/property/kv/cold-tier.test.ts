@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, copyBytes, must, Prng } from '../../../src/base/index.js';
 import { decodeChanges, encodeChanges, encodePromote, type FeedPosition } from '../../../src/kv/index.js';
-import { KeyHasher } from '../../../src/kv/table/hashing.js';
+import { KeyHasher } from '../../../src/store/table/hashing.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { CountingStore } from '../../unit/kv/cold/counting-store.js';
 import { call, cmd, DEFAULTS, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';

@@ -3,9 +3,9 @@ import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
 import type { Kv } from '../../../src/kv/index.js';
-import { ForestHistory } from '../../../src/kv/table/forest-history.js';
-import { emptyRecordView } from '../../../src/kv/table/pages.js';
-import { Forest, ForestWalk, Tree } from '../../../src/kv/table/tree.js';
+import { ForestHistory } from '../../../src/store/table/forest-history.js';
+import { emptyRecordView } from '../../../src/store/table/pages.js';
+import { Forest, ForestWalk, Tree } from '../../../src/store/table/tree.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { chunksOf, cmd, encodeEntry, latin1Between, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
 import {

@@ -10,13 +10,12 @@ import {
   DATA_COMMAND_LIST,
   growth,
   growthOf,
-  KvError,
-  Tag,
   versionErrorOf,
   type Command,
   type Kv,
 } from '../../../src/kv/index.js';
-import { PACKED_BYTES_MAX, Records } from '../../../src/kv/types/records.js';
+import { KvError, Tag } from '../../../src/protocol/index.js';
+import { PACKED_BYTES_MAX, Records } from '../../../src/store/types/records.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { checksMemoryItself, EXAMPLES, GARBAGE, requestOf } from '../../unit/api/resp/recorded-calls.js';
 import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';

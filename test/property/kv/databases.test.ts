@@ -5,7 +5,7 @@
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
-import { DATABASE_COUNT } from '../../../src/kv/index.js';
+import { DATABASE_COUNT } from '../../../src/protocol/index.js';
 import { expectEqual } from '../../support/expect-equal.js';
 import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../unit/kv/kv-driver.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';

@@ -7,11 +7,11 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { ByteReader, ByteWriter, copyBytes, Prng } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
 import type { KvSnapshotLoader } from '../../../src/kv/state/snapshot.js';
-import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from '../../../src/kv/table/arenas.js';
-import { Block } from '../../../src/kv/table/blocks.js';
-import { freeBuffer, holdBuffer, zeroFreedBuffers } from '../../../src/kv/table/freed-buffers.js';
-import { LargeItems } from '../../../src/kv/table/large-items.js';
-import { Segment } from '../../../src/kv/table/segment-store.js';
+import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from '../../../src/store/table/arenas.js';
+import { Block } from '../../../src/store/table/blocks.js';
+import { freeBuffer, holdBuffer, zeroFreedBuffers } from '../../../src/store/table/freed-buffers.js';
+import { LargeItems } from '../../../src/store/table/large-items.js';
+import { Segment } from '../../../src/store/table/segment-store.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { freeClosedTables } from '../../support/table-memory.js';
 import {

@@ -5,10 +5,11 @@
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
-import { chargeLimit } from '../../../src/kv/eviction/budget.js';
-import { growth, growthOf, Tag, type Kv } from '../../../src/kv/index.js';
+import { chargeLimit } from '../../../src/store/eviction/budget.js';
+import { growth, growthOf, type Kv } from '../../../src/kv/index.js';
+import { Tag } from '../../../src/protocol/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../src/kv/rules/shard-rules.js';
-import { SLICE_STEPS, WorkBudget } from '../../../src/kv/work-budget.js';
+import { SLICE_STEPS, WorkBudget } from '../../../src/compute/work-budget.js';
 import { EDGE_INTEGERS } from '../../fuzz/mutations.js';
 import {
   drawFill,

@@ -5,7 +5,8 @@
  */
 import { expect, test } from 'vitest';
 import { ByteReader, ByteWriter, Prng } from '../../../src/base/index.js';
-import { COMMAND_HEADER_BYTES, createKv, DATA_COMMAND_LIST } from '../../../src/kv/index.js';
+import { COMMAND_HEADER_BYTES } from '../../../src/protocol/index.js';
+import { createKv, DATA_COMMAND_LIST } from '../../../src/kv/index.js';
 import {
   applyTo,
   chunksOf,

@@ -4,7 +4,8 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8, Prng } from '../../../src/base/index.js';
-import { createKv, Item, type Kv } from '../../../src/kv/index.js';
+import { createKv, type Kv } from '../../../src/kv/index.js';
+import { Item } from '../../../src/store/index.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';

@@ -21,8 +21,8 @@ import {
   withinPrefix,
   type Kv,
 } from '../../../src/kv/index.js';
-import { blockCounts } from '../../../src/kv/table/blocks.js';
-import { reclaimPages } from '../../../src/kv/table/pages.js';
+import { blockCounts } from '../../../src/store/table/blocks.js';
+import { reclaimPages } from '../../../src/store/table/pages.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { call, chunksOf, cmd, encodeEntry, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';

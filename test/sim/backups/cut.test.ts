@@ -5,7 +5,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
-import { RdbReader } from '../../../src/base/rdb/index.js';
+import { RdbReader } from '../../../src/rdb/index.js';
 import { TransactionResolver } from '../../../src/gateway/transactions/resolver.js';
 import { Target, verifyBackup } from '../../../src/operations/backup.js';
 import type { Manifest } from '../../../src/operations/backups/manifest.js';

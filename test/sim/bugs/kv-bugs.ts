@@ -7,17 +7,10 @@
  * - `misplace_elements`: a long list inserts an element one position too early, on all replicas.
  */
 import { appendCommand, beginEntry, ByteReader, ByteWriter, finishEntry } from '../../../src/base/index.js';
-import {
-  appendWithoutSession,
-  createKv,
-  hasSession,
-  isWriteOp,
-  putDatabase,
-  type Kv,
-  type KvOptions,
-} from '../../../src/kv/index.js';
+import { appendWithoutSession, hasSession, isWriteOp, putDatabase } from '../../../src/protocol/index.js';
+import { createKv, type Kv, type KvOptions } from '../../../src/kv/index.js';
 import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import { List } from '../../../src/kv/types/list.js';
+import { List } from '../../../src/store/types/list.js';
 import type { Swarm } from '../random-runs/swarm.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 

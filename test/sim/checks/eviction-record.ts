@@ -6,8 +6,10 @@
  * therefore still catches a bug that drops items other than those listed in the log.
  */
 import { assert, ByteReader, decodeUtf8 } from '../../../src/base/index.js';
-import { Item, Op, type Kv } from '../../../src/kv/index.js';
-import { COMMAND_HEADER_BYTES } from '../../../src/kv/encoding/command-encoding.js';
+import { Item } from '../../../src/store/index.js';
+import { Op } from '../../../src/protocol/index.js';
+import type { Kv } from '../../../src/kv/index.js';
+import { COMMAND_HEADER_BYTES } from '../../../src/protocol/command-encoding.js';
 import { toOperation } from '../../../chaos/history/evictions.js';
 import type { History, RecordedOperation } from '../../../chaos/history/history-record.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';

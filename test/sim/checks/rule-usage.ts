@@ -3,7 +3,9 @@
  * longer than its rule allows.
  */
 import { decodeLatin1, EMPTY_BYTES } from '../../../src/base/index.js';
-import { chargeOf, DATABASE_COUNT, Item, type Kv, type Rule } from '../../../src/kv/index.js';
+import { chargeOf, Item } from '../../../src/store/index.js';
+import { DATABASE_COUNT } from '../../../src/protocol/index.js';
+import type { Kv, Rule } from '../../../src/kv/index.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
 
 /** An incorrect count stays incorrect, so there is no need to check after every entry. */

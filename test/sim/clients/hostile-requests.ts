@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { Prng } from '../../../src/base/index.js';
-import { SMALL_BYTES_MAX } from '../../../src/kv/table/segment-store.js';
+import { SMALL_BYTES_MAX } from '../../../src/store/table/segment-store.js';
 
 export type Command = readonly string[];
 

@@ -6,7 +6,7 @@
 import { ByteReader, equalBytes, META_GROUP, type GroupId, type Prng } from '../../../src/base/index.js';
 import { CommandFlag } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
-import { Op } from '../../../src/kv/index.js';
+import { Op } from '../../../src/protocol/index.js';
 import { encodeSlotMigrationStep, openSlotMigration } from '../../../src/meta/index.js';
 import { WORLD } from '../world/loop.js';
 import type { FaultWorld } from './fault-world.js';

@@ -20,7 +20,7 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     name: 'cold-copy-stays',
     rule: 'a key is in at most one tier',
     arena: TIER,
-    file: 'src/kv/cold/tiered-table.ts',
+    file: 'src/store/cold/tiered-table.ts',
     find: '    this.cold.remove(item);\n    this.hot.put(item);',
     replace: '    this.hot.put(item);',
   },
@@ -28,7 +28,7 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     name: 'cold-keys-not-scanned',
     rule: 'a scan returns cold keys, too',
     arena: TIER,
-    file: 'src/kv/cold/tiered-table.ts',
+    file: 'src/store/cold/tiered-table.ts',
     find: 'cold.from(fromHash);',
     replace: 'cold.from(END_OF_HASHES);',
   },
@@ -42,7 +42,7 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     replace: '    if (stored === undefined) stored = this.read(space, id) ?? space.writing?.get(id);\n',
     without: [
       {
-        file: 'src/kv/cold/cold-records.ts',
+        file: 'src/store/cold/cold-records.ts',
         find: 'reader.reset(bytes).u16() !== stamp',
         replace: 'reader.reset(bytes).u16() === 0',
       },

@@ -1,6 +1,6 @@
 /** A node zeroes freed memory even if none of its shards has requests or ticks. */
 import { expect, test } from 'vitest';
-import { freeBuffer } from '../../../src/kv/table/freed-buffers.js';
+import { freeBuffer } from '../../../src/store/table/freed-buffers.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 test('a node whose shards are quiesced still zeroes freed memory', () => {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { META_GROUP, must } from '../../../src/base/index.js';
-import { Op } from '../../../src/kv/index.js';
+import { Op } from '../../../src/protocol/index.js';
 import { openSlotMigration } from '../../../src/meta/index.js';
 import type { PlaceRequest } from '../../../src/ports/index.js';
 import { commandsOf } from '../faults/late-commands.js';

@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { must } from '../../../src/base/index.js';
-import { Op } from '../../../src/kv/index.js';
+import { Op } from '../../../src/protocol/index.js';
 import { multi, script, type RespRequest } from '../../../chaos/workloads/workload.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';

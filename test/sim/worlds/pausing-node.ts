@@ -6,7 +6,7 @@
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { Kv, KvOptions } from '../../../src/kv/index.js';
-import { WORK_LIMITS } from '../../../src/kv/work-budget.js';
+import { WORK_LIMITS } from '../../../src/compute/work-budget.js';
 import type { Clock, Timers } from '../../../src/ports/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import type { CreateSimNode } from '../world/cluster.js';

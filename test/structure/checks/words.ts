@@ -16,7 +16,18 @@ const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
 /** The directories that may use promises. */
 const MAY_PROMISE = [...EDGES, 'access', 'api', 'client'];
 /** Replicated state and the rules it follows. */
-const DETERMINISTIC = ['base', 'raft', 'kv', 'meta', 'topology'];
+const DETERMINISTIC = [
+  'base',
+  'raft',
+  'compute',
+  'rdb',
+  'protocol',
+  'store',
+  'lua',
+  'kv',
+  'meta',
+  'topology',
+];
 
 interface Ban {
   readonly instead: string;

@@ -3,8 +3,6 @@ import { ByteReader, ByteWriter, reasonFromNumber, type ErrorReason } from '../.
 import { ClientQueue, type GatewayClient } from '../../../src/gateway/index.js';
 import {
   beginCall,
-  commandNamed,
-  DATA_COMMAND_LIST,
   EncodedArguments,
   hasSession,
   isCall,
@@ -16,7 +14,8 @@ import {
   SessionFieldsSlot,
   Tag,
   textOf,
-} from '../../../src/kv/index.js';
+} from '../../../src/protocol/index.js';
+import { commandNamed, DATA_COMMAND_LIST } from '../../../src/kv/index.js';
 
 export type Argument = string | number | bigint | Uint8Array;
 

@@ -27,7 +27,7 @@ import {
   type CommandSink,
 } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
-import { KvError, putFailed, Tag } from '../../../src/kv/index.js';
+import { KvError, putFailed, Tag } from '../../../src/protocol/index.js';
 import { LeaderHints, ShardMap, type ShardEntry } from '../../../src/topology/index.js';
 import type { MetaState } from '../../../src/meta/index.js';
 import { ForwardFrames, type ForwardFramesDeps } from '../../../src/node/listeners/peer-events.js';

@@ -24,7 +24,7 @@ const PROFILE: CpuProfile = {
     frame(5, 'apply', 'kv/kv', 6),
     frame(6, 'bytes', 'base/bytes'),
     frame(7, 'write', 'storage/checkpoints/checkpoint-writer', 8),
-    frame(8, 'next', 'kv/table/frozen-table'),
+    frame(8, 'next', 'store/table/frozen-table'),
   ],
   startTime: 0,
   samples: [2, 4, 6, 6, 8, 2],

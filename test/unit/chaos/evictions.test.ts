@@ -12,7 +12,7 @@ import {
 } from '../../../chaos/cluster/evictions.js';
 import { evictionNotes, type EvictingCommand } from '../../../chaos/preload/eviction-notes.js';
 import { ByteReader, ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
-import type { Item } from '../../../src/kv/index.js';
+import type { Item } from '../../../src/store/index.js';
 
 let directory: string;
 beforeEach(() => {

@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 import { expect, it } from 'vitest';
 import { optionsOfUrl } from '../../../src/client/index.js';
-import { connect, type ConnectOptions } from '../../../src/sdk.js';
+import { connect, type ConnectOptions } from '../../../src/roots/sdk.js';
 
 it.each([
   ['quorate://db', { endpoints: ['db:7600'] }],

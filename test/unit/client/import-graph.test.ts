@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { graphOf } from '../../support/runner/import-graph.js';
 
 const SDK_FILES = [
-  /^src\/(sdk|roots\/sdk-ports)\.ts$/,
+  /^src\/roots\/sdk(-ports)?\.ts$/,
   /^src\/(base|ports|topology|client)\//,
   /^src\/codec\/cache\//,
   /^src\/adapters\/(sdk\/.*|system|tcp\/(address|buffers))\.ts$/,
@@ -21,7 +21,7 @@ function strangersOf(graph: Set<string>): string[] {
 
 describe('the import graph of the SDK', () => {
   it('contains no server code', () => {
-    const graph = graphOf('src/sdk.ts');
+    const graph = graphOf('src/roots/sdk.ts');
     expect(strangersOf(graph)).toEqual([]);
     // The walk reached the leaves of the graph.
     for (const name of ['src/base/protobuf/wire-writer.ts', 'src/base/ids.ts', '@grpc/grpc-js']) {

@@ -4,7 +4,8 @@ import { expect, it } from 'vitest';
 import { ByteWriter, NO_SLOTS } from '../../../src/base/index.js';
 import { SlotMigrationDriver } from '../../../src/coordinator/slot-migrations/slot-migration-driver.js';
 import type { CoordinatorPorts } from '../../../src/coordinator/index.js';
-import { createKv, encodeSetOwnership, ENTRY_VERSION } from '../../../src/kv/index.js';
+import { createKv } from '../../../src/kv/index.js';
+import { encodeSetOwnership, ENTRY_VERSION } from '../../../src/protocol/index.js';
 import {
   applyMetaCommand,
   encodeAdoptShards,

@@ -5,7 +5,7 @@ import { ByteWriter, must } from '../../../src/base/index.js';
 import { Attempt, SEALED_MS_MAX } from '../../../src/coordinator/slot-migrations/attempt.js';
 import { CopyPace } from '../../../src/coordinator/slot-migrations/copy-pace.js';
 import type { CoordinatorPorts } from '../../../src/coordinator/index.js';
-import { isWriteOp, Op, putFailed } from '../../../src/kv/index.js';
+import { isWriteOp, Op, putFailed } from '../../../src/protocol/index.js';
 import {
   applyMetaCommand,
   encodeBeginSlotMigration,

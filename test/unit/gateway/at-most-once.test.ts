@@ -5,7 +5,7 @@
  */
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ERROR_REASONS, type ErrorReason } from '../../../src/base/index.js';
-import { KvError, SessionFieldsSlot, Tag } from '../../../src/kv/index.js';
+import { KvError, SessionFieldsSlot, Tag } from '../../../src/protocol/index.js';
 import { RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
 import { type FakeReplica, GatewayWorld } from '../../support/loop/gateway.js';
 

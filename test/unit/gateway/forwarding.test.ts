@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { COPIED_BYTES_MAX, ENCODED_COMMAND_BYTES_MAX, encodeUtf8 } from '../../../src/base/index.js';
 import { decodeForwardFrame, ForwardRequestWriter, type ForwardVisitor } from '../../../src/codec/index.js';
-import { operandsAt } from '../../../src/kv/index.js';
+import { operandsAt } from '../../../src/protocol/index.js';
 import { describeResult, getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 

@@ -1,7 +1,7 @@
 /** The gateway with fake replicas and peers. Each command must get exactly one accurate reply, on time. */
 import { expect, test } from 'vitest';
 import { ByteWriter, initialOwnership, NO_SLOTS } from '../../../src/base/index.js';
-import { encodeSetOwnership, Op, PartFlag } from '../../../src/kv/index.js';
+import { encodeSetOwnership, Op, PartFlag } from '../../../src/protocol/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 import { EMPTY_SHARD_MAP } from '../../../src/topology/index.js';

@@ -2,7 +2,7 @@
  * Replies to a peer whose link is full are held, up to a limit, and sent later. They are never sent over another link.
  */
 import { expect, test } from 'vitest';
-import { Tag } from '../../../src/kv/index.js';
+import { Tag } from '../../../src/protocol/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 
@@ -71,7 +71,7 @@ test.each([
     const { w, sink } = asked(200, new CountingSink(), kind === 'reads');
     const { handed } = w.node(2).replica(1);
     w.peers.fill(1);
-    // A value, with its length before it (kv/encoding/result.ts).
+    // A value, with its length before it (protocol/result.ts).
     const large = new Uint8Array(1 * MIB);
     large[0] = Tag.bytes;
     new DataView(large.buffer).setUint32(1, large.length - 5);

@@ -5,7 +5,7 @@ import { ClientMemory, type InputBudget } from '../../../src/base/index.js';
 import { JoinedResult } from '../../../src/gateway/fan-out/joined-result.js';
 import { NO_MEMORY, resultOf } from '../../../src/gateway/fan-out/results.js';
 import { internalClient } from '../../../src/gateway/request.js';
-import { allowStreams, Op, putFailed, putStreamHandle, Tag } from '../../../src/kv/index.js';
+import { allowStreams, Op, putFailed, putStreamHandle, Tag } from '../../../src/protocol/index.js';
 import type { Timers } from '../../../src/ports/index.js';
 
 const HANDLE = resultOf((w) => putStreamHandle(w, { node: 1, id: 1, wholeBytes: 0 }));

@@ -3,15 +3,8 @@ import { expect, test } from 'vitest';
 
 import { Joiner } from '../../../src/gateway/fan-out/joiner.js';
 import { resultOf } from '../../../src/gateway/fan-out/results.js';
-import {
-  KvError,
-  putArray,
-  putNil,
-  putStreamHandle,
-  putString,
-  Tag,
-  type Pausable,
-} from '../../../src/kv/index.js';
+import { KvError, putArray, putNil, putStreamHandle, putString, Tag } from '../../../src/protocol/index.js';
+import type { Pausable } from '../../../src/compute/index.js';
 
 const SLICE_BYTES = 100;
 const COUNT = 10_000;

@@ -5,7 +5,7 @@
 import { Consistency, type Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import { expect, test } from 'vitest';
 import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
-import { Tag } from '../../../src/kv/index.js';
+import { Tag } from '../../../src/protocol/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { Request } from '../../../src/gateway/request.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';

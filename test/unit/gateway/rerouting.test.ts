@@ -16,15 +16,14 @@ import {
   beginNestedCommands,
   beginScript,
   beginTransaction,
-  createKv,
   encodeSeal,
   encodeSetOwnership,
   finishTransaction,
   putValue,
   putWatchedKey,
-  type Kv,
   type Script,
-} from '../../../src/kv/index.js';
+} from '../../../src/protocol/index.js';
+import { createKv, type Kv } from '../../../src/kv/index.js';
 import { ShardMap } from '../../../src/topology/index.js';
 import { call, RecordingSink } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';

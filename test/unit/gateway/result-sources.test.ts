@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, type ClientMemory } from '../../../src/base/index.js';
 import { ResultSources } from '../../../src/gateway/streams/result-sources.js';
-import { readStreamHandle } from '../../../src/kv/encoding/result.js';
-import { Forest, Tree } from '../../../src/kv/table/tree.js';
+import { readStreamHandle } from '../../../src/protocol/result.js';
+import { Forest, Tree } from '../../../src/store/table/tree.js';
 import type { Timers } from '../../../src/ports/index.js';
 import { liveBlocks } from '../kv/types/types-driver.js';
 

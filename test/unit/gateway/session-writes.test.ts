@@ -2,7 +2,8 @@
 import { expect, test } from 'vitest';
 import type { Counter } from '../../../src/base/index.js';
 import { AWAITS_OUTCOME } from '../../../src/gateway/request.js';
-import { KvError, NODE_SESSION_WINDOW, Op, Tag } from '../../../src/kv/index.js';
+import { KvError, Op, Tag } from '../../../src/protocol/index.js';
+import { NODE_SESSION_WINDOW } from '../../../src/kv/index.js';
 import { call, RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 

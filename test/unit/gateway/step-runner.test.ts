@@ -5,8 +5,8 @@ import { ClientMemory, InputBudget } from '../../../src/base/index.js';
 import { reasonOf, resultOf } from '../../../src/gateway/fan-out/results.js';
 import type { ResultStream } from '../../../src/gateway/streams/result-streams.js';
 import { StepRunner, type Steps } from '../../../src/gateway/transactions/step-runner.js';
-import { putStreamHandle } from '../../../src/kv/encoding/result.js';
-import { beginReadPart, putArray, putNil, putString, Tag } from '../../../src/kv/index.js';
+import { putStreamHandle } from '../../../src/protocol/result.js';
+import { beginReadPart, putArray, putNil, putString, Tag } from '../../../src/protocol/index.js';
 import type { Clock, Timers } from '../../../src/ports/index.js';
 
 const REPLY_BYTES = 100_000;

@@ -23,8 +23,8 @@ import {
   skipHead,
   SLICED_RESULT_BYTES_MAX,
   Tag,
-  type KvOptions,
-} from '../../../src/kv/index.js';
+} from '../../../src/protocol/index.js';
+import type { KvOptions } from '../../../src/kv/index.js';
 import { RUNS_MAX } from '../../../src/kv/result-streamer.js';
 import type { Timers } from '../../../src/ports/index.js';
 import { CountingStore } from '../kv/cold/counting-store.js';

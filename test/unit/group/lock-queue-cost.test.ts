@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest';
 import { LockQueue } from '../../../src/group/lock-queue.js';
 import type { CommandSink, HostServices } from '../../../src/group/index.js';
 import type { ReplicaContext } from '../../../src/group/replica-context.js';
-import { isLockedResult, markAsBatch, PartFlag } from '../../../src/kv/index.js';
+import { isLockedResult, markAsBatch, PartFlag } from '../../../src/protocol/index.js';
 import { cmd, KvDriver } from '../kv/kv-driver.js';
 import { step } from '../kv/transactions/part-requests.js';
 

@@ -2,7 +2,7 @@
 import { CommandFlag } from '../../../src/group/index.js';
 import { expect, test } from 'vitest';
 import { ByteReader, ENTRY_HEADER_BYTES, type ByteWriter } from '../../../src/base/index.js';
-import { putBytes } from '../../../src/kv/index.js';
+import { putBytes } from '../../../src/protocol/index.js';
 import { ENTRY_COMMANDS_MAX } from '../../../src/group/writes/write-batch.js';
 import {
   getCommand,

@@ -4,7 +4,7 @@ import { ByteWriter, type Counter, MetricsRegistry } from '../../../src/base/ind
 import type { Replica } from '../../../src/group/index.js';
 import { ClockOffsets } from '../../../src/host/clocks.js';
 import { createHostMetrics } from '../../../src/host/host-metrics.js';
-import { ConnectionTag } from '../../../src/kv/index.js';
+import { ConnectionTag } from '../../../src/protocol/index.js';
 import { incrCommand, RecordingSink } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { chunksOf, cmd, KvDriver } from '../kv/kv-driver.js';

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter, readU32 } from '../../../src/base/index.js';
-import { COMMAND_HEADER_BYTES, createKv, encodeReap, isCall } from '../../../src/kv/index.js';
+import { COMMAND_HEADER_BYTES, isCall } from '../../../src/protocol/index.js';
+import { createKv, encodeReap } from '../../../src/kv/index.js';
 import { applyTo, call, cmd, DEFAULTS, encodeEntry, KvDriver, Op } from './kv-driver.js';
 
 describe('entries', () => {

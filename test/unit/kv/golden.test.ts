@@ -11,17 +11,20 @@ import { describe, expect, test } from 'vitest';
 import { ByteReader, ENTRY_HEADER_BYTES, toHex, withWallClock } from '../../../src/base/index.js';
 import {
   appendRequeue,
-  beginCommand,
-  ConnectionTag,
   createKv,
   DATA_COMMAND_LIST,
+  encodeAcknowledge,
   encodeAddLinks,
   encodeRaiseVersion,
   encodeRedeliver,
   encodeSetReadOnly,
   encodeSetWorkLimits,
-  encodeAcknowledge,
   encodeSkipVersions,
+  type Kv,
+} from '../../../src/kv/index.js';
+import {
+  beginCommand,
+  ConnectionTag,
   encodeStoreScript,
   HeaderFlag,
   isCall,
@@ -32,8 +35,7 @@ import {
   SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
   Tag,
-  type Kv,
-} from '../../../src/kv/index.js';
+} from '../../../src/protocol/index.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from './kv-driver.js';
 import { encoded, RuleDriver, SCAN_FOR_RULES, setRules } from './rules/rule-driver.js';

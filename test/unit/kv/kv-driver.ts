@@ -14,21 +14,23 @@ import {
   appendWithSession,
   beginNestedCommands,
   beginTransaction,
-  createKv,
-  encodeMark,
-  encodeRandomKey,
-  encodeScan,
   finishTransaction,
   HeaderFlag,
   KvError,
-  NO_LINKS,
   Op,
   putDatabase,
   putWatchedKey,
   Tag,
+  type SessionFields,
+} from '../../../src/protocol/index.js';
+import {
+  createKv,
+  encodeMark,
+  encodeRandomKey,
+  encodeScan,
+  NO_LINKS,
   type Kv,
   type KvOptions,
-  type SessionFields,
 } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
 import { call, callWith, type Argument } from '../../support/loop/commands.js';

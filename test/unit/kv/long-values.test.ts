@@ -4,7 +4,7 @@ import { afterEach, expect, test, vi } from 'vitest';
 import { ByteReader, copyBytes } from '../../../src/base/index.js';
 import { countBits } from '../../../src/kv/commands/bitmaps.js';
 import { xxh3 } from '../../../src/kv/commands/xxh3.js';
-import { Digest } from '../../../src/kv/table/hashing.js';
+import { Digest } from '../../../src/store/table/hashing.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import {

@@ -18,30 +18,32 @@ import {
   beginCommand,
   beginCompareCopy,
   beginReceive,
-  encodeChanges,
   encodeDropOrphans,
-  encodeEvict,
   encodeListCopy,
-  encodePromote,
   encodeReadBatch,
-  encodeReap,
   encodeSeal,
-  encodeSetBudget,
   encodeSetOwnership,
-  encodeSetRules,
   forEachRecord,
+  KeyCounts,
   Op,
   readBatch,
   readReceipt,
   Receipt,
-  KeyCounts,
   type Batch,
+  type Summary,
+} from '../../../src/protocol/index.js';
+import {
+  encodeChanges,
+  encodeEvict,
+  encodePromote,
+  encodeReap,
+  encodeSetBudget,
+  encodeSetRules,
   type KvOptions,
   type RuleOptions,
-  type Summary,
 } from '../../../src/kv/index.js';
-import { Item } from '../../../src/kv/table/item.js';
-import { KeptVersions } from '../../../src/kv/types/kept-collections.js';
+import { Item } from '../../../src/store/table/item.js';
+import { KeptVersions } from '../../../src/store/types/kept-collections.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, toBytes, type Shown } from './kv-driver.js';

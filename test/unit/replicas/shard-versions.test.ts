@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { GroupId } from '../../../src/base/index.js';
 import type { Replica } from '../../../src/group/index.js';
-import { Op } from '../../../src/kv/index.js';
+import { Op } from '../../../src/protocol/index.js';
 import { ShardVersions } from '../../../src/replicas/shard-settings.js';
 
 interface FakeReplica {

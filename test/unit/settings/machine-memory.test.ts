@@ -1,7 +1,7 @@
 /** A node fits in the memory of its machine or container, or reports that it doesn't. */
 import { expect, it } from 'vitest';
 
-import { WORK_LIMITS } from '../../../src/kv/work-budget.js';
+import { WORK_LIMITS } from '../../../src/compute/work-budget.js';
 import { checkMemory, defaultMemoryMax, nodeSettingsSchema } from '../../../src/settings/index.js';
 
 const MIB = 1024 * 1024;

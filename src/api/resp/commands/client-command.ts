@@ -15,7 +15,7 @@ import {
   writeSimple,
   writeVerbatim,
   writeVerbatimPieces,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import { nodeOfClient } from '../client-state.js';
 import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from '../cluster-clients.js';
 import {

@@ -13,7 +13,7 @@ import {
   writeMap,
   writeSimple,
   writeVerbatim,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { SLOT_DOWN_TEXT } from '../listener-routing.js';
 import { SlotsScan } from '../scans/multi-shard-scan.js';

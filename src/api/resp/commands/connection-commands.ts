@@ -1,14 +1,12 @@
 /** Commands about the connection itself: PING, ECHO, HELLO, AUTH, SELECT, RESET, QUIT. */
 import { DEFAULT_USER, TOKEN_PREFIX } from '../../../access/index.js';
 import type { ByteWriter } from '../../../base/index.js';
+import { checkDatabase, int32At, REDIS_VERSION } from '../../../kv/index.js';
 import {
-  checkDatabase,
-  int32At,
   isWord,
   Outcome,
   parseInteger,
   quoted,
-  REDIS_VERSION,
   SYNTAX_ERROR,
   textOf,
   writeArray,
@@ -20,7 +18,7 @@ import {
   writeSimple,
   wrongArityText,
   type Arguments,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { NAME_BYTES_MAX } from '../limits.js';
 

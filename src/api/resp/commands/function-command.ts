@@ -1,6 +1,6 @@
 /** FUNCTION, which manages the cluster's function libraries. FCALL is in script-commands.ts. */
 import { copyBytes, encodeUtf8, Glob, type ByteWriter } from '../../../base/index.js';
-import { MalformedRdb, readDumpedLibraries } from '../../../base/rdb/index.js';
+import { MalformedRdb, readDumpedLibraries } from '../../../rdb/index.js';
 import {
   failureText,
   isWord,
@@ -26,7 +26,7 @@ import {
   writeSimple,
   type Arguments,
   type RespVersion,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import { FUNCTION_TABLE_BYTES_MAX } from '../../../meta/index.js';
 import { LIBRARIES_TOO_LARGE, POLICIES, type Library, type LibraryEdit } from '../../function-libraries.js';
 import { NO_LEASE, type FunctionStore, type LibraryChange } from '../../function-store.js';

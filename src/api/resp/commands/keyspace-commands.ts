@@ -17,19 +17,21 @@ import {
   cursorOfNumber,
   cursorToNumber,
   encodeRandomKey,
+  scanOptionsOf,
+  type PageHead,
+  type ScanCursor,
+  type ScanOptions,
+} from '../../../kv/index.js';
+import {
   Outcome,
   patternAt,
-  scanOptionsOf,
   Tag,
   writeArray,
   writeBulk,
   writeBulkText,
   writeNull,
-  type PageHead,
   type RespVersion,
-  type ScanCursor,
-  type ScanOptions,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
 import { AllKeysScan } from '../scans/all-keys-scan.js';

@@ -1,5 +1,5 @@
 /** SESSION NODES and SESSION HEALTH, with which a client finds a healthy node. Both reply immediately. */
-import { Outcome, writeArray, writeBulkText } from '../../../kv/index.js';
+import { Outcome, writeArray, writeBulkText } from '../../../protocol/index.js';
 import type { CommandContext } from '../command-context.js';
 
 export function runNodes(c: CommandContext): void {

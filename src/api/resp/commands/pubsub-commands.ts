@@ -19,7 +19,7 @@ import {
   writePushHeader,
   writeSimple,
   type Arguments,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { LISTING_BYTES_MAX, MAPPED_NAME_BYTES_MAX, SUBSCRIPTION_BYTES_MAX } from '../limits.js';
 import { holdReplies } from '../pubsub/hold-replies.js';

@@ -5,8 +5,8 @@
  */
 import { assert, gather } from '../../../base/index.js';
 import { ACROSS_SHARDS, severalShardsText } from '../../../gateway/port.js';
+import { commandNamed, type Command } from '../../../kv/index.js';
 import {
-  commandNamed,
   isWord,
   Outcome,
   textOf,
@@ -15,8 +15,7 @@ import {
   writeInt,
   writeSimple,
   type Arguments,
-  type Command,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import {
   encodeScript,
   isReadOnly,

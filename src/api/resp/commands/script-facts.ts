@@ -6,18 +6,16 @@ import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, encodeUtf8 } from '../.
 import { internalClient, Request } from '../../../gateway/port.js';
 import {
   beginCall,
-  commandNamed,
-  Fact,
   hasWord,
   HeaderFlag,
   lengthOf,
   putDatabase,
-  putFact,
   putValue,
   putWord,
   Tag,
   type Arguments,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
+import { commandNamed, Fact, putFact } from '../../../kv/index.js';
 import { keyCountOf } from '../../script-calls.js';
 import type { ScriptNeeds } from '../../script-needs.js';
 import type { CommandContext } from '../command-context.js';

@@ -12,7 +12,7 @@ import {
   writeMap,
   writeNullArray,
   writeSimple,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import { joinAddress } from '../../../settings/index.js';
 import {
   helpSubcommand,

@@ -11,7 +11,7 @@ import {
   writeError,
   writeSimple,
   type Arguments,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import {
   helpSubcommand,
   type CommandContext,

@@ -14,7 +14,7 @@ import {
   writeMap,
   writeSet,
   type Arguments,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { CommandContext, CommandServer, Subcommand } from '../command-context.js';
 import { holdReplies } from '../pubsub/hold-replies.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';

@@ -6,9 +6,7 @@ import { copyBytes, encodeUtf8, type ByteReader, type ByteWriter, type Slot } fr
 import type { CommandGateway } from '../../../gateway/port.js';
 import {
   beginCall,
-  commandNamed,
   KEY_BYTES_MAX,
-  KEY_TOO_LONG,
   lengthOf,
   Outcome,
   putValue,
@@ -19,7 +17,8 @@ import {
   type Arguments,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
+import { commandNamed, KEY_TOO_LONG } from '../../../kv/index.js';
 import { WATCHED_BYTES_MAX } from '../limits.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { MultiShardScan } from '../scans/multi-shard-scan.js';

@@ -15,7 +15,8 @@ import {
   type Principal,
 } from '../../../access/index.js';
 import { MatchBudget, type MonoMs } from '../../../base/index.js';
-import { commandNamed, textOf, Verdict, type Arguments, type Command } from '../../../kv/index.js';
+import { commandNamed, Verdict, type Command } from '../../../kv/index.js';
+import { textOf, type Arguments } from '../../../protocol/index.js';
 import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
 import type { ClientState } from '../client-state.js';
 import type { CommandServer, ConnectionLogin } from '../command-context.js';

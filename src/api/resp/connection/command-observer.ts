@@ -8,14 +8,8 @@ import {
 } from '../../../access/index.js';
 import { decodeUtf8, InFlightMap, type CorrelationIds, type MonoMs } from '../../../base/index.js';
 import type { ClusterDirectory } from '../../../topology/index.js';
-import {
-  commandNamed,
-  isWord,
-  textOf,
-  type Arguments,
-  type Command,
-  type ScriptObserver,
-} from '../../../kv/index.js';
+import { commandNamed, type Command, type ScriptObserver } from '../../../kv/index.js';
+import { isWord, textOf, type Arguments } from '../../../protocol/index.js';
 import { detailOf, sampledKeysOf } from '../../command-checks.js';
 import { ERROR_HEAD_LENGTH } from '../../limit-hits.js';
 import type { AuditFileName, Span, Tracer } from '../../../ports/index.js';

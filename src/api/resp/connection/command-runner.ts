@@ -34,21 +34,23 @@ import {
   allowSlices,
   allowStreams,
   encodeCall,
-  findCommandIndex,
   isWord,
   KvError,
   kvErrorText,
-  limitErrorOf,
+  markAsNoTouch,
   Outcome,
   putDatabase,
   Tag,
-  validateCommand,
   writeSimple,
   type Arguments,
+  type Script,
+} from '../../../protocol/index.js';
+import {
+  findCommandIndex,
+  limitErrorOf,
+  validateCommand,
   type Command,
   type CommandCaller,
-  type Script,
-  markAsNoTouch,
 } from '../../../kv/index.js';
 import type { Timers, Tracer } from '../../../ports/index.js';
 import { countKeys } from '../../command-checks.js';

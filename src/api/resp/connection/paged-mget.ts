@@ -20,7 +20,7 @@ import {
   writeError,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 
 /** If a page is too large, its key count is divided by this number, and it is read again. */
 const SMALLER_PAGE_DIVISOR = 4;

@@ -14,7 +14,7 @@
  *   sharing it. The command's bytes are discarded as they arrive.
  */
 import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
-import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../kv/index.js';
+import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../protocol/index.js';
 import { argumentBytesMaxOf } from '../../command-checks.js';
 import {
   IDLE_BUFFER_BYTES_MAX,

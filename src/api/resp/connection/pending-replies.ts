@@ -20,7 +20,7 @@
  * a result to its command. Tokens from 2^29 up are reserved for the parts of multi-shard commands (`PendingParts`).
  */
 import { assert, ByteWriter, type ByteReader, type Slot } from '../../../base/index.js';
-import type { RespVersion } from '../../../kv/index.js';
+import type { RespVersion } from '../../../protocol/index.js';
 import { isMuted, versionIn, type ReplyForm } from '../client-state.js';
 import { IDLE_BUFFER_BYTES_MAX } from '../limits.js';
 import type { MultiShardCommand, PartedCommand, QueryingCommand } from '../scans/multi-shard-command.js';

@@ -32,7 +32,7 @@ import {
   writePush,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import { COPIED_WRITE_BYTES } from '../../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../../stream-flow-control.js';
 import { isMuted, type ReplyForm } from '../client-state.js';
@@ -378,7 +378,7 @@ export class ReplyQueue {
 
   // Results.
 
-  /** Handles one result (kv/encoding/result.ts). */
+  /** Handles one result (protocol/result.ts). */
   onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     if (token >= FIRST_PART_TOKEN) return this.onPart(token, new ByteReader(bytes, start, end), nowMs);
     const { pending, deps, budget } = this;

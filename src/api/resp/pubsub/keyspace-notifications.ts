@@ -28,18 +28,17 @@ import {
   type NodeId,
 } from '../../../base/index.js';
 import {
+  commandNamed,
   EVENT_CLASSES,
   EventKind,
   EventName,
-  commandNamed,
   firstKeyAt,
-  hasWord,
   isMoveTarget,
   lastKeyAt,
   Prior,
-  type Arguments,
   type KeyObservers,
 } from '../../../kv/index.js';
+import { hasWord, type Arguments } from '../../../protocol/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { wantsKeyspaceEvents } from '../../../settings/index.js';
 import {

@@ -9,7 +9,13 @@ import { assert, ByteReader, ByteWriter, copyBytes, Glob, type Counter } from '.
 import type { Timers } from '../../../ports/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/port.js';
 import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
-import { readMessage, writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../../../kv/index.js';
+import {
+  readMessage,
+  writeArray,
+  writeBulk,
+  writeBulkBytes,
+  writeBulkText,
+} from '../../../protocol/index.js';
 import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 
 /** Receives push messages, which aren't replies to a command. */

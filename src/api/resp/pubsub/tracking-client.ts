@@ -8,7 +8,7 @@ import {
   writeInt,
   writeNull,
   type RespVersion,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { PushReceiver } from './subscriptions.js';
 
 /** The channel on which a RESP2 client receives invalidations. */

@@ -9,16 +9,8 @@
  */
 import { ByteWriter, countLimitHit, type MetricsRegistry, readU32 } from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
-import {
-  EventKind,
-  firstKeyAt,
-  lastKeyAt,
-  type Arguments,
-  type Command,
-  hasWord,
-  Tag,
-  type ScriptKeyUse,
-} from '../../../kv/index.js';
+import { EventKind, firstKeyAt, lastKeyAt, type Command, type ScriptKeyUse } from '../../../kv/index.js';
+import { hasWord, Tag, type Arguments } from '../../../protocol/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
 import { TurnBudget, unitsToSend } from './sliced-work.js';

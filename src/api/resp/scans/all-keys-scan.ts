@@ -4,7 +4,7 @@
  * (docs/decisions/0133-streamed-replies.md#keys).
  */
 import { ByteWriter, type ClientMemory, type SlotRange } from '../../../base/index.js';
-import { Outcome, writeArray, writeBulk } from '../../../kv/index.js';
+import { Outcome, writeArray, writeBulk } from '../../../protocol/index.js';
 import { KEYS_CURSORS_MAX } from '../limits.js';
 import type { LongReply } from '../long-reply.js';
 import { HASH_END, SlotsScan } from './multi-shard-scan.js';

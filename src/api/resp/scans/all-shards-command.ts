@@ -22,15 +22,13 @@ import {
 import { joinResults, problemOf, type CommandGateway } from '../../../gateway/port.js';
 import {
   beginCall,
-  commandNamed,
   putFailed,
   Tag,
-  type Command,
-  type Join,
   type Outcome,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
+import { commandNamed, type Command, type Join } from '../../../kv/index.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
 

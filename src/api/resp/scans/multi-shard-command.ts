@@ -1,6 +1,5 @@
 import type { ByteReader, ByteWriter, Slot } from '../../../base/index.js';
-import type { Outcome } from '../../../kv/index.js';
-import { type RespVersion, type ResultEncoder } from '../../../kv/index.js';
+import type { Outcome, RespVersion, ResultEncoder } from '../../../protocol/index.js';
 import type { LongReply } from '../long-reply.js';
 
 /**

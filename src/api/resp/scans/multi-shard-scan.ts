@@ -16,20 +16,18 @@ import {
   type Slot,
   type SlotRange,
 } from '../../../base/index.js';
+import { encodeScan, readPageHead, type PageHead } from '../../../kv/index.js';
 import {
-  encodeScan,
   failureText,
   KvError,
   kvErrorText,
   Outcome,
   outcomeOf,
-  readPageHead,
   Tag,
   writeError,
-  type PageHead,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import { PAGE_KEYS_MAX } from '../limits.js';
 import type { MultiShardCommand } from './multi-shard-command.js';
 
@@ -67,7 +65,7 @@ export abstract class MultiShardScan implements MultiShardCommand {
     return this;
   }
 
-  /** Encodes a cursor's next query (kv/encoding/command-encoding.ts), and returns a slot of the target shard. */
+  /** Encodes a cursor's next query (protocol/command-encoding.ts), and returns a slot of the target shard. */
   abstract encodeQuery(cursor: number, w: ByteWriter): Slot;
 
   /** Handles a query's result. Returns true if the cursor has another query to send. */

@@ -4,7 +4,7 @@
  */
 import type { Counter, MetricsRegistry } from '../../../base/index.js';
 import { FrontEndMetrics, type OperationTotals } from '../../front-end-metrics.js';
-import type { Outcome, ResultEncoder } from '../../../kv/index.js';
+import type { Outcome, ResultEncoder } from '../../../protocol/index.js';
 import type { CommandSpec } from '../command-context.js';
 
 const PROTOCOL = 'resp';

@@ -13,7 +13,7 @@ import {
   type InputBudget,
   type KeptInput,
 } from '../../../base/index.js';
-import { putWatchedKey, readKey, type Arguments } from '../../../kv/index.js';
+import { putWatchedKey, readKey, type Arguments } from '../../../protocol/index.js';
 import { ENCODING_SLACK_BYTES, IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 
 const TOO_MANY = `ERR a transaction can have at most ${QUEUED_COMMANDS_MAX} commands; split it into several transactions`;

@@ -11,8 +11,8 @@ import type { CommandSpec } from '../command-context.js';
 import { type CommandContext } from '../command-context.js';
 import { dispatch } from '../dispatch.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
-import type { Command } from '../../../kv/index.js';
-import { Outcome, Verdict, writeInt, type RespVersion } from '../../../kv/index.js';
+import { Verdict, type Command } from '../../../kv/index.js';
+import { Outcome, writeInt, type RespVersion } from '../../../protocol/index.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
 import { FinishedReply, type TransactionReply } from './transaction-reply.js';
 

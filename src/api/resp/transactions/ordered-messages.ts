@@ -5,14 +5,8 @@
  */
 import { ByteWriter, copyBytes, type Slot } from '../../../base/index.js';
 import { ACROSS_SHARDS } from '../../../gateway/port.js';
-import {
-  encodePublishWith,
-  KEY_BYTES_MAX,
-  lengthOf,
-  putDatabase,
-  putMessage,
-  type Arguments,
-} from '../../../kv/index.js';
+import { encodePublishWith } from '../../../kv/index.js';
+import { KEY_BYTES_MAX, lengthOf, putDatabase, putMessage, type Arguments } from '../../../protocol/index.js';
 import type { LateCommand } from './late-commands.js';
 import type { QueuedCommands } from './client-transaction.js';
 import type { TransactionServer } from './queued-context.js';

@@ -15,7 +15,7 @@ import {
 } from '../command-context.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
-import type { ResultEncoder } from '../../../kv/index.js';
+import type { ResultEncoder } from '../../../protocol/index.js';
 import type { QueuedCommands } from './client-transaction.js';
 import { FinishedReply } from './transaction-reply.js';
 

@@ -3,7 +3,7 @@
  * cursors. The results may arrive in slices, which can end inside a key.
  */
 import { ByteReader, ByteWriter, readU32 } from '../../../base/index.js';
-import { skipHead, Tag, writeError, type RespVersion, type ResultEncoder } from '../../../kv/index.js';
+import { skipHead, Tag, writeError, type RespVersion, type ResultEncoder } from '../../../protocol/index.js';
 import type { LongReply } from '../long-reply.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 

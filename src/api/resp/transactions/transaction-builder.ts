@@ -23,13 +23,12 @@ import {
   failureText,
   finishTransaction,
   isWriteOp,
-  needsScripts,
+  markAsNoTouch,
   parseInteger,
   putDatabase,
-  SCRIPTS_DISABLED,
   type Script,
-  markAsNoTouch,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
+import { needsScripts, SCRIPTS_DISABLED } from '../../../kv/index.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from '../command-context.js';
 import { dispatch, targetsOtherDatabase } from '../dispatch.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';

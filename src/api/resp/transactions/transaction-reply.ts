@@ -12,7 +12,7 @@ import {
   writeNullArray,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
+} from '../../../protocol/index.js';
 import type { CommandGateway, ResultStream } from '../../../gateway/port.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
 import type { CommandSpec } from '../command-context.js';

@@ -5,7 +5,7 @@
 import { count } from '../../text.js';
 import { QuorateError } from '../../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
-import { MalformedRdb, RdbReader } from '../../../base/rdb/index.js';
+import { MalformedRdb, RdbReader } from '../../../rdb/index.js';
 import { clockOffsetOf, COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
 import type { SourceEntry } from '../copy-counts.js';
 import { onTargetClock, type KeyPage, type Target } from '../target.js';

@@ -3,7 +3,7 @@
  * disconnect, the server resumes from the replica's offset, as long as that offset is still in its backlog.
  */
 import { QuorateError } from '../../../base/errors/index.js';
-import { MalformedRdb, RdbReader } from '../../../base/rdb/index.js';
+import { MalformedRdb, RdbReader } from '../../../rdb/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
 import { reportSnapshot, reportTo } from '../file-entries.js';
 import { onTargetClock } from '../target.js';

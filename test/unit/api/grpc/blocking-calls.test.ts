@@ -17,6 +17,7 @@ import {
   type RequestHeader,
 } from '../../../../src/codec/cache/index.js';
 import * as kv from '../../../../src/kv/index.js';
+import * as protocol from '../../../../src/protocol/index.js';
 import type { WriteListener } from '../../../../src/ports/index.js';
 import { batch, GrpcHarness, readResponses, utf8, type FakeMessageStream } from './grpc-harness.js';
 
@@ -149,8 +150,8 @@ it.each(EXAMPLES)(
 it('the SDK knows the keys, timeout and effect of every blocking command', () => {
   const known = EXAMPLES.map(([line]) => {
     const w = new ByteWriter();
-    for (const word of line.split(' ')) kv.putValue(w, utf8(word));
-    const args = kv.argumentsFrom(new kv.EncodedArguments().read(w.buffer, 0, w.length), 1);
+    for (const word of line.split(' ')) protocol.putValue(w, utf8(word));
+    const args = protocol.argumentsFrom(new protocol.EncodedArguments().read(w.buffer, 0, w.length), 1);
     const command = kv.COMMANDS[kv.findCommandIndex(args)] as kv.Command;
     const keys = command.keys.flatMap((spec) =>
       line.split(' ').slice(kv.firstKeyAt(spec, args), kv.lastKeyAt(spec, args) + 1),

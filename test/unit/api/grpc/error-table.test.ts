@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 import { ERROR_REASONS, type ErrorReason } from '../../../../src/base/index.js';
-import { FAILURE_TEXTS } from '../../../../src/kv/index.js';
+import { FAILURE_TEXTS } from '../../../../src/protocol/index.js';
 
 const REASONS = (Object.keys(ERROR_REASONS) as ErrorReason[]).sort(
   (a, b) => ERROR_REASONS[a].number - ERROR_REASONS[b].number,

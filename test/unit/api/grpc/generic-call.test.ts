@@ -17,8 +17,9 @@ import {
   type DecodedReply,
   type RequestHeader,
 } from '../../../../src/codec/cache/index.js';
-import { formatDouble } from '../../../../src/kv/encoding/result.js';
+import { formatDouble } from '../../../../src/protocol/result.js';
 import * as kv from '../../../../src/kv/index.js';
+import * as protocol from '../../../../src/protocol/index.js';
 import { expectEqual } from '../../../support/expect-equal.js';
 import { freeAllTables } from '../../../support/table-memory.js';
 import { KvGateway } from '../resp/kv-gateway.js';
@@ -103,10 +104,10 @@ function restrict({ access }: GrpcHarness | RespHarness, rules: string): void {
   access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: rules.split(' ') }], roles: [] });
 }
 
-function argumentsOf(line: readonly string[]): kv.Arguments {
+function argumentsOf(line: readonly string[]): protocol.Arguments {
   const w = new ByteWriter();
-  for (const word of line) kv.putValue(w, bytesOf(word));
-  return kv.argumentsFrom(new kv.EncodedArguments().read(w.buffer, 0, w.length), 1);
+  for (const word of line) protocol.putValue(w, bytesOf(word));
+  return protocol.argumentsFrom(new protocol.EncodedArguments().read(w.buffer, 0, w.length), 1);
 }
 
 describe('every command with keys', () => {
@@ -223,16 +224,16 @@ describe('every command with keys', () => {
 
 it('has a reply for each type of result, which a generated client can read', () => {
   const result = new ByteWriter();
-  kv.putArray(result, 7);
-  kv.putInt(result, -(2n ** 63n));
-  kv.putNullArray(result);
-  kv.putString(result, '');
-  kv.putErrorText(result, 'ERR caf\xc3\xa9');
-  kv.putSet(result, 0);
-  kv.putDouble(result, -Infinity);
-  kv.putMap(result, 1);
-  kv.putText(result, 'field');
-  kv.putDouble(result, 0.1);
+  protocol.putArray(result, 7);
+  protocol.putInt(result, -(2n ** 63n));
+  protocol.putNullArray(result);
+  protocol.putString(result, '');
+  protocol.putErrorText(result, 'ERR caf\xc3\xa9');
+  protocol.putSet(result, 0);
+  protocol.putDouble(result, -Infinity);
+  protocol.putMap(result, 1);
+  protocol.putText(result, 'field');
+  protocol.putDouble(result, 0.1);
   const harness = new GrpcHarness();
   let response: Uint8Array = new Uint8Array(0);
   const request = UNARY_REQUESTS.Call.encode(operationOf(['GET', 'k']));

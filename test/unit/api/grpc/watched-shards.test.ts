@@ -29,13 +29,11 @@ import {
   type ShardChangesMessage,
 } from '../../../../src/codec/cache/index.js';
 import type { LocalState } from '../../../../src/kv/commands/command-context.js';
+import { appendCommand, beginEntry, finishEntry } from '../../../../src/protocol/index.js';
 import {
-  appendCommand,
-  beginEntry,
   createKv,
   decodeChanges,
   encodeChanges,
-  finishEntry,
   type ChangesFilter,
   type Kv,
 } from '../../../../src/kv/index.js';

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { BLOCKED_KEYS_MAX } from '../../../../src/gateway/blocking/blocked-command.js';
-import { KvError, Tag } from '../../../../src/kv/index.js';
+import { KvError, Tag } from '../../../../src/protocol/index.js';
 import { INPUT_BYTES_MAX, multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
 const NIL = '*-1\r\n';

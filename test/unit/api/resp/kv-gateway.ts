@@ -25,19 +25,21 @@ import type { GatewayClient, Pop, Request, ShardRange } from '../../../../src/ga
 import type { ShardDispatcher } from '../../../../src/gateway/request.js';
 import {
   createKv,
-  hasTag,
-  LONG_RESULT_BYTES,
-  type StreamOpener,
-  encodeSetOwnership,
-  isWriteOp,
-  putFailed,
-  SLICED_RESULT_BYTES_MAX,
+  KeyObservers,
   type Kv,
   type KvOptions,
-  type MessageListener,
-  readKeysApart,
-  KeyObservers,
+  type StreamOpener,
 } from '../../../../src/kv/index.js';
+import {
+  encodeSetOwnership,
+  hasTag,
+  isWriteOp,
+  LONG_RESULT_BYTES,
+  putFailed,
+  readKeysApart,
+  SLICED_RESULT_BYTES_MAX,
+  type MessageListener,
+} from '../../../../src/protocol/index.js';
 import { EMPTY_SHARD_MAP, ShardMap, slotRanges, type NodeEntry } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
 import { WaitQueues, type LeaderReplica } from '../../../../src/gateway/blocking/wait-queues.js';

@@ -10,14 +10,16 @@ import { CommandContext } from '../../../../src/kv/commands/command-context.js';
 import {
   beginScript,
   COMMAND_HEADER_BYTES,
-  DATA_COMMAND_LIST,
   EncodedArguments,
+  putValue,
+} from '../../../../src/protocol/index.js';
+import {
+  DATA_COMMAND_LIST,
   encodeSetBudget,
   firstKeyAt,
   growth,
   growthOf,
   lastKeyAt,
-  putValue,
   type Command,
   type KvOptions,
 } from '../../../../src/kv/index.js';

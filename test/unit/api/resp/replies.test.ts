@@ -1,7 +1,7 @@
 /** Replies that differ from Redis (errors, unsupported commands, INFO, CONFIG, CLIENT LIST, COMMAND), and metrics. */
 import { describe, expect, it } from 'vitest';
 import { ERROR_REASONS, type ErrorReason, type Histogram } from '../../../../src/base/index.js';
-import { FAILURE_TEXTS } from '../../../../src/kv/index.js';
+import { FAILURE_TEXTS } from '../../../../src/protocol/index.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 
 /** These errors use Redis' own messages. */

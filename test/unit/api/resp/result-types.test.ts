@@ -9,7 +9,7 @@ import {
   putSet,
   putString,
   ResultEncoder,
-} from '../../../../src/kv/index.js';
+} from '../../../../src/protocol/index.js';
 
 function map(w: ByteWriter): void {
   putMap(w, 1);

@@ -10,7 +10,7 @@ import { WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
 import { Waiter, Waiters } from '../../../../src/gateway/blocking/waiters.js';
 import { BusTopic } from '../../../../src/bus/cluster-bus.js';
 import { CLAIM_MS, WAITERS_BYTES_MAX } from '../../../../src/gateway/blocking/wait-queues.js';
-import { putValue } from '../../../../src/kv/index.js';
+import { putValue } from '../../../../src/protocol/index.js';
 import { FakeBuses } from '../../api/resp/fake-bus.js';
 import { KvGateway } from '../../api/resp/kv-gateway.js';
 import { RespHarness } from '../../api/resp/resp-harness.js';

@@ -5,12 +5,10 @@ import {
   beginNestedCommands,
   beginTransaction,
   COMMAND_HEADER_BYTES,
-  commandNamed,
-  createKv,
   finishTransaction,
   KvError,
-  versionErrorOf,
-} from '../../../../src/kv/index.js';
+} from '../../../../src/protocol/index.js';
+import { commandNamed, createKv, versionErrorOf } from '../../../../src/kv/index.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 import { cmd, DEFAULTS, showResult, type Shown } from '../../kv/kv-driver.js';
 

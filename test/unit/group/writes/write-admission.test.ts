@@ -5,10 +5,12 @@
 import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
-import { encodeSetBudget, isCall, Op, type EvictionPolicy } from '../../../../src/kv/index.js';
-import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/kv/table/segment-store.js';
+import { encodeSetBudget } from '../../../../src/kv/index.js';
+import { isCall, Op } from '../../../../src/protocol/index.js';
+import type { EvictionPolicy } from '../../../../src/store/index.js';
+import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/store/table/segment-store.js';
 import { ADMISSION_WAIT_MS, EVICT_COUNT_MAX } from '../../../../src/group/writes/write-admission.js';
-import { SHARD_BYTES_MAX } from '../../../../src/kv/eviction/budget.js';
+import { SHARD_BYTES_MAX } from '../../../../src/store/eviction/budget.js';
 import {
   call,
   delCommand,

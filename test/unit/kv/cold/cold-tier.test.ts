@@ -3,14 +3,9 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8, must } from '../../../../src/base/index.js';
 import { encodeDemote } from '../../../../src/kv/requests/internal-commands.js';
-import {
-  encodeEvict,
-  encodePromote,
-  encodeSetBudget,
-  growthOf,
-  Op,
-  type ItemRef,
-} from '../../../../src/kv/index.js';
+import { encodeEvict, encodePromote, encodeSetBudget, growthOf } from '../../../../src/kv/index.js';
+import { Op } from '../../../../src/protocol/index.js';
+import type { ItemRef } from '../../../../src/store/index.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver, type Rules } from '../rules/rule-driver.js';

@@ -1,5 +1,5 @@
 /** An in-memory cold store that counts its records and reads. */
-import { MEMORY_COLD_STORE } from '../../../../src/kv/cold/memory-cold-store.js';
+import { MEMORY_COLD_STORE } from '../../../../src/store/cold/memory-cold-store.js';
 import type { ColdSpace, ColdStore } from '../../../../src/ports/index.js';
 
 export class CountingStore implements ColdStore {

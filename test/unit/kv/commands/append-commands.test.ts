@@ -1,6 +1,6 @@
 /** APPEND, SETRANGE, GETRANGE, STRLEN and GETDEL. The replies were compared with Redis 7.0. */
 import { describe, expect, test } from 'vitest';
-import { GROWN_VALUE_BYTES_MAX, APPLY_VALUE_BYTES_MAX } from '../../../../src/kv/index.js';
+import { APPLY_VALUE_BYTES_MAX, GROWN_VALUE_BYTES_MAX } from '../../../../src/protocol/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 
 describe('append', () => {

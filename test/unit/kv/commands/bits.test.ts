@@ -3,7 +3,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { GROWN_VALUE_BYTES_MAX } from '../../../../src/kv/index.js';
+import { GROWN_VALUE_BYTES_MAX } from '../../../../src/protocol/index.js';
 import { call, cmd, KvDriver, latin1 } from '../kv-driver.js';
 
 function bitsOf(value: string): string {

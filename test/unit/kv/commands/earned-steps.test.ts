@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { DEFAULT_WORK_LIMITS, LOWEST_WORK_LIMITS } from '../../../../src/base/index.js';
 import { createKv, encodeSetWorkLimits, type KvOptions } from '../../../../src/kv/index.js';
-import { HashSet } from '../../../../src/kv/hash-set.js';
+import { HashSet } from '../../../../src/compute/hash-set.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';

@@ -2,15 +2,13 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it, test } from 'vitest';
 import { ByteWriter, Prng } from '../../../../src/base/index.js';
+import { chargeOf, type Budget, type ItemRef } from '../../../../src/store/index.js';
 import {
-  chargeOf,
   createKv,
   encodeEvict,
   encodeSetBudget,
   growth,
   growthOf,
-  type Budget,
-  type ItemRef,
   type Kv,
 } from '../../../../src/kv/index.js';
 import { cmd, encodeEntry } from '../kv-driver.js';

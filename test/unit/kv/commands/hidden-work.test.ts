@@ -1,12 +1,13 @@
 /** Requests that would do much more work, or keep much more memory, than their commands suggest. */
 import { describe, expect, test } from 'vitest';
 import { createSha1 } from '../../../../src/adapters/hashes.js';
-import { writeCrc64 } from '../../../../src/base/rdb/index.js';
-import { decompressLzf } from '../../../../src/base/rdb/lzf.js';
-import { CompiledScripts, ScriptRunner, type Script } from '../../../../src/kv/index.js';
-import { CompactTable } from '../../../../src/kv/table/compact-table.js';
-import { Item } from '../../../../src/kv/table/item.js';
-import { SLICE_STEPS } from '../../../../src/kv/work-budget.js';
+import { writeCrc64 } from '../../../../src/rdb/index.js';
+import { decompressLzf } from '../../../../src/rdb/lzf.js';
+import { CompiledScripts, ScriptRunner } from '../../../../src/kv/index.js';
+import type { Script } from '../../../../src/protocol/index.js';
+import { CompactTable } from '../../../../src/store/table/compact-table.js';
+import { Item } from '../../../../src/store/table/item.js';
+import { SLICE_STEPS } from '../../../../src/compute/work-budget.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { CountingStore } from '../cold/counting-store.js';
 import { call, cmd, encodeEntry, KvDriver } from '../kv-driver.js';

@@ -1,9 +1,9 @@
 /** What the recorded replies of these commands don't show. */
 import { expect, test } from 'vitest';
 import { hashBytes, Prng } from '../../../../src/base/index.js';
-import { passesHyperLogLogTest } from '../../../../src/kv/index.js';
+import { passesHyperLogLogTest } from '../../../../src/store/index.js';
 import { Footprint } from '../../../../src/kv/transactions/footprint.js';
-import { boxAround, circleAround, pointOf, scoreOf } from '../../../../src/kv/types/geometry.js';
+import { boxAround, circleAround, pointOf, scoreOf } from '../../../../src/store/types/geometry.js';
 import { command, range, TypesDriver } from '../types/types-driver.js';
 
 test('a HyperLogLog becomes dense as it grows, and keeps its expiry', () => {

@@ -1,7 +1,8 @@
 /** After a lost majority, a shard deliberately drops its sessions and feed positions. */
 import { expect, test } from 'vitest';
 import { ByteWriter, HISTORY_TERMS } from '../../../../src/base/index.js';
-import { createKv, encodeRecovered, KvError, Tag, type Kv } from '../../../../src/kv/index.js';
+import { createKv, encodeRecovered, type Kv } from '../../../../src/kv/index.js';
+import { KvError, Tag } from '../../../../src/protocol/index.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;

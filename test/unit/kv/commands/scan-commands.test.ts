@@ -1,6 +1,6 @@
 /** SCAN's pages and RANDOMKEY. test/property/kv/scan.test.ts checks that a whole scan misses no key. */
 import { describe, expect, test } from 'vitest';
-import { KeyHasher } from '../../../../src/kv/table/hashing.js';
+import { KeyHasher } from '../../../../src/store/table/hashing.js';
 import { SCAN_COUNT_MAX } from '../../../../src/kv/index.js';
 import { chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom, toBytes, type Bytes } from '../kv-driver.js';
 

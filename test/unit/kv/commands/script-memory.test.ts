@@ -1,7 +1,8 @@
 /** A script that runs out of memory can't remove data and then fail to store it. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { encodeSetBudget, SHARD_BYTES_MAX } from '../../../../src/kv/index.js';
+import { encodeSetBudget } from '../../../../src/kv/index.js';
+import { SHARD_BYTES_MAX } from '../../../../src/store/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, cmd, KvDriver } from '../kv-driver.js';
 import { setRules } from '../rules/rule-driver.js';

@@ -1,6 +1,7 @@
 /** Scripts in the shard's state, and commands that name them by digest. */
 import { expect, test } from 'vitest';
-import { encodeStoreScript, SCRIPT_KEPT_MS, type Script } from '../../../../src/kv/index.js';
+import { encodeStoreScript, type Script } from '../../../../src/protocol/index.js';
+import { SCRIPT_KEPT_MS } from '../../../../src/kv/index.js';
 import { STORED_SCRIPTS_BYTES_MAX, STORED_SCRIPTS_MAX } from '../../../../src/kv/state/script-table.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';

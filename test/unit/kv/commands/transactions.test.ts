@@ -1,6 +1,7 @@
 /** Transactions in a shard: several commands run at one log position, if the watched keys have not changed. */
 import { describe, expect, it } from 'vitest';
-import { growth, growthOf, ITEM_CHARGE_BYTES } from '../../../../src/kv/index.js';
+import { growth, growthOf } from '../../../../src/kv/index.js';
+import { ITEM_CHARGE_BYTES } from '../../../../src/store/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 
 /** A key's current version, or 0 if the key is absent. */

@@ -3,18 +3,8 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 import { ByteWriter, encodeUtf8, NO_PLACEMENTS, toHex } from '../../../../src/base/index.js';
-import {
-  appendCommand,
-  beginEntry,
-  ChangesStatus,
-  createKv,
-  decodeChanges,
-  encodeChanges,
-  finishEntry,
-  KvError,
-  Tag,
-  type Kv,
-} from '../../../../src/kv/index.js';
+import { appendCommand, beginEntry, finishEntry, KvError, Tag } from '../../../../src/protocol/index.js';
+import { ChangesStatus, createKv, decodeChanges, encodeChanges, type Kv } from '../../../../src/kv/index.js';
 import { call } from '../kv-driver.js';
 
 const FILTER = { prefixes: [encodeUtf8('a')], keys: [encodeUtf8('b')], withValues: true };

@@ -6,13 +6,13 @@ import {
   EventKind,
   FEED_START,
   FeedEvents,
-  Item,
   NO_FEED,
-  type FeedResult,
   type FeedLimits,
   type FeedPosition,
+  type FeedResult,
   type Kv,
 } from '../../../../src/kv/index.js';
+import { Item } from '../../../../src/store/index.js';
 import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../kv-driver.js';
 
 const KIND_NAMES = Object.fromEntries(Object.entries(EventKind).map(([name, kind]) => [kind, name]));

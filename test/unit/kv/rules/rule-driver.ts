@@ -1,13 +1,7 @@
 /** Commands for key prefix rules, and a shard that proposes the same commands as its leader would. */
 import { ByteWriter, encodeUtf8, must } from '../../../../src/base/index.js';
-import {
-  beginCommand,
-  encodeSetRules,
-  needsCommand,
-  Op,
-  type KvOptions,
-  type RuleOptions,
-} from '../../../../src/kv/index.js';
+import { beginCommand, Op } from '../../../../src/protocol/index.js';
+import { encodeSetRules, needsCommand, type KvOptions, type RuleOptions } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encodeEntry, KvDriver, latin1 } from '../kv-driver.js';
 

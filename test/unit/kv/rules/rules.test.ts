@@ -1,8 +1,9 @@
 /** Key prefix rules in one shard's state machine: limits, TTLs and eviction. */
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../../../src/base/index.js';
-import { encodeEvict, encodeSetBudget, type ItemRef } from '../../../../src/kv/index.js';
-import { KeyHasher } from '../../../../src/kv/table/hashing.js';
+import { encodeEvict, encodeSetBudget } from '../../../../src/kv/index.js';
+import type { ItemRef } from '../../../../src/store/index.js';
+import { KeyHasher } from '../../../../src/store/table/hashing.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, cmd } from '../kv-driver.js';
 import { encoded, RuleDriver, setRules, type Rules } from './rule-driver.js';

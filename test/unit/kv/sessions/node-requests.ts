@@ -1,6 +1,6 @@
 /** Requests in a node's own session, and their results as bytes. */
 import { copyBytes, EMPTY_BYTES } from '../../../../src/base/index.js';
-import { HeaderFlag, Op, type SessionFields } from '../../../../src/kv/index.js';
+import { HeaderFlag, Op, type SessionFields } from '../../../../src/protocol/index.js';
 import { cmd, encodeEntry, type KvDriver } from '../kv-driver.js';
 
 export const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);

@@ -9,8 +9,8 @@ import {
   PartFlag,
   putValue,
   Tag,
-  type Kv,
-} from '../../../../src/kv/index.js';
+} from '../../../../src/protocol/index.js';
+import type { Kv } from '../../../../src/kv/index.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { EXAMPLES, requestOf } from '../../api/resp/recorded-calls.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, Op } from '../kv-driver.js';

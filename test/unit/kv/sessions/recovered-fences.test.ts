@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 
 import { ConnectionSessions } from '../../../../src/kv/connection-sessions.js';
-import { ConnectionTag, KvError } from '../../../../src/kv/index.js';
+import { ConnectionTag, KvError } from '../../../../src/protocol/index.js';
 import { UnacknowledgedPops } from '../../../../src/kv/state/unacknowledged-pops.js';
 
 const create = (): ConnectionSessions => new ConnectionSessions(1024, 8, new UnacknowledgedPops());

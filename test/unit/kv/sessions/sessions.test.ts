@@ -1,7 +1,7 @@
 /** A write that is retried in its session gets its original reply and changes nothing. Sessions use bounded memory. */
 import { describe, expect, it } from 'vitest';
 import { ByteReader, ByteWriter, copyBytes } from '../../../../src/base/index.js';
-import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/kv/encoding/command-encoding.js';
+import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/protocol/command-encoding.js';
 import { SESSION_WINDOW } from '../../../../src/kv/index.js';
 import { KEPT_REPLIES_MAX, Sessions, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';

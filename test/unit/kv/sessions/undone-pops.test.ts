@@ -4,26 +4,24 @@ import { expect, test } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, must, NO_PLACEMENTS, slotOfKey } from '../../../../src/base/index.js';
 import {
   appendRequeue,
-  beginCommand,
   DATA_COMMAND_LIST,
+  encodeAcknowledge,
   encodeRedeliver,
   encodeSetBudget,
-  encodeAcknowledge,
-  Op,
-  Tag,
   readRequeueResult,
   UNACKNOWLEDGED_BYTES_MAX,
   UNDO_PIECE_BYTES,
   UndoPieces,
   type Kv,
 } from '../../../../src/kv/index.js';
+import { beginCommand, Op, Tag } from '../../../../src/protocol/index.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';
 import { ofNode, RESOLVE, resultOf } from './node-requests.js';
 
 import type { LocalState } from '../../../../src/kv/commands/command-context.js';
-import { putBytes } from '../../../../src/kv/encoding/result.js';
+import { putBytes } from '../../../../src/protocol/result.js';
 
 const REDELIVERS = { q: { redeliver: true } };
 

@@ -12,7 +12,8 @@ import {
   type LinkedKeys,
 } from '../../../../src/base/index.js';
 import { Permissions } from '../../../../src/kv/acl/index.js';
-import { encodeAddLinks, encodeSetOwnership, linkOfDeclaredKeys } from '../../../../src/kv/index.js';
+import { encodeAddLinks, linkOfDeclaredKeys } from '../../../../src/kv/index.js';
+import { encodeSetOwnership } from '../../../../src/protocol/index.js';
 import { OWNER_LINKS_MAX, SIMILAR_LINKS_MAX } from '../../../../src/kv/state/key-links.js';
 import { linkOf } from '../../../support/links.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';

@@ -8,7 +8,7 @@ import {
   Prng,
   toHex,
 } from '../../../../src/base/index.js';
-import { beginCall, putDatabase, putValue } from '../../../../src/kv/encoding/command-encoding.js';
+import { beginCall, putDatabase, putValue } from '../../../../src/protocol/command-encoding.js';
 import { commandNamed, createKv, type Kv } from '../../../../src/kv/index.js';
 
 const NOW_MS = 1_700_000_000_000;

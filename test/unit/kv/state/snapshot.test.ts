@@ -1,9 +1,9 @@
 import { assert, expect, test } from 'vitest';
 import { copyBytes, KNOWN_VERSIONS } from '../../../../src/base/index.js';
-import { CompactTable } from '../../../../src/kv/table/compact-table.js';
+import { CompactTable } from '../../../../src/store/table/compact-table.js';
 import { createKv } from '../../../../src/kv/index.js';
-import { Item } from '../../../../src/kv/table/item.js';
-import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/kv/table/arenas.js';
+import { Item } from '../../../../src/store/table/item.js';
+import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/store/table/arenas.js';
 import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/snapshot.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import { freeClosedTables } from '../../../support/table-memory.js';

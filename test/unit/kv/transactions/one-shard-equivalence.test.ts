@@ -9,12 +9,11 @@ import {
   appendCommand,
   beginNestedCommands,
   beginTransaction,
-  createKv,
   finishTransaction,
-  REMOTE_KEY_BYTES_MAX,
   isWriteOp,
-  type Kv,
-} from '../../../../src/kv/index.js';
+  REMOTE_KEY_BYTES_MAX,
+} from '../../../../src/protocol/index.js';
+import { createKv, type Kv } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
 import { expectEqual } from '../../../support/expect-equal.js';
 import { freeClosedTables } from '../../../support/table-memory.js';

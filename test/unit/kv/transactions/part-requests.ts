@@ -7,12 +7,12 @@ import {
   beginWithRemoteKeys,
   encodeFinish,
   encodeForget,
-  encodeImportKey,
   encodeResolveTransaction,
   isWriteOp,
   markAsBatch,
   Op,
-} from '../../../../src/kv/index.js';
+} from '../../../../src/protocol/index.js';
+import { encodeImportKey } from '../../../../src/kv/index.js';
 
 function requestOf(begin: (w: ByteWriter) => void, part: readonly Uint8Array[] = []): Uint8Array {
   const w = new ByteWriter();

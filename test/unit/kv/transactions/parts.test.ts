@@ -8,9 +8,9 @@ import {
   encodeSetReadOnly,
   Footprint,
   growthOf,
-  PartFlag,
   PREPARED_BYTES_MAX,
 } from '../../../../src/kv/index.js';
+import { PartFlag } from '../../../../src/protocol/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encoded, setRules } from '../rules/rule-driver.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';

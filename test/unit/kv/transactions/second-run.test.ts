@@ -5,10 +5,10 @@ import { ByteWriter, must, NO_PLACEMENTS } from '../../../../src/base/index.js';
 import {
   beginReceive,
   encodeSetOwnership,
-  encodeSetReadOnly,
   KeyCounts,
   WRITER_DATABASE,
-} from '../../../../src/kv/index.js';
+} from '../../../../src/protocol/index.js';
+import { encodeSetReadOnly } from '../../../../src/kv/index.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, cmd } from '../kv-driver.js';
 import { encoded, RuleDriver, setRules } from '../rules/rule-driver.js';

@@ -3,10 +3,11 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 
 import { encodeUtf8, fromHex, toHex } from '../../../../src/base/index.js';
-import { growthOf, SLICE_STEPS } from '../../../../src/kv/index.js';
-import { blockCounts } from '../../../../src/kv/table/blocks.js';
-import { emptyRecordView } from '../../../../src/kv/table/pages.js';
-import { TreeReader, type Tree } from '../../../../src/kv/table/tree.js';
+import { growthOf } from '../../../../src/kv/index.js';
+import { SLICE_STEPS } from '../../../../src/compute/index.js';
+import { blockCounts } from '../../../../src/store/table/blocks.js';
+import { emptyRecordView } from '../../../../src/store/table/pages.js';
+import { TreeReader, type Tree } from '../../../../src/store/table/tree.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, restOf, type Shown } from '../kv-driver.js';

@@ -1,7 +1,7 @@
 /** DUMP and RESTORE of collections, and the commands that copy collections in pieces. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { PieceWriter, type CollectionType } from '../../../../src/base/index.js';
-import { RdbReader, writeCrc64 } from '../../../../src/base/rdb/index.js';
+import { RdbReader, writeCrc64 } from '../../../../src/rdb/index.js';
 import { describeCollection, describeKeys } from '../../../support/clients/cluster-keys.js';
 import { payloadsOf, SAMPLE_COMMANDS } from '../../../support/clients/sample-collections.js';
 import { chunksOf, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';

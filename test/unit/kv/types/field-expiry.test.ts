@@ -1,10 +1,10 @@
 /** Hash field expiry in one shard. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { appendCommand, ByteReader, ByteWriter, PieceWriter, Prng } from '../../../../src/base/index.js';
-import { beginReadPart } from '../../../../src/kv/encoding/transaction-encoding.js';
+import { beginReadPart } from '../../../../src/protocol/transaction-encoding.js';
 import { KeyObservers } from '../../../../src/kv/index.js';
 import { readStamp } from '../../../../src/kv/transactions/parts.js';
-import { SLICE_STEPS } from '../../../../src/kv/work-budget.js';
+import { SLICE_STEPS } from '../../../../src/compute/work-budget.js';
 import { chunksOf, cmd, loadedFrom, type Shown } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';
 import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';

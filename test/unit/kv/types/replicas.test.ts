@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 
 import { ByteReader, Prng } from '../../../../src/base/index.js';
 import { createKv, type Kv, type KvOptions } from '../../../../src/kv/index.js';
-import { Tree } from '../../../../src/kv/table/tree.js';
+import { Tree } from '../../../../src/store/table/tree.js';
 import type { SnapshotSource } from '../../../../src/ports/index.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';

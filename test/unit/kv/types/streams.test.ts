@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 
 import { ByteWriter, encodeUtf8, fromHex, toHex, withWallClock } from '../../../../src/base/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
-import { RecordCursor, StreamId } from '../../../../src/kv/types/stream-id.js';
+import { RecordCursor, StreamId } from '../../../../src/store/types/stream-id.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
 import { command, liveBlocks, range, TypesDriver } from './types-driver.js';

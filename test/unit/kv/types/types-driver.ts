@@ -2,8 +2,8 @@
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeSetBudget, EventName, FEED_START, FeedEvents, type Kv } from '../../../../src/kv/index.js';
 import type { ShardState } from '../../../../src/kv/state/shard-state.js';
-import { blockCounts } from '../../../../src/kv/table/blocks.js';
-import { reclaimPages } from '../../../../src/kv/table/pages.js';
+import { blockCounts } from '../../../../src/store/table/blocks.js';
+import { reclaimPages } from '../../../../src/store/table/pages.js';
 import { callWith } from '../../../support/loop/commands.js';
 import { latin1, type Argument, type Shown } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';

@@ -1,7 +1,8 @@
 /** The key sampler under heavy load: how few samples it takes, and how accurate its estimates are. */
 import { expect, it, vi } from 'vitest';
 import { decodeUtf8, encodeUtf8, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
-import { Item, KeySampler } from '../../../../src/kv/index.js';
+import { Item } from '../../../../src/store/index.js';
+import { KeySampler } from '../../../../src/kv/index.js';
 
 const ROUND_MS = 250;
 const found = new Item();

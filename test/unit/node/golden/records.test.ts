@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { ByteReader } from '../../../../src/base/index.js';
-import { skipResult } from '../../../../src/kv/index.js';
+import { skipResult } from '../../../../src/protocol/index.js';
 import type { StateMachine } from '../../../../src/ports/index.js';
 import {
   decodeMembership,

@@ -3,9 +3,8 @@
  * generated from these samples.
  */
 import { ByteWriter, QuorateError } from '../../../../src/base/index.js';
+import { createKv, encodeReap, type Kv } from '../../../../src/kv/index.js';
 import {
-  createKv,
-  encodeReap,
   KvError,
   putArray,
   putBytes,
@@ -19,8 +18,7 @@ import {
   putOk,
   putSet,
   putText,
-  type Kv,
-} from '../../../../src/kv/index.js';
+} from '../../../../src/protocol/index.js';
 import {
   encodeAdmit,
   encodeAdvance,

@@ -14,16 +14,12 @@ import {
 import { decodeExactUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
 import {
   argumentsFrom,
-  CATEGORIES,
-  COMMANDS,
-  findCommandIndex,
   isWord,
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
   quoted,
   textOf,
-  Verdict,
   writeArray,
   writeBulkBytes,
   writeBulkText,
@@ -33,7 +29,8 @@ import {
   writeNull,
   writeSimple,
   wrongArityText,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
+import { CATEGORIES, COMMANDS, findCommandIndex, Verdict } from '../../../../kv/index.js';
 import { ACL_TOO_MUCH_WORK } from '../../../command-checks.js';
 import {
   helpSubcommand,

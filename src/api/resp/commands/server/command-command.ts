@@ -1,13 +1,16 @@
 /** The COMMAND command, which describes the supported commands for clients that look them up. */
 import type { ByteWriter } from '../../../../base/index.js';
-import type { Command } from '../../../../kv/index.js';
 import {
-  argumentsFrom,
   COMMANDS,
   findCommandIndex,
   firstKeyAt,
-  isWord,
   lastKeyAt,
+  type Command,
+  type KeySpec,
+} from '../../../../kv/index.js';
+import {
+  argumentsFrom,
+  isWord,
   Outcome,
   parseInteger,
   SYNTAX_ERROR,
@@ -21,9 +24,8 @@ import {
   writeSet,
   writeSimple,
   type Arguments,
-  type KeySpec,
   type RespVersion,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
 import type { CommandSpec } from '../../command-context.js';
 import {
   helpSubcommand,

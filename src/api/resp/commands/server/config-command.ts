@@ -13,7 +13,7 @@ import {
   writeError,
   writeMap,
   writeSimple,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
 import {
   helpSubcommand,
   type CommandContext,

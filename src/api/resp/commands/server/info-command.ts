@@ -3,7 +3,8 @@
  * Quorate.
  */
 import type { ByteWriter } from '../../../../base/index.js';
-import { Outcome, REDIS_VERSION, textOf, writeVerbatim } from '../../../../kv/index.js';
+import { Outcome, textOf, writeVerbatim } from '../../../../protocol/index.js';
+import { REDIS_VERSION } from '../../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';

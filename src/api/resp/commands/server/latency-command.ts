@@ -11,7 +11,7 @@ import {
   writeInt,
   writeMap,
   writeVerbatim,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
 import {
   helpSubcommand,
   type CommandContext,

@@ -14,7 +14,7 @@ import {
   writeInt,
   writeMap,
   writeVerbatim,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
 import { describeBytes } from './info-command.js';
 
 /** MEMORY DOCTOR warns if this node's data uses more than this fraction of `maxmemory`. */

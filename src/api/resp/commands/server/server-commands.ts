@@ -6,8 +6,6 @@ import {
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
-  passesHyperLogLogTest,
-  REDIS_VERSION,
   SYNTAX_ERROR,
   writeArray,
   writeBulkText,
@@ -15,7 +13,9 @@ import {
   writeInt,
   writeSimple,
   writeVerbatim,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
+import { passesHyperLogLogTest } from '../../../../store/index.js';
+import { REDIS_VERSION } from '../../../../kv/index.js';
 import {
   helpSubcommand,
   type CommandContext,

@@ -10,7 +10,7 @@ import {
   writeBulkText,
   writeError,
   writeInt,
-} from '../../../../kv/index.js';
+} from '../../../../protocol/index.js';
 import type { SlowCommandInfo } from '../../../../ports/index.js';
 import {
   helpSubcommand,

@@ -1,6 +1,6 @@
 /** FUNCTION where it differs from Redis, and with hostile arguments. test/data/resp/functions.txt has the rest. */
 import { expect, test } from 'vitest';
-import { writeCrc64 } from '../../../../../src/base/rdb/index.js';
+import { writeCrc64 } from '../../../../../src/rdb/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 const library = (name: string, top = '', body = 'return 1'): string =>

@@ -1,6 +1,6 @@
 /** Commands carry the digest of a script instead of its text, once the shard has stored it. */
 import { beforeEach, expect, it, vi } from 'vitest';
-import { Op } from '../../../../../src/kv/index.js';
+import { Op } from '../../../../../src/protocol/index.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../../src/base/index.js';
-import { writeCrc64 } from '../../../../../src/base/rdb/crc64.js';
+import { writeCrc64 } from '../../../../../src/rdb/crc64.js';
 import { call, KvDriver, type Shown } from '../../../kv/kv-driver.js';
 
 const VALUE_BYTES_MAX = 100_000;

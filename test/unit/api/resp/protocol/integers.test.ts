@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { parseInt64, parseInteger } from '../../../../../src/kv/index.js';
+import { parseInt64, parseInteger } from '../../../../../src/protocol/index.js';
 
 function both(text: string): [number, bigint | null] {
   const bytes = new Uint8Array(Buffer.from(`xx${text}yy`));

@@ -1,7 +1,7 @@
 /** Which changes count as a client's own, whether the change or the write's reply arrives first. */
 import { expect, it } from 'vitest';
 import { OwnWrites } from '../../../../../src/api/resp/pubsub/tracking-client.js';
-import { Tag } from '../../../../../src/kv/index.js';
+import { Tag } from '../../../../../src/protocol/index.js';
 
 it('a change is attributed to a successful write, whichever arrives first', () => {
   const own = new OwnWrites();

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 
 import { SUPPORT } from '../../../../../src/api/index.js';
-import { SCRIPT_BYTES_MAX } from '../../../../../src/kv/index.js';
+import { SCRIPT_BYTES_MAX } from '../../../../../src/lua/index.js';
 import { sizingOf } from '../../../../../src/operations/assess.js';
 import { assessCommands } from '../../../../../src/operations/assessment/commands.js';
 import { Concerns } from '../../../../../src/operations/assessment/concerns.js';

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 
 import { elementsOfPiece, type CollectionType } from '../../../../../src/base/index.js';
-import { RdbReader, RdbWriter, type Dialect } from '../../../../../src/base/rdb/index.js';
+import { RdbReader, RdbWriter, type Dialect } from '../../../../../src/rdb/index.js';
 
 const NOW_MS = 1000;
 

@@ -1,0 +1,2 @@
+/** The other one. */
+export const depth = 200;

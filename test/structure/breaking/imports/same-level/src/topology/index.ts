@@ -1,2 +1,0 @@
-/** The other one. */
-export const slots = 16384;

@@ -1,0 +1,2 @@
+/** A lower level. */
+export const shards = 1;
