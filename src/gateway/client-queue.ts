@@ -10,7 +10,7 @@
 import { assert, type GroupId, type MonoMs } from '../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../group/index.js';
 import type { ShardMap } from '../topology/index.js';
-import { divide, needsTransaction, type Indivisible, type Origin } from './fan-out/division.js';
+import { divide, type Indivisible, type Origin } from './fan-out/division.js';
 import { NEVER, type ShardView } from './shard-view.js';
 import { planOf, type Round } from './transactions/plans.js';
 import type { ConnectionTag } from '../protocol/index.js';
@@ -72,8 +72,6 @@ export class ClientQueue {
    * with the same number behind it. Clients may share a number. It is 0 until the first command is sent.
    */
   id = 0;
-  /** The size of the results of divided requests that are waiting for other shards' results. */
-  bufferedBytes = 0;
   blocking: BlockingRequest | null = null;
   /** It changes only while no request is pending. */
   session: QueueSession | null = null;
@@ -217,8 +215,10 @@ export class ClientQueue {
     const { request, origin } = held;
     if (held.map === map) return;
     if (!held.isAtomic) {
-      held.division = divide(request, origin, map);
-      held.isAtomic = needsTransaction(request, held.division, origin.atomicity);
+      const division = divide(request, origin, map);
+      const isApart = typeof division === 'string' ? division === 'severalShards' : division.join !== null;
+      held.division = isApart ? 'severalShards' : division;
+      held.isAtomic = isApart && origin.mayCrossShards === true;
     }
     if (held.isAtomic) {
       this.heldFrom = HOLDS_ALL;

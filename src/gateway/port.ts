@@ -12,14 +12,7 @@ import type { ConnectionSessions } from './sessions/connection-sessions.js';
 export { BLOCKED_KEYS_MAX } from './blocking/blocked-command.js';
 export { WAITERS_BYTES_MAX } from './blocking/wait-queues.js';
 export { ClientQueue, type BlockingRequest } from './client-queue.js';
-export type { Atomicity } from './fan-out/division.js';
-export {
-  ACROSS_SHARDS,
-  addKeys,
-  SEVERAL_SLOTS,
-  severalShardsText,
-  withPlacementHint,
-} from './fan-out/locate.js';
+export { ACROSS_SHARDS, addKeys, SEVERAL_SLOTS, withPlacementHint } from './fan-out/locate.js';
 export { joinResults, problemOf } from './fan-out/results.js';
 export { internalClient, READS_IN_LOG, Request, type GatewayClient, type Pop } from './request.js';
 export {
@@ -75,8 +68,8 @@ export interface CommandGateway {
   /** Returns all shards, or an empty list while the shard map is unknown. */
   shards(): readonly ShardRange[];
 
-  /** Whether the client should submit this command with `Request.mayBlock`. */
-  mayBlock(client: GatewayClient, database: number, command: Command, args: Arguments): boolean;
+  /** Whether a client should submit this command with `Request.mayBlock`. */
+  mayBlock(database: number, command: Command, args: Arguments): boolean;
   /** How many of the node's clients are blocked, and how many of those have a timeout. */
   readonly blockedCount: number;
   readonly timedBlockedCount: number;

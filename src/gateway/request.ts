@@ -14,7 +14,6 @@ import type { Arguments, Script } from '../protocol/index.js';
 import type { Command } from '../kv/index.js';
 import type { Span } from '../ports/index.js';
 import { ClientQueue } from './client-queue.js';
-import type { Atomicity } from './fan-out/division.js';
 import { ACROSS_SHARDS } from './fan-out/locate.js';
 
 /**
@@ -46,8 +45,7 @@ export class Request {
   deadline: MonoMs = 0;
   /**
    * Where the request runs:
-   * - `keys`: in the shards of its keys. `GatewayClient.atomicity` says what happens if there are several. The request
-   *   must not have a session.
+   * - `keys`: in the shards of its keys, as one transaction. The request must not have a session.
    * - `slot`: in the shard of `slot`, which has all of its keys. If a slot migration moves them, the request follows.
    *   The exception is a command on all of a shard's keys, such as DBSIZE. It runs on exactly the keys that the current
    *   map assigns to the shard, or fails with `STALE_MAP`.
@@ -78,7 +76,7 @@ export class Request {
   /** With `mayBlock`: how much of the command's timeout has already passed. */
   waitedMs = 0;
   /**
-   * If not 0, the request gets a receipt with this number in `ClientQueue.session`. Its client's atomicity must be `cluster`.
+   * If not 0, the request gets a receipt with this number in `ClientQueue.session`. Its client needs `mayCrossShards`.
    * A read needs the target `slot` and `READS_IN_LOG`.
    */
   commandNumber = 0;
@@ -153,8 +151,11 @@ export class Request {
 /** A source of requests that must stay in order, such as a connection. */
 export interface GatewayClient {
   readonly queue: ClientQueue;
-  /** If this is absent, a request whose keys are in several shards fails with `KvError.severalShards`. */
-  readonly atomicity?: Atomicity | undefined;
+  /**
+   * If set, a request whose keys a slot migration separates becomes a cross-shard transaction. Otherwise it fails with
+   * `KvError.severalShards`.
+   */
+  readonly mayCrossShards?: true | undefined;
   /**
    * Receives a request's result (protocol/result.ts). `bytes[start, end)` is valid only during the call. The result
    * of a request with `mayBlock` may be empty. The client must then be disconnected without a reply.
@@ -200,14 +201,6 @@ export interface GatewayClient {
   onHeldUp?(): void;
   /** Called after each slice while a request's long result is being fetched from another node. */
   onProgress?(): void;
-  /**
-   * How many bytes the gateway may buffer for a read that is divided among shards, including the `bufferedBytes` that
-   * it has already. Beyond that, a transaction fails with `KvError.transactionTooLarge`. A command fails with
-   * `KvError.tooLarge`, followed by the size of its whole result as a u64.
-   */
-  dividedBytesMax?(token: number, bufferedBytes: number): number;
-  /** If set, a divided MGET never fails as a whole. Each key gets its value, or its shard's error or failure. */
-  readonly acceptsPartialResults?: true | undefined;
 
   // Blocking commands.
 

@@ -301,9 +301,9 @@ export class ClusterNode {
       slowLog: resp.statistics,
       keyUsage: () => this.monitoring.monitor,
     }));
-    const respListeners = settings.resp.map(({ address, routing: mode, transactions }) => ({
+    const respListeners = settings.resp.map(({ address, routing: mode }) => ({
       address,
-      accept: (stream: ByteStream) => resp.accept(stream, mode, transactions === 'fast'),
+      accept: (stream: ByteStream) => resp.accept(stream, mode),
     }));
     const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
     const shutdown = (this.shutdown = new GracefulShutdown({

@@ -10,7 +10,6 @@ import type { Finding } from './findings/finding.js';
 import { findInEncryption, findInNodes } from './findings/node-findings.js';
 import {
   findAdvice,
-  findCrossShardTransactions,
   findFullPrefixes,
   findIncompleteIndexes,
   findInAccess,
@@ -80,7 +79,6 @@ export function diagnose(facts: Facts): Finding[] {
     ...findFullPrefixes(facts),
     ...findIncompleteIndexes(facts),
     ...findLimitHits(facts),
-    ...findCrossShardTransactions(facts),
     ...findAdvice(facts),
   ];
   return [

@@ -70,9 +70,8 @@ function isOneOf<T extends string>(words: readonly T[], word: string): word is T
 // ---- RESP listeners -------------------------------------------------------------------------------------------------
 //
 // Parses a space-separated list of RESP listeners:
-// `HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT][,tls=…]`. In quorate.yaml, the
-// value can also be a list of such strings, or of objects with `address`, `routing`, `transactions`, `advertise` and
-// `tls`.
+// `HOST:PORT[,routing=forward|moved][,advertise=HOST:PORT][,tls=…]`. In quorate.yaml, the
+// value can also be a list of such strings, or of objects with `address`, `routing`, `advertise` and `tls`.
 
 /**
  * What a listener does with a command for a shard that another node leads. `forward` sends the command to that node and
@@ -86,11 +85,6 @@ export interface RespListener {
   readonly address: string;
   readonly routing: RespRouting;
   /**
-   * With `fast`, each shard runs its part of a command or transaction independently. If this is absent, commands and
-   * transactions are atomic across shards.
-   */
-  readonly transactions?: 'fast';
-  /**
    * The HOST:PORT that clients and other nodes use to reach this listener. If empty, it is derived from `address` and
    * `advertiseHost`.
    */
@@ -99,13 +93,13 @@ export interface RespListener {
   readonly tls?: string;
 }
 
-const FAST = { transactions: 'fast' } as const;
-
 export const RESP_LISTENERS_MAX = 16;
 
-const FORM =
-  'HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT][,tls=off|optional|required]';
-const OPTIONS = new Set(['routing', 'transactions', 'advertise', 'tls']);
+const FORM = 'HOST:PORT[,routing=forward|moved][,advertise=HOST:PORT][,tls=off|optional|required]';
+const OPTIONS = new Set(['routing', 'advertise', 'tls']);
+const NO_TRANSACTIONS_OPTION =
+  'the option "transactions" no longer exists, because requests are always atomic across shards. Remove it. ' +
+  'To avoid the cost of cross-shard transactions, give related keys a common hash tag, or use routing=moved with a Redis Cluster client';
 
 export type ListenersResult =
   | { readonly ok: true; readonly listeners: readonly RespListener[] }
@@ -133,16 +127,9 @@ export function splitListeners(text: string): string[] {
 }
 
 /** Formats a listener in the syntax of the `--resp` flag. */
-export function describeRespListener({
-  address,
-  routing,
-  transactions,
-  advertise,
-  tls,
-}: RespListener): string {
+export function describeRespListener({ address, routing, advertise, tls }: RespListener): string {
   const options = [address];
   if (routing !== 'forward') options.push(`routing=${routing}`);
-  if (transactions !== undefined) options.push(`transactions=${transactions}`);
   if (advertise !== '') options.push(`advertise=${advertise}`);
   if (tls !== undefined) options.push(tls.replace(/^(?=\w+(,|$))/, 'tls='));
   return options.join(',');
@@ -156,6 +143,7 @@ function fromText(text: string): RespListener | string {
   for (const option of options) {
     const equals = option.indexOf('=');
     const name = option.slice(0, Math.max(0, equals));
+    if (name === 'transactions') return NO_TRANSACTIONS_OPTION;
     if (name === 'tls') tls.unshift(option.slice(equals + 1));
     else if (TLS_OVERRIDE_NAMES.has(name)) tls.push(option);
     else if (!OPTIONS.has(name)) {
@@ -168,25 +156,21 @@ function fromText(text: string): RespListener | string {
 
 function fromObject(value: unknown): RespListener | string {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return `expected ${FORM}`;
+  if ('transactions' in value) return NO_TRANSACTIONS_OPTION;
   const unknown = Object.keys(value).find((name) => name !== 'address' && !OPTIONS.has(name));
   if (unknown !== undefined) {
-    return `unknown field "${unknown}"; expected address, routing, transactions, advertise or tls`;
+    return `unknown field "${unknown}"; expected address, routing, advertise or tls`;
   }
   const fields = value as Record<string, unknown>;
-  const { address, routing = 'forward', transactions = 'atomic', advertise = '', tls = '' } = fields;
+  const { address, routing = 'forward', advertise = '', tls = '' } = fields;
   const parsed = addressSchema.safeParse(address);
   if (!parsed.success) return `expected ${FORM}; ${reasonOf(parsed.error)}`;
   if (!isRouting(routing)) return `expected routing=forward or routing=moved, not ${JSON.stringify(routing)}`;
-  if (transactions === 'strict')
-    return 'transactions=strict no longer exists, because transactions are atomic across shards by default; remove the option';
-  if (transactions !== 'atomic' && transactions !== 'fast')
-    return `expected transactions=atomic or transactions=fast, not ${JSON.stringify(transactions)}`;
   const override = typeof tls === 'string' ? readTlsOverride(tls) : 'expected a string such as off';
   if (typeof override === 'string') return `tls: ${override}`;
   const listener = {
     address: parsed.data,
     routing,
-    ...(transactions === 'fast' ? FAST : {}),
     ...(typeof tls === 'string' && tls !== '' ? { tls } : {}),
   };
   if (advertise !== '') {

@@ -55,7 +55,6 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'listeners',
     'LISTENER',
     'Redis listener as HOST:PORT; can be repeated. Options follow after commas: routing=moved to redirect like Redis Cluster, ' +
-      'transactions=fast to trade cross-shard atomicity for speed, ' +
       'advertise=HOST:PORT to set the address that clients use, and tls=off to disable TLS ' +
       '(default: the gRPC port - 221)',
   ),

@@ -88,7 +88,6 @@ export class DirectTransactions {
         shard: 0,
         keys,
         slot: 0,
-        atomicity: 'cluster',
         scriptOf,
         slots: slots ?? undefined,
         map,

@@ -1,7 +1,6 @@
 /** `npm run bench -- transactions`: what atomicity across shards costs, and how long a backup's cut pauses writes. */
 import { parseArgs } from 'node:util';
 
-import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
 import { SLOT_COUNT } from '../../../src/base/index.js';
@@ -20,7 +19,7 @@ export const HELP = `npm run bench -- transactions [options]
 Connects 64 standalone Redis clients to one of three nodes, and runs these parts with and without pipelines of 16:
   multi  MULTI with two INCRBY in two shards, compared with one shard (goal: at least 0.25 times the rate)
   hot    the same, but all clients use the same two keys
-  mset   MSET of 10 random keys, compared with a listener with transactions=fast
+  mset   MSET of 10 random keys, compared with 10 keys in one shard
   mget   the same for MGET
 For each side, it prints the log entries that all shards together commit per request.
 The last part uses one client that writes at a fixed rate:
@@ -48,10 +47,7 @@ const WARM_SECONDS = 0.3;
 type Options = ReturnType<typeof readOptions>;
 
 /** One side of a comparison. */
-interface Side {
-  readonly address: string;
-  readonly draw: (random: Random) => Request;
-}
+type Draw = (random: Random) => Request;
 
 interface Measurement extends LoadResult {
   readonly entriesPerRequest: number;
@@ -60,8 +56,8 @@ interface Measurement extends LoadResult {
 interface Comparison {
   readonly part: Part;
   readonly title: string;
-  readonly atomic: Side;
-  readonly baseline: Side;
+  readonly across: Draw;
+  readonly baseline: Draw;
 }
 
 function readOptions(args: string[]) {
@@ -93,9 +89,8 @@ function readOptions(args: string[]) {
 
 export async function run(context: BenchContext, args: string[]): Promise<number> {
   const options = readOptions(args);
-  const fastPorts = await freePorts(3);
   const measure = async (cluster: RunningQuorate): Promise<number> => {
-    const all = comparisonsOf(`127.0.0.1:${cluster.forwardPorts[0]}`, `127.0.0.1:${fastPorts[0]}`, options);
+    const all = comparisonsOf(options);
     const chosen = all.filter(({ part }) => options.parts.includes(part));
     const errors = [
       ...(options.parts.includes('cut') ? await measureCuts(context, cluster, options.cuts) : []),
@@ -104,13 +99,10 @@ export async function run(context: BenchContext, args: string[]): Promise<number
     for (const error of new Set(errors)) print(`FAILED: ${error}`);
     return errors.length === 0 ? 0 : 1;
   };
-  return withCluster(context, measure, options.shards, (node) => [
-    '--resp',
-    `127.0.0.1:${fastPorts[node]},transactions=fast`,
-  ]);
+  return withCluster(context, measure, options.shards);
 }
 
-function comparisonsOf(address: string, fastAddress: string, { shards, keyCount }: Options): Comparison[] {
+function comparisonsOf({ shards, keyCount }: Options): Comparison[] {
   const counters = Array.from({ length: shards }, (): string[] => []);
   for (let i = 0; i < keyCount; i++)
     counters[Math.floor((slotOf(`counter:${i}`) * shards) / SLOT_COUNT)]?.push(`counter:${i}`);
@@ -133,35 +125,39 @@ function comparisonsOf(address: string, fastAddress: string, { shards, keyCount 
     return transfer(counterIn(shard, random), counterIn(shard, random));
   };
   const [[hot = '', neighbor = ''] = [], [remote = ''] = []] = counters;
-  const keysOf = (random: Random): string[] =>
+  const keysAcross = (random: Random): string[] =>
     Array.from({ length: KEYS_PER_COMMAND }, () => keyName(random.below(keyCount)));
-  const againstFast = (part: Part, draw: Side['draw']): Comparison => ({
+  const keysWithin = (random: Random): string[] => {
+    const shard = random.below(shards);
+    return Array.from({ length: KEYS_PER_COMMAND }, () => `{${counterIn(shard, random)}}`);
+  };
+  const ofManyKeys = (part: Part, requestOf: (keys: string[]) => Request): Comparison => ({
     part,
-    title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, versus \`transactions=fast\``,
-    atomic: { address, draw },
-    baseline: { address: fastAddress, draw },
+    title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, versus one shard`,
+    across: (random) => requestOf(keysAcross(random)),
+    baseline: (random) => requestOf(keysWithin(random)),
   });
   return [
     {
       part: 'multi',
       title: '`MULTI` in two shards, versus one shard',
-      atomic: { address, draw: across },
-      baseline: { address, draw: within },
+      across,
+      baseline: within,
     },
     {
       part: 'hot',
       title: 'the same on only two keys',
-      atomic: { address, draw: () => transfer(hot, remote) },
-      baseline: { address, draw: () => transfer(hot, neighbor) },
+      across: () => transfer(hot, remote),
+      baseline: () => transfer(hot, neighbor),
     },
-    againstFast('mset', (random) => [['MSET', ...keysOf(random).flatMap((key) => [key, VALUE])]]),
-    againstFast('mget', (random) => [['MGET', ...keysOf(random)]]),
+    ofManyKeys('mset', (keys) => [['MSET', ...keys.flatMap((key) => [key, VALUE])]]),
+    ofManyKeys('mget', (keys) => [['MGET', ...keys]]),
   ];
 }
 
 async function measureSide(
   cluster: RunningQuorate,
-  { address, draw }: Side,
+  draw: Draw,
   pipeline: number,
   seconds: number,
 ): Promise<Measurement> {
@@ -175,7 +171,7 @@ async function measureSide(
   // Both counts include the warm-up. Each client also draws one request that it doesn't send.
   let requests = -CLIENTS;
   const result = await runMultiKeyLoad({
-    address,
+    address: `127.0.0.1:${cluster.forwardPorts[0]}`,
     draw(random) {
       requests++;
       return draw(random);
@@ -199,13 +195,13 @@ async function compare(
     PIPELINES.map((pipeline) => ({
       ...comparison,
       pipeline,
-      results: { atomic: [] as Measurement[], baseline: [] as Measurement[] },
+      results: { across: [] as Measurement[], baseline: [] as Measurement[] },
     })),
   );
   const errors: string[] = [];
   for (let round = 0; round <= rounds; round++)
     for (const row of rows)
-      for (const side of rotate(['atomic', 'baseline'] as const, round)) {
+      for (const side of rotate(['across', 'baseline'] as const, round)) {
         const result = await measureSide(cluster, row[side], row.pipeline, seconds);
         if (result.errors > 0) errors.push(`${row.part}, pipeline ${row.pipeline}: ${result.errorText}`);
         if (round > 0) row.results[side].push(result);
@@ -217,8 +213,8 @@ async function compare(
     whole(results.map(({ serverCpuSeconds, operations }) => (1e6 * serverCpuSeconds) / operations)),
     median(results.map(({ entriesPerRequest }) => entriesPerRequest)).toFixed(2),
   ];
-  const ratioOf = ({ atomic, baseline }: (typeof rows)[number]['results']): number =>
-    median(atomic.map(({ perSecond }, i) => perSecond / (baseline[i] as LoadResult).perSecond));
+  const ratioOf = ({ across, baseline }: (typeof rows)[number]['results']): number =>
+    median(across.map(({ perSecond }, i) => perSecond / (baseline[i] as LoadResult).perSecond));
   const figures = ['per second', 'p99 ms', 'CPU µs', 'log entries'];
   print(
     table(
@@ -226,7 +222,7 @@ async function compare(
       rows.map(({ title, pipeline, results }) => [
         title,
         String(pipeline),
-        ...cellsOf(results.atomic),
+        ...cellsOf(results.across),
         ...cellsOf(results.baseline),
         ratioOf(results).toFixed(2),
       ]),

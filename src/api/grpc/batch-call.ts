@@ -34,7 +34,7 @@ import {
   Tag,
 } from '../../protocol/index.js';
 import { commandNamed } from '../../kv/index.js';
-import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
+import { ClientQueue, type GatewayClient } from '../../gateway/port.js';
 import { askedMsOf, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import { BATCH_OPERATIONS_MAX } from './limits.js';
 import {
@@ -88,8 +88,7 @@ function newItem(id: number, kind: OperationKind, flags: number, rejection: Reje
 
 export class BatchCall implements GatewayClient {
   readonly queue = new ClientQueue();
-  readonly atomicity = 'shard';
-  readonly acceptsPartialResults = true;
+  readonly mayCrossShards = true;
   private items: Item[] = [];
   /** The pending commands. Maps each command's token to the items that its result covers, in order. */
   private commands = new Map<number, readonly Item[]>();
@@ -137,7 +136,7 @@ export class BatchCall implements GatewayClient {
     if (!this.begin(header, keys.length, callMs)) return;
     const flags = withMeta ? ResultFlag.withMeta : 0;
     const { gateway, directory } = this.deps;
-    const together = { keys: [] as Uint8Array[], items: [] as Item[] };
+    const byShard = new Map<number, { slot: Slot; keys: Uint8Array[]; items: Item[] }>();
     for (const [place, key] of keys.entries()) {
       const get = readOf(key);
       const item = newItem(
@@ -153,12 +152,14 @@ export class BatchCall implements GatewayClient {
       item.shard = directory.map().shardIdOfSlot(slot);
       if (withMeta) this.submitGet('get-with-meta', slot, [key], [item]);
       else {
+        const together = byShard.get(item.shard) ?? { slot, keys: [], items: [] };
+        byShard.set(item.shard, together);
         together.keys.push(key);
         together.items.push(item);
       }
     }
     // One MGET reads each shard's keys atomically.
-    if (together.keys.length > 0) this.submitGet('mget', ACROSS_SHARDS, together.keys, together.items);
+    for (const each of byShard.values()) this.submitGet('mget', each.slot, each.keys, each.items);
   }
 
   private submitGet(name: string, slot: Slot, keys: readonly Uint8Array[], items: readonly Item[]): void {
@@ -229,7 +230,7 @@ export class BatchCall implements GatewayClient {
   }
 
   /** The space for values in the response. */
-  dividedBytesMax(): number {
+  private get valueBytesMax(): number {
     return this.deps.limits.grpcMessageBytesMax - MESSAGE_MARGIN_BYTES - this.items.length * RESULT_BYTES;
   }
 
@@ -253,7 +254,7 @@ export class BatchCall implements GatewayClient {
       const to = isMany ? reader.position : end;
       const isDropped = bytes[from] === Tag.error && bytes[from + 1] === KvError.tooLarge;
       const isValue = bytes[from] !== Tag.error && bytes[from] !== Tag.failed;
-      if (isGet && (isDropped || (isValue && results.length + to - from > this.dividedBytesMax()))) {
+      if (isGet && (isDropped || (isValue && results.length + to - from > this.valueBytesMax))) {
         item.rejection = RESPONSE_TOO_LARGE;
         continue;
       }

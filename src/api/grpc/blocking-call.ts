@@ -87,7 +87,7 @@ interface BlockingCallOptions {
 
 export class BlockingCall implements GatewayClient {
   readonly queue = new ClientQueue();
-  readonly atomicity = 'cluster';
+  readonly mayCrossShards = true;
   readonly acknowledgesPops = true;
   private readonly owner: BlockingCallOwner;
   private readonly guard: OperationGuard;

@@ -147,7 +147,7 @@ export class Pipeline
   implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker, MemoryConsumer
 {
   readonly queue = new ClientQueue();
-  readonly atomicity = 'cluster';
+  readonly mayCrossShards = true;
   isTurnScheduled = false;
   /** The number of parts of long replies that have been sent. */
   readProgress = 0;
@@ -560,7 +560,7 @@ export class Pipeline
   private separateClient(): GatewayClient {
     const client: GatewayClient = {
       queue: new ClientQueue(),
-      atomicity: this.atomicity,
+      mayCrossShards: true,
       linkOwner: this.linkOwner,
       hasRoomForReply: () => this.hasRoomForReply(),
       onHeldUp: () => this.onHeldUp(),

@@ -168,7 +168,7 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
 
 export class SingleCall implements GatewayClient, BlockingCallOwner {
   readonly queue = new ClientQueue();
-  readonly atomicity = 'cluster';
+  readonly mayCrossShards = true;
   private startedMs: MonoMs = 0;
   private deadlineMax: MonoMs = 0;
   private shard = NO_SHARD;

@@ -1,6 +1,6 @@
 /** Decides which commands a connection's state allows, and runs a command. A data command is encoded and submitted to the gateway. */
 import { copyBytes } from '../../base/index.js';
-import { ACROSS_SHARDS, severalShardsText } from '../../gateway/port.js';
+import { ACROSS_SHARDS } from '../../gateway/port.js';
 import {
   ArgumentError,
   encodeCall,
@@ -133,20 +133,7 @@ function sendToShards(c: CommandContext, command: Command): void {
   if (acrossShards !== undefined && command.keys.length === 0)
     return sendToAllShards(c, command, acrossShards);
   const slot = server.gateway.locate(client.database, command, args);
-  if (
-    slot === ACROSS_SHARDS &&
-    acrossShards === undefined &&
-    !c.routing.isAtomic &&
-    !targetsOtherDatabase(c, command)
-  )
-    c.replyLimitError(severalShardsText(command, args, client.database));
-  else c.submit(slot, command.onlyKeyAt === 0 ? countKeys(command, args) : 1);
-}
-
-/** Whether this is a MOVE, or a COPY to another database. These work across shards even with `transactions=fast`. */
-export function targetsOtherDatabase({ args, client }: CommandContext, { definition }: Command): boolean {
-  const target = definition?.targetDatabaseOf?.(args) ?? -1;
-  return target >= 0 && target !== client.database;
+  c.submit(slot, command.onlyKeyAt === 0 ? countKeys(command, args) : 1);
 }
 
 function sendToAllShards(c: CommandContext, command: Command, join: Join): void {

@@ -31,12 +31,6 @@ export type Scope = 'cluster' | 'node';
 const MAP_SPREAD_MS = 1000;
 
 export class ListenerRouting {
-  /**
-   * If true, a request with keys in multiple shards runs as one cross-shard transaction
-   * (docs/decisions/0116-transactions-across-shards.md). Otherwise each shard runs its part independently, and a
-   * request that can't be divided is rejected.
-   */
-  readonly isAtomic: boolean;
   /** Recent maps. A slot has just moved if one of them assigns it to a different shard. */
   private formerMaps: { readonly map: ShardMap; readonly untilMs: MonoMs }[] = [];
   private map: ShardMap;
@@ -46,10 +40,7 @@ export class ListenerRouting {
     private readonly gateway: CommandGateway,
     private readonly directory: ClusterDirectory,
     private readonly clock: Pick<Clock, 'monoMs'>,
-    /** True if the listener has `transactions=fast`. */
-    readonly isFast = false,
   ) {
-    this.isAtomic = mode === 'forward' && !isFast;
     this.map = directory.map();
     if (mode === 'moved') directory.onChange(() => this.followMap());
   }

@@ -87,8 +87,8 @@ export interface RespServerDeps {
 }
 
 export interface RespServer {
-  /** Serves a new client. `routing` is its listener's mode, and `isFast` means the listener has `transactions=fast`. */
-  accept(stream: ByteStream, routing: RespRouting, isFast?: boolean): StreamHandler;
+  /** Serves a new client. `routing` is its listener's mode. */
+  accept(stream: ByteStream, routing: RespRouting): StreamHandler;
   /** Stops accepting connections, and closes each open connection as soon as it has no pending commands. */
   closeWhenIdle(): void;
   /**
@@ -245,16 +245,14 @@ class Server implements RespServer, ConnectionDeps {
         for (const connection of connections.values()) connection.interrupt('partition');
       },
     });
-    this.routings = RESP_ROUTINGS.flatMap((mode) =>
-      [false, true].map((isFast) => new ListenerRouting(mode, gateway, directory, clock, isFast)),
-    );
+    this.routings = RESP_ROUTINGS.map((mode) => new ListenerRouting(mode, gateway, directory, clock));
     this.sample();
   }
 
-  accept(stream: ByteStream, mode: RespRouting, isFast = false): StreamHandler {
+  accept(stream: ByteStream, mode: RespRouting): StreamHandler {
     if (!this.acceptsClients) return this.reject(stream, 'stopping');
     if (this.connections.size >= this.settings.connectionsMax) return this.reject(stream, 'limit');
-    const routing = this.routings.find((known) => known.mode === mode && known.isFast === isFast);
+    const routing = this.routings.find((known) => known.mode === mode);
     assert(routing, `a listener with routing ${mode}`);
     const connection = new Connection(stream, this, routing);
     this.connections.set(connection.id, connection);

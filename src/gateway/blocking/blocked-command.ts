@@ -53,7 +53,7 @@ import { beginReadiness, commandOfCall, encodeForKey, type Command, type Wait } 
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { BlockingRequest, ClientQueue } from '../client-queue.js';
-import { ACROSS_SHARDS, locate, severalShardsText, slotAt } from '../fan-out/locate.js';
+import { ACROSS_SHARDS, locate, slotAt } from '../fan-out/locate.js';
 import { streamTables } from '../fan-out/joiner.js';
 import { joinTables, resultOf, tablesOf } from '../fan-out/results.js';
 import { AWAITS_OUTCOME, Request, type GatewayClient, type Pop, type ShardDispatcher } from '../request.js';
@@ -132,26 +132,18 @@ interface Round {
 }
 
 /**
- * Whether a command needs the loop. Any command that may block does. So do these commands if their keys are in several
- * shards:
- * - LMPOP and ZMPOP, because if they ran as a cross-shard transaction, the popped elements couldn't be requeued when
- *   the client disconnects.
- * - XREAD, if the client doesn't use cross-shard transactions.
+ * Whether a command needs the loop. Any command that may block does. So do LMPOP and ZMPOP if their keys are in
+ * several shards. If they ran as a cross-shard transaction, the popped elements couldn't be requeued when the client
+ * disconnects.
  */
-export function mayBlock(
-  map: ShardMap,
-  isAtomic: boolean,
-  database: number,
-  command: Command,
-  args: Arguments,
-): boolean {
+export function mayBlock(map: ShardMap, database: number, command: Command, args: Arguments): boolean {
   if (command.waitOf === undefined) return false;
   const isInOneShard = (): boolean => locate(map, database, command, args) !== ACROSS_SHARDS;
   if (!command.flags.includes('blocking') && isInOneShard()) return false;
   const wait = waitOf(command, args);
   if (wait === null) return false;
   if (wait instanceof ArgumentError || wait.timeoutMs !== null) return true;
-  return (command.isWrite || !isAtomic) && !isInOneShard();
+  return command.isWrite && !isInOneShard();
 }
 
 function waitOf(command: Command, args: Arguments): Wait | ArgumentError | null {
@@ -280,7 +272,6 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const keyCount = wait.endAt - wait.firstAt;
     if (this.client.hasInputEnded === true && command.isWrite && this.mayBlock) return EMPTY_BYTES;
     if (keyCount > BLOCKED_KEYS_MAX) return errorOf(TOO_MANY_KEYS);
-    if (this.needsForbiddenTransaction) return errorOf(severalShardsText(command, this.args, this.database));
     queue.blocking = this;
     const bytes = 2 * this.call.length + KEY_OVERHEAD_BYTES * keyCount;
     this.isKept = bytes > SMALL_INPUT_BYTES;
@@ -367,15 +358,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
 
   // Keys and shards.
 
-  /**
-   * Groups the keys by shard, unless the existing groups are still valid. If the command needs a cross-shard
-   * transaction and its client doesn't allow one, ends the command with an error and returns false.
-   */
-  private plan(): boolean {
+  /** Groups the keys by shard, unless the existing groups are still valid. */
+  private plan(): void {
     const { waiters } = this.deps;
     const map = this.deps.map();
-    const { args, command, database, wait } = this;
-    if (this.isPlanCurrent) return true;
+    const { args, database, wait } = this;
+    if (this.isPlanCurrent) return;
     const byShard = new Map<GroupId, Part>();
     const rank = this.parts[0]?.waiter.rank ?? 0;
     for (let at = wait.firstAt; at < wait.endAt; at++) {
@@ -394,10 +382,6 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.parts = [...byShard.values()];
     // Without a shard map, every request fails, so the keys must be grouped again later.
     this.routingVersion = byShard.has(-1) ? -1 : map.routingVersion;
-
-    if (!this.needsForbiddenTransaction) return true;
-    this.finish(errorOf(severalShardsText(command, args, database)));
-    return false;
   }
 
   /**
@@ -410,15 +394,6 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return usesAllKeys && locate(deps.map(), database, command, args) === ACROSS_SHARDS;
   }
 
-  private get isAtomic(): boolean {
-    return this.client.atomicity === 'cluster';
-  }
-
-  /** Whether the command needs a cross-shard transaction, but its client doesn't allow one. */
-  private get needsForbiddenTransaction(): boolean {
-    return !this.isAtomic && this.isTransaction;
-  }
-
   private get isPlanCurrent(): boolean {
     const map = this.deps.map();
     if (this.routingVersion === map.routingVersion) return true;
@@ -426,8 +401,6 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       map.shardIdOfSlot(slot) === shard &&
       keys.every((at) => map.shardIdOfSlot(slotAt(map, this.database, this.args, at)) === shard);
     if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
-    // The destination key of a move isn't in any part, so check it separately.
-    if (this.needsForbiddenTransaction) return false;
     this.routingVersion = map.routingVersion;
     return true;
   }
@@ -480,22 +453,18 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.all.waiting.add(this);
     // After a failure, poll instead of parking. A key may still be ready, so the leader would wake the client
     // immediately, only for the request to fail again.
-    if (!hasFailed && !this.park(false)) return;
+    if (!hasFailed) this.park(false);
     this.setTimer();
   }
 
-  /**
-   * Parks the waiters. With `renews`, waiters that are already parked are renewed. Returns false if the command has
-   * ended.
-   */
-  private park(renews: boolean): boolean {
-    if (!this.plan()) return false;
+  /** Parks the waiters. With `renews`, waiters that are already parked are renewed. */
+  private park(renews: boolean): void {
+    this.plan();
     for (const part of this.parts) {
       if (!this.hasSeenNothing && !part.hasSeenNothing) continue;
       if (renews || part.waiter.state === 'idle')
         this.deps.waiters.park(part.waiter, this.readinessCheckOf(part).subarray(CALL_HEAD_BYTES));
     }
-    return true;
   }
 
   private get isParked(): boolean {
@@ -532,8 +501,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       if (isSlow && this.isPlanCurrent) this.onChecked(round);
       else this.block(true);
     } else if (!this.isParked || this.waitsForIdleEntries) {
-      if (this.park(true)) this.check();
-    } else if (!isRenewal || this.park(true)) this.setTimer(true);
+      this.park(true);
+      this.check();
+    } else {
+      if (isRenewal) this.park(true);
+      this.setTimer(true);
+    }
   }
 
   onWoken(waiter: Waiter, keyIndex: number, hasFailed: boolean): void {
@@ -549,7 +522,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (this.isOver || this.round?.kind === 'try') return;
     // Keys have moved since the check in flight was sent, so its parts are outdated.
     if (this.round !== null && !this.isPlanCurrent) return;
-    if (!hasNewLeader || this.park(false)) this.setTimer();
+    if (hasNewLeader) this.park(false);
+    this.setTimer();
   }
 
   /**
@@ -569,7 +543,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   // Checks and tries.
 
   private check(isFollowingKeys = false): void {
-    if (!this.plan()) return;
+    this.plan();
     this.isFollowingKeys = isFollowingKeys;
     const round = this.beginRound('check', this.parts.length, false);
     this.parts.forEach((part, index) => this.submit(round, part.slot, this.readinessCheckOf(part), index));
@@ -595,7 +569,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     round.readsSeveral = readsSeveral;
     if (readsSeveral) round.separateKeys = keys;
     const usesSeveralKeys = keys === null || command.keys.length > 1;
-    if (usesSeveralKeys && this.isAtomic && this.isTransaction) {
+    if (usesSeveralKeys && this.isTransaction) {
       this.submit(round, ACROSS_SHARDS, this.call, 0);
       return this.setTimer();
     }

@@ -65,10 +65,9 @@ import {
 } from '../../kv/index.js';
 import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import type { JoinOrder } from '../streams/result-streams.js';
-import { arrayHead, isStream, type Joiner } from './joiner.js';
+import { type Joiner } from './joiner.js';
 import { ACROSS_SHARDS, slotAt } from './locate.js';
-import { isProblem, joinResults, problemOf, resultOf, textOfProblem } from './results.js';
+import { joinResults, problemOf, resultOf, textOfProblem } from './results.js';
 
 /**
  * Each piece of a divided XREAD repeats the options, so this limits the number of streams multiplied by the number of
@@ -80,15 +79,6 @@ const TRANSACTION_HEAD_BYTES = 12;
 const WATCHED_HEAD_BYTES = 11;
 const LAST_ID = encodeUtf8('$');
 
-/**
- * What happens to a request whose keys are in several shards:
- * - `cluster`: it runs as one cross-shard transaction.
- * - `shard`: each shard runs its own part, which is atomic only by itself. This works for transactions and for commands
- *   such as MSET. A transaction with watched keys is aborted, and other requests fail with `KvError.severalShards`.
- *   For the exceptions, see `isAlwaysAtomic`.
- */
-export type Atomicity = 'cluster' | 'shard';
-
 /** How a request was originally routed. */
 export interface Origin {
   /** 0 if the request has the target `keys`. */
@@ -97,7 +87,7 @@ export interface Origin {
   readonly keys: OwnedKeys;
   readonly slot: Slot;
   /** See `GatewayClient`. */
-  readonly atomicity: Atomicity | undefined;
+  readonly mayCrossShards?: true | undefined;
   readonly scriptOf: (digest: string) => Script | undefined;
   /** See `Request.slots`. The slots were chosen with `map`. */
   readonly slots?: readonly Slot[] | undefined;
@@ -113,17 +103,10 @@ export interface Piece {
 
 export interface Division {
   readonly pieces: readonly Piece[];
-  /**
-   * Joins one result per piece. Only a transaction's results may be errors. Null if the only piece is the whole
-   * request.
-   */
+  /** Joins one result per piece. Null if the only piece is the whole request. */
   readonly join:
     | ((results: readonly Uint8Array[], joiner: Joiner) => Uint8Array | Pausable<Uint8Array>)
     | null;
-  /** Set for a command such as MGET: the piece that returns each element of the result. */
-  readonly pieceOfElement?: readonly number[];
-  /** See `isAlwaysAtomic`. */
-  readonly needsAllPieces?: boolean;
 }
 
 /** Returns a request's result, given those of its pieces. */
@@ -174,13 +157,10 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
   if (byKey !== null) return byKey;
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
-  if (isForAllShards(parsed, origin, undefined)) return divideCommand(parsed, origin, map);
   // A command that applies to all keys, such as DBSIZE, isn't divided. The front end also sent it to other shards, so
   // only the front end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
   const division = divideCommand(parsed, origin, map);
-  if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.atomicity !== undefined)
-    return divideStreamRead(parsed, parsed.command, map);
   if (typeof division === 'string' || !isScript(request[0] as number)) return division;
   const { slot } = division.pieces[0] as Piece;
   return map.shardIdOfSlot(slot) === origin.shard ? division : whole(slot, withText(request, origin));
@@ -232,37 +212,6 @@ export function crossesDatabases({ command, keys }: Parsed): boolean {
   return command !== undefined && keys.length === 2 && keys[0]?.database !== keys[1]?.database;
 }
 
-/**
- * Whether a request with this command is a cross-shard transaction even with the atomicity `shard`. If keys moved between
- * the pieces of a command on all keys, it would miss some. And no hash tag keeps a key in one shard in all databases.
- */
-function isAlwaysAtomic(parsed: Parsed): boolean {
-  return usesWholeShard(parsed) || crossesDatabases(parsed);
-}
-
-/** Such a transaction is always atomic too, because the script may move a key that another shard's piece uses. */
-function hasScriptAndSeveralDatabases(nested: readonly Parsed[]): boolean {
-  const script = nested.find(({ request }) => isScript(request[0] as number));
-  return (
-    script !== undefined &&
-    nested.some(({ request }) => databaseOf(request, 0) !== databaseOf(script.request, 0))
-  );
-}
-
-/** Whether a request has to run as a cross-shard transaction, given the result of `divide`. */
-export function needsTransaction(
-  request: Uint8Array,
-  division: Division | Indivisible,
-  atomicity: Atomicity | undefined,
-): boolean {
-  if (typeof division !== 'string')
-    return division.needsAllPieces === true || (atomicity === 'cluster' && division.pieces.length > 1);
-  if (division === 'otherKeys' || atomicity === undefined) return false;
-  if (atomicity === 'cluster') return true;
-  const parsed = parse(request);
-  return (parsed.nested ?? [parsed]).some(crossesDatabases);
-}
-
 function isOnAllKeys({ command }: Parsed): boolean {
   return command?.keys.length === 0 && command.definition?.acrossShards !== undefined;
 }
@@ -306,7 +255,7 @@ export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Di
   if (isForAllShards(parsed, origin, ACROSS_SHARDS)) {
     const join = parsed.command?.definition?.acrossShards ?? 'ok';
     const pieces = map.shards.map(({ firstSlot }) => ({ slot: firstSlot, request: parsed.request }));
-    return { pieces, join: (results) => joinResults(join, results), needsAllPieces: true };
+    return { pieces, join: (results) => joinResults(join, results) };
   }
   const slots = slotsOf(parsed.keys, map);
   if (areInOneShard(slots, map))
@@ -316,7 +265,7 @@ export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Di
 
 /**
  * Divides a command such as MSET, whose arguments are all keys, each followed by the same number of values. Returns
- * null for any other request, or if the client doesn't allow it.
+ * null for any other request.
  */
 function divideByKey(
   request: Uint8Array,
@@ -326,7 +275,7 @@ function divideByKey(
 ): Division | null {
   const join = command?.definition?.acrossShards;
   const step = command?.keys[0]?.step;
-  if (join === undefined || step === undefined || origin.atomicity === undefined) return null;
+  if (join === undefined || step === undefined) return null;
   const args = new EncodedArguments().read(request, CALL_HEAD_BYTES, request.length);
   const database = databaseOf(request, 0);
   const slots: Slot[] = [];
@@ -345,7 +294,7 @@ function divideByKey(
     return { slot: groupSlots[group] as Slot, request: w.buffer.subarray(start, w.length) };
   });
   if (join !== 'array') return { pieces, join: (results) => joinResults(join, results) };
-  return { pieces, join: (results, joiner) => joiner.interleave(results, groupOf), pieceOfElement: groupOf };
+  return { pieces, join: (results, joiner) => joiner.interleave(results, groupOf) };
 }
 
 /**
@@ -449,11 +398,6 @@ export function divideTransaction(
     if (isStreamed(request, 0)) allowStreams(rebuilt);
     return whole(slot, rebuilt);
   }
-  const needsAllPieces = nested.some(isAlwaysAtomic) || hasScriptAndSeveralDatabases(nested);
-  const isByShard = origin.atomicity === 'shard' && !needsAllPieces;
-  // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
-  if (isByShard && watched.length > 0) return { pieces: [], join: () => Uint8Array.of(Tag.nil) };
-  if (origin.atomicity === undefined) return 'severalShards';
   const writer = watched.filter(({ database }) => database === WRITER_DATABASE);
   const groups = groupSlots.map(() => ({ watched: [...writer], pieces: [] as Piece[] }));
   pieces.forEach((piece, at) => groups[groupOf[at] as number]?.pieces.push(piece));
@@ -462,16 +406,13 @@ export function divideTransaction(
     pieces: groups.map((group, at) => {
       const piece = transactionOf(groupSlots[at] as Slot, group.watched, group.pieces, origin);
       slicedLike(request, piece.request);
-      // In a cross-shard transaction, the step that contains the piece has this flag instead.
-      if (isByShard && isStreamed(request, 0)) allowStreams(piece.request);
       return piece;
     }),
     join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
-    needsAllPieces,
   };
 }
 
-/** `resultOfPiece` says which result has the element for each piece of `divisions`. A problem stands for all of them. */
+/** `resultOfPiece` says which result has the element for each piece of `divisions`. */
 function* joinTransaction(
   results: readonly Uint8Array[],
   resultOfPiece: readonly number[],
@@ -479,17 +420,11 @@ function* joinTransaction(
   nested: readonly Parsed[],
   joiner: Joiner,
 ): Pausable<Uint8Array> {
-  if (results.some(isStream))
-    return joiner.streamArray(nested.length, results, orderOfStreams(resultOfPiece, divisions, nested));
   const unused: Uint8Array[][] = [];
-  for (const result of results)
-    unused.push(isProblem(result) ? [] : (yield* joiner.elementsOf(result)).reverse());
+  for (const result of results) unused.push((yield* joiner.elementsOf(result)).reverse());
   const elements: Uint8Array[] = [];
   let at = 0;
-  const takeNext = (): Uint8Array => {
-    const index = resultOfPiece[at++] as number;
-    return unused[index]?.pop() ?? (results[index] as Uint8Array);
-  };
+  const takeNext = (): Uint8Array => unused[resultOfPiece[at++] as number]?.pop() as Uint8Array;
   for (const division of divisions) {
     const own = division.pieces.map(takeNext);
     const error = errorOf(own, nested[elements.length] as Parsed);
@@ -499,38 +434,7 @@ function* joinTransaction(
   return yield* joiner.arrayOf(elements);
 }
 
-/** Does the work of `joinTransaction` as the client reads. The pieces of a command are in different results. */
-function* orderOfStreams(
-  resultOfPiece: readonly number[],
-  divisions: readonly Division[],
-  nested: readonly Parsed[],
-): JoinOrder {
-  let at = 0;
-  for (const [index, { pieces, join, pieceOfElement }] of divisions.entries()) {
-    const own = resultOfPiece.slice(at, (at += pieces.length));
-    if (join === null) {
-      yield own[0] as number;
-      continue;
-    }
-    const heads: Uint8Array[] = [];
-    for (const headOf of own) heads.push(yield { headOf });
-    if (pieceOfElement === undefined) {
-      const parsed = nested[index] as Parsed;
-      yield errorOf(heads, parsed) ?? joinResults(parsed.command?.definition?.acrossShards as Join, heads);
-      continue;
-    }
-    yield arrayHead(pieceOfElement.length);
-    for (const piece of pieceOfElement) {
-      const head = heads[piece] as Uint8Array;
-      yield isProblem(head) ? head : (own[piece] as number);
-    }
-  }
-}
-
-/**
- * The error that replaces a divided command's results, if any. MGET reports errors per key instead, because the
- * transaction may have deleted the values that the other shards returned.
- */
+/** The error that replaces a divided command's results, if any. `Joiner.interleave` finds that of MGET. */
 function errorOf(results: readonly Uint8Array[], { command }: Parsed): Uint8Array | null {
   const problem = command?.name === 'mget' ? null : problemOf(results, () => command?.isWrite === true);
   return problem?.[0] === Tag.failed ? resultOf((w) => putErrorText(w, textOfProblem(problem))) : problem;

@@ -5,7 +5,7 @@
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { ARRAY_HEAD_BYTES, putArray, skipHead, Tag } from '../../protocol/index.js';
 import type { Pausable } from '../../compute/index.js';
-import type { JoinOrder, ResultStreams } from '../streams/result-streams.js';
+import type { ResultStreams } from '../streams/result-streams.js';
 import { headOfTables, isProblem, resultOf, tablesOf } from './results.js';
 
 /** Parsing an element takes about as long as copying this many bytes to new memory. */
@@ -49,22 +49,22 @@ export class Joiner {
   }
 
   /**
-   * Element `i` is the next one of `arrays[arrayOfElement[i]]`. A problem stands for each element of its array. If any
-   * array is a stream, so is the result, or else it is the first problem.
+   * Element `i` is the next one of `arrays[arrayOfElement[i]]`. If any array is a problem, the first one is
+   * the result. Otherwise, if any is a stream, so is the result.
    */
   *interleave(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Pausable<Uint8Array> {
-    if (arrays.some(isStream)) {
-      const problem = arrays.find(isProblem);
-      if (problem !== undefined) for (const array of arrays) this.streams.discard(array, 0);
-      return problem ?? this.streamArray(arrayOfElement.length, arrays, arrayOfElement);
+    const problem = arrays.find(isProblem);
+    if (problem !== undefined) {
+      for (const array of arrays) this.streams.discard(array, 0);
+      return problem;
     }
+    if (arrays.some(isStream))
+      return this.streams.join(arrayHead(arrayOfElement.length), arrays, arrayOfElement);
     const w = new ByteWriter(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
     putArray(w, arrayOfElement.length);
-    const readers = arrays.map((array) =>
-      isProblem(array) ? null : new ByteReader(array, ARRAY_HEAD_BYTES),
-    );
+    const readers = arrays.map((array) => new ByteReader(array, ARRAY_HEAD_BYTES));
     for (const index of arrayOfElement) {
-      const reader = readers[index] ?? new ByteReader(arrays[index] as Uint8Array);
+      const reader = readers[index] as ByteReader;
       const { buffer, position: start } = reader;
       const count = skipHead(reader);
       assert(count === 0, 'a divided command returned nested collections');
@@ -73,11 +73,6 @@ export class Joiner {
         yield* this.pause();
     }
     return w.view();
-  }
-
-  /** Returns an array of `count` elements, which is joined from other arrays as the client reads it. */
-  streamArray(count: number, arrays: readonly Uint8Array[], order: JoinOrder): Uint8Array {
-    return this.streams.join(arrayHead(count), arrays, order);
   }
 
   /** Joins the results of reads of one stream each. Returns the first result if no stream had entries. */
@@ -143,6 +138,6 @@ export function isStream(result: Uint8Array): boolean {
   return result[0] === Tag.stream;
 }
 
-export function arrayHead(count: number): Uint8Array {
+function arrayHead(count: number): Uint8Array {
   return resultOf((w) => putArray(w, count));
 }

@@ -10,7 +10,6 @@ const NO_SLOT = -1;
 /** In EVAL, the keys and then the script's arguments start here. */
 const SCRIPT_KEYS_AT = 3;
 
-const SEVERAL_SHARDS = 'CROSSSLOT the keys of this command are in several shards; nothing was applied';
 /** The text that Redis Cluster uses for keys in several slots. */
 export const SEVERAL_SLOTS = "CROSSSLOT Keys in request don't hash to the same slot";
 
@@ -67,12 +66,6 @@ function slotOfScript(map: ShardMap, database: number, command: Command, args: A
 
 // Error texts, with one character per byte.
 
-/** The error for a command that needs a cross-shard transaction, if its client doesn't allow those. */
-export function severalShardsText(command: Command, args: Arguments, database: number): string {
-  const error = runsScript(command) ? `${SEVERAL_SLOTS}: a script runs in one shard` : SEVERAL_SHARDS;
-  return withPlacementHint(error, command, args, database);
-}
-
 /** Appends a hint on how to put the command's keys in one shard. */
 export function withPlacementHint(
   error: string,
@@ -99,7 +92,5 @@ export function addKeys(
       hasKey = true;
     }
   }
-  if (isScript && !hasKey) hint.addDatabase(database);
-  const target = command.definition?.targetDatabaseOf?.(args) ?? -1;
-  return target < 0 || target === database ? hint : hint.addDatabase(target);
+  return isScript && !hasKey ? hint.addDatabase(database) : hint;
 }

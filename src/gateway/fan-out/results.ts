@@ -5,7 +5,6 @@ import {
   ERROR_REASONS,
   reasonFromNumber,
   type ErrorReason,
-  type MemoryConsumer,
 } from '../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
@@ -93,10 +92,3 @@ export function textOfProblem(problem: Uint8Array): string {
   if (problem[0] === Tag.failed) return failureText(reasonOf(problem), rest.string16());
   return problem[1] === KvError.other ? readErrorText(rest) : kvErrorText(problem[1] as number, '');
 }
-
-/** A reply is copied once when it is joined with the others. */
-export const COPIES = 2;
-export const NO_MEMORY = resultOf((w) => putFailed(w, 'OVERLOADED', 'the memory for clients is full', 0));
-
-/** Collecting replies ends by itself, whether or not its client reads. */
-export const NEVER_EVICTED: MemoryConsumer = { readProgress: 0, graceMs: Infinity, evict: () => undefined };

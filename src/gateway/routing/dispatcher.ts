@@ -64,6 +64,7 @@ import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints, ShardMap } from '../../topology/index.js';
 import { BusyShards } from '../busy-shards.js';
 import { ShardForwarder } from '../forwarding/shard-forwarder.js';
+import type { Piece } from '../fan-out/division.js';
 import type { Relays } from '../forwarding/relays.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandReplies, SHARD_IS_BUSY } from '../pending/command-replies.js';
@@ -89,7 +90,7 @@ import { TransactionRunner } from '../transactions/transaction-runner.js';
 import { CommandRouter } from './command-router.js';
 import { PlacementWaits, type Placer } from './placement-waits.js';
 import { scriptAt, ScriptTrials } from './script-trials.js';
-import { Sequencer, type Replacement } from './sequencer.js';
+import { Sequencer } from './sequencer.js';
 import { ShardViews } from './shard-views.js';
 
 /** How often routes are checked while any commands are pending. */
@@ -313,7 +314,6 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       placements: this.placements,
       trials: this.trials,
       streams: deps.streams,
-      memory: deps.memory,
       table,
       views,
       timers,
@@ -323,7 +323,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       largeBuffers,
       replies: this.replies,
       transactions: this.runner,
-      replace: (pendingIndex, replacements) => this.replace(pendingIndex, replacements),
+      replace: (pendingIndex, piece, view, marks) => this.replace(pendingIndex, piece, view, marks),
     });
     metrics.registerForwardPending(() => this.forwarder.pending);
   }
@@ -493,23 +493,24 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   }
 
   /** See `SequencerDeps.replace`. */
-  private replace(pendingIndex: number, replacements: readonly Replacement[]): void {
+  private replace(
+    pendingIndex: number,
+    { slot, request: bytes }: Piece,
+    view: ShardView,
+    marks: number,
+  ): void {
     const { table } = this;
     const deadline = table.deadlineOf(pendingIndex);
     const sequence = table.sequenceOf(pendingIndex);
     const writeFlags = table.has(pendingIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
     const flags = table.isWrite(pendingIndex) ? writeFlags : table.flagsOf(pendingIndex);
-    const [commandNumber, shape] = [table.commandNumberOf(pendingIndex), table.shapeOf(pendingIndex)];
-    let span = this.spans?.take(table.handleOf(pendingIndex)) ?? null;
+    const client = table.clientOf(pendingIndex);
+    const span = this.spans?.take(table.handleOf(pendingIndex)) ?? null;
+    const request = new Request().reset(bytes, 0, bytes.length, table.tokenOf(pendingIndex), deadline);
+    request.commandNumber = table.commandNumberOf(pendingIndex);
+    request.shape = table.shapeOf(pendingIndex);
     this.release(pendingIndex);
-    const request = new Request();
-    for (const { view, slot, request: bytes, client, token, marks } of replacements) {
-      request.reset(bytes, 0, bytes.length, token, deadline).toSlot(slot).with(flags, span);
-      request.commandNumber = commandNumber;
-      request.shape = shape;
-      this.route(client, request, view.shard, view, { sequence, marks });
-      span = null;
-    }
+    this.route(client, request.toSlot(slot).with(flags, span), view.shard, view, { sequence, marks });
   }
 
   /** Call this when the node has a new shard map. Commands that were waiting for it resume immediately. */
@@ -608,9 +609,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** Returns true if the result says that a client's script needs keys of another shard, and takes care of the request. */
   private waitForKeys(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { table } = this;
-    // The steps of a cross-shard transaction have no atomicity. Their error becomes the transaction's result.
-    const apart =
-      table.clientOf(pendingIndex).atomicity === undefined ? null : readKeysApart(bytes, start, end);
+    // The error of a cross-shard transaction's step becomes the transaction's result.
+    const apart = table.clientOf(pendingIndex).mayCrossShards ? readKeysApart(bytes, start, end) : null;
     if (apart === null) return false;
     if (table.stateOf(pendingIndex) === PendingState.detached) {
       this.replies.fail(table.handleOf(pendingIndex), 'UNAVAILABLE', "the shard's leader changed");

@@ -15,7 +15,6 @@ import {
   isLarge,
   keepCommand,
   Slab,
-  type ClientMemory,
   type Counter,
   type GroupId,
   type LargeBuffers,
@@ -33,7 +32,6 @@ import {
 import type { Timers } from '../../ports/index.js';
 import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
 import { fixedResultOf, sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
-import { JoinedResult } from '../fan-out/joined-result.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
 import type { GatewayClient, Request } from '../request.js';
@@ -51,14 +49,6 @@ const HEADERS_BYTES = 256 * 1024;
 const KEYS_MOVED = 'keys moved to another shard after the command was routed';
 const MOVED_TOGETHER = 'the keys of the request had to be moved into one shard first';
 
-/** A request that replaces a held request. */
-export interface Replacement extends Piece {
-  readonly view: ShardView;
-  readonly client: GatewayClient;
-  readonly token: number;
-  readonly marks: number;
-}
-
 export interface SequencerDeps {
   readonly table: PendingTable;
   readonly replies: CommandReplies;
@@ -66,15 +56,14 @@ export interface SequencerDeps {
   readonly transactions: TransactionRunner;
   readonly placements: PlacementWaits;
   readonly trials: ScriptTrials;
-  readonly streams: Pick<ResultStreams, 'join' | 'discard' | 'renew' | 'sliceBytes'>;
-  readonly memory: ClientMemory;
+  readonly streams: Pick<ResultStreams, 'discard'>;
   readonly timers: Timers;
   readonly now: () => MonoMs;
   /**
-   * Removes a request from `table`, and sends these instead. They inherit its deadline and its position among the
+   * Removes a request from `table`, and sends this piece instead. It inherits the request's deadline and its position among the
    * client's requests.
    */
-  readonly replace: (pendingIndex: number, replacements: readonly Replacement[]) => void;
+  readonly replace: (pendingIndex: number, piece: Piece, view: ShardView, marks: number) => void;
   readonly rejections: Counter;
   readonly largeBuffers: LargeBuffers;
   readonly isStopped: () => boolean;
@@ -132,7 +121,6 @@ export class Sequencer {
       shard: 0,
       keys: { firstSlot: ALL_SLOTS.firstSlot, lastSlot: ALL_SLOTS.lastSlot, placements },
       slot: 0,
-      atomicity: 'cluster',
       slots: slots?.slice(),
       map,
       memory,
@@ -345,20 +333,18 @@ export class Sequencer {
     if (division === 'otherKeys')
       return held.isAtomic ? this.failToRetry(held, KEYS_MOVED) : this.failStale(held);
 
-    const { pieces, join } = division;
-    const isTransaction = held.isAtomic && isAcrossShards(division);
+    const { pieces } = division;
+    const isTransaction = isAcrossShards(division);
     if (pieces.length === 0) {
       const result = this.finalResultOf(queue, held, fixedResultOf(division));
       return result === null ? 'shard' : this.reply(held, result);
     }
     // Only one shard or a committed write can store a receipt. The client resumes, and the request is routed again.
-    const hasNoReceipt = isTransaction ? !table.isWrite(pendingIndex) : join !== null;
-    if (hasNoReceipt && table.has(pendingIndex, Mark.tagged)) return this.failToRetry(held, KEYS_MOVED);
+    if (isTransaction && !table.isWrite(pendingIndex) && table.has(pendingIndex, Mark.tagged))
+      return this.failToRetry(held, KEYS_MOVED);
     const views = held.shards.map((shard) => this.deps.views.of(shard));
     const hasRejected = ({ shard, routingEpoch }: ShardView): boolean =>
-      (pieces.length === 1 || isTransaction) &&
-      shard === held.rejectedBy &&
-      routingEpoch === held.rejectedEpoch;
+      shard === held.rejectedBy && routingEpoch === held.rejectedEpoch;
     const verdicts = pieces.map(({ request }, index) => {
       const view = views[index] as ShardView;
       if (view.routingEpoch === 0 || hasRejected(view)) return 'rejected';
@@ -378,22 +364,12 @@ export class Sequencer {
 
     if (isTrial) {
       trials.onTrial(held.request, slot);
-      verdicts.fill('unknown');
       queue.holdAll();
       queue.progressAtMs = this.deps.now();
     }
-    const client = table.clientOf(pendingIndex);
-    const token = table.tokenOf(pendingIndex);
-    const joined = join === null ? null : new JoinedResult(this.deps, client, token, division);
-    const replacements = pieces.map((piece, index) => ({
-      ...piece,
-      view: views[index] as ShardView,
-      client: joined ?? client,
-      token: joined === null ? token : index,
-      marks: verdicts[index] === 'unknown' ? Mark.mayBeResent : 0,
-    }));
-    replace(pendingIndex, replacements);
-    return verdicts.includes('unknown') ? 'awaited' : 'done';
+    const mayBeResent = isTrial || verdicts[0] === 'unknown';
+    replace(pendingIndex, pieces[0] as Piece, views[0] as ShardView, mayBeResent ? Mark.mayBeResent : 0);
+    return mayBeResent ? 'awaited' : 'done';
   }
 
   private reply({ handle }: Pick<HeldRequest, 'handle'>, result: Uint8Array): 'done' {
@@ -481,6 +457,6 @@ export class Sequencer {
   }
 }
 
-function optionsOf(client: GatewayClient): Pick<Origin, 'atomicity' | 'scriptOf'> {
-  return { atomicity: client.atomicity, scriptOf: (digest) => client.scriptOf?.(digest) };
+function optionsOf(client: GatewayClient): Pick<Origin, 'mayCrossShards' | 'scriptOf'> {
+  return { mayCrossShards: client.mayCrossShards, scriptOf: (digest) => client.scriptOf?.(digest) };
 }

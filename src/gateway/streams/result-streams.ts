@@ -42,7 +42,7 @@ const Message = { read: 1, slice: 2, gone: 3, renew: 4, close: 5 } as const;
 
 const READS_MAX = 4;
 const RESEND_MS = 500;
-export const RENEW_MS = 2000;
+const RENEW_MS = 2000;
 const RENEWED_MAX = 4096;
 /** The node in the handle of a stream that this node joins from several results. */
 const JOINED = 0;
@@ -138,29 +138,21 @@ export class ResultStream {
   }
 }
 
-/**
- * The content of a joined stream, which is evaluated as the stream is read. A number stands for the next result of that
- * collection, and bytes for themselves. `headOf` removes the head of a collection's next result (see `skipHead`), and
- * passes it to the iterator.
- */
-export type JoinOrder = Iterable<JoinStep, void, Uint8Array>;
-type JoinStep = number | Uint8Array | { readonly headOf: number };
-
 /** The results that a `JoinedStream` is made of. See `ResultStreams.join`. */
 interface Pieces {
   readonly head: Uint8Array;
   readonly collections: readonly Uint8Array[];
-  readonly order: JoinOrder;
+  /** For each result of the stream, the collection whose next result it is. */
+  readonly order: readonly number[];
   readonly skippedBytes: number;
-  renewedMs: MonoMs;
+  readonly joinedMs: MonoMs;
 }
 
 /** A collection whose results come from several other collections. It holds at most one slice of each. */
 class JoinedStream extends ResultStream {
   private readonly slice: ByteWriter;
-  private readonly order: Iterator<JoinStep, void, Uint8Array>;
-  /** The current step, or null after the last one, and how many results it still lacks. */
-  private step: JoinStep | null = null;
+  /** The position in `pieces.order`, and how many results that element still lacks. */
+  private at = 0;
   private missing = 1;
   private readonly hasBegun: boolean[] = [];
 
@@ -174,14 +166,6 @@ class JoinedStream extends ResultStream {
     super(null, 0, onSlice);
     this.slice = new ByteWriter(pieces.head.length);
     this.slice.bytes(pieces.head);
-    this.order = pieces.order[Symbol.iterator]();
-    this.nextStep();
-  }
-
-  private nextStep(head: Uint8Array = EMPTY_BYTES): void {
-    const next = this.order.next(head);
-    this.step = next.done === true ? null : next.value;
-    this.missing = 1;
   }
 
   override get heldBytes(): number {
@@ -190,17 +174,11 @@ class JoinedStream extends ResultStream {
 
   override fill(): boolean {
     const { reader, slice, sliceBytes, inputs, hasBegun } = this;
-    const { skippedBytes } = this.pieces;
+    const { order, skippedBytes } = this.pieces;
     if (reader.remaining > 0) return true;
     reader.reset(EMPTY_BYTES);
-    while (this.step !== null && slice.length < sliceBytes + ARRAY_HEAD_BYTES) {
-      const { step } = this;
-      if (step instanceof Uint8Array) {
-        slice.bytes(step);
-        this.nextStep();
-        continue;
-      }
-      const index = typeof step === 'number' ? step : step.headOf;
+    while (this.at < order.length && slice.length < sliceBytes + ARRAY_HEAD_BYTES) {
+      const index = order[this.at] as number;
       const input = inputs[index] as ResultStream;
       if (!input.fill()) {
         this.hasFailed = input.hasFailed;
@@ -214,10 +192,6 @@ class JoinedStream extends ResultStream {
       }
       const start = from.position;
       const count = skipHead(from);
-      if (typeof step !== 'number') {
-        this.nextStep(copyBytes(from.buffer, start, from.position));
-        continue;
-      }
       const isLarge = from.position - start > sliceBytes;
       if (isLarge && slice.length > 0) {
         from.position = start;
@@ -227,7 +201,10 @@ class JoinedStream extends ResultStream {
       if (isLarge) reader.reset(from.buffer.subarray(start, from.position));
       else slice.bytes(from.buffer, start, from.position);
       if (from.remaining === 0) from.reset(EMPTY_BYTES);
-      if ((this.missing += count - 1) === 0) this.nextStep();
+      if ((this.missing += count - 1) === 0) {
+        this.at++;
+        this.missing = 1;
+      }
       if (isLarge) return true;
     }
     reader.reset(slice.view());
@@ -357,17 +334,18 @@ export class ResultStreams {
   }
 
   /**
-   * Returns the handle of a stream that only this node can read. It consists of `head`, and then of `order`.
-   * Each collection is a handle, or a result that must not change. Its results begin after `skippedBytes`.
+   * Returns the handle of a stream that only this node can read. It consists of `head`, and then of the results
+   * that `order` chooses. Each collection is a handle, or a result that must not change. Its results begin after
+   * `skippedBytes`.
    */
   join(
     head: Uint8Array,
     collections: readonly Uint8Array[],
-    order: JoinOrder,
+    order: readonly number[],
     skippedBytes = ARRAY_HEAD_BYTES,
   ): Uint8Array {
     const id = ++this.lastJoinedId;
-    this.joined.set(id, { head, collections, order, skippedBytes, renewedMs: this.deps.now() });
+    this.joined.set(id, { head, collections, order, skippedBytes, joinedMs: this.deps.now() });
     const w = new ByteWriter(STREAM_HANDLE_BYTES);
     putStreamHandle(w, {
       node: JOINED,
@@ -382,17 +360,6 @@ export class ResultStreams {
     const pieces = this.joined.get(id);
     this.joined.delete(id);
     return pieces;
-  }
-
-  /** Keeps a result that hasn't been opened yet. Call it every `RENEW_MS`. */
-  renew(result: Uint8Array): void {
-    if (result[0] !== Tag.stream) return;
-    const { node, id } = readStreamHandle(result, 0);
-    if (node !== JOINED) return this.sendNumbers(node, Message.renew, [id]);
-    const pieces = this.joined.get(id);
-    if (pieces === undefined) return;
-    pieces.renewedMs = this.deps.now();
-    for (const each of pieces.collections) this.renew(each);
   }
 
   /** Drops a result that no client will read. */
@@ -455,8 +422,8 @@ export class ResultStreams {
       peer.poll(nowMs);
       if (peer.streams.size === 0) this.peers.delete(node);
     }
-    for (const [id, { renewedMs }] of this.joined)
-      if (nowMs - renewedMs > UNUSED_MS_MAX) this.joined.delete(id);
+    for (const [id, { joinedMs }] of this.joined)
+      if (nowMs - joinedMs > UNUSED_MS_MAX) this.joined.delete(id);
   }
 
   stop(): void {

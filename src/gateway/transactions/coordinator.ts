@@ -55,12 +55,12 @@ import type { BusyShards } from '../busy-shards.js';
 import type { ClientQueue, QueueSession } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { Joiner, type JoinerStreams } from '../fan-out/joiner.js';
-import { COPIES } from '../fan-out/results.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
 import { internalClient, Request } from '../request.js';
 import type { ShardView } from '../shard-view.js';
 import { resultsOf, roundAfter, type Round } from './plans.js';
 import {
+  COPIES,
   DROPPED_REPLY,
   StepRunner,
   type Step,

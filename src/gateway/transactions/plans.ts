@@ -534,7 +534,7 @@ function planInSections(
       const division = divideTransaction(
         { request, keys: [], args: [] },
         commands,
-        { ...origin, atomicity: 'cluster', slots },
+        { ...origin, slots },
         map,
       );
       if (typeof division === 'string') return 'otherKeys';

@@ -2,16 +2,31 @@
  * Sends the steps of one attempt at a cross-shard transaction (coordinator.ts), and holds their replies. Long replies
  * count toward the node's memory for clients, and the streams that they name are renewed until the attempt ends.
  */
-import type { ClientMemory, GroupId, MemoryAccount, MonoMs } from '../../base/index.js';
-import { allowSlices, handlesOfPart, keepResult, markAsBatch, Op, Tag } from '../../protocol/index.js';
+import type { ClientMemory, GroupId, MemoryAccount, MemoryConsumer, MonoMs } from '../../base/index.js';
+import {
+  allowSlices,
+  handlesOfPart,
+  keepResult,
+  markAsBatch,
+  Op,
+  putFailed,
+  Tag,
+} from '../../protocol/index.js';
 import type { Clock, Span, Timers } from '../../ports/index.js';
 import { ClientQueue } from '../client-queue.js';
-import { COPIES, NEVER_EVICTED, NO_MEMORY } from '../fan-out/results.js';
+import { resultOf } from '../fan-out/results.js';
 import { Request, type GatewayClient } from '../request.js';
 import type { ResultStream, ResultStreams } from '../streams/result-streams.js';
 
 /** Replaces the reply to a step that succeeded, if the steps that were sent with it have returned too much. */
 export const DROPPED_REPLY = Uint8Array.of(Tag.array);
+
+/** A reply is copied once when it is joined with the others. */
+export const COPIES = 2;
+const NO_MEMORY = resultOf((w) => putFailed(w, 'OVERLOADED', 'the memory for clients is full', 0));
+
+/** An attempt ends by itself, whether or not its client reads. */
+const NEVER_EVICTED: MemoryConsumer = { readProgress: 0, graceMs: Infinity, evict: () => undefined };
 
 /** Sends a request to the shard that it names. */
 export type SubmitStep = (client: GatewayClient, request: Request) => void;

@@ -76,7 +76,6 @@ export const FINDING_KINDS = [
   'one_shard',
   'split_blocked',
   'shard_too_large',
-  'transactions_cross_shard',
   'transactions_stuck',
   'prefix_conflicts',
   'backup_old',

@@ -176,24 +176,6 @@ function howToRaise(setting: string | null): string {
   return `change the client to stay below the limit, or raise ${setting} ${how}, unless it is at its maximum`;
 }
 
-/**
- * Reports `MULTI` transactions that spanned several shards on listeners with `transactions=fast`. They weren't atomic,
- * although their clients probably expect them to be.
- */
-export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
-  const total = nodes.reduce(
-    (sum, { metrics }) => sum + (metrics?.sum('cross_shard_transactions_total') ?? 0),
-    0,
-  );
-  if (total === 0) return [];
-  const what =
-    `${count(total, 'MULTI transaction')} spanned several shards on a listener with transactions=fast since the nodes started. These are not atomic: ` +
-    'other clients and backups can see a partially applied transaction';
-  const next =
-    "remove that option from the listener, or give each transaction's keys the same hash tag, as in {user1}:name (docs/guides/redis.md)";
-  return [notice('transactions_cross_shard', what, next)];
-}
-
 const KEYS_NAMED_MAX = 8;
 
 /**

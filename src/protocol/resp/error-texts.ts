@@ -56,20 +56,6 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
 
-/** The failures with which a healthy node or shard rejects its part of a transaction before it runs. */
-export const PART_REJECTIONS: readonly ErrorReason[] = [
-  'OUT_OF_MEMORY',
-  'PREFIX_FULL',
-  'SHARD_FULL',
-  'MEMORY_SHARE_EXCEEDED',
-  'DISK_FULL',
-  'TOO_LARGE',
-  'OVERLOADED',
-  'SESSIONS_FULL',
-  'READ_ONLY',
-  'STALE_MAP',
-];
-
 const PARTLY_APPLIED = 'OUTCOMEUNKNOWN the command was only partially applied';
 
 /** The detail of an unknown outcome, if only some shards applied a command. `why` is the others' error. */

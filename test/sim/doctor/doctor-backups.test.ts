@@ -1,7 +1,4 @@
-/**
- * `quorate doctor` findings and metrics for old backups, unfinished restores, and transactions that a backup can
- * capture partially.
- */
+/** `quorate doctor` findings and metrics for old backups and unfinished restores. */
 import { expect, test } from 'vitest';
 
 import { BackupWorld } from '../worlds/backup-world.js';
@@ -46,29 +43,6 @@ test('finding restore_unfinished: the cluster stays closed across a restart, and
   await world.follow(finding);
   await world.untilGone('restore_unfinished');
   expect(world.contents(keys)).toBe(source.contents(keys));
-});
-
-test('finding transactions_cross_shard: transactions on a fast listener are counted, unless their keys share a hash tag', async () => {
-  const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
-  const transfer = (tag: string) => world.ask(['MULTI'], ['INCR', `${tag}a`], ['DECR', `${tag}b`], ['EXEC']);
-  const [machine] = world.three;
-  transfer('');
-  expect(world.pageAt(machine.settings.http)).toContain('\nquorate_cross_shard_transactions_total 0\n');
-  world.cluster.crash(machine, 'kill');
-  const resp = machine.settings.resp.map((listener) => ({ ...listener, transactions: 'fast' as const }));
-  machine.settings = { ...machine.settings, resp };
-  world.cluster.start(machine);
-  world.run(3_000);
-  transfer('');
-  const finding = await world.find('transactions_cross_shard');
-  expect(finding).toMatchObject({
-    severity: 'notice',
-    what: expect.stringMatching(/^1 MULTI transaction /) as string,
-  });
-  transfer('{user1}');
-  expect(world.pageAt(world.three[0].settings.http)).toContain(
-    '\nquorate_cross_shard_transactions_total 1\n',
-  );
 });
 
 test('finding archive_behind: an archive that has stopped is reported until it runs again, or is no longer expected', async () => {

@@ -30,21 +30,10 @@ test('E388 a long blocking pop over HTTP is requeued unless its whole response i
   expect(await pop(1)).toEqual([body, 0, 0]);
 });
 
-test.each([
-  [1, ''],
-  [3, ''],
-  [3, ' with transactions=fast'],
-])('E389 a blocking XREAD of many short streams in %i shards is streamed%s', async (shards, fast) => {
+test.each([1, 3])('E389 a blocking XREAD of many short streams in %i shards is streamed', async (shards) => {
   // Each stream is below the 32 KiB of a long result, and together they exceed the limit on a whole result.
   const world = new TinyWorld(shards, 1, 1024 * 1024);
   const via = world.leaderOf(1);
-  if (fast !== '') {
-    world.cluster.crash(via, 'kill');
-    const resp = via.settings.resp.map((each) => ({ ...each, transactions: 'fast' as const }));
-    via.settings = { ...via.settings, resp };
-    world.cluster.start(via);
-    world.run(3000);
-  }
   const keys = Array.from({ length: 200 }, (_, i) => `s${i}`);
   sendRedis(
     world,

@@ -28,17 +28,10 @@ const addJob = (prefix: string, ...more: string[]): string[] => [
   prefix,
 ];
 
-function listenWith(world: BackupWorld, transactions: string) {
-  const machine = world.machineOf(1);
-  if (transactions === 'fast')
-    world.restart(machine, { resp: machine.settings.resp.map((each) => ({ ...each, transactions })) });
-  return machine;
-}
-
 /** Places database 0 automatically. `ask` sends commands as a user who may write only `a:*`, and `askAsAdmin` as the default user. */
-function withPlacedDatabase(transactions: string) {
+function withPlacedDatabase() {
   const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
-  const machine = listenWith(world, transactions);
+  const machine = world.machineOf(1);
   world.ask(['ACL', 'SETUSER', 'tenant', 'on', '>a-long-password', '+@all', '~a:*']);
   world.number('EVAL', "return redis.call('DBSIZE')", '0');
   const askAsAdmin = (text: string): string[] =>
@@ -192,9 +185,9 @@ test('a blocked client gets the element that SWAPDB brings, before a command tha
   }
 });
 
-test('E382 a transaction with SWAPDB swaps in all shards or in none, even with transactions=fast', () => {
+test('E382 a transaction with SWAPDB swaps in all shards or in none', () => {
   const world = new BackupWorld(4, 3);
-  const machine = listenWith(world, 'fast');
+  const machine = world.machineOf(1);
   const keys = world.fill('k', 20);
   const script = ['EVAL', INCREMENT, '1', '{a}', '{b}'];
   const replies = sendRedis(world, machine, [
@@ -208,35 +201,32 @@ test('E382 a transaction with SWAPDB swaps in all shards or in none, even with t
   expect(replies().slice(3)).toEqual(['[OK 1]', 'OK', '20']);
 });
 
-test.each(['atomic', 'fast'])(
-  'E383 a transaction with a command on all keys runs after its placement (%s)',
-  (transactions) => {
-    const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
-    const machine = listenWith(world, transactions);
-    const cases = [
-      ['RANDOMKEY', 'b0:{b}'],
-      ['KEYS *', '[b1:{b}]'],
-      ['DBSIZE', '1'],
-      ['FLUSHDB', 'OK'],
-      ['SCAN 0', '[cursor []]'],
-    ] as const;
-    for (const [i, [command, reply]] of cases.entries()) {
-      const script = ['EVAL', INCREMENT, '1', `a${i}:{a}`, `b${i}:{b}`];
-      const replies = sendRedis(world, machine, [
-        ['FLUSHDB'],
-        ['MULTI'],
-        script,
-        command.split(' '),
-        ['EXEC'],
-      ])();
-      expect(replies.at(-1)?.replace(/\d{4,}/, 'cursor')).toBe(`[1 ${reply}]`);
-      expect(placed(world)).toHaveLength(2 * (i + 1));
-    }
-  },
-);
+test('E383 a transaction with a command on all keys runs after its placement', () => {
+  const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
+  const machine = world.machineOf(1);
+  const cases = [
+    ['RANDOMKEY', 'b0:{b}'],
+    ['KEYS *', '[b1:{b}]'],
+    ['DBSIZE', '1'],
+    ['FLUSHDB', 'OK'],
+    ['SCAN 0', '[cursor []]'],
+  ] as const;
+  for (const [i, [command, reply]] of cases.entries()) {
+    const script = ['EVAL', INCREMENT, '1', `a${i}:{a}`, `b${i}:{b}`];
+    const replies = sendRedis(world, machine, [
+      ['FLUSHDB'],
+      ['MULTI'],
+      script,
+      command.split(' '),
+      ['EXEC'],
+    ])();
+    expect(replies.at(-1)?.replace(/\d{4,}/, 'cursor')).toBe(`[1 ${reply}]`);
+    expect(placed(world)).toHaveLength(2 * (i + 1));
+  }
+});
 
-test('E393 MOVE and COPY leave and enter a placed database with transactions=fast', () => {
-  const { ask } = withPlacedDatabase('fast');
+test('E393 MOVE and COPY leave and enter a placed database', () => {
+  const { ask } = withPlacedDatabase();
   for (const k of SPREAD_KEYS) {
     expect(ask(`SET ${k} v; MOVE ${k} 2; SELECT 2; COPY ${k} ${k} DB 0`)).toEqual(['1', '1']);
     expect(ask(`WATCH ${k}; MULTI; MOVE ${k} 3; GET ${k}; EXEC; SELECT 3; GET ${k}`)).toEqual([
@@ -246,33 +236,30 @@ test('E393 MOVE and COPY leave and enter a placed database with transactions=fas
   }
 });
 
-test.each(['atomic', 'fast'])(
-  'E394 they also work in a transaction with commands on all keys (%s)',
-  (transactions) => {
-    const { world, ask, askAsAdmin } = withPlacedDatabase(transactions);
-    for (const k of SPREAD_KEYS) {
-      expect(
-        ask(
-          `MULTI; INCR ${k}; DBSIZE; GET ${k}; DBSIZE; MOVE ${k} 2; DBSIZE; SELECT 2; INCR ${k}; KEYS a:*; EXEC`,
-        ),
-      ).toEqual([`[1 1 1 1 1 0 OK 2 [${k}]]`]);
-      expect(
-        askAsAdmin(
-          `SET ${k} old; MULTI; FLUSHDB; SELECT 2; COPY ${k} ${k} DB 0; FLUSHDB; MOVE ${k} 0; EXEC; DBSIZE`,
-        ),
-      ).toEqual(['[OK OK 1 OK 0]', '0']);
-      expect(ask(`WATCH ${k}; INCR ${k}; MULTI; MOVE ${k} 2; DBSIZE; EXEC; GETDEL ${k}`)).toEqual([
-        '3',
-        '[]',
-        '3',
-      ]);
-    }
-    expect(placed(world)).toEqual(['database 0']);
-  },
-);
+test('E394 they also work in a transaction with commands on all keys', () => {
+  const { world, ask, askAsAdmin } = withPlacedDatabase();
+  for (const k of SPREAD_KEYS) {
+    expect(
+      ask(
+        `MULTI; INCR ${k}; DBSIZE; GET ${k}; DBSIZE; MOVE ${k} 2; DBSIZE; SELECT 2; INCR ${k}; KEYS a:*; EXEC`,
+      ),
+    ).toEqual([`[1 1 1 1 1 0 OK 2 [${k}]]`]);
+    expect(
+      askAsAdmin(
+        `SET ${k} old; MULTI; FLUSHDB; SELECT 2; COPY ${k} ${k} DB 0; FLUSHDB; MOVE ${k} 0; EXEC; DBSIZE`,
+      ),
+    ).toEqual(['[OK OK 1 OK 0]', '0']);
+    expect(ask(`WATCH ${k}; INCR ${k}; MULTI; MOVE ${k} 2; DBSIZE; EXEC; GETDEL ${k}`)).toEqual([
+      '3',
+      '[]',
+      '3',
+    ]);
+  }
+  expect(placed(world)).toEqual(['database 0']);
+});
 
 test('E394 such a transaction applies nothing if a later section is too large', () => {
-  const { ask } = withPlacedDatabase('atomic');
+  const { ask } = withPlacedDatabase();
   ask('SETRANGE a:{a} 9000000 x; SETRANGE a:{d} 9000000 x');
   expect(ask('MULTI; INCR a:n; DBSIZE; MOVE a:{a} 2; MOVE a:{d} 2; EXEC; DBSIZE')).toEqual([
     expect.stringContaining('CROSSSLOT'),
@@ -280,43 +267,32 @@ test('E394 such a transaction applies nothing if a later section is too large', 
   ]);
 });
 
-test.each(['atomic', 'fast'])(
-  "E395 and in a restricted user's script, without a placement (%s)",
-  (transactions) => {
-    const { world, ask } = withPlacedDatabase(transactions);
-    const out =
-      "return{redis.call('INCR',KEYS[1]),redis.call('COPY',KEYS[1],KEYS[1],'DB',3),redis.call('MOVE',KEYS[1],2)}";
-    const back = "return(redis.call('MOVE',KEYS[1],0))";
-    for (const k of SPREAD_KEYS) {
-      expect(ask(`EVAL ${out} 1 ${k}; GET ${k}; SELECT 2; INCR ${k}`)).toEqual(['[1 1 1]', '(nil)', '2']);
-      expect(ask(`SELECT 2; MULTI; EVAL ${back} 1 ${k}; GET a:x; EXEC; SELECT 0; GET ${k}`)).toEqual([
-        '[1 (nil)]',
-        '2',
-      ]);
-    }
-    const undeclared = "return{redis.call('MOVE','a:{a}',2),redis.call('MOVE','a:{b}',2)}";
-    expect(ask(`EVAL ${undeclared} 1 a:x; EVAL ${undeclared} 0; DBSIZE`)).toEqual([
-      expect.stringContaining('declare'),
-      expect.stringContaining('CROSSSLOT'),
-      '4',
-    ]);
-    expect(placed(world)).toEqual(['database 0']);
-  },
-);
-
-test('E397 with transactions=fast, a MOVE anywhere in a transaction lets it use WATCH', () => {
-  const { ask } = withPlacedDatabase('fast');
+test("E395 and in a restricted user's script, without a placement", () => {
+  const { world, ask } = withPlacedDatabase();
+  const out =
+    "return{redis.call('INCR',KEYS[1]),redis.call('COPY',KEYS[1],KEYS[1],'DB',3),redis.call('MOVE',KEYS[1],2)}";
+  const back = "return(redis.call('MOVE',KEYS[1],0))";
   for (const k of SPREAD_KEYS) {
-    const replace = `MULTI; SELECT 2; DEL ${k}; SELECT 0; MOVE ${k} 2; EXEC`;
-    expect(ask(`WATCH ${k}; SET ${k} v; ${replace}; WATCH ${k}; ${replace}`)).toEqual(['[]', '[OK 0 OK 1]']);
+    expect(ask(`EVAL ${out} 1 ${k}; GET ${k}; SELECT 2; INCR ${k}`)).toEqual(['[1 1 1]', '(nil)', '2']);
+    expect(ask(`SELECT 2; MULTI; EVAL ${back} 1 ${k}; GET a:x; EXEC; SELECT 0; GET ${k}`)).toEqual([
+      '[1 (nil)]',
+      '2',
+    ]);
   }
+  const undeclared = "return{redis.call('MOVE','a:{a}',2),redis.call('MOVE','a:{b}',2)}";
+  expect(ask(`EVAL ${undeclared} 1 a:x; EVAL ${undeclared} 0; DBSIZE`)).toEqual([
+    expect.stringContaining('declare'),
+    expect.stringContaining('CROSSSLOT'),
+    '4',
+  ]);
+  expect(placed(world)).toEqual(['database 0']);
 });
 
 test.each([
   ['reads', 'STRLEN a:big; DBSIZE; STRLEN a:big'],
   ['writes', 'SETRANGE a:1 9000000 x; DBSIZE; SETRANGE a:2 9000000 x'],
 ])('E398 the %s of all sections share one limit', (_, sections) => {
-  const { ask } = withPlacedDatabase('atomic');
+  const { ask } = withPlacedDatabase();
   ask('SETRANGE a:big 9000000 x');
   expect(ask(`MULTI; INCR a:n; ${sections}; MOVE a:{a} 2; MOVE a:{d} 2; EXEC; DBSIZE`)).toEqual([
     expect.stringContaining('CROSSSLOT'),
@@ -324,8 +300,8 @@ test.each([
   ]);
 });
 
-test("E399 with transactions=fast, a transaction's later commands see the key that its script has moved", () => {
-  const { ask } = withPlacedDatabase('fast');
+test("E399 a transaction's later commands see the key that its script has moved", () => {
+  const { ask } = withPlacedDatabase();
   for (const k of SPREAD_KEYS) {
     const move = `EVAL return(redis.call('MOVE',KEYS[1],2)) 1 ${k}`;
     expect(ask(`SET ${k} v; MULTI; SELECT 2; GET ${k}; SELECT 0; ${move}; SELECT 2; GET ${k}; EXEC`)).toEqual(

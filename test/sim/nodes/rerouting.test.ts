@@ -230,17 +230,16 @@ test.each(MOMENTS)(
   },
 );
 
-function fastClientOf(world: BackupWorld): Client {
+function clientWithKeys(world: BackupWorld): Client {
   const [machine] = world.three;
-  world.restart(machine, { resp: machine.settings.resp.map((each) => ({ ...each, transactions: 'fast' })) });
   const client = new Client(world, machine).send(['MSET', ...KEYS.flatMap((key) => [key, '1'])]);
   world.stepUntil('the keys', 10_000, () => client.replies.length === 1);
   return client;
 }
 
-test('with transactions=fast and one shard, a transaction with SWAPDB can watch keys', () => {
+test('with one shard, a transaction with SWAPDB can watch keys', () => {
   const world = new BackupWorld(1, 1);
-  const client = fastClientOf(world).send(
+  const client = clientWithKeys(world).send(
     ['WATCH', '{a}1'],
     ['MULTI'],
     ['SWAPDB', '0', '1'],
@@ -251,9 +250,9 @@ test('with transactions=fast and one shard, a transaction with SWAPDB can watch 
   expect(client.replies.slice(-2)).toEqual(['[OK]', '0']);
 });
 
-test('with transactions=fast, a transaction with SWAPDB stays atomic if the only shard splits', () => {
+test('a transaction with SWAPDB stays atomic if the only shard splits', () => {
   const world = new SlotMigrationWorld(1, 1);
-  const client = fastClientOf(world);
+  const client = clientWithKeys(world);
   world.begin({ ...REQUESTS.split, group: 1 });
   // The script exceeds its budget, which rolls back the transaction.
   const script = ['EVAL', "return string.rep('x', 2^30)", '1', '{a}1'];

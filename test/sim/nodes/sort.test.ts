@@ -6,11 +6,9 @@ import { EMPTY_META, placementsOf } from '../../../src/meta/index.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
-function start(transactions = 'atomic') {
+function start() {
   const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
   const machine = world.machineOf(1);
-  if (transactions === 'fast')
-    world.restart(machine, { resp: machine.settings.resp.map((each) => ({ ...each, transactions })) });
   const send = (text: string) =>
     sendRedis(
       world,
@@ -27,13 +25,12 @@ const SORT = 'ids BY w* GET name:*';
 const SORTED = /dee.*cy.*bob.*ann/;
 
 test.each([
-  [`SORT_RO ${SORT}`, 'atomic'],
-  [`SORT ${SORT} STORE {a}; SORT ${SORT} STORE {b}; LRANGE {b} 0 -1`, 'atomic'],
-  [`MULTI; INCR {a}; INCR {b}; SORT ${SORT}; EXEC`, 'atomic'],
-  [`MULTI; INCR {a}; INCR {b}; SORT ${SORT}; EXEC`, 'fast'],
-  [`EVAL return(redis.call(unpack(ARGV))) 1 ids SORT ${SORT}`, 'atomic'],
-])('%s waits for its keys, and stays in order (%s)', (text, transactions) => {
-  const { ask, placed } = start(transactions);
+  `SORT_RO ${SORT}`,
+  `SORT ${SORT} STORE {a}; SORT ${SORT} STORE {b}; LRANGE {b} 0 -1`,
+  `MULTI; INCR {a}; INCR {b}; SORT ${SORT}; EXEC`,
+  `EVAL return(redis.call(unpack(ARGV))) 1 ids SORT ${SORT}`,
+])('%s waits for its keys, and stays in order', (text) => {
+  const { ask, placed } = start();
   expect(ask(`${text}; SET w1 0; SET w2 0`)).toMatch(SORTED);
   expect(placed()).toEqual(expect.arrayContaining(['prefix w', 'prefix name:']));
 });

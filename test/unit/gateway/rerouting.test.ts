@@ -43,7 +43,7 @@ const SCRIPT: Script = {
 class Connection extends RecordingSink {
   readonly results: unknown[] = [];
 
-  constructor(readonly atomicity?: 'shard') {
+  constructor(readonly mayCrossShards?: true) {
     super();
   }
 
@@ -171,7 +171,7 @@ test('a seal that ends between two writes of a key does not swap them', () => {
 });
 
 test('a write to a key that stays does not overtake a rejected command with that key', () => {
-  const [w, c] = [new World(), new Connection('shard')];
+  const [w, c] = [new World(), new Connection(true)];
   w.send(c, STAYS, call('mset', STAYS, 'first', MOVES, 'first'));
   w.send(c, STAYS, call('getset', STAYS, 'second'));
   w.seal();
@@ -221,7 +221,7 @@ test('commands wait for the map when the shard is ahead of it', () => {
 });
 
 test('a shard that does not report its routing epoch holds back only the commands that share a shard with its own', () => {
-  const [w, c] = [new World(), new Connection('shard')];
+  const [w, c] = [new World(), new Connection(true)];
   const serveFirstShard = (): void => {
     for (let round = 0; round < 12; round++) {
       w.run(0.01);
@@ -242,9 +242,9 @@ test('a shard that does not report its routing epoch holds back only the command
   expect(c.results).toEqual([1n, 1n, 2n, 'OK', 11n, 21n]);
 });
 
-test('E256 requests are divided as their listener allows, and a script gets its text for the new shard', () => {
+test('E256 requests become cross-shard transactions if their client allows it, and a script gets its text for the new shard', () => {
   const w = new World();
-  const [free, strict, generic] = [new Connection('shard'), new Connection(), new Connection()];
+  const [free, strict, generic] = [new Connection(true), new Connection(), new Connection()];
   const both = [
     call('mset', MOVES, 1, STAYS, 2),
     script(MOVES, MOVES, false),
@@ -269,15 +269,15 @@ test('E256 requests are divided as their listener allows, and a script gets its 
     null,
     ['=:7\r\n'],
     '=:7\r\n',
-    '-severalShards',
-    3n,
+    'OK',
+    1n,
     '!STALE_MAP 0',
   ]);
   expect([strict.results, generic.results]).toEqual([['-severalShards'], ['-severalShards']]);
 });
 
 test('a read of several streams is divided, and keeps their order', () => {
-  const [w, c] = [new World(), new Connection('shard')];
+  const [w, c] = [new World(), new Connection(true)];
   w.seal();
   for (const key of [MOVES, STAYS]) w.send(c, key, call('xadd', key, '1-1', 'f', key));
   w.send(c, MOVES, call('xread', 'count', 1, 'streams', MOVES, '{a}absent', STAYS, 0, 0, 0));
@@ -287,55 +287,6 @@ test('a read of several streams is divided, and keeps their order', () => {
   w.serve();
   const streamOf = (key: string): unknown[] => [`$${key}`, [['$1-1', ['$f', `$${key}`]]]];
   expect(c.results.slice(2)).toEqual([[...streamOf(MOVES), ...streamOf(STAYS)], null]);
-});
-
-test('a write of which only a part was applied has an unknown outcome', () => {
-  const [w, c] = [new World(), new Connection('shard')];
-  for (const key of [STAYS, MOVES]) w.send(c, STAYS, call('mset', key, 1, MOVES, 1));
-  w.seal();
-  w.setMap(2, LOW, HIGH);
-  while (!w.node(1).replica(2).texts().includes(`mset ${MOVES}`)) {
-    for (const shard of [1, 2]) while (w.node(1).replica(shard).handed.length > 0) w.runNext(shard);
-    w.run(0.01);
-  }
-  w.node(1).replica(2).reject('OUT_OF_MEMORY');
-  w.serve();
-  expect(c.results).toEqual(['!OUTCOME_UNKNOWN 0', 'OK']);
-});
-
-test.each([
-  ['a size limit', null, /value/i],
-  ['a lack of memory', 'OUT_OF_MEMORY', /OOM/],
-] as const)(
-  'E298 a divided transaction delivers its applied part if %s stops the other',
-  (_what, reason, error) => {
-    const [w, c] = [new World(), new Connection('shard')];
-    w.send(c, STAYS, call('set', STAYS, 'job'));
-    w.serve();
-    const tooLong = call('set', MOVES, 'x'.repeat(2000));
-    w.send(c, STAYS, transaction([], call('mget', MOVES, STAYS), call('getdel', STAYS), tooLong));
-    w.seal();
-    w.setMap(2, LOW, HIGH);
-    const target = w.node(1).replica(2);
-    while (!target.handed.some(({ bytes }) => bytes.length > tooLong.length)) {
-      for (const shard of [1, 2]) while (w.node(1).replica(shard).handed.length > 0) w.runNext(shard);
-      w.run(0.01);
-    }
-    if (reason !== null) target.reject(reason);
-    w.serve();
-    const rejected: unknown = expect.stringMatching(error);
-    expect(c.results[1]).toEqual([[rejected, '$job'], '$job', rejected]);
-  },
-);
-
-test('E298 a write in a divided transaction has an unknown outcome if only one of its pieces was applied', () => {
-  const [w, c] = [new World(), new Connection('shard')];
-  const tooLong = call('set', MOVES, 'x'.repeat(2000));
-  w.send(c, STAYS, transaction([], call('mset', STAYS, '1', MOVES, '2'), tooLong));
-  w.seal();
-  w.setMap(2, LOW, HIGH);
-  w.serve();
-  expect(c.results[0]).toEqual([expect.stringContaining('OUTCOMEUNKNOWN'), expect.stringMatching(/value/i)]);
 });
 
 test('when a shard is retired, its unsent commands go to the new owner, and an in-doubt write is abandoned', () => {

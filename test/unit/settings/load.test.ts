@@ -190,11 +190,9 @@ describe('RESP listeners', () => {
     expect(load({ yaml: 'resp: 127.0.0.1:1\n' }).settings.resp).toEqual([PLAIN]);
   });
 
-  it('may give up atomicity across shards', () => {
-    const fast = { address: '127.0.0.1:1', routing: 'forward', transactions: 'fast', advertise: '' };
-    const first = load({ flags: { resp: '127.0.0.1:1,transactions=fast' } });
-    expect(first.settings.resp).toEqual([fast]);
-    expect(load({ stored: first.toStore }).settings.resp).toEqual([fast]);
+  it('reject the removed option "transactions", and name the alternatives', () => {
+    const yaml = 'resp: { address: "127.0.0.1:1", transactions: fast }\n';
+    expect(() => load({ yaml })).toThrow(/no longer exists.*hash tag.*routing=moved/);
   });
 
   it('are stored and read back; the one address that earlier versions stored still loads', () => {
@@ -214,9 +212,8 @@ describe('RESP listeners', () => {
     ['127.0.0.1:1,advertise=a:0', 'advertise: expected a port from 1'],
     ['127.0.0.1:70000', 'expected a port from 0 to 65535'],
     ['7379', 'expected HOST:PORT'],
-    ['127.0.0.1:1,transactions=loose', 'expected transactions=atomic or transactions=fast, not "loose"'],
-    ['127.0.0.1:1,transactions=strict', 'atomic across shards by default; remove the option'],
-    [' ', 'expected HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT]'],
+    ['127.0.0.1:1,transactions=fast', 'requests are always atomic across shards. Remove it'],
+    [' ', 'expected HOST:PORT[,routing=forward|moved][,advertise=HOST:PORT]'],
     ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is already used by resp'],
     ['127.0.0.1:7600', '127.0.0.1:7600 is already used by grpc'],
     ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that other machines can reach'],
@@ -229,7 +226,7 @@ describe('RESP listeners', () => {
   it('are rejected by the name of the flag, and in a file with unknown parts', () => {
     expect(problems({ flags: { resp: 'x' } })).toMatch(/^resp \(--resp\): .*got \["x"\]$/);
     expect(problems({ yaml: 'resp: [{ address: "a:1", mode: moved }]\n' })).toMatch(
-      /^resp \(quorate\.yaml\): unknown field "mode"; expected address, routing, transactions, advertise or tls/,
+      /^resp \(quorate\.yaml\): unknown field "mode"; expected address, routing, advertise or tls/,
     );
     expect(problems({ yaml: 'resp: []\n' })).toMatch(/^resp \(quorate\.yaml\): expected HOST:PORT/);
   });
@@ -320,7 +317,7 @@ describe('values', () => {
   it('round-trip through their description', () => {
     const flags = {
       grpc: '[::1]:7600',
-      resp: '[::1]:1,transactions=fast [::1]:2,routing=moved',
+      resp: '[::1]:1,advertise=a:1 [::1]:2,routing=moved',
       label: 'zone=a,host=h1',
     } as const;
     const first = load({ flags, environment: { QUORATE_LOG_LEVEL: 'warn' } });

@@ -4,7 +4,7 @@
  * cross-shard transaction.
  */
 import { assert, gather } from '../../../base/index.js';
-import { ACROSS_SHARDS, severalShardsText } from '../../../gateway/port.js';
+import { ACROSS_SHARDS } from '../../../gateway/port.js';
 import { commandNamed, type Command } from '../../../kv/index.js';
 import {
   isWord,
@@ -45,8 +45,6 @@ function submitScript(c: CommandContext, command: Command): void {
   const { database, user } = c.client;
   assert(user !== null, 'a script was sent by a client that is not logged in');
   const slot = server.gateway.locate(database, command, args);
-  if (slot === ACROSS_SHARDS && !c.routing.isAtomic)
-    return c.replyLimitError(severalShardsText(command, args, database));
   if (c.client.tracking !== null && script.needs.mayRead)
     server.tracking.onRead(c.client.tracking, command, args);
   // Tracking can send invalidations, which may exceed the client's output limit.

@@ -79,8 +79,7 @@ function runBegin(c: CommandContext): void {
   const { client, routing } = c;
   const options = optionsOf(c.args, ['received', 'acked', 'sent', 'token', 'attempt', 'waited', 'watchlost']);
   const { received, sent, token, attempt, waited: waitedMs } = options;
-  if (!routing.isAtomic || routing.mode === 'moved')
-    reject('ERR resumable connections need a listener without transactions=fast and routing=moved');
+  if (routing.mode === 'moved') reject('ERR resumable connections need a listener without routing=moved');
   if (client.resumable !== null) reject('ERR the connection is already resumable');
   if (client.wantedReplies !== 'on') reject('ERR a resumable connection needs CLIENT REPLY ON');
   if (token === '' ? attempt !== 0 : attempt < 2 || attempt > ATTEMPT_MAX)

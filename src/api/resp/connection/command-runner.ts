@@ -23,7 +23,6 @@ import {
   ACROSS_SHARDS,
   ClientQueue,
   READS_IN_LOG,
-  type Atomicity,
   type ConnectionSession,
   type GatewayClient,
   type Pop,
@@ -152,7 +151,7 @@ export class CommandRunner
 {
   readonly client = new ClientState();
   readonly queue = new ClientQueue();
-  readonly atomicity: Atomicity;
+  readonly mayCrossShards = true;
   readonly acknowledgesPops = true;
   readonly login: ClientAccess;
   replies: ReplyQueue;
@@ -203,7 +202,6 @@ export class CommandRunner
     private readonly source: CommandSource,
   ) {
     super();
-    this.atomicity = routing.isAtomic ? 'cluster' : 'shard';
     this.login = new ClientAccess(server, this, source.remoteAddress, source.subject);
     this.spans = server.tracer === null ? null : new RequestSpans(server.tracer, source.remoteAddress);
     this.observer = new CommandObserver({
@@ -215,7 +213,7 @@ export class CommandRunner
       runner: this,
       audit: this.login.audit,
     });
-    this.replies = new ReplyQueue(server, this.observer, this.queue, this.wake);
+    this.replies = new ReplyQueue(server, this.observer, this.wake);
     this.nowMs = server.clock.monoMs();
   }
 
@@ -235,10 +233,6 @@ export class CommandRunner
     if (this.replies.hasRoomForReply(token)) return true;
     this.progressMs = this.server.clock.monoMs();
     return false;
-  }
-
-  dividedBytesMax(token: number, bufferedBytes: number): number {
-    return this.replies.dividedBytesMax(token, bufferedBytes);
   }
 
   deadlineMaxOf(): MonoMs {
@@ -339,9 +333,7 @@ export class CommandRunner
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
     if (node !== undefined && !this.keepsMessageOrder(node)) return;
     const mayBlock =
-      command.waitOf !== undefined &&
-      !isQueued &&
-      server.gateway.mayBlock(this, client.database, command, args);
+      command.waitOf !== undefined && !isQueued && server.gateway.mayBlock(client.database, command, args);
     if (mayBlock && replies.count > 0) return this.retryAfter('allReplies');
     if (resumable !== null && !isQueued && !this.isAdmitted(resumable, spec, mayBlock)) return;
     if (!isQueued && spec.access === ShardAccess.once) {
@@ -610,7 +602,6 @@ export class CommandRunner
     const token = replies.addPart();
     if (hasRun) return this.replay(resumable, token, builder.shape);
     if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
-    if (builder.isDivided) server.metrics.crossShardTransactions.inc();
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
     allowSlices(encoded.buffer, 0);
     if (!reply.isWrite) allowStreams(encoded.buffer);
@@ -688,7 +679,7 @@ export class CommandRunner
     this.replies.close();
     this.spans?.close();
     this.server.monitors.remove(this);
-    this.replies = new ReplyQueue(this.server, this.observer, this.queue, this.wake);
+    this.replies = new ReplyQueue(this.server, this.observer, this.wake);
   }
 
   // Resumable connections.

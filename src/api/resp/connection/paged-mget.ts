@@ -1,7 +1,6 @@
 /**
  * An MGET whose reply can't be built whole or be streamed. It reads the keys in pages, and sends each page's values
- * before it reads the next page, so its reply can have any size. Each page is read atomically. If the listener's
- * `transactions` option is `fast`, only each shard's part of a page is read atomically.
+ * before it reads the next page, so its reply can have any size. Each page is read atomically.
  *
  * A paged MGET runs alone. It is the connection's oldest pending command, and no later command is sent until it
  * finishes. Once the reply has started, the only way to report a failure is to close the connection, so a failed page

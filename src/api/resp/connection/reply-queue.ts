@@ -36,13 +36,7 @@ import {
 import { COPIED_WRITE_BYTES } from '../../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../../stream-flow-control.js';
 import { isMuted, type ReplyForm } from '../client-state.js';
-import {
-  ACROSS_SHARDS,
-  SLICE_MARGIN_BYTES,
-  type ClientQueue,
-  type CommandGateway,
-  type Pop,
-} from '../../../gateway/port.js';
+import { ACROSS_SHARDS, SLICE_MARGIN_BYTES, type CommandGateway, type Pop } from '../../../gateway/port.js';
 import { ShardAccess, type CommandSpec } from '../command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
@@ -74,8 +68,6 @@ const TOO_MUCH_UNREAD =
 /** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
 const SHORT_RESULT_BYTES_MAX = 128;
 const NOT_WRITING = -1;
-/** The size of an error's tag and number. */
-const ERROR_BYTES = 2;
 /** The placeholder size of a result that the shard didn't produce because it was too large. */
 const UNKNOWN_BYTES = 2 ** 32 - 1;
 
@@ -144,7 +136,6 @@ export class ReplyQueue {
   constructor(
     private readonly deps: ReplyQueueDeps,
     private readonly listener: ReplyListener,
-    private readonly queue: Pick<ClientQueue, 'bufferedBytes'>,
     private readonly wake: () => void,
   ) {
     this.budget = new ReplyBudget(deps.limits.outputBytesMax);
@@ -167,8 +158,8 @@ export class ReplyQueue {
 
   /** The size of all buffered replies, whether ready, early or incomplete. */
   get keptBytes(): number {
-    const { output, pending, parts, queue } = this;
-    return output.length + pending.earlyBytes + parts.keptBytes + queue.bufferedBytes + this.longBytes;
+    const { output, pending, parts } = this;
+    return output.length + pending.earlyBytes + parts.keptBytes + this.longBytes;
   }
 
   /**
@@ -176,8 +167,7 @@ export class ReplyQueue {
    * fetched again. This is an upper bound, which returns to 0 when the client has read everything.
    */
   get exemptBytes(): number {
-    const { queue, parts } = this;
-    return this.exemptBytesMax + this.sliceBytesMax + queue.bufferedBytes + this.longBytes + parts.scanBytes;
+    return this.exemptBytesMax + this.sliceBytesMax + this.longBytes + this.parts.scanBytes;
   }
 
   /** Whether the connection holds or has reserved memory for a large reply. */
@@ -383,12 +373,6 @@ export class ReplyQueue {
     if (token >= FIRST_PART_TOKEN) return this.onPart(token, new ByteReader(bytes, start, end), nowMs);
     const { pending, deps, budget } = this;
     const isRejected = bytes[start] === Tag.error && bytes[start + 1] === KvError.tooLarge;
-    let rejectedBytes = UNKNOWN_BYTES;
-    if (isRejected && end - start > ERROR_BYTES) {
-      // See `GatewayClient.dividedBytesMax`.
-      rejectedBytes = new ByteReader(bytes, start + ERROR_BYTES, end).u64();
-      end = start + ERROR_BYTES;
-    }
     const size = heldBytesOf(bytes, start, end);
     if (this.pagedMget !== null) {
       const isTooLarge = isRejected || (size > budget.replyBytesMax && this.pagedMget.canShrink);
@@ -402,7 +386,7 @@ export class ReplyQueue {
     if (this.reservedBytes > 0 && pending.isFirst(token)) this.reservedBytes = 0;
     if (mustPostpone) {
       deps.gateway.streams.discard(bytes, start);
-      return this.postpone(token, needsPages ? rejectedBytes : size, needsPages);
+      return this.postpone(token, needsPages ? UNKNOWN_BYTES : size, needsPages);
     }
     const isRepeatable = pending.canResend(token);
     const bytesMax = spec.isWrite ? Infinity : this.bytesMaxOfRead(token, isRepeatable);
@@ -467,11 +451,7 @@ export class ReplyQueue {
       this.budget.onRead(reader.remaining, command.length);
       this.exemptBytesMax += reader.remaining;
     }
-    parts.takeResult(
-      token,
-      reader,
-      this.isNextRead(command) ? Infinity : this.roomFor(command, command.keptBytes),
-    );
+    parts.takeResult(token, reader, this.roomFor(command));
     if (!command.isComplete) return;
     const { sequence } = command;
     if (command instanceof TransactionReply && command.isLong)
@@ -487,29 +467,12 @@ export class ReplyQueue {
     this.endReply(sequence, outcome, nowMs);
   }
 
-  /** Like any other read, a read-only transaction may exceed the buffer if its reply is the next one. */
-  private isNextRead(command: MultiShardCommand): boolean {
-    return command instanceof TransactionReply && !command.isWrite && this.pending.isFirst(command.sequence);
-  }
-
-  /** See `GatewayClient.dividedBytesMax`. */
-  dividedBytesMax(token: number, bufferedBytes: number): number {
-    if (token >= FIRST_PART_TOKEN) {
-      const command = this.parts.commandOf(token);
-      const { limitBytes } = this.deps.gateway.memory;
-      // Joining the results copies them.
-      return Math.max(this.roomFor(command, bufferedBytes), this.isNextRead(command) ? limitBytes / 2 : 0);
-    }
-    const otherBytes = this.keptBytes - bufferedBytes;
-    const isAlone = otherBytes <= this.budget.readyBytesEnough;
-    if (isAlone || !this.pending.canResend(token)) return this.budget.replyBytesMax;
-    return Math.max(0, this.budget.keptBytesMax - otherBytes);
-  }
-
-  /** How many bytes may be buffered for a transaction or scan, including the `keptBytes` that it has already. */
-  private roomFor(command: MultiShardCommand, keptBytes: number): number {
+  /** How many bytes may be buffered for a transaction or scan, including those that it has already. */
+  private roomFor(command: MultiShardCommand): number {
     if (!(command instanceof TransactionReply)) return this.budget.replyBytesMax;
-    return command.isWrite ? Infinity : this.roomForRead + keptBytes;
+    // Like any other read, a read-only transaction may exceed the buffer if its reply is the next one.
+    if (command.isWrite || this.pending.isFirst(command.sequence)) return Infinity;
+    return this.roomForRead + command.keptBytes;
   }
 
   /** Replies to a command that was added with `addCommand`, but needed no shard. */

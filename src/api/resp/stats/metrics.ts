@@ -2,7 +2,7 @@
  * The RESP front end's metrics, which are those common to all front ends plus connection metrics. A command is counted
  * when it gets its reply.
  */
-import type { Counter, MetricsRegistry } from '../../../base/index.js';
+import type { MetricsRegistry } from '../../../base/index.js';
 import { FrontEndMetrics, type OperationTotals } from '../../front-end-metrics.js';
 import type { Outcome, ResultEncoder } from '../../../protocol/index.js';
 import type { CommandSpec } from '../command-context.js';
@@ -10,7 +10,6 @@ import type { CommandSpec } from '../command-context.js';
 const PROTOCOL = 'resp';
 
 export class RespMetrics extends FrontEndMetrics {
-  readonly crossShardTransactions: Counter;
   // These counts are only for INFO (see `Totals`).
   reads = 0;
   writes = 0;
@@ -24,10 +23,6 @@ export class RespMetrics extends FrontEndMetrics {
   ) {
     // The base class's indexes are one higher than those of `commands`, so that its index 0 can count unknown commands.
     super(registry, PROTOCOL, (commandIndex) => commands[commandIndex - 1]?.name ?? 'unknown');
-    this.crossShardTransactions = registry.counter(
-      'cross_shard_transactions_total',
-      'MULTI transactions that were not atomic because they spanned multiple shards on a listener with transactions=fast',
-    );
     registry.gaugeRow('connections', 'Open client connections', { protocol: PROTOCOL }, connections);
     registry.gaugeValue(
       'cache_hit_ratio',

@@ -19,18 +19,16 @@ import { ACROSS_SHARDS, addKeys, SCRATCH_BYTES_KEPT_MAX, SEVERAL_SLOTS } from '.
 import {
   beginNestedCommands,
   beginTransaction,
-  DATABASE_COUNT,
   failureText,
   finishTransaction,
   isWriteOp,
   markAsNoTouch,
-  parseInteger,
   putDatabase,
   type Script,
 } from '../../../protocol/index.js';
 import { needsScripts, SCRIPTS_DISABLED } from '../../../kv/index.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from '../command-context.js';
-import { dispatch, targetsOtherDatabase } from '../dispatch.js';
+import { dispatch } from '../dispatch.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
@@ -40,8 +38,6 @@ import { ScanReply } from './scan-reply.js';
 import { TransactionReply } from './transaction-reply.js';
 import { shapeOfTransaction, UNREPLAYABLE_SHAPE } from '../resumable.js';
 
-const SEVERAL_SHARDS =
-  'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied';
 const TOO_LARGE = failureText('TOO_LARGE', 'when encoded, the transaction exceeds limits.commandBytesMax');
 const PERMISSIONS_CHANGED = "EXECABORT Transaction discarded because the user's permissions changed";
 /** If a transaction has more than about this many results and keys, its reply is encoded over several turns. */
@@ -71,9 +67,6 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** The index in `server.commands` of the command that is being added. */
   private commandIndex = 0;
   private watched: WatchedKeys | null = null;
-  /** Whether the transaction is known to be atomic even if it uses several shards. */
-  private isAtomic = false;
-  private usesAllKeys = false;
   private hasScan = false;
   /** Whether a command such as OBJECT IDLETIME reads what differs between replicas. It would fail with a receipt. */
   private readsReplica = false;
@@ -111,11 +104,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.caller = caller;
     this.args = commands;
     this.watched = watched;
-    this.isAtomic = caller.routing.isAtomic;
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
-    this.needsLog = this.isAborted = this.usesAllKeys = this.hasScan = this.readsReplica = false;
+    this.needsLog = this.isAborted = this.hasScan = this.readsReplica = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -152,8 +144,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       // limit. The connection is then closed, and its queued commands are gone.
       if (this.client.isClosed) return false;
     }
-    if (this.rejection !== PERMISSIONS_CHANGED) this.checkWatchedKeys();
-    if (this.rejection === SEVERAL_SHARDS || this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
+    if (this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
     const isUnreplayable = this.hasScan || (this.readsReplica && !this.reply.isWrite);
     this.shape = isUnreplayable ? UNREPLAYABLE_SHAPE : shapeOfTransaction(this.slots.length);
     const isSubmitted = this.slot !== NO_SLOT && this.client.resumable?.receipt === undefined;
@@ -164,7 +155,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   /**
-   * Handles keys that are in several shards or slots. If keys have moved since WATCH, the transaction is aborted as if a
+   * Handles keys that are in several slots. If keys have moved since WATCH, the transaction is aborted as if a
    * watched key had changed, because that is the failure that clients retry. Otherwise the error says what to do.
    */
   private rejectSeparateKeys(): void {
@@ -175,21 +166,14 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   /** Returns a hint on how to put the watched keys and the commands' keys in one shard. */
   private placementHint(): string {
-    const { args, server } = this;
+    const { args, server, database } = this;
     const hint = new PlacementHint();
-    let { database } = this;
     this.watched?.forEach((watchedIn, key) => hint.add(watchedIn, key));
     args.rewind();
     for (let left = args.length, budget = HINT_ARGUMENTS_MAX; left > 0; left--) {
       const spec = server.commands[args.moveToNext()] as CommandSpec;
-      if (spec.node?.selectsDatabase === true) {
-        const selected = args.count === 2 ? parseInteger(args.bytes, args.start(1), args.end(1)) : -1;
-        if (selected >= 0 && selected < DATABASE_COUNT) database = selected;
-      }
       if (spec.access === ShardAccess.none) continue;
       const command = spec.command.resolve(args);
-      if (command.keys.length === 0 && this.rejection === SEVERAL_SHARDS)
-        return `Run '${spec.name}' outside the transaction, because it uses all shards`;
       // Placing the whole database also covers the keys that there is no time to look at.
       if ((budget -= args.count) < 0) hint.addDatabase(database);
       else addKeys(hint, database, command, args);
@@ -268,11 +252,6 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.slots = [];
   }
 
-  /** Whether several shards run their parts independently. */
-  get isDivided(): boolean {
-    return this.slot === ACROSS_SHARDS && !this.isAtomic && !this.usesAllKeys;
-  }
-
   private get spec(): CommandSpec {
     return this.server.commands[this.commandIndex] as CommandSpec;
   }
@@ -281,8 +260,6 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   submit(slot: Slot, keys: number): void {
     const { args, client } = this;
-    this.isAtomic ||= targetsOtherDatabase(this, this.spec.command);
-    this.usesAllKeys ||= this.spec.name === 'swapdb';
     this.readsReplica ||= this.spec.name === 'object';
     this.add(slot, keys);
     this.reply.addResult(this.commandIndex);
@@ -318,7 +295,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   startScan(command: QueryingCommand): void {
     const { scratch } = this.server;
     const scan = command.inOneStep();
-    this.usesAllKeys = this.hasScan = true;
+    this.hasScan = true;
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) {
       scratch.reset();
       this.add(scan.encodeQuery(cursor, scratch), 0);
@@ -365,13 +342,5 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** Makes the transaction run in this slot too. */
   private include(slot: Slot): void {
     this.slot = this.slot === NO_SLOT ? slot : this.server.gateway.commonSlot(this.slot, slot);
-  }
-
-  /** Watched keys need all of the transaction to be atomic, which may depend on its last command. */
-  private checkWatchedKeys(): void {
-    if (this.slot !== ACROSS_SHARDS || this.watched === null || this.isAtomic) return;
-    // SWAPDB asks for all shards, even if there is only one.
-    if (this.server.directory.map().shards.length === 1) this.slot = 0;
-    else this.rejection = SEVERAL_SHARDS;
   }
 }

@@ -94,9 +94,6 @@ test('bad arguments and keys of another type fail immediately, even across shard
   expect(h.call('BLMOVE a a UP LEFT 0')).toBe('-ERR syntax error\r\n');
   expect(h.call('BLPOP a b c 0')).toMatch(/^-WRONGTYPE/);
   expect(h.call('BLPOP a c b 0')).toBe(pair('c', 'x'));
-  expect(h.ask(h.connect(true, 'forward', true), 'BLMOVE a b LEFT LEFT 0\r\n')).toMatch(
-    /^-CROSSSLOT .*quorate place/,
-  );
   expect(h.ask(h.connect(), multibulk('BLPOP', 'k'.repeat(70_000), '0'))).toMatch(/^-ERR key is longer/);
 });
 
@@ -203,14 +200,9 @@ test.each(['', 'BLOCK 100 '])(
     const h = new Harness();
     for (const key of ['a', 'b', 'c', '{a}2']) h.call(`XADD ${key} 1-0 f v`, `XADD ${key} 2-0 f v`);
     h.call('SET {b}2 string');
-    for (const isFast of [false, true]) {
-      expect(
-        h.ask(
-          h.connect(true, 'forward', isFast),
-          `XREAD COUNT 1 ${block}STREAMS a b none c {a}2 0 1 0 $ 0\r\n`,
-        ),
-      ).toBe(`*3\r\n${entries('a', '1-0')}${entries('b', '2-0')}${entries('{a}2', '1-0')}`);
-    }
+    expect(h.call(`XREAD COUNT 1 ${block}STREAMS a b none c {a}2 0 1 0 $ 0`)).toBe(
+      `*3\r\n${entries('a', '1-0')}${entries('b', '2-0')}${entries('{a}2', '1-0')}`,
+    );
     expect(h.call(`XREAD ${block}STREAMS a {b}2 0 $`)).toMatch(/^-WRONGTYPE/);
     expect(h.call(`XREAD ${block}STREAMS a b 0 bad`)).toMatch(/^-ERR Invalid stream ID/);
     const client = h.client(`XREAD ${block}STREAMS a b 2 $`);
@@ -245,7 +237,6 @@ test('the consumers of a group get new entries in turn, and idle ones change not
   expect(h.call('XREADGROUP GROUP none c BLOCK 0 STREAMS b >')).toMatch(/^-NOGROUP No such key 'b'/);
   const acrossShards = 'XREADGROUP GROUP g c BLOCK 0 STREAMS a b > >';
   expect(h.call(acrossShards)).toMatch(/^-NOGROUP No such key 'a'/);
-  expect(h.ask(h.connect(true, 'forward', true), `${acrossShards}\r\n`)).toMatch(/^-CROSSSLOT/);
 });
 
 test.each([

@@ -54,10 +54,10 @@ describe('order', () => {
   });
 });
 
-describe('many keys over shards, on a fast listener', () => {
+describe('many keys over shards', () => {
   it('MGET keeps the order of its keys', () => {
     const harness = new RespHarness({}, new KvGateway(16));
-    const client = harness.connect(true, 'forward', true);
+    const client = harness.connect();
     const keys = Array.from({ length: 100 }, (_, i) => `key:${i}`);
     harness.ask(client, multibulk('MSET', ...keys.flatMap((key, i) => (i % 3 ? [key, `${i}`] : []))));
     const expected = keys.map((_, i) => (i % 3 ? `$${`${i}`.length}\r\n${i}\r\n` : '$-1\r\n')).join('');
@@ -69,7 +69,7 @@ describe('many keys over shards, on a fast listener', () => {
 
   it('keys with one hash tag are one command', () => {
     const harness = new RespHarness({}, new KvGateway(16));
-    const client = harness.connect(true, 'forward', true);
+    const client = harness.connect();
     harness.ask(client, multibulk('MSET', '{t}a', '1', '{t}b', '2', '{t}c', '3'));
     expect(harness.gateway.submitted).toBe(1);
   });
@@ -85,7 +85,7 @@ describe('many keys over shards, on a fast listener', () => {
 
   it('a partially applied write never claims that nothing was applied', () => {
     const { harness, client } = withFailingShard('OVERLOADED');
-    expect(harness.ask(client, multibulk('MSET', ...KEYS.flatMap((key) => [key, 'v'])))).toBe(
+    expect(harness.ask(client, multibulk('FLUSHALL'))).toBe(
       '-OUTCOMEUNKNOWN the command was only partially applied: TRYAGAIN the node is overloaded (full)\r\n',
     );
   });
@@ -94,7 +94,7 @@ describe('many keys over shards, on a fast listener', () => {
     const harness = new RespHarness();
     for (const { shard } of harness.gateway.shards())
       harness.gateway.failing.set(shard, { reason: 'DISK_FULL', message: '' });
-    expect(harness.ask(harness.connect(true, 'forward', true), 'FLUSHALL\r\n')).toBe(
+    expect(harness.ask(harness.connect(), 'FLUSHALL\r\n')).toBe(
       '-MISCONF the disk is nearly full, writes are rejected; nothing was applied\r\n',
     );
   });
@@ -102,7 +102,7 @@ describe('many keys over shards, on a fast listener', () => {
   it('with two failures, the unknown outcome is reported, in either order', () => {
     for (const pick of [LAST, () => 0]) {
       const harness = new RespHarness();
-      const client = harness.connect(true, 'forward', true);
+      const client = harness.connect();
       harness.gateway.shards().forEach(({ shard }, i) => {
         harness.gateway.failing.set(shard, {
           reason: i === 1 ? 'OUTCOME_UNKNOWN' : 'OVERLOADED',
@@ -118,7 +118,7 @@ describe('many keys over shards, on a fast listener', () => {
   it('they fail at once while the shard map is not known', () => {
     const harness = new RespHarness();
     harness.gateway.mapKnown = false;
-    expect(harness.ask(harness.connect(true, 'forward', true), 'MGET a b\r\nDBSIZE\r\n')).toMatch(
+    expect(harness.ask(harness.connect(), 'MGET a b\r\nDBSIZE\r\n')).toMatch(
       /^(-CLUSTERDOWN [^\r]*nothing was applied[^\r]*\r\n){2}$/,
     );
   });
@@ -134,7 +134,7 @@ function withFailingShard(reason: 'OVERLOADED'): {
   const harness = new RespHarness();
   const shard = (harness.gateway.shards()[1] as { shard: number }).shard;
   harness.gateway.failing.set(shard, { reason, message: 'full' });
-  return { harness, client: harness.connect(true, 'forward', true), shard };
+  return { harness, client: harness.connect(), shard };
 }
 
 /** How much is buffered for a client, as seen by another client. */

@@ -313,7 +313,7 @@ export class KvGateway implements ShardDispatcher {
     const [next] = this.waiting.splice(position, 1);
     if (!next) throw new Error(`no result at ${position}`);
     // With `shards.autoPlace` off, the client gets a script's error without its link.
-    const isStep = next.client.atomicity === undefined;
+    const isStep = next.client.mayCrossShards === undefined;
     const apart = isStep ? null : readKeysApart(next.result, 0, next.result.length);
     const result = apart === null ? next.result : next.result.subarray(0, 4 + apart.text.length);
     // Offset within the buffer, to catch a client that ignores `start`.

@@ -21,12 +21,11 @@ function bulkOf(value: string): string {
 function withValues(
   count: number,
   shards = 16,
-  isFast = false,
   replyBytesMax = LIMIT_BYTES / 2,
 ): { harness: RespHarness; client: FakeStream } {
   const gateway = new KvGateway(shards, undefined, { replyBytesMax, slicedReplyBytesMax: replyBytesMax });
   const harness = new RespHarness({ outputBytesMax: LIMIT_BYTES }, gateway);
-  const client = harness.connect(true, 'forward', isFast);
+  const client = harness.connect();
   for (let i = 0; i < count; i++) harness.ask(client, multibulk('SET', `k${i}`, valueOf(i)));
   client.writes = [];
   client.takes = false;
@@ -102,8 +101,8 @@ describe('E138 a client that reads gets all that it asked for', () => {
   });
 });
 
-it('on a fast listener, a count from several shards is delivered however full the buffer is', () => {
-  const { harness, client } = withValues(16, 4, true);
+it('a count from several shards is delivered however full the buffer is', () => {
+  const { harness, client } = withValues(16, 4);
   const count = multibulk('EXISTS', ...Array.from({ length: 16 }, (_, i) => `k${i}`));
   const value = valueOf(0);
   harness.send(client, (count + multibulk('ECHO', value)).repeat(70));
@@ -114,12 +113,8 @@ it('on a fast listener, a count from several shards is delivered however full th
 describe('E139 an MGET may have a reply of any size', () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
 
-  it.each([
-    [1, false],
-    [16, false],
-    [16, true],
-  ])('over %i shards (fast: %s), with commands before and after it', (shards, isFast) => {
-    const { harness, client } = withValues(900, shards, isFast);
+  it.each([1, 16])('over %i shards, with commands before and after it', (shards) => {
+    const { harness, client } = withValues(900, shards);
     harness.send(client, multibulk('GET', 'k0') + multibulk('MGET', ...keys));
     harness.send(client, multibulk('SET', 'k5', 'new') + multibulk('GET', 'k5'));
     expect(readAll(harness, client)).toBeLessThan(LIMIT_BYTES);
@@ -129,7 +124,7 @@ describe('E139 an MGET may have a reply of any size', () => {
   });
 
   it("and shows one version of its keys, unless it exceeds the shard's limit", () => {
-    const { harness, client } = withValues(900, 1, false, 16 * LIMIT_BYTES);
+    const { harness, client } = withValues(900, 1, 16 * LIMIT_BYTES);
     harness.ask(client, multibulk('MGET', ...keys));
     harness.ask(harness.connect(), multibulk('FLUSHALL'));
     readAll(harness, client);
@@ -137,26 +132,18 @@ describe('E139 an MGET may have a reply of any size', () => {
     expect(client.text === `*1000\r\n${values}`).toBe(true);
   });
 
-  it("on a fast listener, the results that wait for a slow shard count toward the client's limit", () => {
-    const { harness } = withValues(16, 4, true);
+  it("the replies to many of them stay within the client's limit", () => {
+    const { harness } = withValues(16, 4);
     // This client hasn't seen any value, so it sends all of its reads at once.
-    const client = harness.connect(false, 'forward', true);
+    const client = harness.connect(false);
     const some = keys.slice(0, 16);
     harness.send(client, multibulk('MGET', ...some).repeat(50));
-    while (harness.time.runTurn());
-    const { gateway } = harness;
-    for (let at = 0; at >= 0; at = gateway.waiting.findIndex(({ shard }) => shard !== 1))
-      if (gateway.waiting[at]?.shard !== 1) gateway.deliver(at);
-    expect(gateway.waiting).toHaveLength(50);
-    const { unsentBytes } = [...harness.server.clients()].at(-1) ?? expect.unreachable();
-    expect(unsentBytes).toBeGreaterThan(LIMIT_BYTES / 4);
-    expect(unsentBytes).toBeLessThan(LIMIT_BYTES);
-    readAll(harness, client);
+    expect(readAll(harness, client)).toBeLessThan(LIMIT_BYTES);
     expect(client.text === `*16\r\n${some.map((_, i) => bulkOf(valueOf(i))).join('')}`.repeat(50)).toBe(true);
   });
 
   it('in pages, a failure before the reply starts is an error, and a lasting one after that closes the connection', () => {
-    const { harness, client } = withValues(900, 16, true);
+    const { harness, client } = withValues(900, 16);
     const fail = (): void => {
       for (const { shard } of harness.gateway.shards())
         harness.gateway.failing.set(shard, { reason: 'NOT_LEADER', message: '' });

@@ -1,4 +1,4 @@
-/** Redis commands on placed keys, over 16 shards. The listener is `fast`, so that keys in several shards show as errors. */
+/** Redis commands on placed keys, over 16 shards. Nothing is placed automatically. */
 import { expect, test } from 'vitest';
 
 import { KeyPlacements, NO_PLACEMENTS, type KeyPlacement } from '../../../../src/base/index.js';
@@ -14,12 +14,14 @@ const database = (number: number, slot: number): KeyPlacement => ({
   isQueue: false,
 });
 
-function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward', shards = 16, isFast = true) {
+function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward', shards = 16) {
   const gateway = new KvGateway(shards);
   gateway.placements = new KeyPlacements(list);
   gateway.placeInShards(gateway.placements);
   const harness = new RespHarness({}, gateway);
-  const client = harness.connect(true, routing, isFast);
+  for (let shard = 1; shard <= shards; shard++)
+    harness.directory.leaders.set(shard, harness.directory.nodeId);
+  const client = harness.connect(true, routing);
   /** Commands are separated by `;`, and arguments by a space. */
   const ask = (text: string): string =>
     harness
@@ -48,7 +50,7 @@ function placementsIn(error: string): KeyPlacement[] {
 
 const USE_FIXED_KEY = "return(redis.call('INCR','app:b'))";
 const USE_DATABASE_3 = "redis.call('SELECT',3)return(redis.call('INCR','b'))";
-const MANY_KEYS = Array.from({ length: 5000 }, (_, i) => `app:${i}`).join(' ');
+const MANY_KEYS = Array.from({ length: 5000 }, (_, i) => `app:{a}${i}`).join(' ');
 
 test.each(
   Object.entries({
@@ -60,12 +62,6 @@ test.each(
     'a script without keys that scans': `EVAL ${SCAN} 0 app:*`,
     'a script that counts keys': "EVAL return(redis.call('DBSIZE')) 1 app:a",
     'a script that selects a database': `EVAL ${USE_DATABASE_3} 1 a`,
-    'a command on the empty key': 'SUNION  app:a',
-    'a command with many keys': `SUNION ${MANY_KEYS} other`,
-    'a copy': 'COPY app:a app:b DB 0',
-    'a transaction in two databases': 'WATCH a; MULTI; SELECT 2; SET b 1; EXEC',
-    'a transaction with a script without keys': 'WATCH app:a; MULTI; EVAL return 0; EXEC',
-    'a transaction with many keys': `WATCH app:a; MULTI; DEL ${MANY_KEYS}; DEL other; EXEC`,
   }),
 )('E255 the advice makes %s work', (_name, request) => {
   const error = placed([]).ask(request);
@@ -73,27 +69,36 @@ test.each(
   expect(placed(placementsIn(error)).ask(request)).not.toMatch(/(^|\|)-/);
 });
 
+test.each(
+  Object.entries({
+    'a command on the empty key': 'SUNION  app:a',
+    'a command with many keys': `SUNION ${MANY_KEYS} other`,
+    'a copy': 'COPY app:a app:b DB 0',
+    'a script': 'EVAL return 2 app:a app:b',
+    'a transaction': 'WATCH app:a; MULTI; SET app:a 1; SET app:b 1; EXEC',
+    'a transaction with many keys': `MULTI; DEL ${MANY_KEYS}; DEL other; EXEC`,
+  }),
+)('E255 on a listener that redirects, the advice makes %s work', (_name, request) => {
+  const error = placed([], 'moved').ask(request);
+  expect(error).toMatch(/-CROSSSLOT .*quorate place/);
+  expect(placed(placementsIn(error), 'moved').ask(request)).not.toMatch(/(^|\|)-/);
+});
+
 test.each([
   `EVAL ${USE_FIXED_KEY} 2 app:a app:c`,
   `EVAL ${USE_FIXED_KEY} 2 app:a other:c`,
   "EVAL return(redis.call('DBSIZE')) 2 app:a app:c",
 ])('E255 the advice makes a script across shards work: %s', (request) => {
-  const error = placed([], 'forward', 16, false).ask(request);
+  const error = placed([]).ask(request);
   expect(error).toMatch(/^-ERR a script whose keys are in several shards/);
-  expect(placed(placementsIn(error), 'forward', 16, false).ask(request)).toMatch(/^:\d/);
-});
-
-test('E255 no placement is suggested for a watched transaction that needs all shards', () => {
-  expect(placed([]).ask('WATCH a; MULTI; DBSIZE; EXEC')).toMatch(/-CROSSSLOT .*Run 'dbsize' outside[^:]*$/);
+  expect(placed(placementsIn(error)).ask(request)).toMatch(/^:\d/);
 });
 
 test.each([
-  ['forward', true, '*-1|'],
-  ['moved', false, '*-1|'],
-  ['forward', false, '*2|+OK|+OK|'],
-] as const)('E256 EXEC after a placement has separated its keys (%s, fast: %s)', (routing, isFast, reply) => {
-  const { ask, gateway, harness } = placed([], routing, 16, isFast);
-  for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, harness.directory.nodeId);
+  ['moved', '*-1|'],
+  ['forward', '*2|+OK|+OK|'],
+] as const)('E256 EXEC after a placement has separated its keys (%s)', (routing, reply) => {
+  const { ask, gateway, harness } = placed([], routing);
   const transaction = 'MULTI; SET {a} 1; SET bull:{a} 1; EXEC';
   ask('WATCH {a}');
   gateway.placements = new KeyPlacements([BULL]);
@@ -106,21 +111,18 @@ test.each([
 });
 
 test('without a placement, each error names the command that adds one', () => {
-  const { ask } = placed([]);
+  const { ask } = placed([], 'moved');
   expect(ask('RENAME bull:a bull:b')).toMatch(/^-CROSSSLOT .*: quorate place bullmq\|$/);
   expect(ask('EVAL return 2 rq:a rq:b')).toMatch(/^-CROSSSLOT .*: quorate place rq\|$/);
   expect(ask(`EVAL ${USE_OTHER_KEY} 1 bq:a bq:b`)).toMatch(
     /^-ERR Script attempted to access a non local key.*: quorate place bee-queue/,
   );
   expect(ask(`EVAL ${SCAN} 1 bull:a bull:*`)).toMatch(/^-ERR 'scan' in a script.*: quorate place bullmq/);
-  expect(ask('WATCH app:a; MULTI; SET app:b 1; EXEC')).toMatch(/-CROSSSLOT .*: quorate place prefix app:\|$/);
-  expect(ask('SELECT 2; WATCH unacked; MULTI; SET app:a 1; EXEC')).toMatch(
-    /-CROSSSLOT .*: quorate place database 2\|$/,
-  );
+  expect(ask('MULTI; SET app:a 1; SET app:b 1; EXEC')).toMatch(/-CROSSSLOT .*: quorate place prefix app:\|$/);
 });
 
 test('the keys of a placed prefix work together, in commands, transactions and scripts', () => {
-  const { ask } = placed([BULL]);
+  const { ask, gateway } = placed([BULL]);
   expect(ask('WATCH bull:w; MULTI; SET bull:a 1; RENAME bull:a bull:{b}; EXEC')).toMatch(
     /\*2\|\+OK\|\+OK\|$/,
   );
@@ -128,16 +130,19 @@ test('the keys of a placed prefix work together, in commands, transactions and s
   expect(ask(`EVAL ${USE_OTHER_KEY} 0 bull:{b}`)).toBe(':3|');
   expect(ask(`EVAL ${SCAN} 1 bull:a bull:*`)).toBe('*1|$8|bull:{b}|');
   expect(ask(`EVAL ${SCAN} 1 bull:a bul*`)).toMatch(/^-ERR 'scan' in a script/);
+  expect(gateway.atomicCount).toBe(0);
   expect(ask('MSET x 1 bull:c 2; MGET bull:c x; DBSIZE')).toBe('+OK|*2|$1|2|$1|1|:3|');
   expect(ask('CLUSTER KEYSLOT bull:c; CLUSTER COUNTKEYSINSLOT 5000')).toBe(':5000|:2|');
 });
 
 test('a placed database is like one Redis, and the others stay spread', () => {
-  const { ask } = placed([database(1, 9000)]);
+  const { ask, gateway } = placed([database(1, 9000)]);
   expect(ask('MULTI; SELECT 1; SET a 1; SET b 1; EXEC')).toMatch(/\*3\|\+OK\|\+OK\|\+OK\|$/);
   expect(ask("EVAL return(redis.call('DBSIZE')) 0")).toBe(':2|');
   expect(ask('WATCH a b; MULTI; RENAME a c; EXEC')).toMatch(/\*1\|\+OK\|$/);
-  expect(ask('SELECT 0; MSET a 1 b 1; RENAME a b')).toMatch(/^\+OK\|\+OK\|-CROSSSLOT/);
+  expect(gateway.atomicCount).toBe(0);
+  expect(ask('SELECT 0; MSET a 1 b 1; RENAME a b')).toBe('+OK|+OK|+OK|');
+  expect(gateway.atomicCount).toBe(2);
 });
 
 test('E218 a cluster client is not redirected for a placed key, and its write lands in the primary shard', () => {
@@ -177,7 +182,7 @@ test('E219 SWAPDB, MOVE and COPY strand no key between databases with different 
 });
 
 test('an XREAD across shards reports the error of its first invalid stream, as Redis does', () => {
-  const { ask } = placed([], 'forward', 16, false);
+  const { ask } = placed([]);
   for (const [list, other] of ['ab', 'ba']) {
     ask(`DEL a b; RPUSH ${list} x`);
     expect(ask(`XREAD STREAMS ${list} ${other} 0 x`)).toMatch(/^-WRONGTYPE/);
@@ -185,8 +190,8 @@ test('an XREAD across shards reports the error of its first invalid stream, as R
   }
 });
 
-test('E219 on an ordinary listener, MOVE and COPY take a key to the shard that it has in the other database', () => {
-  const { ask } = placed([database(1, 0), database(3, 9000)], 'forward', 16, false);
+test('E219 MOVE and COPY take a key to the shard that it has in the other database', () => {
+  const { ask } = placed([database(1, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 c 0');
   expect(ask('MOVE a 1; COPY b b DB 3; MULTI; MOVE c 3; EXEC; EXISTS a b c')).toBe(
     ':1|:1|+OK|+QUEUED|*1|:1|:1|',

@@ -365,10 +365,10 @@ export class RespHarness {
     });
   }
 
-  connect(takes = true, routing: RespRouting = 'forward', isFast = false): FakeStream {
+  connect(takes = true, routing: RespRouting = 'forward'): FakeStream {
     const stream = new FakeStream(this.nextId++);
     stream.takes = takes;
-    const handler = this.server.accept(stream, routing, isFast);
+    const handler = this.server.accept(stream, routing);
     if (stream.ended && takes) handler.onClose();
     else stream.handler = handler;
     return stream;

@@ -48,13 +48,13 @@ class Node {
   readonly harness: RespHarness;
   readonly client: FakeStream;
 
-  constructor(shards: number, isTiny = true, clientBytesMax = Infinity, isFast = false) {
+  constructor(shards: number, isTiny = true, clientBytesMax = Infinity) {
     const limits = { replyBytesMax: REPLY_BYTES_MAX, slicedReplyBytesMax: REPLY_BYTES_MAX };
     this.gateway = new KvGateway(shards, undefined, isTiny ? limits : {});
     this.gateway.clientBytesMax = clientBytesMax;
     if (isTiny) this.gateway.slicedReplyBytesMax = 2 * REPLY_BYTES_MAX;
     this.harness = new RespHarness(isTiny ? { outputBytesMax: OUTPUT_BYTES_MAX } : {}, this.gateway);
-    this.client = this.harness.connect(true, 'forward', isFast);
+    this.client = this.harness.connect();
     this.ask(FILL);
   }
 
@@ -186,11 +186,10 @@ test('a transaction with a write is returned whole', () => {
 });
 
 describe.each([
-  ['one shard', 1, false],
-  ['three shards', 3, false],
-  ['three shards and a fast listener', 3, true],
-])('with %s', (_name, shards, isFast) => {
-  const [node, reference] = [new Node(shards, true, Infinity, isFast), new Node(shards, false)];
+  ['one shard', 1],
+  ['three shards', 3],
+])('with %s', (_name, shards) => {
+  const [node, reference] = [new Node(shards), new Node(shards, false)];
   for (const each of [node, reference]) {
     each.ask([
       ['SELECT', '1'],

@@ -71,11 +71,7 @@ describe('the shard of a script', () => {
     (key) => slotOfKey(Buffer.from(key)) >> 12 !== slotOfKey(Buffer.from('a')) >> 12,
   );
 
-  it('must have its undeclared keys, and on a fast listener the declared ones too', () => {
-    const harness = new RespHarness();
-    expect(harness.ask(harness.connect(true, 'forward', true), `EVAL return 2 a ${other}\r\n`)).toMatch(
-      /^-CROSSSLOT .*hash tag.*quorate place /,
-    );
+  it('must have its undeclared keys', () => {
     expect(evaluate("return redis.call('GET', '{a}1')", 'a', other as string)).toContain(
       'only use the keys that it declares',
     );

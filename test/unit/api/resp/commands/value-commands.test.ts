@@ -1,36 +1,13 @@
 /**
- * What Redis recordings can't show about bit commands and single-shard multi-key commands: shards, limits and digests.
+ * What Redis recordings can't show about bit commands and single-shard multi-key commands: limits and digests.
  */
 import { expect, it } from 'vitest';
-import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
-const client = (harness: RespHarness, isFast = false) => {
-  const stream = harness.connect(true, 'forward', isFast);
+const client = (harness: RespHarness) => {
+  const stream = harness.connect();
   return (...words: string[]): string => harness.ask(stream, multibulk(...words));
 };
-
-it('on a fast listener, commands with keys in several shards return an error and change nothing', () => {
-  const harness = new RespHarness({}, new KvGateway(16));
-  const ask = client(harness, true);
-  ask('MSET', 'a', '1', 'b', '2');
-  const commands = [
-    ['RENAME', 'a', 'b'],
-    ['RENAMENX', 'a', 'b'],
-    ['COPY', 'a', 'b', 'REPLACE'],
-    ['MSETNX', 'x', '1', 'y', '2'],
-    ['MSETEX', '2', 'x', '1', 'y', '2', 'EX', '9'],
-    ['BITOP', 'OR', 'a', 'b'],
-    ['LCS', 'a', 'b'],
-  ];
-  const before = harness.gateway.submitted;
-  for (const words of commands) {
-    const reply = ask(...words);
-    expect(reply).toMatch(/^-CROSSSLOT .*nothing was applied.*hash tag.*quorate place database 0/);
-  }
-  expect(harness.gateway.submitted).toBe(before);
-  expect(ask('MGET', 'a', 'b', 'x', 'y')).toBe('*4\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n$-1\r\n');
-});
 
 it('a value of the maximum length can be dumped and restored', () => {
   const valueBytesMax = 100_000;

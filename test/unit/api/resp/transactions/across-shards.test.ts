@@ -4,8 +4,8 @@ import { expect, test } from 'vitest';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 /** Commands are separated by `; `, and arguments by a space. The replies have `|` for each line end. */
-function connect(harness = new RespHarness(), isFast = false): (text: string) => string {
-  const client = harness.connect(true, 'forward', isFast);
+function connect(harness = new RespHarness()): (text: string) => string {
+  const client = harness.connect();
   return (text) => {
     const commands = text.split('; ').map((command) => multibulk(...command.split(' ')));
     return harness.ask(client, commands.join('')).replaceAll('\r\n', '|');
@@ -87,9 +87,9 @@ test('a retried MGET is still atomic', () => {
   expect([client.text, harness.gateway.atomicCount]).toEqual(['*2\r\n$-1\r\n$-1\r\n', 2]);
 });
 
-test.each([false, true])('LMPOP and ZMPOP pop from one key, without a transaction (fast: %s)', (isFast) => {
+test('LMPOP and ZMPOP pop from one key, without a transaction', () => {
   const harness = new RespHarness();
-  const ask = connect(harness, isFast);
+  const ask = connect(harness);
   expect(ask('LMPOP 2 a b LEFT; LMPOP 2 a b UP')).toBe('*-1|-ERR syntax error|');
   ask('RPUSH b 1 2; RPUSH c 3; ZADD d 1 m');
   expect(ask('LMPOP 3 a c b LEFT; LMPOP 3 a c b RIGHT COUNT 5')).toBe(

@@ -265,23 +265,19 @@ describe('WATCH', () => {
   });
 });
 
-describe('with keys in several shards, on a fast listener', () => {
+describe('with keys in several shards', () => {
   // With four shards, a is in shard 4, b in shard 1, and c in shard 2.
-  it('each shard runs its part by itself, and the replies are one array in the order of the commands', () => {
+  it('the replies are one array in the order of the commands', () => {
     const harness = new RespHarness();
-    const client = harness.connect(true, 'forward', true);
+    const client = harness.connect();
     const queued = ['SET a 1', 'SET b 2', 'MGET b c a', 'INCR a', 'DEL a b c', 'EXISTS a b c d', 'EXISTS a'];
     const replies = `+OK|${'+QUEUED|'.repeat(7)}*7|+OK|+OK|*3|$1|2|$-1|$1|1|:2|:2|:0|:0|`;
     expect(ask(harness, client, 'MULTI', ...queued, 'EXEC')).toBe(replies);
-    expect(harness.gateway.submitted).toBe(4);
-    // The results arrive in a different order.
-    const sent = ['MULTI', ...queued, 'EXEC'].map((line) => multibulk(...line.split(' '))).join('');
-    expect(harness.ask(client, sent, (count) => count - 1).replaceAll('\r\n', '|')).toBe(replies);
   });
 
   it('KEYS and RANDOMKEY read all shards in one step, however many there are', () => {
     const harness = new RespHarness({}, new KvGateway(12));
-    const client = harness.connect(true, 'forward', true);
+    const client = harness.connect();
     const lines = ['MULTI', 'KEYS *', 'RANDOMKEY', 'EXEC'];
     expect(ask(harness, client, ...lines)).toBe('+OK|+QUEUED|+QUEUED|*2|*0|$-1|');
     ask(harness, client, 'SET a 1');
@@ -290,67 +286,19 @@ describe('with keys in several shards, on a fast listener', () => {
     expect(ask(harness, client, ...lines)).toMatch(/\*2\|\*3\|(\$1\|[abc]\|){4}$/);
   });
 
-  it('the outcome is unknown when one shard applied its part and another did not', () => {
-    const harness = new RespHarness();
-    const client = harness.connect(true, 'forward', true);
-    harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
-    expect(ask(harness, client, 'MULTI', 'SET a 1', 'SET b 2', 'EXEC')).toMatch(
-      /\|-OUTCOMEUNKNOWN the command was only partially applied: /,
-    );
-    expect(ask(harness, client, 'MULTI', 'GET a', 'SET b 2', 'EXEC')).toMatch(
-      /\|-CLUSTERDOWN [^|]*nothing was applied\|$/,
-    );
-    expect(ask(harness, client, 'MULTI', 'SET b 2', 'PING', 'EXEC')).toMatch(
-      /\|-CLUSTERDOWN [^|]*nothing was applied\|$/,
-    );
-  });
-
-  it.each(['SUNION a b', 'EVAL return 2 a b'])('E291 applies nothing if %s spans shards', (read) => {
-    const harness = new RespHarness();
-    const client = harness.connect(true, 'forward', true);
-    ask(harness, client, 'SADD a 1', 'SADD b 2');
-    expect(ask(harness, client, 'MULTI', read, 'DEL a b', 'EXEC')).toMatch(/QUEUED\|-CROSSSLOT [^|]*\|$/);
-    expect(ask(harness, client, 'EXISTS a b')).toBe(':2|');
-  });
-
-  it.each(['OUT_OF_MEMORY', 'SESSIONS_FULL', 'OVERLOADED'] as const)(
-    'E292 delivers the replies of the applied parts if another shard reports %s',
+  it.each(['UNAVAILABLE', 'OUT_OF_MEMORY', 'SESSIONS_FULL', 'OVERLOADED'] as const)(
+    'E291 applies nothing if one shard reports %s',
     (reason) => {
       const harness = new RespHarness();
-      const client = harness.connect(true, 'forward', true);
+      const client = harness.connect();
       ask(harness, client, 'SET a job');
       harness.gateway.failing.set(1, { reason, message: '' });
       expect(ask(harness, client, 'MULTI', 'GETDEL a', 'SET b 2', 'EXEC')).toMatch(
-        /\|\*2\|\$3\|job\|-(OOM|TRYAGAIN) [^|]*\|$/,
+        /QUEUED\|-(CLUSTERDOWN|OOM|TRYAGAIN) [^|]*\|$/,
       );
-      ask(harness, client, 'SET a job');
-      expect(ask(harness, client, 'MULTI', 'MGET b a', 'DEL a', 'SET b 2', 'EXEC')).toMatch(
-        /\|\*3\|\*2\|-(OOM|TRYAGAIN) [^|]*\|\$3\|job\|:1\|-(OOM|TRYAGAIN) [^|]*\|$/,
-      );
+      expect(ask(harness, client, 'GET a')).toBe('$3|job|');
     },
   );
-
-  it("E298 delivers the replies of the applied parts if another part can't follow its slots", () => {
-    const harness = new RespHarness();
-    const client = harness.connect(true, 'forward', true);
-    ask(harness, client, 'SET a job');
-    harness.gateway.failing.set(1, { reason: 'STALE_MAP', message: '' });
-    expect(ask(harness, client, 'MULTI', 'GETDEL a', 'EXISTS a b', 'EXEC')).toMatch(
-      /\|\*2\|\$3\|job\|-[^|]*\|$/,
-    );
-  });
-
-  it('E182 is rejected before anything is applied when keys are watched', () => {
-    const harness = new RespHarness();
-    const client = harness.connect(true, 'forward', true);
-    const rejection = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*quorate place [^|]*\|$/;
-    expect(ask(harness, client, 'WATCH a', 'MULTI', 'SET a 1', 'SET b 1', 'EXEC')).toMatch(rejection);
-    expect(ask(harness, client, 'WATCH a b', 'MULTI', 'SET a 1', 'EXEC')).toMatch(rejection);
-    expect(ask(harness, client, 'MGET a b')).toBe('*2|$-1|$-1|');
-    expect(ask(harness, client, 'WATCH {x}a', 'MULTI', 'SET {x}a 1', 'SET {x}b 1', 'EXEC')).toMatch(
-      /\*2\|\+OK\|\+OK\|$/,
-    );
-  });
 });
 
 describe('on a listener that redirects', () => {
