@@ -193,7 +193,7 @@ export function separatedLinks(
   });
 }
 
-export function databasesOf({ databases }: LinkedKeys): number[] {
+function databasesOf({ databases }: LinkedKeys): number[] {
   return Array.from({ length: DATABASES }, (_, database) => database).filter((at) => (databases >> at) & 1);
 }
 

@@ -222,7 +222,7 @@ export class ClientQueue {
     }
     if (held.isAtomic) {
       this.heldFrom = HOLDS_ALL;
-      held.division = planOf(request, origin, map, held.scriptDatabases);
+      held.division = planOf(request, origin, map);
     }
     const { division } = held;
     held.map = map;
@@ -267,8 +267,6 @@ export class HeldRequest {
   waitsForPlacement = false;
   /** True if the request was in flight together with later ones when it turned out to need keys of another shard. */
   mayBeOvertaken = false;
-  /** See `planOf`. */
-  scriptDatabases: readonly number[] | undefined = undefined;
 
   constructor(
     readonly handle: number,
@@ -277,12 +275,4 @@ export class HeldRequest {
     readonly request: Uint8Array,
     readonly origin: Origin,
   ) {}
-
-  /** Has the request planned again. It runs alone, because a batch gives each script its keys in only one database. */
-  setScriptDatabases(databases: readonly number[] | undefined): void {
-    this.scriptDatabases = databases;
-    this.isAtomic ||= databases !== undefined;
-    this.batchRequestsMax = 1;
-    this.map = null;
-  }
 }

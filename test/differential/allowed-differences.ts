@@ -73,7 +73,7 @@ type Comparison = keyof typeof COMPARISONS;
  */
 const REJECTIONS = {
   'with several shards': {
-    error: /^-CROSSSLOT a transaction cannot both use all keys/,
+    error: /^-CROSSSLOT a transaction cannot (both use all keys|have a SWAPDB)/,
     needsScript: false,
     needsShards: true,
   },

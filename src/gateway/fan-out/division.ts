@@ -192,24 +192,14 @@ function whole(slot: Slot, request: Uint8Array): Division {
   return { pieces: [{ slot, request }], join: null };
 }
 
-/**
- * Whether this is a command such as FLUSHDB that was submitted once for all shards, as one transaction. SWAPDB always is,
- * because concurrent swaps would otherwise run in different orders.
- */
-function isForAllShards({ command }: Parsed, { shard }: Origin, slot: Slot | undefined): boolean {
-  if (shard !== 0 || command?.keys.length !== 0 || command.definition?.acrossShards === undefined)
-    return false;
-  return slot === ACROSS_SHARDS || command.name === 'swapdb';
+/** Whether this is a command such as SWAPDB that was submitted once for all shards, as one transaction. */
+function isForAllShards(parsed: Parsed, { shard }: Origin): boolean {
+  return shard === 0 && isOnAllKeys(parsed);
 }
 
 /** Whether this is a command such as DBSIZE, or a query of a scan. */
 export function usesWholeShard({ command }: Parsed): boolean {
   return command?.keys.length === 0;
-}
-
-/** Whether this is a MOVE, or a COPY to another database. */
-export function crossesDatabases({ command, keys }: Parsed): boolean {
-  return command !== undefined && keys.length === 2 && keys[0]?.database !== keys[1]?.database;
 }
 
 function isOnAllKeys({ command }: Parsed): boolean {
@@ -229,7 +219,7 @@ export function slotsOf(keys: readonly Key[], { placements }: ShardMap): Slot[] 
   return keys.map(({ database, bytes }) => placements.slotOf(database, bytes));
 }
 
-function areInOneShard(slots: readonly Slot[], map: ShardMap): boolean {
+export function areInOneShard(slots: readonly Slot[], map: ShardMap): boolean {
   return slots.every((slot) => map.shardIdOfSlot(slot) === map.shardIdOfSlot(slots[0] as Slot));
 }
 
@@ -252,7 +242,7 @@ export function groupByShard(
 }
 
 export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
-  if (isForAllShards(parsed, origin, ACROSS_SHARDS)) {
+  if (isForAllShards(parsed, origin)) {
     const join = parsed.command?.definition?.acrossShards ?? 'ok';
     const pieces = map.shards.map(({ firstSlot }) => ({ slot: firstSlot, request: parsed.request }));
     return { pieces, join: (results) => joinResults(join, results) };
@@ -451,7 +441,8 @@ function divideNested(
   map: ShardMap,
 ): Division | Indivisible {
   const { keys } = parsed;
-  if (isForAllShards(parsed, origin, givenSlot)) return divideCommand(parsed, origin, map);
+  if (givenSlot === ACROSS_SHARDS && isForAllShards(parsed, origin))
+    return divideCommand(parsed, origin, map);
   if (givenSlot !== undefined && usesWholeShard(parsed))
     return divideForShard(parsed, givenSlot, origin, map);
   if (isOnAllKeys(parsed)) return cover(parsed, origin.keys, map);

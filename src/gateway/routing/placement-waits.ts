@@ -4,21 +4,13 @@
  */
 import {
   areTogether,
-  databasesOf,
   LINK_PARTS_MAX,
   linkIdOf,
   type LinkedKeys,
   type LinkOwner,
   type MonoMs,
 } from '../../base/index.js';
-import {
-  isScript,
-  KvError,
-  putErrorText,
-  readKeysApart,
-  REMOTE_KEY_BYTES_MAX,
-  Tag,
-} from '../../protocol/index.js';
+import { KvError, putErrorText, readKeysApart, REMOTE_KEY_BYTES_MAX, Tag } from '../../protocol/index.js';
 import { linkOfDeclaredKeys, withKnownUser } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { HeldRequest } from '../client-queue.js';
@@ -83,27 +75,6 @@ export class PlacementWaits {
   /** If not, the request fails with `errorOf`. */
   mayWait(link: LinkedKeys): boolean {
     return this.deps.placer.isOn() && this.rejectionOf(link) === null;
-  }
-
-  /**
-   * A user who may not write all keys can't have keys moved to an automatically placed database. If that user's script needs
-   * this, returns the databases in which it should get its declared keys instead (see `planOf`), unless it had them all.
-   */
-  scriptDatabasesFor(
-    { link, text }: Need,
-    request: Uint8Array,
-    had: readonly number[] = [],
-  ): number[] | null {
-    const databases = databasesOf(link);
-    const added = databases.filter((each) => !had.includes(each));
-    if (text === undefined || link.owner === 0 || databases.length === 1 || added.length === 0) return null;
-    const { placements } = this.deps.map();
-    if (databases.every((each) => placements.ofDatabase(each)?.automatic === undefined)) return null;
-    const parsed = parse(request);
-    const hasKeys = (parsed.nested ?? [parsed]).some(
-      (each) => isScript(each.request[0] as number) && each.keys.length > 0,
-    );
-    return hasKeys ? [...had, ...added] : null;
   }
 
   errorOf({ link, text }: Need, rejection = this.rejectionOf(link)): Uint8Array {

@@ -142,14 +142,12 @@ export class Sequencer {
     held.rejectedEpoch = routingEpoch;
   }
 
-  /** Holds a request that needs keys of another shard, until they have been moved or can be copied. */
+  /** Holds a request that needs keys of another shard, until they have been moved. */
   onKeysApart(pendingIndex: number, apart: KeysApart): void {
     const { table, replies, placements, trials } = this.deps;
     const handle = table.handleOf(pendingIndex);
     const [view, command] = [table.viewOf(pendingIndex), table.commandOf(pendingIndex)];
-    const databases =
-      view === null || command === null ? null : placements.scriptDatabasesFor(apart, command);
-    if (databases === null && (apart.wasTogether || !placements.mayWait(apart.link))) {
+    if (apart.wasTogether || !placements.mayWait(apart.link)) {
       table.setQueued(pendingIndex);
       return void this.reply({ handle }, placements.errorOf(apart));
     }
@@ -164,16 +162,13 @@ export class Sequencer {
     trials.onKeysApart(command);
     const held = this.hold(pendingIndex, command, 0, command.length);
     held.mayBeOvertaken = true;
-    const queue = table.queueOf(pendingIndex);
-    if (databases === null) return this.waitForPlacement(queue, held, apart);
-    queue.holdAll();
-    held.setScriptDatabases(databases);
+    this.waitForPlacement(table.queueOf(pendingIndex), held, apart);
   }
 
   private waitForPlacement(queue: ClientQueue, held: HeldRequest, need: Need): void {
     queue.holdAll();
     held.waitsForPlacement = true;
-    held.setScriptDatabases(undefined);
+    held.batchRequestsMax = 1;
     this.deps.placements.wait(held.handle, need, () => {
       held.waitsForPlacement = false;
       this.stepSoon(queue);
@@ -423,7 +418,7 @@ export class Sequencer {
     });
   }
 
-  /** Returns a transaction's result for the client, or null if the request will run again with the keys that it lacked. */
+  /** Returns a transaction's result for the client, or null if the request waits for its keys to be moved together. */
   private finalResultOf(queue: ClientQueue, held: HeldRequest, result: Uint8Array): Uint8Array | null {
     const { table, placements, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
@@ -435,11 +430,9 @@ export class Sequencer {
     }
     const need = needOfTransaction(held, result, linkOwner);
     if (need instanceof Uint8Array) return need;
-    const databases = placements.scriptDatabasesFor(need, held.request, held.scriptDatabases);
-    if (databases === null && !placements.mayWait(need.link)) return placements.errorOf(need);
+    if (!placements.mayWait(need.link)) return placements.errorOf(need);
     if (need.text !== undefined) trials.onKeysApart(held.request);
-    if (databases === null) this.waitForPlacement(queue, held, need);
-    else held.setScriptDatabases(databases);
+    this.waitForPlacement(queue, held, need);
     return null;
   }
 

@@ -45,7 +45,7 @@ import {
 import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import {
-  crossesDatabases,
+  areInOneShard,
   divideCallByKey,
   divideCommand,
   divideStreamRead,
@@ -98,14 +98,19 @@ const FIRST_READ_KEY_BYTES_MIN = 64;
 const REMOTE_KEYS_MAX = 32 * 1024;
 /** The scripts of a batch may write back this much in total. With larger values, sharing the rounds saves little. */
 const BATCH_COPIED_BYTES_MAX = 512 * 1024;
-/** Each copied section takes two rounds, during which all shards are locked. See `planInSections`. */
-const COPIED_SECTIONS_MAX = 16;
 const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO = resultOf((w) =>
   putErrorText(
     w,
     'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards. ' +
+      'Nothing was applied. Run that command outside the transaction',
+  ),
+);
+const MOVE_BETWEEN_SHARDS = resultOf((w) =>
+  putErrorText(
+    w,
+    'CROSSSLOT a transaction cannot have a SWAPDB, MOVE or COPY ... DB that uses several shards. ' +
       'Nothing was applied. Run that command outside the transaction',
   ),
 );
@@ -143,15 +148,9 @@ function reply(result: Uint8Array): Round {
 
 /**
  * Returns the request's first round. If all keys are in one shard, the request needs no transaction. The round then has
- * one piece and no `join` function to combine results. For `otherKeys`, see `Indivisible`. With `scriptDatabases`, scripts
- * can use their declared keys in those databases too.
+ * one piece and no `join` function to combine results. For `otherKeys`, see `Indivisible`.
  */
-export function planOf(
-  request: Uint8Array,
-  origin: Origin,
-  map: ShardMap,
-  scriptDatabases?: readonly number[],
-): Round | 'otherKeys' {
+export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
   // A short request can't have a key that is too long.
   const byKey = request.length <= KEY_BYTES_MAX ? divideCallByKey(request, origin, map) : null;
   if (byKey !== null) return byKey;
@@ -160,7 +159,7 @@ export function planOf(
   const isTooLong = ({ keys }: Parsed): boolean => keys.some(({ bytes }) => bytes.length > KEY_BYTES_MAX);
   if (isTooLong(parsed) || nested?.some(isTooLong) === true)
     return reply(resultOf((w) => putErrorText(w, KEY_TOO_LONG)));
-  if (scriptDatabases !== undefined) return planWithRemoteKeys(parsed, origin, map, scriptDatabases);
+  if (nested?.some((each) => movesBetweenShards(each, map)) === true) return reply(MOVE_BETWEEN_SHARDS);
   let division =
     nested === undefined
       ? divideCommand(parsed, origin, map)
@@ -174,6 +173,12 @@ export function planOf(
     pieces: division.pieces.map(({ slot }) => ({ slot, request: withText(request, origin) })),
     join: null,
   };
+}
+
+/** Whether this is a SWAPDB, a MOVE or a COPY to another database, and uses several shards. */
+function movesBetweenShards({ command, keys }: Parsed, map: ShardMap): boolean {
+  if (command?.name === 'swapdb') return map.shards.length > 1;
+  return keys[0]?.database !== keys.at(-1)?.database && !areInOneShard(slotsOf(keys, map), map);
 }
 
 // Plans the commands that can be rewritten as plain writes, and therefore work with collections of any size.
@@ -353,37 +358,30 @@ export interface RemoteRequest {
 }
 
 /** Returns the commands' keys by `keyIdOf`, or null if there are too many. */
-function remoteKeysOf(
-  commands: readonly Parsed[],
-  map: ShardMap,
-  scriptDatabases: readonly number[] = [],
-): Map<string, RemoteKey> | null {
+function remoteKeysOf(commands: readonly Parsed[], map: ShardMap): Map<string, RemoteKey> | null {
   const byId = new Map<string, RemoteKey>();
-  const add = (database: number, bytes: Uint8Array): void => {
-    const slot = map.placements.slotOf(database, bytes);
-    byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
-  };
-  for (const { request, keys } of commands) {
+  for (const { keys } of commands) {
     for (const { database, bytes } of keys) {
-      add(database, bytes);
-      if (isScript(request[0] as number)) for (const other of scriptDatabases) add(other, bytes);
+      const slot = map.placements.slotOf(database, bytes);
+      byId.set(keyIdOf(database, bytes, 0, bytes.length), {
+        database,
+        bytes,
+        slot,
+        image: null,
+        sizeBytes: 0,
+      });
       if (byId.size > REMOTE_KEYS_MAX) return null;
     }
   }
   return byId;
 }
 
-function planWithRemoteKeys(
-  parsed: Parsed,
-  origin: Origin,
-  map: ShardMap,
-  scriptDatabases?: readonly number[],
-): Round | 'otherKeys' {
+function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Round {
   const { nested } = parsed;
-  if (nested?.some(usesWholeShard) === true) return planInSections(parsed.keys, nested, origin, map);
+  if (nested?.some(usesWholeShard) === true) return reply(WHOLE_SHARDS_TOO);
   const request =
     nested === undefined ? withText(parsed.request, origin) : transactionOf(0, [], nested, origin).request;
-  const byId = remoteKeysOf(nested ?? [parsed], map, scriptDatabases);
+  const byId = remoteKeysOf(nested ?? [parsed], map);
   if (byId === null) return reply(TOO_LARGE);
   const remote = { request, keys: byId, copiedBytes: 0, memory: origin.memory };
   const read = readAndRun([remote], byId, map);
@@ -450,7 +448,7 @@ function shardWithMostBytes(keys: readonly RemoteKey[], map: ShardMap): number {
 }
 
 function runWithRemoteKeys(
-  requests: readonly Pick<RemoteRequest, 'request' | 'memory'>[],
+  requests: readonly RemoteRequest[],
   remoteKeys: readonly RemoteKey[],
   ownKeys: readonly RemoteKey[],
   map: ShardMap,
@@ -470,7 +468,7 @@ function runWithRemoteKeys(
     markAsBatch(w.buffer);
     for (const each of requests) appendCommand(w, each.request, 0, each.request.length);
   } else w.bytes(request);
-  const pieces = [{ slot: (ownKeys[0] ?? remoteKeys[0])?.slot ?? 0, request: w.view() }];
+  const pieces = [{ slot: ownKeys[0]?.slot ?? 0, request: w.view() }];
   if (isRead) return { pieces, join: firstOfPair };
   return {
     pieces,
@@ -494,115 +492,4 @@ function* writeBack(pair: Uint8Array, isBatch: boolean, map: ShardMap, joiner: J
   return isBatch
     ? { pieces: changed, join: null, joinEach: () => joiner.elementsOf(result) }
     : { pieces: changed, join: () => result };
-}
-
-// A command on all keys can't run on remote keys, so such commands divide their transaction into sections.
-
-/** Commands that run on copies of all their keys. Only the resulting writes are committed. */
-interface CopiedSection extends Pick<RemoteRequest, 'request' | 'memory'> {
-  readonly keys: readonly RemoteKey[];
-}
-
-/**
- * Plans a transaction that has both a command on all keys, and a MOVE or COPY between shards. The first round locks all shards.
- * Up to the last command that can't be divided, commands with keys are copied sections. The others run in their shards.
- */
-function planInSections(
-  watched: readonly Key[],
-  nested: readonly Parsed[],
-  origin: Origin,
-  map: ShardMap,
-): Round | 'otherKeys' {
-  const copiedEnd = 1 + nested.findLastIndex((each) => divideCommand(each, origin, map) === 'severalShards');
-  const head = nested.slice(0, copiedEnd);
-  // A script may publish messages, which aren't among its writes.
-  if (!head.some(crossesDatabases) || head.some(({ request }) => isScript(request[0] as number)))
-    return reply(WHOLE_SHARDS_TOO);
-  const isCopied = nested.map((each, at) => at < copiedEnd && !usesWholeShard(each));
-  const sections: (Division | CopiedSection)[] = [];
-  for (let start = 0, end = 1, copiedCount = 0, keyCount = 0; end <= nested.length; end++) {
-    if (isCopied[end] === isCopied[start]) continue;
-    const commands = nested.slice(start, end);
-    const { request } = transactionOf(0, [], commands, origin);
-    if (isCopied[start] === true) {
-      if (++copiedCount > COPIED_SECTIONS_MAX) return reply(WHOLE_SHARDS_TOO);
-      const keys = remoteKeysOf(commands, map);
-      if (keys === null || (keyCount += keys.size) > REMOTE_KEYS_MAX) return reply(TOO_LARGE);
-      sections.push({ request, memory: origin.memory, keys: [...keys.values()] });
-    } else {
-      const slots = origin.slots?.slice(start, end);
-      const division = divideTransaction(
-        { request, keys: [], args: [] },
-        commands,
-        { ...origin, slots },
-        map,
-      );
-      if (typeof division === 'string') return 'otherKeys';
-      sections.push(division);
-    }
-    start = end;
-  }
-  const request = resultOf((w) => beginCall(w, commandNamed('dbsize')));
-  const locks = map.shards.map(({ firstSlot }) => ({ slot: firstSlot, request }));
-  return {
-    pieces: [...locks, ...piecesOfWatches(watched, map)],
-    join: null,
-    next: () => runSections(sections, map, REMOTE_KEY_BYTES_MAX),
-  };
-}
-
-/**
- * Replaces the copied sections by their writes, one by one, and then runs all sections. A `prepare` is rolled back, so the
- * round that reads a section's keys first repeats the earlier writes. They have the same effect each time. All shards are
- * locked meanwhile, so the sections share `bytesLeft`. Each one uses the larger of what it reads and what it writes.
- */
-function runSections(
-  sections: readonly (Division | CopiedSection)[],
-  map: ShardMap,
-  bytesLeft: number,
-): Round {
-  const at = sections.findIndex((each) => 'keys' in each);
-  const divided = (at < 0 ? sections : sections.slice(0, at)) as readonly Division[];
-  const pieces = divided.flatMap((each) => each.pieces);
-  if (at < 0) return { pieces, join: (results, joiner) => joinSections(divided, results, joiner) };
-  const section = sections[at] as CopiedSection;
-  const { keys } = section;
-  // A plain reply would commit the earlier writes.
-  const tooLarge = { pieces: [], join: null, error: TOO_LARGE };
-  const read = readImages(keys, bytesLeft, () => {
-    const readBytes = keys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    if (readBytes > bytesLeft) return tooLarge;
-    return {
-      pieces: runWithRemoteKeys([section], keys, [], map).pieces,
-      join: null,
-      *next([pair], joiner) {
-        const [result] = (yield* joiner.elementsOf(pair as Uint8Array)) as [Uint8Array];
-        if (result[0] !== Tag.array) return { pieces: [], join: null, error: result };
-        const written = yield* writeBack(pair as Uint8Array, false, map, joiner);
-        const writtenBytes = written.pieces.reduce((sum, { request }) => sum + request.length, 0);
-        if (writtenBytes > bytesLeft) return tooLarge;
-        return runSections(sections.with(at, written), map, bytesLeft - Math.max(readBytes, writtenBytes));
-      },
-    };
-  });
-  const writes = pieces.filter(({ request }) => isWriteOp(request[0] as number));
-  return {
-    pieces: [...writes, ...read.pieces],
-    join: null,
-    next: (results, joiner) => roundAfter(read, results.slice(writes.length), joiner),
-  };
-}
-
-function* joinSections(
-  sections: readonly Division[],
-  results: readonly Uint8Array[],
-  joiner: Joiner,
-): Pausable<Uint8Array> {
-  const elements: Uint8Array[][] = [];
-  let at = 0;
-  for (const section of sections) {
-    const own = results.slice(at, (at += section.pieces.length));
-    elements.push(yield* joiner.elementsOf(yield* resultOfDivision(section, own, joiner)));
-  }
-  return yield* joiner.arrayOf(elements.flat());
 }

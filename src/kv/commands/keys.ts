@@ -19,13 +19,14 @@ import {
   putText,
   quoted,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   type Arguments,
 } from '../../protocol/index.js';
 import { chargeOfItem, Item, typeNameOf, valueTypeWithCode, watchedVersionOf } from '../../store/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { stepsForWrite, type RemainingWork } from '../../compute/index.js';
-import { EXPIRY_MS_MAX, invalidExpireText, KeysApartError, type CommandContext } from './command-context.js';
+import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
 
@@ -133,7 +134,8 @@ function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void
 const INT32_MIN = -(2 ** 31);
 const INT32_MAX = 2 ** 31 - 1;
 const OTHER_DATABASE_ELSEWHERE =
-  'CROSSSLOT in the other database this key belongs to another shard; nothing was applied';
+  'CROSSSLOT in the other database this key belongs to another shard; nothing was applied. ' +
+  'Run the command outside the script';
 const SAME_OBJECT = 'ERR source and destination objects are the same';
 
 /**
@@ -173,10 +175,7 @@ function copyFound(
   const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
   if (!state.ownsSlot(targetSlot)) {
     const hint = new PlacementHint().addDatabase(state.database).addDatabase(database);
-    const text = `${OTHER_DATABASE_ELSEWHERE}. ${hint.text()}`;
-    if (c.script === null) reject(text);
-    c.usedKeys.add(state.placements, database, args.bytes, args.start(targetAt), args.end(targetAt));
-    throw new KeysApartError(text, c.usedKeys.scriptLink());
+    rejectOverLimit(`${OTHER_DATABASE_ELSEWHERE}. ${hint.text()}`);
   }
   const { found, draft } = state;
   const { isCold } = found;

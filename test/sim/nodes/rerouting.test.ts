@@ -250,16 +250,14 @@ test('with one shard, a transaction with SWAPDB can watch keys', () => {
   expect(client.replies.slice(-2)).toEqual(['[OK]', '0']);
 });
 
-test('a transaction with SWAPDB stays atomic if the only shard splits', () => {
+test('E382 a transaction with SWAPDB applies nothing if the only shard splits', () => {
   const world = new SlotMigrationWorld(1, 1);
   const client = clientWithKeys(world);
   world.begin({ ...REQUESTS.split, group: 1 });
-  // The script exceeds its budget, which rolls back the transaction.
-  const script = ['EVAL', "return string.rep('x', 2^30)", '1', '{a}1'];
-  client.send(['MULTI'], ['SWAPDB', '0', '1'], script, ['EXEC'], ['DBSIZE']);
+  client.send(['MULTI'], ['DEL', '{a}1'], ['SWAPDB', '0', '1'], ['EXEC'], ['DBSIZE']);
   world.finishSlotMigration();
   world.stepUntil('the replies', 5000, () => client.replies.length === 6);
-  expect(client.replies.at(-1), client.replies.join()).toBe(String(KEYS.length));
+  expect(client.replies.slice(-2)).toEqual([expect.stringContaining('CROSSSLOT'), String(KEYS.length)]);
 });
 
 test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a %s', (kind) => {

@@ -193,12 +193,42 @@ test('an XREAD across shards reports the error of its first invalid stream, as R
 test('E219 MOVE and COPY take a key to the shard that it has in the other database', () => {
   const { ask } = placed([database(1, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 c 0');
-  expect(ask('MOVE a 1; COPY b b DB 3; MULTI; MOVE c 3; EXEC; EXISTS a b c')).toBe(
-    ':1|:1|+OK|+QUEUED|*1|:1|:1|',
-  );
+  expect(ask('MOVE a 1; COPY b b DB 3; MOVE c 3; EXISTS a b c')).toBe(':1|:1|:1|:1|');
   // The target is in the source's shard, but only in the other database.
   expect(ask('SET {06S} 1; COPY {06S} d DB 1')).toBe('+OK|:1|');
   expect(ask('SELECT 1; MOVE a 3; SELECT 3; EXISTS a b c; MOVE a 16')).toBe(
     '+OK|:1|+OK|:3|-ERR DB index is out of range|',
+  );
+});
+
+const inTransaction = (command: string): string => `MULTI; INCR n; ${command}; EXEC`;
+const inScript = (command: string): string =>
+  `EVAL redis.call('INCR',KEYS[1])return(redis.pcall(unpack(ARGV))) 1 {a}n ${command}`;
+
+test.each([
+  inTransaction('SWAPDB 0 1'),
+  inTransaction('SWAPDB 2 3'),
+  inTransaction('MOVE a 1'),
+  inTransaction('COPY a {a}b DB 1'),
+  inTransaction('DBSIZE; MOVE a 1'),
+  inScript('MOVE a 1'),
+  inScript('COPY a {a}b DB 1'),
+])('E382 %s works in one shard, and applies nothing between shards', (request) => {
+  const [one, many] = [placed([database(1, 0)], 'forward', 1), placed([database(1, 0)])];
+  for (const { ask } of [one, many]) ask('SET a 1');
+  expect(one.ask(request)).not.toMatch(/(^|\|)-/);
+  expect(many.ask(request)).toMatch(
+    /(^|QUEUED\|)-CROSSSLOT .*othing was applied\. Run th\w+ command outside/,
+  );
+  expect(many.ask('KEYS *; SELECT 1; DBSIZE')).toBe('*1|$1|a|+OK|:0|');
+});
+
+test('a cross-shard transaction can have a MOVE or COPY that stays in its shard', () => {
+  const { ask } = placed([]);
+  ask('MSET a 1 b 2');
+  expect(ask('MULTI; MOVE a 1; COPY b {b}c DB 1; DBSIZE; EXEC')).toMatch(/\*3\|:1\|:1\|:1\|$/);
+  expect(ask('SELECT 1; MULTI; RENAME a d; MOVE d 0; EXEC')).toMatch(/\*2\|\+OK\|:1\|$/);
+  expect(ask("EVAL return(redis.call('MOVE',KEYS[1],0)) 1 {b}c; SELECT 0; EXISTS b {b}c d")).toBe(
+    ':1|+OK|:3|',
   );
 });
