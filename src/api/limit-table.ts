@@ -187,7 +187,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'reply_bytes',
-    what: 'A reply that is built whole, such as that of a pop, a script, or a transaction that writes. Reads of collections are [streamed](../decisions/0133-streamed-replies.md) and have no limit, also in [read-only transactions](../decisions/0133-streamed-replies.md#read-only-transactions). A larger `MGET` is [streamed or read in pages](../decisions/0133-streamed-replies.md#mget). Other reads, such as `DUMP` or a transaction of many `GET`s, may exceed the limit with half of the free memory for clients, up to 1 GiB',
+    what: 'A reply that is built whole, such as that of a pop, a script, or a transaction that writes. Reads of collections are [streamed](../decisions/0133-streamed-replies.md) and have no limit, also in [read-only transactions](../decisions/0133-streamed-replies.md#read-only-transactions). A larger `MGET` is [streamed](../decisions/0133-streamed-replies.md#mget) if a copy of its values fits into the free memory for clients. Other reads, such as `DUMP` or a transaction of many `GET`s, may exceed the limit with half of the free memory for clients, up to 1 GiB',
     value: {
       fixed: `A quarter of the shard's memory, but at least ${protocol.RESULT_BYTES_MAX} bytes and at most ${protocol.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../decisions/0133-streamed-replies.md#across-shards), \`memory.max\` limits the total in the same way. ${protocol.RESULT_BYTES_MAX} bytes and ${kv.REPLY_ELEMENTS_MAX} elements for each call of a script, and in gRPC [without parts](grpc.md#long-replies)`,
       why: MEMORY,

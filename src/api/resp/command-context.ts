@@ -281,8 +281,6 @@ export class CommandSpec {
   readonly access: ShardAccess;
   readonly cache: CacheUse;
   readonly returnsValues: boolean;
-  /** If the reply is too large to buffer, it can be read and sent in pages (paged-mget.ts). */
-  readonly canBePaged: boolean;
   /** The supported subcommands. */
   readonly subcommands: readonly Command[];
 
@@ -304,7 +302,6 @@ export class CommandSpec {
     else this.access = usesShards ? ShardAccess.once : ShardAccess.none;
     this.cache = definition?.metric ?? 'none';
     this.returnsValues = definition?.returnsValues ?? node?.returnsValues ?? false;
-    this.canBePaged = definition?.acrossShards === 'array';
     this.subcommands = subcommands.filter((each) => each.id !== 0 || this.functionOf(each) !== undefined);
   }
 

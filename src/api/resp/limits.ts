@@ -45,8 +45,6 @@ export const LISTING_BYTES_MAX = 8 * 1024 * 1024;
  * whether the client is still reading.
  */
 export const OUTPUT_PIECE_BYTES = 256 * 1024;
-/** How many bytes of a large MGET's values are read at a time. */
-export const PAGE_BYTES = 2 * 1024 * 1024;
 /**
  * The assumed size of a value that hasn't been read yet. It is used to predict whether a connection's pending reads
  * will overflow its reply buffer. If so, the connection's next write command waits. A read whose reply doesn't fit is

@@ -7,13 +7,7 @@ import { ARRAY_HEAD_BYTES, putArray, putNil, REPLY_TOO_LARGE, Tag } from '../../
 import { LONG_VALUE_BYTES } from '../long-values.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { chargeOfRecord, LIST, STRING_TYPE } from '../../store/index.js';
-import {
-  BudgetExceededError,
-  stepsForBytes,
-  stepsForLookup,
-  type Pausable,
-  type RemainingWork,
-} from '../../compute/index.js';
+import { stepsForBytes, stepsForLookup, type Pausable, type RemainingWork } from '../../compute/index.js';
 import { putElement } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { putOrStream } from './streamed-result.js';
@@ -58,7 +52,7 @@ function* putRest(c: CommandContext): Pausable<void> {
     findValue(c, 1 + c.count, false);
     if (!fitsResult(c)) {
       if (c.streams === null) throw REPLY_TOO_LARGE;
-      if (yield* tryToStream(c, c.streams)) return;
+      if (yield* streamValues(c, c.streams)) return;
       c.streams = null;
       continue;
     }
@@ -66,18 +60,6 @@ function* putRest(c: CommandContext): Pausable<void> {
     if (rest !== undefined) yield* rest;
     c.count++;
     while (c.count < keyCount && putNextValue(c, null, 1 + c.count)) if (c.shouldPause()) yield;
-  }
-}
-
-/**
- * Returns false if the node has no memory for the copy.
- * @throws REPLY_TOO_LARGE if the copy exceeds the work budget. A Redis connection then reads the keys in pages.
- */
-function* tryToStream(c: CommandContext, streams: ResultStreamer): Pausable<boolean> {
-  try {
-    return yield* streamValues(c, streams);
-  } catch (error) {
-    throw error instanceof BudgetExceededError ? REPLY_TOO_LARGE : error;
   }
 }
 
@@ -93,6 +75,7 @@ function peekLength(c: CommandContext, keyAt: number): number {
   return exists && state.found.type === STRING_TYPE ? c.foundLength : 0;
 }
 
+/** Returns false if the node has no memory for the copy. */
 function* streamValues(c: CommandContext, streams: ResultStreamer): Pausable<boolean> {
   const keyCount = c.args.count - 1;
   const written = new ByteReader(c.out.buffer, c.resultAt + ARRAY_HEAD_BYTES, c.out.length);

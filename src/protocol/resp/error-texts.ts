@@ -129,10 +129,14 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
 
 export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 
+const MGET_TOO_LARGE =
+  'ERR the reply is larger than this server allows; nothing was applied. Read fewer keys at a time';
+
 /** The message for a state machine error (`KvError`) returned by the command `name`. */
 export function kvErrorText(error: number, name: string): string {
   // Clients respond to this error by sending the script's text.
   if (error === KvError.scriptMissing && name.startsWith('evalsha')) return NO_SCRIPT;
+  if (error === KvError.tooLarge && name === 'mget') return MGET_TOO_LARGE;
   return KV_ERROR_TEXTS[error as KvError] ?? `ERR rejected with unknown error ${error}`;
 }
 

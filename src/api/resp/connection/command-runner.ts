@@ -631,10 +631,9 @@ export class CommandRunner
 
   /**
    * Sends the next requests of the commands in progress. Call this in every turn of the event loop. Spreading the
-   * requests over several turns lets other clients' commands run in between. Returns false if a partially sent reply
-   * can't be completed, in which case the connection must be closed.
+   * requests over several turns lets other clients' commands run in between.
    */
-  continueCommands(): boolean {
+  continueCommands(): void {
     const { continuation } = this;
     if (continuation !== null) {
       this.continuation = null;
@@ -642,15 +641,11 @@ export class CommandRunner
       continuation();
     }
     this.replies.sendScanQueries(this);
-    if (!this.replies.hasReadsToResend) return true;
+    if (!this.replies.hasReadsToResend) return;
     // If such a read ran again, the next one could later be answered from its older receipt.
-    if (this.client.resumable?.hasKeptReadAmong(this.replies.count) === true) {
-      this.source.interrupt();
-      return true;
-    }
+    if (this.client.resumable?.hasKeptReadAmong(this.replies.count) === true) return this.source.interrupt();
     this.startClock();
     this.replies.resendReads(this);
-    return !this.replies.isStuck(this.nowMs, this.server.limits.requestTimeoutMs);
   }
 
   /** Encodes the next slice of a long reply, if it is due. Returns false if the reply can't be completed. */

@@ -236,7 +236,7 @@ export class Connection
     if (!this.holdsReplies()) this.flush();
     if (this.runner.replies.hasLongReplies) this.continueLongReply();
     if (this.phase === 'closed') return;
-    if (!this.runner.continueCommands()) return this.cutOff('half_reply');
+    this.runner.continueCommands();
     this.reportMemory();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;

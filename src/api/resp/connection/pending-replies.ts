@@ -65,7 +65,6 @@ const Field = {
   keySlot: 13,
   /** 1 if the read has been resent. */
   resent: 14,
-  needsPages: 15,
 } as const;
 const SLOT_WORDS = 16;
 
@@ -133,7 +132,7 @@ export class PendingReplies {
     this.doubles[(slot + Field.startMs) >> 1] = startMs;
     this.words[slot + Field.values] = 0;
     this.words[slot + Field.commandBytes] = 0;
-    this.words[slot + Field.resent] = this.words[slot + Field.needsPages] = 0;
+    this.words[slot + Field.resent] = 0;
     this.pendingCount++;
     this.commandBytes += bytes;
     this.endsWithPush = false;
@@ -183,12 +182,10 @@ export class PendingReplies {
 
   /**
    * Postpones a resendable read whose result had `bytes` bytes. Later reads that already have early replies are
-   * postponed too. Otherwise they would show an older state than this read does when it is resent. `needsPages` means
-   * that the result was rejected as too large.
+   * postponed too. Otherwise they would show an older state than this read does when it is resent.
    */
-  postpone(sequence: number, bytes: number, needsPages = false): void {
+  postpone(sequence: number, bytes: number): void {
     const slot = this.waitingSlot(sequence);
-    this.words[slot + Field.needsPages] = Number(needsPages);
     this.countCompleted(slot);
     this.setPostponed(slot, bytes);
     if (this.isBehindPostponed(sequence)) return;
@@ -210,11 +207,6 @@ export class PendingReplies {
     return this.firstPostponed === NONE
       ? 0
       : (this.words[this.slotOf(this.firstPostponed) + Field.earlyEnd] as number);
-  }
-
-  /** Whether the first postponed read has to be divided into pages. */
-  get postponedNeedsPages(): boolean {
-    return this.words[this.slotOf(this.firstPostponed) + Field.needsPages] === 1;
   }
 
   /** Resends the first postponed read. */

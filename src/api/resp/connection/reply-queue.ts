@@ -5,9 +5,8 @@
  *
  * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply,
  * the reply is dropped and its read is postponed. The read is resent once the client has received the earlier replies
- * (docs/decisions/0029-replies-that-wait.md). If an MGET's reply is too large to buffer even by itself, the MGET is
- * read in pages, and each page is sent before the next page is read. A write's reply is never dropped. Instead, the
- * gateway delays further writes while there is no space.
+ * (docs/decisions/0029-replies-that-wait.md). A write's reply is never dropped. Instead, the gateway delays further writes
+ * while there is no space.
  *
  * A long result isn't encoded when it arrives. It waits for its turn, and is then encoded in slices (long-reply.ts).
  */
@@ -24,7 +23,6 @@ import {
 } from '../../../base/index.js';
 import {
   heldBytesOf,
-  KvError,
   Outcome,
   putFailed,
   Tag,
@@ -36,20 +34,18 @@ import {
 import { COPIED_WRITE_BYTES } from '../../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../../stream-flow-control.js';
 import { isMuted, type ReplyForm } from '../client-state.js';
-import { ACROSS_SHARDS, SLICE_MARGIN_BYTES, type CommandGateway, type Pop } from '../../../gateway/port.js';
+import { SLICE_MARGIN_BYTES, type CommandGateway, type Pop } from '../../../gateway/port.js';
 import { ShardAccess, type CommandSpec } from '../command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
   KEPT_REPLIES_SHARE,
   OUTPUT_PIECE_BYTES,
-  PAGE_BYTES,
   SINGLE_REPLY_SHARE,
   UNREPEATABLE_READS_SHARE,
 } from '../limits.js';
 import type { RespMetrics } from '../stats/metrics.js';
 import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
 import { LongCommandReply, type LongReply, type LongReplyState } from '../long-reply.js';
-import { PagedMget, PageResult } from './paged-mget.js';
 import type { RuntimeSettings } from '../node-operations.js';
 import {
   FIRST_PART_TOKEN,
@@ -68,8 +64,6 @@ const TOO_MUCH_UNREAD =
 /** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
 const SHORT_RESULT_BYTES_MAX = 128;
 const NOT_WRITING = -1;
-/** The placeholder size of a result that the shard didn't produce because it was too large. */
-const UNKNOWN_BYTES = 2 ** 32 - 1;
 
 /** What the queue needs from its server. */
 export interface ReplyQueueDeps {
@@ -122,8 +116,6 @@ export class ReplyQueue {
   private exemptBytesMax = 0;
   /** Like `exemptBytesMax`, for the slices of the long replies to reads. */
   private sliceBytesMax = 0;
-  /** The MGET that is being read page by page. */
-  private pagedMget: PagedMget | null = null;
   /** The long replies by sequence, or null if there are none. Their commands count as waiting for a result. */
   private long: Map<number, PendingLongReply> | null = null;
   /** The memory that the long replies hold. */
@@ -218,7 +210,7 @@ export class ReplyQueue {
 
   /** Whether any reads have to be resent. */
   get hasReadsToResend(): boolean {
-    return this.pending.postponedCount > 0 || this.pagedMget !== null;
+    return this.pending.postponedCount > 0;
   }
 
   /**
@@ -284,8 +276,7 @@ export class ReplyQueue {
   push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean, isWaiting = false): void {
     const { pending, output } = this;
     const isNext = pending.count === 0 || isWaiting;
-    if (isUrgent && !isNext && this.pagedMget === null && this.long === null)
-      writePush(output.writer, version, bytes, end);
+    if (isUrgent && !isNext && this.long === null) writePush(output.writer, version, bytes, end);
     const w = isNext ? output.writer : pending.beginPush();
     writePush(w, version, bytes, end);
     if (!isNext) pending.endPush();
@@ -372,21 +363,15 @@ export class ReplyQueue {
   onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     if (token >= FIRST_PART_TOKEN) return this.onPart(token, new ByteReader(bytes, start, end), nowMs);
     const { pending, deps, budget } = this;
-    const isRejected = bytes[start] === Tag.error && bytes[start + 1] === KvError.tooLarge;
     const size = heldBytesOf(bytes, start, end);
-    if (this.pagedMget !== null) {
-      const isTooLarge = isRejected || (size > budget.replyBytesMax && this.pagedMget.canShrink);
-      return this.onPage(this.pagedMget, isTooLarge ? null : bytes.subarray(start, end), nowMs);
-    }
     const spec = this.spec(pending.commandIndexOf(token));
     if (spec.returnsValues) budget.onRead(size, pending.keysOf(token));
     const failure = bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null;
-    const needsPages = spec.canBePaged && isRejected;
-    const mustPostpone = this.isWorthResending(token, failure) || this.mustPostpone(token, size, needsPages);
+    const mustPostpone = this.isWorthResending(token, failure) || this.mustPostpone(token, size);
     if (this.reservedBytes > 0 && pending.isFirst(token)) this.reservedBytes = 0;
     if (mustPostpone) {
       deps.gateway.streams.discard(bytes, start);
-      return this.postpone(token, needsPages ? UNKNOWN_BYTES : size, needsPages);
+      return this.postpone(token, size);
     }
     const isRepeatable = pending.canResend(token);
     const bytesMax = spec.isWrite ? Infinity : this.bytesMaxOfRead(token, isRepeatable);
@@ -626,9 +611,9 @@ export class ReplyQueue {
 
   // Resending reads.
 
-  private postpone(sequence: number, bytes: number, needsPages: boolean): void {
+  private postpone(sequence: number, bytes: number): void {
     const { pending } = this;
-    pending.postpone(sequence, bytes, needsPages);
+    pending.postpone(sequence, bytes);
     for (const [later, long] of this.long ?? []) {
       if (!pending.isBehindPostponed(later)) continue;
       this.removeLong(later, long);
@@ -636,16 +621,11 @@ export class ReplyQueue {
     }
   }
 
-  /**
-   * Whether to drop a result and resend its read later. `needsPages` means that the result is too large for one reply.
-   */
-  private mustPostpone(sequence: number, bytes: number, needsPages: boolean): boolean {
+  /** Whether to drop a result and resend its read later. */
+  private mustPostpone(sequence: number, bytes: number): boolean {
     const { pending } = this;
     const isReserved = this.reservedBytes > 0 && pending.isFirst(sequence);
-    const fits =
-      !needsPages &&
-      this.hasRoomFor(sequence, bytes) &&
-      (isReserved || this.deps.gateway.memory.admits(bytes));
+    const fits = this.hasRoomFor(sequence, bytes) && (isReserved || this.deps.gateway.memory.admits(bytes));
     if (fits && pending.postponedCount === 0) return false;
     return pending.canResend(sequence) && (!fits || pending.isBehindPostponed(sequence));
   }
@@ -668,8 +648,6 @@ export class ReplyQueue {
   resendReads(resender: CommandResender): void {
     const { pending, budget } = this;
     if (this.parts.count > 0 || this.output.length > budget.readyBytesEnough) return;
-    if (this.pagedMget !== null)
-      return this.pagedMget.isReading ? undefined : sendPage(resender, this.pagedMget);
     // First wait for the results that are still in flight. Those of later reads are dropped on arrival, and those reads
     // are resent too. Otherwise a later command's reply could show an older state than the resent read's reply.
     if (pending.pendingCount > 0) return;
@@ -677,10 +655,6 @@ export class ReplyQueue {
     while (pending.postponedCount > 0) {
       const isFirst = pending.pendingCount === 0;
       const bytes = pending.postponedBytes;
-      if (pending.postponedNeedsPages) {
-        if (isFirst) this.beginPages(resender, bytes);
-        return;
-      }
       room -= bytes;
       if (room < 0 && !isFirst) return;
       if (!this.deps.gateway.memory.admits(budget.keptBytesMax - room))
@@ -690,51 +664,9 @@ export class ReplyQueue {
     }
   }
 
-  private beginPages(resender: CommandResender, resultBytes: number): void {
-    const { keptBytesMax } = this.budget;
-    // If the whole reply can be buffered, one page is enough, and it is as atomic as the first attempt.
-    const pageBytes = resultBytes <= keptBytesMax ? keptBytesMax : Math.min(PAGE_BYTES, keptBytesMax / 2);
-    this.pending.resendNext({
-      resend: (sequence, _slot, bytes, start, end) => {
-        this.pagedMget = new PagedMget(sequence, bytes.subarray(start, end), resultBytes, pageBytes);
-        sendPage(resender, this.pagedMget);
-      },
-    });
-  }
-
-  /** `page` is null if the result was too large. */
-  private onPage(mget: PagedMget, page: Uint8Array | null, nowMs: MonoMs): void {
-    const { encoder } = this.deps;
-    const { writer } = this.output;
-    const { sequence } = mget;
-    const version = this.pending.versionOf(sequence);
-    this.isReplyMuted = this.pending.isMuted(sequence);
-    this.startReply(writer);
-    const result = mget.takePage(page, writer, version, encoder, nowMs);
-    if (result === PageResult.again || (result === PageResult.taken && !mget.isComplete)) {
-      return this.dropIfMuted(writer);
-    }
-    this.pagedMget = null;
-    let outcome: Outcome = Outcome.ok;
-    if (result === PageResult.failed && page !== null)
-      outcome = encoder.encode(writer, page, 0, page.length, version, 'mget');
-    else mget.reportCounts(encoder);
-    this.endReply(sequence, outcome, nowMs);
-  }
-
-  /** Whether a partially sent reply can't be completed because shards have been failing for longer than `timeoutMs`. */
-  isStuck(nowMs: MonoMs, timeoutMs: number): boolean {
-    return this.pagedMget !== null && this.pagedMget.isStuck(nowMs, timeoutMs);
-  }
-
   private spec(commandIndex: number): CommandSpec {
     return this.deps.commands[commandIndex] as CommandSpec;
   }
-}
-
-function sendPage(resender: CommandResender, mget: PagedMget): void {
-  const page = mget.nextPage();
-  resender.resend(mget.sequence, ACROSS_SHARDS, page, 0, page.length);
 }
 
 /** Each value that is smaller than the estimate lowers the estimate by this fraction of the difference. */
@@ -750,7 +682,7 @@ const ESTIMATE_DECAY = 1 / 16;
 class ReplyBudget {
   /** The limit for all buffered replies. */
   readonly keptBytesMax: number;
-  /** The limit for a reply that is joined from several results, or for one page of an MGET. */
+  /** The limit for a reply that is joined from several results. */
   readonly replyBytesMax: number;
   /** The limit for all buffered replies, if a read can't be repeated. */
   readonly unrepeatableBytesMax: number;

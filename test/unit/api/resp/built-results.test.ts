@@ -22,15 +22,20 @@ function node(shards: number, replyBytesMax: number, clientBytesMax: number) {
   };
 }
 
+test.each([1, 2])('E334 an MGET beyond the limit on a result is streamed from %i shards', (shards) => {
+  const ask = node(shards, 64 * KIB, Infinity);
+  ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
+  expect(ask('MGET', ...keys)).toEqual({ reply: multibulk(...values), isStreamed: true });
+});
+
 test.each([
-  ['is streamed from one shard', 1, Infinity, true],
-  ['is read in pages if the node has no memory for a copy', 1, 300 * KIB, false],
-  ['is streamed from several shards', 2, Infinity, true],
-  ['is read in pages from several shards if they have no memory for copies', 2, 100 * KIB, false],
-])('E334 an MGET beyond the limit on a result %s', (_name, shards, clientBytesMax, isStreamed) => {
+  [1, 300 * KIB],
+  [2, 100 * KIB],
+])('E334 it gets an error if %i shards have no memory for a copy', (shards, clientBytesMax) => {
   const ask = node(shards, 64 * KIB, clientBytesMax);
   ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
-  expect(ask('MGET', ...keys)).toEqual({ reply: multibulk(...values), isStreamed });
+  expect(ask('MGET', ...keys).reply).toMatch(/^-ERR [^\n]*Read fewer keys at a time\r\n$/);
+  expect(ask('MGET', ...keys.slice(0, 20)).reply).toBe(multibulk(...values.slice(0, 20)));
 });
 
 test.each([

@@ -110,7 +110,7 @@ it('a count from several shards is delivered however full the buffer is', () => 
   expect(client.text.replaceAll(bulkOf(value), '|')).toBe(':16\r\n|'.repeat(70));
 });
 
-describe('E139 an MGET may have a reply of any size', () => {
+describe("E139 an MGET's reply may exceed the client's output limit", () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
 
   it.each([1, 16])('over %i shards, with commands before and after it', (shards) => {
@@ -123,14 +123,17 @@ describe('E139 an MGET may have a reply of any size', () => {
     expect(client.destroyed).toBe(false);
   });
 
-  it("and shows one version of its keys, unless it exceeds the shard's limit", () => {
-    const { harness, client } = withValues(900, 1, 16 * LIMIT_BYTES);
-    harness.ask(client, multibulk('MGET', ...keys));
-    harness.ask(harness.connect(), multibulk('FLUSHALL'));
-    readAll(harness, client);
-    const values = keys.map((_, i) => (i < 900 ? bulkOf(valueOf(i)) : '$-1\r\n')).join('');
-    expect(client.text === `*1000\r\n${values}`).toBe(true);
-  });
+  it.each([LIMIT_BYTES / 2, 16 * LIMIT_BYTES])(
+    'and shows one version of its keys (limit on a result: %i)',
+    (replyBytesMax) => {
+      const { harness, client } = withValues(900, 1, replyBytesMax);
+      harness.ask(client, multibulk('MGET', ...keys));
+      harness.ask(harness.connect(), multibulk('FLUSHALL'));
+      readAll(harness, client);
+      const values = keys.map((_, i) => (i < 900 ? bulkOf(valueOf(i)) : '$-1\r\n')).join('');
+      expect(client.text === `*1000\r\n${values}`).toBe(true);
+    },
+  );
 
   it("the replies to many of them stay within the client's limit", () => {
     const { harness } = withValues(16, 4);
@@ -140,34 +143,6 @@ describe('E139 an MGET may have a reply of any size', () => {
     harness.send(client, multibulk('MGET', ...some).repeat(50));
     expect(readAll(harness, client)).toBeLessThan(LIMIT_BYTES);
     expect(client.text === `*16\r\n${some.map((_, i) => bulkOf(valueOf(i))).join('')}`.repeat(50)).toBe(true);
-  });
-
-  it('in pages, a failure before the reply starts is an error, and a lasting one after that closes the connection', () => {
-    const { harness, client } = withValues(900, 16);
-    const fail = (): void => {
-      for (const { shard } of harness.gateway.shards())
-        harness.gateway.failing.set(shard, { reason: 'NOT_LEADER', message: '' });
-    };
-    fail();
-    harness.send(client, multibulk('MGET', ...keys));
-    readAll(harness, client);
-    expect(client.text).toMatch(/^-CLUSTERDOWN [^\n]*\n$/);
-    client.writes = [];
-    harness.gateway.failing.clear();
-    harness.send(client, multibulk('MGET', ...keys));
-    while (!client.text.startsWith('*1000\r\n')) {
-      harness.gateway.deliverAll();
-      harness.time.runTurn();
-    }
-    fail();
-    for (let i = 0; i < 200 && !client.destroyed; i++) {
-      client.drain();
-      harness.gateway.deliverAll();
-      harness.time.runTurn();
-      harness.time.advance(100);
-    }
-    expect(client.destroyed).toBe(true);
-    expect(harness.counter('connections_cut_off_total', { reason: 'half_reply' })).toBe(1);
   });
 });
 

@@ -204,7 +204,7 @@ describe('CLIENT REPLY', () => {
     ).toBe('+RESET\r\n+PONG\r\n');
   });
 
-  it('OFF also applies to values that are too large to buffer and are reread in pages', () => {
+  it('OFF also applies to values that are too large to buffer', () => {
     const harness = new RespHarness({ outputBytesMax: 64 * 1024 });
     const client = harness.connect();
     const value = 'v'.repeat(20_000);
