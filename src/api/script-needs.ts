@@ -9,8 +9,6 @@ export interface ScriptNeeds {
   readonly subscribers: boolean | 'ifNamed';
   /** Its short strings, which may be channels or parts of them. Empty unless it may need subscriber counts. */
   readonly strings: readonly string[];
-  /** The sections that it passes to INFO. */
-  readonly infoSections: readonly string[];
   readonly idleTimes: boolean;
   /** False if it certainly calls no read-only command. */
   readonly mayRead: boolean;
@@ -19,7 +17,6 @@ export interface ScriptNeeds {
 const STRINGS_MAX = 32;
 /** A call of `redis.call`, `redis.pcall` or an alias such as `rcall`, with the command if that is a literal. */
 const CALL = /call\s{0,80}\(\s{0,80}(?:['"](\w{1,32})['"])?/gi;
-const INFO_CALL = /call\s{0,80}\(\s{0,80}['"]info['"] ?(?:(\))|, ?['"](\w{1,32})['"] ?\))?/gi;
 /** Every way to reach `redis.call`, with the command if it is a plain call. */
 const LIBRARY_USE =
   /\b(?:redis|server|_G|load|loadstring)\b(?:\.p?call\( ?['"](\w{1,32})['"] ?[,)]|(\.(?!p?call)\w))?/g;
@@ -36,13 +33,9 @@ export function needsOf(text: string): ScriptNeeds {
     subscribers === false
       ? []
       : Array.from(text.matchAll(/'[^'\n]{0,128}'|"[^"\n]{0,128}"/g), ([all]) => all.slice(1, -1));
-  const sections = Array.from(text.matchAll(INFO_CALL), ([, end, section]) =>
-    end === undefined ? (section?.toLowerCase() ?? 'everything') : 'default',
-  );
   return {
     subscribers,
     strings: [...new Set(strings)].filter((each) => !NOT_READS.has(each.toLowerCase())).slice(0, STRINGS_MAX),
-    infoSections: [...new Set(sections)].slice(0, STRINGS_MAX),
     idleTimes: /['"]idletime['"]/i.test(text),
     mayRead: mayRead(text),
   };

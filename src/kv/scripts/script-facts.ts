@@ -4,7 +4,7 @@
  *
  *   (u8 kind | u64 number | u64 version | value name)…
  */
-import { ByteReader, decodeUtf8, equalBytes, Glob, type ByteWriter } from '../../base/index.js';
+import { ByteReader, equalBytes, Glob, type ByteWriter } from '../../base/index.js';
 import { malformed, putValue } from '../../protocol/index.js';
 import type { StoredItem } from '../../store/index.js';
 import { stepsForBytes, type WorkBudget } from '../../compute/index.js';
@@ -14,8 +14,6 @@ export const Fact = {
   channel: 0,
   pattern: 1,
   shardChannel: 2,
-  /** The name is the text of one section of INFO. The number is 1 if INFO shows it by default. */
-  infoSection: 3,
   /** The number is the idle time, in seconds, of the key with this name and version. */
   idleTime: 4,
   /** For these two, the number is the ID of a client that wants to know which keys the script reads, or writes. */
@@ -68,13 +66,6 @@ export class ScriptFacts {
       this.work.charge(glob.steps);
     }
     return count;
-  }
-
-  infoSections(): (readonly [name: string, text: string, isDefault: boolean])[] {
-    return this.ofKind(Fact.infoSection).map(({ name, number }) => {
-      const text = decodeUtf8(name, 0, name.length);
-      return [/\w+/.exec(text)?.[0].toLowerCase() ?? '', text, number === 1];
-    });
   }
 
   /** A key with another version has been written since its idle time was read. */

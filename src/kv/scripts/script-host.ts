@@ -42,6 +42,7 @@ import {
   rejectOverLimit,
   Tag,
   textOf,
+  wordAt,
   wrongArityText,
   type Arguments,
 } from '../../protocol/index.js';
@@ -392,23 +393,25 @@ const select: NodeCommand = ({ out }, args, host) => {
   putOk(out);
 };
 
-/** What INFO shows if the request has no sections. */
-const INFO_SECTIONS: readonly (readonly [name: string, text: string, isDefault?: boolean])[] = [
+/** The part of INFO that is the same on every replica. */
+const INFO_SECTIONS: readonly (readonly [name: string, text: string])[] = [
   ['server', `# Server\r\nredis_version:${REDIS_VERSION}\r\nredis_mode:standalone\r\narch_bits:64\r\n`],
   ['replication', '# Replication\r\nrole:master\r\n'],
   ['cluster', '# Cluster\r\ncluster_enabled:0\r\n'],
 ];
 
-const info: NodeCommand = ({ out }, args, { facts }) => {
-  const wantsAll = hasWord(args, 1, ['all', 'everything']);
-  const wantsDefault = args.count === 1 || hasWord(args, 1, ['default']);
-  const sent = facts?.infoSections() ?? [];
-  const texts = (sent.length > 0 ? sent : INFO_SECTIONS)
-    .filter(
-      ([name, , isDefault = true]) => wantsAll || (wantsDefault && isDefault) || hasWord(args, 1, [name]),
-    )
-    .map(([, text]) => text);
-  const text = encodeUtf8(texts.join('\r\n')).subarray(0, 0xffff);
+const ALL_SECTIONS = ['all', 'everything', 'default'];
+const SECTION_WORDS = [...ALL_SECTIONS, ...INFO_SECTIONS.map(([name]) => name)];
+const OTHER_SECTION =
+  'ERR in a script, INFO has only the sections server, replication and cluster, because the others differ between nodes. ' +
+  'Send INFO outside the script';
+
+const info: NodeCommand = ({ out }, args) => {
+  for (let at = 1; at < args.count; at++)
+    if (wordAt(args, at, SECTION_WORDS) === undefined) reject(OTHER_SECTION);
+  const wantsAll = args.count === 1 || hasWord(args, 1, ALL_SECTIONS);
+  const sections = INFO_SECTIONS.filter(([name]) => wantsAll || hasWord(args, 1, [name]));
+  const text = encodeUtf8(sections.map(([, fields]) => fields).join('\r\n'));
   out.u8(Tag.verbatim);
   out.u16(text.length);
   out.bytes(text);

@@ -2,7 +2,7 @@
  * Collects the facts that a script needs, and appends them to its request
  * (docs/decisions/0149-facts-outside-the-state.md). The arguments are those of EVAL.
  */
-import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, encodeUtf8 } from '../../../base/index.js';
+import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../base/index.js';
 import { internalClient, Request } from '../../../gateway/port.js';
 import {
   beginCall,
@@ -19,9 +19,7 @@ import { commandNamed, Fact, putFact } from '../../../kv/index.js';
 import { keyCountOf } from '../../script-calls.js';
 import type { ScriptNeeds } from '../../script-needs.js';
 import type { CommandContext } from '../command-context.js';
-import type { DatabaseFacts } from '../node-operations.js';
 import { nameOfBytes } from '../pubsub/subscriptions.js';
-import { describe } from './server/info-command.js';
 
 const FIRST_KEY = 3;
 const PUBLISHING = ['publish', 'spublish'];
@@ -39,7 +37,7 @@ function needsSubscribers({ subscribers }: ScriptNeeds, args: Arguments): boolea
 }
 
 function needsFacts(needs: ScriptNeeds, args: Arguments): boolean {
-  return needs.idleTimes || needs.infoSections.length > 0 || needsSubscribers(needs, args);
+  return needs.idleTimes || needsSubscribers(needs, args);
 }
 
 /** Implements `NodeCommand.prepare`. */
@@ -59,7 +57,6 @@ function collect(c: CommandContext, needs: ScriptNeeds, done: () => void): boole
       done();
     };
   };
-  if (needs.infoSections.length > 0) putInfo(c, needs.infoSections, w, expect());
   const keysEnd = needs.idleTimes
     ? Math.min(args.count, FIRST_KEY + Math.min(keyCountOf(args), NAMES_MAX))
     : 0;
@@ -98,26 +95,6 @@ function likelyChannels({ strings }: ScriptNeeds, args: Arguments): Set<string> 
   for (const word of words)
     for (const text of strings) if (names.size < NAMES_MAX) names.add(text + word).add(word + text);
   return names;
-}
-
-function putInfo(c: CommandContext, words: readonly string[], w: ByteWriter, done: () => void): void {
-  const isWanted = (name: string, isDefault: boolean): boolean =>
-    words.some(
-      (word) => ['all', 'everything', name.toLowerCase()].includes(word) || (isDefault && word === 'default'),
-    );
-  const put = (databases: readonly DatabaseFacts[]): void => {
-    const areDefault: boolean[] = [];
-    const text = describe(
-      c,
-      databases,
-      (name, isDefault) => isWanted(name, isDefault) && areDefault.push(isDefault) > 0,
-    );
-    for (const [i, section] of text.split(/\r\n(?=# )/).entries())
-      putFact(w, Fact.infoSection, areDefault[i] === true ? 1 : 0, encodeUtf8(section));
-    done();
-  };
-  const databases = isWanted('keyspace', true) ? c.server.node.countKeys(put) : [];
-  if (databases !== null) put(databases);
 }
 
 /** If the key is missing or the read fails, the idle time is 0. */

@@ -402,7 +402,7 @@ function runInfo(c: CommandContext): void {
   const reply = c.replyOnceDone();
 }
 
-export function describe(
+function describe(
   c: CommandContext,
   databases: readonly DatabaseFacts[],
   isWanted: (name: string, isShownByDefault: boolean) => boolean,

@@ -233,7 +233,7 @@ it.each([
   ["'OBJECT', 'ENCODING', KEYS[1]", '$3\r\nint\r\n'],
   ["'OBJECT', 'REFCOUNT', KEYS[1]", ':1\r\n'],
   ["'MEMORY', 'USAGE', KEYS[1]", ':19\r\n'],
-  ["'INFO', 'replication', 'memory'", '\r\n\r\n# Replication\r\nrole:master\r\n'],
+  ["'INFO', 'replication', 'SERVER'", '\r\n\r\n# Replication\r\nrole:master\r\n'],
   ["'INFO'", 'redis_version:8.6.2\r\n'],
   ["'MEMORY', 'STATS'", '-ERR This Redis command is not allowed from script'],
   ["'MEMORY', 'DOCTOR'", '-ERR This Redis command is not allowed from script'],

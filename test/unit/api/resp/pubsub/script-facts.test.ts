@@ -1,4 +1,4 @@
-/** Subscriber counts, INFO and idle times, which aren't part of a shard's state. */
+/** Subscriber counts and idle times, which aren't part of a shard's state. */
 import { expect, it } from 'vitest';
 import { needsOf } from '../../../../../src/api/script-needs.js';
 import { Prng } from '../../../../../src/base/index.js';
@@ -39,13 +39,13 @@ it('PUBLISH in a script counts the subscribers of all nodes, among many channels
   expect(call('EXEC')).toBe('*3\r\n:1\r\n:2\r\n:0\r\n');
 });
 
-it("INFO in a script describes the client's node", () => {
+it('INFO in a script has only the fixed sections, and says so if another one is named', () => {
   const { call } = connected();
-  const titles = (text: string) => text.match(/^(# \w+|connected_clients:\d+)/gm);
-  for (const words of [[], ['clients'], ['everything']])
-    expect(titles(call('EVAL', "return redis.call('INFO', unpack(ARGV))", '0', ...words))).toEqual(
-      titles(call('INFO', ...words)),
-    );
+  const info = (...words: string[]) => call('EVAL', "return redis.call('INFO', unpack(ARGV))", '0', ...words);
+  for (const words of [[], ['everything']])
+    expect(info(...words).match(/^# \w+/gm)).toEqual(['# Server', '# Replication', '# Cluster']);
+  for (const words of [['clients'], ['server', 'memory']])
+    expect(info(...words)).toMatch(/^-ERR .*Send INFO outside the script/);
 });
 
 it.each([
