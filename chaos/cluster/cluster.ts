@@ -99,7 +99,7 @@ export class ChaosCluster {
     server: ServerKind,
     shards = SHARDS,
   ): Promise<ChaosCluster> {
-    const cluster = new ChaosCluster(sandbox, note, server);
+    const cluster = new ChaosCluster(sandbox.withFastElections(), note, server);
     // Use a copy, because a build during the run would replace dist/.
     copyFileSync(path.join(sandbox.program, '../../chaos/preload.js'), cluster.preload);
     // Bootstrap nodes get their ids in address order, which here means port order.

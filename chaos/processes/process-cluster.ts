@@ -1,22 +1,37 @@
 /**
  * Runs real `quorate` processes in a temporary directory, on free ports of 127.0.0.1. `close` kills every process and
  * removes every directory, no matter what the test did.
+ *
+ * Clusters have stable leaders: a busy machine causes no election, and no leadership moves unless the test changes the
+ * cluster. A test of failovers opts out with `Sandbox.withFastElections`.
  */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
+import { createGrpcControlClient } from '../../src/adapters/control/index.js';
+import { callControl } from '../../src/operations/cluster.js';
+import type { ControlMethod, ControlMethods } from '../../src/ports/index.js';
 import { freePorts } from './own-ports.js';
 
 export const PROGRAM = path.resolve('dist/bin/quorate.js');
-const POLL_MS_MIN = 50;
+const POLL_MS_MIN = 10;
 const POLL_MS_MAX = 1_000;
 /** How long to wait before treating something as hung. It is generous because the machine may be busy. */
 const TIMEOUT_MS = 90_000;
 /** On Windows, every signal terminates a process. To shut a node down gracefully there, close its standard input. */
 const STOPS_BY_INPUT = process.platform === 'win32';
 const WAIT = `${TIMEOUT_MS / 1000}s`;
+const CALL_MS = 10_000;
+
+/** The `raft` settings with which a leader survives waiting for the CPU for up to 2 s, or for the disk. */
+export const STABLE_RAFT = { electionTicks: 40, diskStallMs: 60_000 } as const;
+/** They are passed as variables, so that a test's own flags take precedence. */
+const STABLE_RAFT_VARIABLES = {
+  QUORATE_RAFT_ELECTION_TICKS: String(STABLE_RAFT.electionTicks),
+  QUORATE_RAFT_DISK_STALL_MS: String(STABLE_RAFT.diskStallMs),
+};
 
 export interface Ports {
   readonly grpc: number;
@@ -94,9 +109,16 @@ export class Sandbox {
   /** Processes that were started elsewhere but must be killed on close. */
   private readonly pids: number[] = [];
   private isClosed = false;
+  hasStableLeaders = true;
 
   /** `program` is the default script to run. */
   constructor(readonly program = PROGRAM) {}
+
+  /** Gives the nodes that start from now on the timeouts of production, so a busy machine can cause an election. */
+  withFastElections(): this {
+    this.hasStableLeaders = false;
+    return this;
+  }
 
   path(...parts: string[]): string {
     return path.join(this.directory, ...parts);
@@ -105,7 +127,7 @@ export class Sandbox {
   /** Runs the program and keeps it running. Standard input stays open until the test ends. */
   start(
     words: readonly string[],
-    options: { wrap?: readonly string[]; logTo?: string; program?: string } = {},
+    options: { wrap?: readonly string[]; logTo?: string; program?: string; env?: NodeJS.ProcessEnv } = {},
   ): Running {
     if (this.isClosed) throw new Error('the sandbox is closed');
     const { wrap = [], program = this.program } = options;
@@ -115,7 +137,7 @@ export class Sandbox {
       cwd: this.directory,
       // These processes connect only to this machine, so they need no extra CA certificates. Loading those doubles the
       // time that Node.js 20 takes to start.
-      env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
+      env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...options.env },
       stdio: log === null ? ['pipe', 'pipe', 'pipe'] : ['pipe', log, log],
     });
     if (log !== null) closeSync(log);
@@ -201,7 +223,9 @@ export class ServerNode {
       ...(STOPS_BY_INPUT ? ['--watch-parent'] : []),
       ...changes,
     ];
-    this.running = this.sandbox.start(words, { wrap, logTo: this.logFile, program: this.program });
+    // A lone node can't lose its leaderships, and a longer election timeout would only delay its restart.
+    const env = this.sandbox.hasStableLeaders && this.join.length > 0 ? STABLE_RAFT_VARIABLES : {};
+    this.running = this.sandbox.start(words, { wrap, logTo: this.logFile, program: this.program, env });
   }
 
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<Finished> {
@@ -243,10 +267,41 @@ export async function nodePorts(count: number): Promise<Ports[]> {
   });
 }
 
-/** Returns a node's `quorate node show --json` output, or null if the node doesn't respond. */
-export async function statusOf(sandbox: Sandbox, grpc: string): Promise<StatusJson | null> {
-  const { code, out } = await sandbox.run('node', 'show', '--endpoint', grpc, '--json');
-  return code === 0 ? (JSON.parse(out) as StatusJson) : null;
+/** Makes one control call without TLS or a login, which costs far less than starting the CLI. */
+function callAt<M extends ControlMethod>(
+  grpc: string,
+  method: M,
+  request: ControlMethods[M]['request'],
+): Promise<ControlMethods[M]['response']> {
+  const control = createGrpcControlClient();
+  return callControl(control, grpc, method, request, CALL_MS).finally(() => control.close());
+}
+
+/** Returns a node's own status, or null if the node doesn't respond. */
+export function statusOf(grpc: string): Promise<StatusJson | null> {
+  return callAt(grpc, 'status', {}).then(
+    ({ json, ...summary }) => ({ ...summary, ...(JSON.parse(json || '{}') as object) }),
+    () => null,
+  );
+}
+
+/**
+ * Leaves a ready cluster no reason to move a leadership: it turns load balancing off, and gives every group its
+ * preferred leader, which would otherwise take over about ten seconds after another replica has won the first election.
+ */
+export async function settleLeaders(grpc: string): Promise<void> {
+  await callAt(grpc, 'config', { action: 'set', name: 'balance.load', value: 'off' });
+  await until(async () => {
+    const { shards } = await callAt(grpc, 'cluster', { forwarded: false });
+    const misplaced = shards.filter(({ leader, replicas }) => leader !== replicas[0]?.node);
+    // A transfer fails if the preferred replica hasn't caught up yet.
+    await Promise.allSettled(
+      misplaced.map(({ id, replicas }) =>
+        callAt(grpc, 'transfer', { group: id, node: replicas[0]?.node ?? 0, forwarded: false }),
+      ),
+    );
+    return misplaced.length === 0;
+  }, 'every group has its preferred leader');
 }
 
 /** Whether `/readyz` reports the node as ready. */
@@ -292,6 +347,7 @@ export async function startCluster(
   const { code, err } = await sandbox.run(...init, ...initFlags);
   if (code !== 0) throw new Error(`quorate init exited with code ${code}: ${err}`);
   await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes are ready');
+  if (sandbox.hasStableLeaders && nodes.length > 1) await settleLeaders(nodes[0]?.grpc ?? '');
 }
 
 async function servesHttp(url: string): Promise<boolean> {

@@ -52,7 +52,7 @@ const runtimes = command.opts<{ client: Runtime[] }>().client;
 for (const runtime of runtimes)
   if (!hasTool(RUNTIMES[runtime][0])) command.error(`${runtime} is not on PATH; install it first`);
 
-const sandbox = new Sandbox();
+const sandbox = new Sandbox().withFastElections();
 const nodes = await createNodes(sandbox, 3, SERVER_FLAGS.split(' '));
 const [first, second] = nodes as [ServerNode, ServerNode, ServerNode];
 

@@ -55,7 +55,7 @@ for line in sys.stdin:
         print(repr(error), flush=True)
 `;
 
-const sandbox = new Sandbox();
+const sandbox = new Sandbox().withFastElections();
 /** Functions that close what the programs have opened. */
 const closing = [];
 /** The node that leads the shard of the lock; it is killed. */

@@ -15,13 +15,11 @@ import { ShopLoad } from './shop-load.js';
 
 const ZONES = ['berlin', 'lyon', 'oslo'];
 const DARK_PAGES = ['shards', 'heat', 'slow', 'keys'];
-/** Six nodes and a browser share one machine, so allow for delays that would otherwise look like failures. */
-const RELAXED_TIMEOUTS = ['--raft-election-ticks', '40', '--raft-disk-stall-ms', '10000'];
 const SCREEN = { width: 1360, height: 850 };
 
 const { values: options } = parseArgs({ options: { seconds: { type: 'string', default: '110' }, out: { type: 'string', default: 'docs/console' } } });
 const sandbox = new Sandbox();
-const nodes = await createNodes(sandbox, 2 * ZONES.length, [...RELAXED_TIMEOUTS, '--memory-max', '256mb']);
+const nodes = await createNodes(sandbox, 2 * ZONES.length, ['--memory-max', '256mb']);
 const [first, last] = [nodes[0], nodes.at(-1)] as [ServerNode, ServerNode];
 const url = `http://127.0.0.1:${first.ports.http}/`;
 

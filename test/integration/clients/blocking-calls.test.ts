@@ -37,7 +37,7 @@ function untilBlocked(count: number): Promise<unknown> {
 }
 
 beforeAll(async () => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
   nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 2);
   cache = await connect({ endpoints: nodes.map((node) => node.grpc), deadline: STEP_MS_MAX });

@@ -1,7 +1,7 @@
 /** Floods three live nodes through one of them. No election may start, and every command must get a reply. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { figureOf, untilServing } from '../../support/processes/live-node.js';
+import { figureOf } from '../../support/processes/live-node.js';
 import {
   createNodes,
   Sandbox,
@@ -9,7 +9,6 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
-import { untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const SHARDS = 4;
 const CONNECTIONS = 24;
@@ -23,17 +22,8 @@ let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  // The election timeout is 1.5 s, because on a busy machine a process may wait longer than the usual 300 ms to be
-  // scheduled.
-  nodes = await createNodes(sandbox, 3, [
-    '--raft-election-ticks',
-    '30',
-    '--limits-inflight-bytes-max',
-    String(4 * 1024 * 1024),
-  ]);
+  nodes = await createNodes(sandbox, 3, ['--limits-inflight-bytes-max', String(4 * 1024 * 1024)]);
   await startCluster(sandbox, nodes, SHARDS);
-  await Promise.all(nodes.map(untilServing));
-  await untilPreferredLeaders((nodes[0] as ServerNode).grpc);
 });
 afterAll(() => sandbox.close());
 

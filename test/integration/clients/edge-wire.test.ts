@@ -59,7 +59,7 @@ async function raw(): Promise<RawHttp2> {
 /** Checks that every listener still works and that the process hasn't restarted. */
 async function expectServes(): Promise<void> {
   expect(isAlive(node.running?.pid ?? 0)).toBe(true);
-  expect((await statusOf(sandbox, node.grpc))?.ready).toBe(true);
+  expect((await statusOf(node.grpc))?.ready).toBe(true);
   const client = await RespClient.connect(node.resp);
   opened.push(client);
   expect(await client.call('SET', 'served', 'yes')).toBe('OK');

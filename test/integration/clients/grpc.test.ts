@@ -10,6 +10,7 @@ import {
   createNodes,
   isReady,
   Sandbox,
+  settleLeaders,
   until,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
@@ -30,10 +31,6 @@ const RETRYABLE = [
   'REASON_DEADLINE_EXCEEDED',
   'REASON_NOT_LEADER',
 ];
-/**
- * Keep leaders stable even on a slow machine or disk, because a leader change would leave calls with unknown outcomes.
- */
-const FLAGS = ['--raft-tick-ms', '200', '--raft-disk-stall-ms', '60000'];
 
 let sandbox: Sandbox;
 let nodes: ServerNode[] = [];
@@ -41,7 +38,7 @@ const clients: GrpcClient[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  nodes = await createNodes(sandbox, 3, FLAGS);
+  nodes = await createNodes(sandbox, 3);
   for (const node of nodes) node.start();
   for (const node of nodes) clients.push(new GrpcClient(node.grpc));
   await until(
@@ -107,6 +104,7 @@ describe('gRPC on a cluster of three', () => {
       SLOW_MS,
     );
     await until(() => told.at(-1) === 'SERVING', 'the watcher is told');
+    await settleLeaders(node().grpc);
     expect(told[0]).toBe('NOT_SERVING');
     expect(await client().health('')).toBe('SERVING');
     expect(await client().health('no.such.Service')).toBe('NOT_FOUND');

@@ -75,6 +75,7 @@ it('clients stay on their selected database, even after all nodes have restarted
   for (const client of [first, other]) client.disconnect();
 
   await Promise.all(nodes.map((node) => node.kill('SIGTERM')));
+  sandbox.withFastElections();
   for (const node of nodes) node.start();
   await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes serve');
   const url = (database: number): string => `redis://127.0.0.1:${portOf(2)}/${database}`;

@@ -18,7 +18,6 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
-import { STABLE_LEADER_FLAGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const HAS_TOOLS = hasTool('redis-cli') && hasTool('redis-benchmark');
 const KEYS = 200;
@@ -29,11 +28,8 @@ let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  // A node that leads nothing isn't a master for these clients.
-  nodes = await createNodes(sandbox, 3, STABLE_LEADER_FLAGS);
+  nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, SHARDS);
-  // Until the leaders are balanced, a node may give up its shards before it gets those that prefer it.
-  await untilPreferredLeaders(nodeAt(0).grpc);
   for (const node of nodes) {
     const client = await RespClient.connect(node.moved);
     await until(async () => {

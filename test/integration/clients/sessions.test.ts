@@ -26,7 +26,7 @@ let nodes: ServerNode[] = [];
 let cache: CacheClient;
 
 beforeAll(async () => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
   nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, SHARDS);
   cache = await connect({ endpoints: nodes.map((node) => node.grpc), deadline: DEADLINE });

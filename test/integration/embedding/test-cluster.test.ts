@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { testCluster } from '../../../src/roots/testing.js';
 import type { LogEntry, TestCluster, TestClusterOptions, TestNode } from '../../../src/roots/testing.js';
 import type { CacheClient } from '../../../src/roots/sdk.js';
-import { STABLE_LEADER_SETTINGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
+import { stableTestCluster } from '../../support/processes/stable-leaders.js';
 
 const PATIENT = { deadline: '60s' } as const;
 const AS_STRING = { as: 'string' } as const;
@@ -122,13 +122,7 @@ describe('the clock of a test cluster', () => {
 
   beforeAll(async () => {
     // Only the clock may cause an election, not a busy machine or a transfer to the preferred leader.
-    cluster = await testCluster({
-      ...PATIENT,
-      shards: 1,
-      settings: STABLE_LEADER_SETTINGS,
-      log: (entry) => log.push(entry),
-    });
-    await untilPreferredLeaders(cluster.endpoints[0] ?? '');
+    cluster = await stableTestCluster({ ...PATIENT, shards: 1, log: (entry) => log.push(entry) });
     cache = await cluster.connect(PATIENT);
   });
   afterAll(() => cluster.close());

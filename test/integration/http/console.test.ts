@@ -15,7 +15,6 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { seededBytes } from '../../support/runner/test-seed.js';
 import { dayOfSamples, thousandNodes } from './simulated-stream.js';
-import { STABLE_LEADER_FLAGS } from '../../support/processes/stable-leaders.js';
 
 const SCRIPT = '<img src=x onerror="document.title=1"><script>document.title=1</script>';
 const LARGE_BYTES = 8 * 1024 * 1024;
@@ -115,8 +114,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
 
   beforeAll(async () => {
     sandbox = new Sandbox();
-    // Keep leaders stable even on a busy machine, so that no click fails because of an election.
-    const patient = [...STABLE_LEADER_FLAGS, '--limits-request-timeout-ms', '60000'];
+    // A busy machine must not make a click time out.
+    const patient = ['--limits-request-timeout-ms', '60000'];
     nodes = await createNodes(sandbox, 2, ['--limits-value-bytes-max', String(LARGE_BYTES), ...patient]);
     [browser] = await Promise.all([openBrowser(), startCluster(sandbox, nodes, 4, ['--replicas', '1'])]);
     const connect = async (): Promise<void> => {

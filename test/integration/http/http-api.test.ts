@@ -16,7 +16,6 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { skipWithout } from '../../support/platforms/features.js';
 import { seededBytes } from '../../support/runner/test-seed.js';
-import { STABLE_LEADER_FLAGS } from '../../support/processes/stable-leaders.js';
 
 const VALUE_BYTES_MAX = 8 * 1024 * 1024;
 type Events = AsyncGenerator<ServerEvent>;
@@ -29,8 +28,8 @@ let other: OpenApiClient;
 const urlOf = (node: number, path: string): string => `http://127.0.0.1:${nodes[node]?.ports.http}${path}`;
 
 beforeAll(async () => {
-  // Keep leaders stable even on a busy machine, so that no write has an unknown outcome.
-  const patient = [...STABLE_LEADER_FLAGS, '--limits-request-timeout-ms', '60000'];
+  // A busy machine must not leave a write with an unknown outcome.
+  const patient = ['--limits-request-timeout-ms', '60000'];
   nodes = await createNodes(sandbox, 2, ['--limits-value-bytes-max', String(VALUE_BYTES_MAX), ...patient]);
   await startCluster(sandbox, nodes, 4, ['--replicas', '1']);
   api = await OpenApiClient.from(urlOf(0, '/v1/openapi.json'));

@@ -18,11 +18,11 @@ const LOOKUP = 'const signedHash = this.prefetcher.hash32(bytes, start, end);';
 const BUG = `if (!this.isReading && Buffer.from(bytes.subarray(start, end)).includes('poison')) throw new TypeError('planted');`;
 
 let sandbox: Sandbox;
-beforeEach(() => void (sandbox = new Sandbox()));
+beforeEach(() => void (sandbox = new Sandbox().withFastElections()));
 afterEach(() => sandbox.close());
 
 async function isHalted(node: ServerNode): Promise<boolean> {
-  const replicas = ((await statusOf(sandbox, node.grpc))?.replicas ?? []) as { halt?: { state: string } }[];
+  const replicas = ((await statusOf(node.grpc))?.replicas ?? []) as { halt?: { state: string } }[];
   return replicas.some(({ halt }) => halt?.state === 'halted');
 }
 

@@ -12,7 +12,7 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 let sandbox: Sandbox;
 beforeEach(() => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
 });
 afterEach(() => sandbox.close());
 

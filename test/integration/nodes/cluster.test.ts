@@ -27,7 +27,7 @@ let sandbox: Sandbox;
 let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
   nodes = await createNodes(sandbox, 3);
   for (const node of nodes) node.start();
 });
@@ -123,7 +123,7 @@ async function writableAgainMs(node: ServerNode): Promise<number> {
 describe('three processes', () => {
   it('E118 become one cluster although two inits run at once', async () => {
     await until(
-      async () => (await Promise.all(nodes.map((node) => statusOf(sandbox, node.grpc)))).every(Boolean),
+      async () => (await Promise.all(nodes.map((node) => statusOf(node.grpc)))).every(Boolean),
       'all answer',
     );
     const inits = await Promise.all(
@@ -134,7 +134,7 @@ describe('three processes', () => {
     // One init creates the cluster. The other is rejected or returns the same cluster.
     expect(inits.filter((init) => init.code === 0).length).toBeGreaterThanOrEqual(1);
     await allReady();
-    const statuses = await Promise.all(nodes.map((node) => statusOf(sandbox, node.grpc)));
+    const statuses = await Promise.all(nodes.map((node) => statusOf(node.grpc)));
     expect(new Set(statuses.map((status) => status?.clusterId)).size).toBe(1);
     expect(statuses.map((status) => status?.nodeId).sort()).toEqual([1, 2, 3]);
     for (const init of inits) if (init.code === 0) expect(init.out).toContain(statuses[0]?.clusterId);

@@ -18,7 +18,7 @@ const newKey = (): string => randomBytes(32).toString('hex');
 const LIBRARY = `#!lua name=lib\nredis.register_function('f', function() return '${marker('live', 'function')}' end)`;
 
 async function start(isEncrypted: boolean) {
-  const sandbox = new Sandbox();
+  const sandbox = new Sandbox().withFastElections();
   onTestFinished(() => sandbox.close());
   const [keyFile, key] = [sandbox.path('keys'), newKey()];
   writeFileSync(keyFile, key);

@@ -26,7 +26,7 @@ let nodes: ServerNode[] = [];
 let third: ServerNode;
 
 beforeAll(async () => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
   nodes = await createNodes(sandbox, 3, ['--label', 'zone=a', '--weight', '0.5']);
   // Ids are assigned in address order, so the third node in this order is node 3.
   nodes.sort((a, b) => a.ports.grpc - b.ports.grpc);

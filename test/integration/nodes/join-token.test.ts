@@ -12,7 +12,7 @@ import {
   type Ports,
 } from '../../../chaos/processes/process-cluster.js';
 
-const sandbox = new Sandbox();
+const sandbox = new Sandbox().withFastElections();
 afterAll(() => sandbox.close());
 
 function page(node: ServerNode, name: string): Promise<string> {

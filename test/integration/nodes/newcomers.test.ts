@@ -42,7 +42,7 @@ describe('new nodes and changed addresses', () => {
     const founders = nodes.slice(0, 3);
     for (const node of founders) node.start();
     await until(
-      async () => (await Promise.all(founders.map((node) => statusOf(sandbox, node.grpc)))).every(Boolean),
+      async () => (await Promise.all(founders.map((node) => statusOf(node.grpc)))).every(Boolean),
       'the founders answer',
     );
     const init = await sandbox.run('init', '--endpoint', (nodes[0] as ServerNode).grpc, '--shards', '4');
@@ -50,7 +50,7 @@ describe('new nodes and changed addresses', () => {
     const newcomer = nodes[3] as ServerNode;
     newcomer.start();
     await untilReady(newcomer, 'the newcomer is ready');
-    const status = await statusOf(sandbox, newcomer.grpc);
+    const status = await statusOf(newcomer.grpc);
     expect(status?.nodeId).toBe(4);
     expect(status?.replicas).toEqual([]);
     await writeAndRead(newcomer.resp, 'newcomer');
@@ -66,12 +66,12 @@ describe('new nodes and changed addresses', () => {
     ]);
     sandbox.start(['server', '--data', mover.directory, ...flags]);
     await until(async () => {
-      const status = await statusOf(sandbox, `127.0.0.1:${ports.grpc}`);
+      const status = await statusOf(`127.0.0.1:${ports.grpc}`);
       return status?.ready === true;
     }, 'the mover is ready');
     // The other nodes learn the new address from their map. After that, the node can also be a leader.
     await until(async () => {
-      const status = await statusOf(sandbox, (nodes[0] as ServerNode).grpc);
+      const status = await statusOf((nodes[0] as ServerNode).grpc);
       return status?.nodes?.some((node) => node.peer === `127.0.0.1:${ports.peer}`) === true;
     }, 'the new address is known');
     await writeAndRead(`127.0.0.1:${ports.resp}`, 'moved');

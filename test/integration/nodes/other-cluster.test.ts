@@ -15,7 +15,7 @@ const REJECTED_MS = 15_000;
 
 let sandbox: Sandbox;
 beforeEach(() => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
 });
 afterEach(() => sandbox.close());
 
@@ -36,9 +36,7 @@ it('E48 a node that tries to join a different cluster is rejected, and reports b
     );
   }
   await until(async () => (await isReady(a)) && (await isReady(b)), 'both are ready');
-  const ids = [await statusOf(sandbox, a.grpc), await statusOf(sandbox, b.grpc)].map(
-    (status) => status?.clusterId ?? '',
-  );
+  const ids = [await statusOf(a.grpc), await statusOf(b.grpc)].map((status) => status?.clusterId ?? '');
   expect(ids[0]).not.toBe(ids[1]);
 
   await b.kill('SIGTERM');

@@ -248,6 +248,7 @@ it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an err
   );
   await Promise.all(closers.splice(0).map(async (close) => close()));
   await Promise.all(nodes.map((node) => node.kill('SIGTERM')));
+  sandbox.withFastElections();
   const disks = await Promise.all(
     nodes.map(({ grpc, directory }) =>
       readDisk(members.find(({ addresses }) => addresses.grpc === grpc)?.id ?? 0, directory),

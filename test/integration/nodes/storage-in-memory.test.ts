@@ -17,7 +17,7 @@ const PATIENT = { deadline: '90s', breaker: false } as const;
 const AS_STRING = { as: 'string' } as const;
 
 it('two of three servers restart: the third drops its data, and a client and its watch follow to the new cluster', async () => {
-  const sandbox = new Sandbox();
+  const sandbox = new Sandbox().withFastElections();
   onTestFinished(() => sandbox.close());
   const nodes = await createNodes(sandbox, 3, ['--storage', 'memory', '--shards', '2']);
   const [survivor, ...others] = nodes as [ServerNode, ...ServerNode[]];

@@ -22,7 +22,7 @@ const KEYS = 400;
 
 let sandbox: Sandbox;
 beforeEach(() => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
 });
 afterEach(() => sandbox.close());
 
@@ -36,7 +36,7 @@ interface Row {
 }
 
 async function rowsOf(node: ServerNode): Promise<Row[]> {
-  return ((await statusOf(sandbox, node.grpc))?.replicas ?? []) as Row[];
+  return ((await statusOf(node.grpc))?.replicas ?? []) as Row[];
 }
 
 /** Kills the node, and flips a bit in a journal batch that isn't drained yet, and isn't the last one. */
@@ -89,7 +89,7 @@ it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing i
       const rows = await rowsOf(damaged);
       const isVoter = ({ replica, configuration: { voters, outgoing } }: Row): boolean =>
         voters.includes(replica) && outgoing.length === 0;
-      const shards = (await statusOf(sandbox, first.grpc))?.shards;
+      const shards = (await statusOf(first.grpc))?.shards;
       return (
         rows.filter(isVoter).length === SHARDS + 1 &&
         shards?.every(({ replicas }) => replicas.every(({ learner }) => !learner)) === true

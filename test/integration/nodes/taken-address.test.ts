@@ -44,7 +44,7 @@ test.each(['peer', 'resp'] as const)(
 test('Redis clients get an explanatory error until the cluster exists, and are served afterward', async () => {
   const [node] = (await createNodes(sandbox, 1)) as [ServerNode];
   node.start();
-  const isWaiting = async (): Promise<boolean> => (await statusOf(sandbox, node.grpc)) !== null;
+  const isWaiting = async (): Promise<boolean> => (await statusOf(node.grpc)) !== null;
   await until(isWaiting, 'the server waits');
   const early = await RespClient.connect(node.resp);
   const told = (await early.call('GET', 'k')) as ReplyError;

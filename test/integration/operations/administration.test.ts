@@ -12,7 +12,6 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
-import { STABLE_LEADER_FLAGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const SLOW_MS = 180_000;
 const REJECTED = 3;
@@ -30,9 +29,8 @@ let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  nodes = await createNodes(sandbox, 4, STABLE_LEADER_FLAGS);
+  nodes = await createNodes(sandbox, 4);
   await startCluster(sandbox, nodes.slice(0, 3), 4);
-  await untilPreferredLeaders(at(0).grpc);
 }, SLOW_MS);
 afterAll(() => sandbox.close());
 

@@ -19,7 +19,6 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 import { runInProcess } from '../../support/processes/run-in-process.js';
-import { STABLE_LEADER_FLAGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
 
 const USAGE = 2;
 const REJECTED = 3;
@@ -45,16 +44,8 @@ describe('quorate config', () => {
 
   beforeAll(async () => {
     sandbox = new Sandbox();
-    nodes = await createNodes(sandbox, 3, [
-      '--memory-max',
-      '64mb',
-      '--limits-grpc-message-bytes-max',
-      '4mb',
-      ...STABLE_LEADER_FLAGS,
-    ]);
+    nodes = await createNodes(sandbox, 3, ['--memory-max', '64mb', '--limits-grpc-message-bytes-max', '4mb']);
     await startCluster(sandbox, nodes, 4);
-    // A `config` call fails while the meta group changes its leader.
-    await untilPreferredLeaders((nodes[0] as ServerNode).grpc);
     clients = await Promise.all(nodes.map((node) => RespClient.connect(node.resp)));
   });
   afterAll(async () => {

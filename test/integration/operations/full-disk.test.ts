@@ -27,7 +27,7 @@ const hasNamespaces = spawnSync(UNSHARE[0] ?? '', [...UNSHARE.slice(1), 'true'])
 
 let sandbox: Sandbox;
 beforeEach(() => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
 });
 afterEach(() => sandbox.close());
 

@@ -9,10 +9,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import type { Explanation } from '../../../src/operations/explain.js';
 import type { Tty } from '../../../src/cli/index.js';
-import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
+import type { TestCluster } from '../../../src/roots/testing.js';
 import { connect, type CacheClient } from '../../../src/roots/sdk.js';
 import { runCommand } from '../../support/clients/command-line.js';
-import { STABLE_LEADER_SETTINGS, untilPreferredLeaders } from '../../support/processes/stable-leaders.js';
+import { stableTestCluster } from '../../support/processes/stable-leaders.js';
 import { Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 
 const PATIENT = { deadline: '60s' } as const;
@@ -25,9 +25,7 @@ let cluster: TestCluster;
 let cache: CacheClient;
 
 beforeAll(async () => {
-  const settings = { ...STABLE_LEADER_SETTINGS, feed: { eventsMax: EVENTS_MAX } };
-  cluster = await testCluster({ ...PATIENT, shards: 4, settings });
-  await untilPreferredLeaders(cluster.endpoints[0] ?? '');
+  cluster = await stableTestCluster({ ...PATIENT, shards: 4, settings: { feed: { eventsMax: EVENTS_MAX } } });
   cache = await cluster.connect(PATIENT);
 });
 afterAll(async () => {

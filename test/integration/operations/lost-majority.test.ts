@@ -19,7 +19,7 @@ const KEYS = 50;
 
 let sandbox: Sandbox;
 beforeEach(() => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
 });
 afterEach(() => sandbox.close());
 

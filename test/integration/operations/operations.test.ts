@@ -25,7 +25,7 @@ let sandbox: Sandbox;
 let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
   nodes = await createNodes(sandbox, 5);
   await startCluster(sandbox, nodes.slice(0, 3), 2);
 }, RUN_MS_MAX);
@@ -102,7 +102,7 @@ if (!IS_CI)
       const ask = (...words: string[]): ReturnType<typeof runInProcess> =>
         runInProcess(...words, '--endpoint', first.grpc, '--yes');
       expect((await ask('shard', 'verify', 'all')).code).toBe(0);
-      const id = String((await statusOf(sandbox, bad.grpc))?.nodeId);
+      const id = String((await statusOf(bad.grpc))?.nodeId);
       // There are only as many nodes as replicas, so another node must be added first. The error explains this.
       const rejected = await ask('node', 'drain', id);
       expect([rejected.code, rejected.err]).toEqual([3, expect.stringContaining('start another node first')]);
@@ -115,7 +115,7 @@ if (!IS_CI)
       const renewed = new ServerNode(sandbox, bad.number, bad.ports, [first.ports, fourth.ports]);
       renewed.start();
       await untilReady(renewed, 'it is back');
-      expect((await statusOf(sandbox, renewed.grpc))?.nodeId).toBeGreaterThan(Number(id));
+      expect((await statusOf(renewed.grpc))?.nodeId).toBeGreaterThan(Number(id));
       await until(async () => (await diagnose(first.grpc)).healthy, 'all is well');
       const client = await RespClient.connect(renewed.resp);
       for (let i = 0; i < KEYS; i++) expect(await client.call('GET', `key:${i}`)).toBe(`value ${i}`);

@@ -11,7 +11,7 @@ import { runInProcess } from '../../support/processes/run-in-process.js';
 import { skipWithout } from '../../support/platforms/features.js';
 
 let sandbox: Sandbox;
-beforeEach(() => void (sandbox = new Sandbox()));
+beforeEach(() => void (sandbox = new Sandbox().withFastElections()));
 afterEach(() => sandbox.close());
 
 it('E408 hides a killed node from ioredis, over a Unix socket and TLS', async (context) => {

@@ -35,7 +35,7 @@ function unservedIn(page: string): number {
 
 let sandbox: Sandbox;
 beforeEach(() => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
 });
 afterEach(() => sandbox.close());
 

@@ -46,7 +46,7 @@ let sandbox: Sandbox;
 let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
-  sandbox = new Sandbox();
+  sandbox = new Sandbox().withFastElections();
   nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, SHARDS);
 });

@@ -37,7 +37,7 @@ export interface Outcome {
 
 /** `signal` kills all processes at once, for Ctrl-C. */
 export async function runExperiment(options: ExperimentOptions, signal?: AbortSignal): Promise<Outcome> {
-  const sandbox = new Sandbox();
+  const sandbox = new Sandbox().withFastElections();
   let queue: JobQueue | undefined;
   let system: System | undefined;
   const close = (): Promise<void> => {
