@@ -151,7 +151,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       there.onMessage = () => there.stream.pause();
       for (let i = 0; i < 5; i++) stream.write(numbered(i));
       await world.until('the first came', () => there.got.length >= 1);
-      await world.settle();
+      await world.observeQuiet();
       expect(there.got).toHaveLength(1);
       there.onMessage = () => undefined;
       there.stream.resume();
@@ -186,7 +186,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       stream.close();
       await world.until('closed', () => there.closes === 1);
       there.stream.write(numbered(2));
-      await world.settle();
+      await world.observeQuiet();
       expect([there.closes, caller.got.length, caller.ends.length]).toEqual([1, 0, 0]);
     });
 
@@ -195,12 +195,12 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       there.stream.pause();
       let written = 1;
       while (stream.write(numbered(written, HELD_BYTES))) written++;
-      await world.settle();
+      await world.observeQuiet();
       expect(caller.drains).toBe(0);
       there.stream.resume();
       await world.until('all came', () => there.got.length === written);
       await world.until('drained', () => caller.drains === 1);
-      await world.settle();
+      await world.observeQuiet();
       expect(caller.drains).toBe(1);
       expect(there.got.map((bytes) => bytes[0])).toEqual(
         Array.from({ length: written }, (_, i) => (i + 1) & 255),
@@ -229,7 +229,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       await world.until('ended, too', () => later.ends.length === 1);
       stream.write(numbered(2));
       stream.close();
-      await world.settle();
+      await world.observeQuiet();
       expect([...caller.ends, ...later.ends].map(({ code }) => code)).toEqual(['UNAVAILABLE', 'UNAVAILABLE']);
       expect([caller.opens, caller.got.length, later.opens]).toEqual([1, 0, 0]);
     });
@@ -241,7 +241,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       await world.until('both are there', () => served.length === 2);
       world.transport.close();
       await world.until('the node knows', () => there.closes === 1 && served[1]?.closes === 1);
-      await world.settle();
+      await world.observeQuiet();
       expect([...caller.ends, ...watcher.ends]).toEqual([]);
     });
 

@@ -159,7 +159,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       world = createWorld();
       const a = await node(1);
       expect(a.network.send(2, 'raft', numbered(1))).toBe(false);
-      await world.settle();
+      await world.observeQuiet();
       expect(a.network.send(2, 'raft', numbered(1))).toBe(false);
       expect(a.events).toEqual([]);
     });
@@ -256,13 +256,13 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       await stop(b);
       await world.until('ended', () => a.events.includes('ended 2'));
       a.network.send(2, 'raft', numbered(1));
-      await world.settle();
+      await world.observeQuiet();
       expect(a.count('ended 2')).toBe(1);
       const later = await node(2, { bootNumber: 2, nonce: 'later' }, address);
       await world.until('up again', () => a.count('up 2 raft') === 2);
       await stop(later);
       await world.until('ended again', () => a.count('ended 2') === 2);
-      await world.settle();
+      await world.observeQuiet();
       expect(a.count('ended 2')).toBe(2);
     });
 
@@ -286,7 +286,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
         a.network.send(2, channel, numbered(1));
         b.network.send(1, channel, numbered(1));
       }
-      await world.settle();
+      await world.observeQuiet();
       for (const each of [a, b]) expect([each.events, each.frames, each.heard]).toEqual([[], [], 0]);
     });
 
@@ -301,7 +301,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
         a.network.send(2, channel, numbered(1));
         b.network.send(1, channel, numbered(1));
       }
-      await world.settle();
+      await world.observeQuiet();
       for (const each of [a, b]) expect([each.events, each.frames, each.heard]).toEqual([[], [], 0]);
       introduce(a, c);
       await link(a, c, 'raft');
@@ -311,7 +311,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       introduce(a, d);
       d.network.send(1, 'raft', numbered(1));
       a.network.send(4, 'raft', numbered(1));
-      await world.settle();
+      await world.observeQuiet();
       expect([d.events, d.frames]).toEqual([[], []]);
     });
 
@@ -321,7 +321,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       const b = await node(2);
       a.network.setAddress(3, b.address);
       a.network.send(3, 'raft', numbered(1));
-      await world.settle();
+      await world.observeQuiet();
       expect(a.events).toEqual([]);
       expect(b.events).toEqual([]);
     });
@@ -336,7 +336,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       a.network.setAddress(6, a.address);
       for (const wanted of [4, 5, 6]) a.network.send(wanted, 'raft', numbered(1));
       await world.until('told', () => a.others.size > 0);
-      await world.settle();
+      await world.observeQuiet();
       expect([...a.others]).toEqual([`2 at ${b.address}`]);
       expect(a.events).toEqual([]);
     });
@@ -350,7 +350,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       const earlier = await node(2, { bootNumber: 4, nonce: 'earlier' });
       earlier.network.setAddress(1, a.address);
       earlier.network.send(1, 'raft', numbered(9));
-      await world.settle();
+      await world.observeQuiet();
       expect(earlier.network.send(1, 'raft', numbered(9))).toBe(false);
       expect(earlier.events).toEqual([]);
       expect(a.frames).toEqual([]);
@@ -368,7 +368,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       const later = await node(2, { bootNumber: 2, nonce: 'later' });
       later.network.setAddress(1, a.address);
       later.network.send(1, 'raft', numbered(66));
-      await world.settle();
+      await world.observeQuiet();
       expect(later.events).toEqual([]);
       earlier.network.send(1, 'raft', numbered(5));
       await world.until('the earlier one is heard', () => a.numbers('raft').includes(5));
@@ -382,7 +382,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       await world.until('ups', () => a.count('up 2 raft') === 2);
       earlier.network.send(1, 'raft', numbered(66));
       later.network.send(1, 'raft', numbered(77));
-      await world.settle();
+      await world.observeQuiet();
       expect(a.numbers('raft').includes(66)).toBe(false);
     });
 
@@ -395,7 +395,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       const copy = await node(2, { nonce: 'another' });
       copy.network.setAddress(1, a.address);
       copy.network.send(1, 'raft', numbered(9));
-      await world.settle();
+      await world.observeQuiet();
       expect(copy.events).toEqual([]);
       expect(a.frames).toEqual([]);
     });

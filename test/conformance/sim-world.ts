@@ -13,7 +13,7 @@ export function simWorld(loop: SimLoop): ConformanceWorld {
       }
       return Promise.resolve();
     },
-    settle() {
+    observeQuiet() {
       loop.runUntil(loop.now() + 3000);
       return Promise.resolve();
     },

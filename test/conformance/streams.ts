@@ -146,7 +146,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       while (server.open.write(block.slice()) && written < 64) written++;
       for (let i = 0; i < 15; i++) server.open.write(block.slice());
       const total = (written + 16) * block.length;
-      await world.settle();
+      await world.observeQuiet();
       expect(server.open.bufferedBytes()).toBeGreaterThan(0);
       expect(server.drains).toBe(0);
       client.open.resume();
@@ -176,7 +176,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       await world.until('both closed', () => client.closes === 1 && server.closes === 1);
       expect(server.open.write(text('late'))).toBe(false);
       client.open.destroy();
-      await world.settle();
+      await world.observeQuiet();
       expect([client.closes, server.closes, client.late, server.late]).toEqual([1, 1, 0, 0]);
     });
 

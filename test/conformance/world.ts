@@ -2,13 +2,15 @@
  * What a conformance suite needs from a real or simulated environment: a way to process events until a condition is
  * true.
  */
+import { observeQuiet, pace } from '../support/real-time.mjs';
+
 export interface ConformanceWorld {
   /** Processes events until `condition` is true. Fails with `what` on timeout. */
   until(what: string, condition: () => boolean): Promise<void>;
   /**
    * Processes events for a while, to check that something doesn't happen. This costs time only in the real environment.
    */
-  settle(): Promise<void>;
+  observeQuiet(): Promise<void>;
 }
 
 /** The timeout in the real environment. It is generous, because other work shares the machine. */
@@ -20,10 +22,10 @@ export const realWorld: ConformanceWorld = {
     const endMs = performance.now() + REAL_LIMIT_MS;
     while (!condition()) {
       if (performance.now() > endMs) throw new Error(`did not happen: ${what}`);
-      await new Promise((resolve) => setTimeout(resolve, 1));
+      await pace(1);
     }
   },
-  async settle() {
-    await new Promise((resolve) => setTimeout(resolve, 200));
+  async observeQuiet() {
+    await observeQuiet(200);
   },
 };

@@ -6,6 +6,7 @@ import { EVENTS_PREFIX } from './collection-streams.js';
 import type { Command } from './raw-client.js';
 import { elementsOf, RawClient } from './raw-client.js';
 import type { Stream } from './streams.js';
+import { letExpire } from '../support/real-time.mjs';
 
 export interface Difference {
   readonly command: Command;
@@ -90,7 +91,7 @@ export class Comparison {
         // In a transaction PEXPIRE would be queued, and the keys would expire in the middle of the next batch.
         if (ending.length === 0 || this.queued !== null) continue;
         await ask(ending.map((key) => ['PEXPIRE', key, String(ENDS_MS)]));
-        await new Promise((resolve) => setTimeout(resolve, ENDED_MS));
+        await letExpire(ENDED_MS);
       }
       return null;
     } finally {

@@ -1,11 +1,10 @@
 /** Runs the drain workload on a Redis server, and on a Quorate node with tiny limits. Both must lose nothing. */
-import { setTimeout as sleep } from 'node:timers/promises';
-
 import { createNodes, untilReady, type Sandbox } from '../../chaos/processes/process-cluster.js';
 import { Prng } from '../../src/base/index.js';
 import { RESULT_BYTES_MAX } from '../../src/protocol/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX } from '../support/drain-workload.js';
 import { RawClient, type Command } from './raw-client.js';
+import { holdFault } from '../support/real-time.mjs';
 
 const CLIENTS = 4;
 const TAKES_PER_CLIENT = 40;
@@ -43,7 +42,7 @@ export async function runDrains(port: number, seed: number, isOversized: boolean
   const send = async (commands: readonly Command[], delayMs = 0): Promise<string[]> => {
     const client = await RawClient.connect(port);
     try {
-      return await client.ask(commands, sleep(delayMs));
+      return await client.ask(commands, holdFault(delayMs));
     } finally {
       client.close();
     }

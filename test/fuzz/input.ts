@@ -1,8 +1,8 @@
 /** An input is everything that one connection sends. It is sent in parts, and the connection ends in one of several ways. */
 import net from 'node:net';
-import { setTimeout as pause } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
+import { pace } from '../support/real-time.mjs';
 
 export interface Input {
   readonly port: number;
@@ -48,7 +48,7 @@ export async function sendInput(
     const end = prng.chance(0.5) ? bytes.length : prng.between(at + 1, bytes.length);
     await new Promise((resolve) => socket.write(bytes.subarray(at, end), resolve));
     // The pause makes the node read the parts separately, and makes the close interrupt requests at different stages.
-    await pause(prng.below(10));
+    await pace(prng.below(10));
     at = end;
   }
   if (socket.writable && prng.chance(0.15)) socket.resetAndDestroy();

@@ -1,6 +1,4 @@
 /** The growth run on real processes (docs/internals/testing.md#the-growth-run). */
-import { setTimeout as sleep } from 'node:timers/promises';
-
 import { Prng } from '../../src/base/index.js';
 import { Attempts } from '../../chaos/attempts.js';
 import { Bank } from '../../chaos/clients/bank.js';
@@ -31,6 +29,7 @@ import {
 } from './checks.js';
 import { chooseVictim, FIRST_NODES, isMovingKeys, STAGES, type Kill, type Role } from './scenario.js';
 import { SessionWorkload } from './sessions.js';
+import { holdFault, pace } from '../support/real-time.mjs';
 
 export const LIBRARIES = ['bullmq', 'celery'] as const;
 const BULLMQ_PREFIX = 'bull:jobs:';
@@ -141,7 +140,7 @@ export class GrowthRun {
   }
 
   private async addJobs(context: ClientContext): Promise<void> {
-    for (; !context.isOver; await sleep(JOB_MS))
+    for (; !context.isOver; await pace(JOB_MS))
       for (const queue of this.queues) queue.addUpTo(Math.min(queue.added + 1, queue.ran.size + BACKLOG_MAX));
   }
 
@@ -179,7 +178,7 @@ export class GrowthRun {
     const kill = chooseVictim(status, role, this.prng.shuffle(slots), clientNode);
     cluster.note(`killing node ${kill.node}: ${kill.roles.join(', ')}`);
     await cluster.stop(kill.node, 'SIGKILL');
-    await sleep(DOWN_MS);
+    await holdFault(DOWN_MS);
     await cluster.start(kill.node);
     return kill;
   }
@@ -188,7 +187,7 @@ export class GrowthRun {
     let checks: Check[] = [];
     let sinceMs = performance.now();
     await waitAtMost(SETTLE_MS, async () => {
-      await sleep(200);
+      await pace(200);
       const { shards, plans } = await clusterOf(this.cluster);
       checks = [checkSpread(shards), checkPlans(plans)];
       if (checks.some(({ problems }) => problems.length > 0)) sinceMs = performance.now();

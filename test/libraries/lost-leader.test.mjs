@@ -9,7 +9,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { createKeyv } from '@keyv/redis';
 import { createAdapter } from '@socket.io/redis-adapter';
@@ -54,6 +53,8 @@ for line in sys.stdin:
     except Exception as error:
         print(repr(error), flush=True)
 `;
+
+import { pace } from '../support/real-time.mjs';
 
 const sandbox = new Sandbox().withFastElections();
 /** Functions that close what the programs have opened. */
@@ -131,7 +132,7 @@ class Program {
         else if (!NOT_APPLIED.test(text)) this.failure ??= error;
       }
       this.rounds++;
-      if (this.done >= this.goal) await sleep(PAUSE_MS);
+      if (this.done >= this.goal) await pace(PAUSE_MS);
     }
   }
 

@@ -13,6 +13,7 @@ import { checkPlatform } from './checks/platform.js';
 import { checkPurity } from './checks/purity.js';
 import { checkShape } from './checks/shape.js';
 import { checkShipped } from './checks/shipped.js';
+import { checkSleeps } from './checks/sleeps.js';
 import type { StructureCheck } from './checks/tree.js';
 import { forgetSyntax, runCheck } from './checks/tree.js';
 import { checkWords } from './checks/words.js';
@@ -131,6 +132,13 @@ const RULES: Readonly<Record<string, Rule>> = {
         'detached:',
         "'HOME'",
       ],
+    },
+  },
+  sleeps: {
+    check: checkSleeps,
+    about: 'no test sleeps for a fixed time to wait for something',
+    breaking: {
+      'fixed-sleep': [':2: setTimeout', ':6: setTimeout', 'scheduler.wait', 'waitForTimeout', ':9: sleep'],
     },
   },
   directories: {

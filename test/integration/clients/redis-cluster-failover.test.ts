@@ -14,6 +14,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { pace } from '../../support/real-time.mjs';
 
 const SHARDS = 8;
 /** How many acknowledged writes each client needs before the kill, and again after it. */
@@ -65,7 +66,7 @@ class Writer {
       } catch (error) {
         const word = error instanceof Error ? (error.message.split(' ')[0] ?? '') : String(error);
         this.failures.set(word, (this.failures.get(word) ?? 0) + 1);
-        await new Promise((resolve) => setTimeout(resolve, 20));
+        await pace(20);
       }
     }
   }

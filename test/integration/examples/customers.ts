@@ -1,7 +1,6 @@
 /** The load on the shop: one administrator who raises a price, a reader at each server, and three buyers. It records all requests. */
-import { setTimeout as pause } from 'node:timers/promises';
-
 import { FIRST_TEA_CENTS, ORDERS_MAX, type Exchange } from './wrong-pages.js';
+import { pace } from '../../support/real-time.mjs';
 
 /** The pause between a customer's requests. It limits the load, and no check depends on it. */
 const PAUSE_MS = 10;
@@ -51,7 +50,7 @@ export class Customers {
     const cents = ++this.cents;
     const admin = (this.admin ??= await this.logIn(0, 'admin'));
     if (admin !== null) await this.send(cents % 2, admin, 'price', { cents });
-    await pause(10 * PAUSE_MS);
+    await pace(10 * PAUSE_MS);
   }
 
   /** A new user exceeds the order limit at both servers at once, logs out, and returns with the old cookie. */
@@ -95,7 +94,7 @@ export class Customers {
     });
     const page = (await response.json()) as Exchange['page'];
     this.history[index] = { ...asked, repliedMs: performance.now(), status: response.status, page };
-    await pause(PAUSE_MS);
+    await pace(PAUSE_MS);
     return response;
   }
 }

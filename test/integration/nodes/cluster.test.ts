@@ -13,6 +13,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
+import { pace } from '../../support/real-time.mjs';
 
 const SHARDS = 8;
 /** With this many keys, every shard almost certainly gets one. */
@@ -71,7 +72,7 @@ class Writer {
         // The node was killed. Pending writes have an unknown outcome, so the next attempt uses new keys.
         client = null;
         this.unclear++;
-        await new Promise((resolve) => setTimeout(resolve, 20));
+        await pace(20);
       }
     }
     client?.close();

@@ -117,9 +117,10 @@ describe('get, set and del', () => {
 
   it('E300 the program waits for a full pipe before it exits, unless the reader leaves', async () => {
     const toFullPipe = '(head -c 65536 /dev/zero; "$@") | ';
+    const slowReader = 'sleep 2'; // how long the pipe stays full
     const [read, left] = await Promise.all([
-      inShell(`${toFullPipe}(sleep 2; tail -c +65537)`, 'get --help'),
-      inShell(`${toFullPipe}sleep 2`, 'get --help'),
+      inShell(`${toFullPipe}(${slowReader}; tail -c +65537)`, 'get --help'),
+      inShell(`${toFullPipe}${slowReader}`, 'get --help'),
     ]);
     expect(read.out).toContain('--raw');
     expect(left).toMatchObject({ code: 0, err: '' });

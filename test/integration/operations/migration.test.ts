@@ -22,6 +22,7 @@ import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/clus
 import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import { pace } from '../../support/real-time.mjs';
 
 const VALUE_BYTES_MAX = 200_000;
 const SAMPLE = 'test/data/rdb/redis-7.0.rdb';
@@ -282,7 +283,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     clients.push(application);
     let counted = 0;
     void (async () => {
-      for (;;) counted = await application.incr('counter').finally(() => sleep(5));
+      for (;;) counted = await application.incr('counter').finally(() => pace(5));
     })().catch(() => undefined);
     const killed = type(following);
     await until(() => killed.err.includes('the copy is complete'), 'the first copy');

@@ -4,7 +4,6 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { connect, QuorateError, type CacheClient } from '../../../src/roots/sdk.js';
@@ -20,6 +19,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { runInProcess } from '../../support/processes/run-in-process.js';
+import { pace } from '../../support/real-time.mjs';
 
 const SHARDS = 4;
 const COUNTERS = 8;
@@ -57,7 +57,7 @@ interface Counter {
 
 async function count(counter: Counter, isOver: () => boolean): Promise<void> {
   while (!isOver()) {
-    if (isStarting) await sleep(STARTING_PAUSE_MS);
+    if (isStarting) await pace(STARTING_PAUSE_MS);
     try {
       await cache.increment(counter.key);
       counter.acknowledged++;

@@ -1,5 +1,5 @@
 /** A client that detects rejected, lost or duplicated writes while a cluster changes. */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pace } from '../real-time.mjs';
 
 /** The pause between a client's increments, which limits the load on the machine. */
 const THINK_MS = 4;
@@ -31,7 +31,7 @@ export class Counter {
       this.worstMs = Math.max(this.worstMs, performance.now() - sinceMs);
       if (reply === this.count + 1) this.count++;
       else this.wrong = `${JSON.stringify(reply)} after ${this.count}`;
-      await sleep(this.isSlow ? SLOW_THINK_MS : THINK_MS);
+      await pace(this.isSlow ? SLOW_THINK_MS : THINK_MS);
     }
   }
 }

@@ -3,8 +3,9 @@
  * repeated write shows up in the next round. It prints a line after each round, and exits at the first wrong reply or
  * failed write. Its arguments are the number of counters, and the options for `connect` as JSON.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'quorate/client';
+
+import { pace } from '../real-time.mjs';
 
 const COUNTERS = Number(process.argv[2]);
 const CONCURRENCY = 10;
@@ -24,7 +25,7 @@ for (let round = 1; ; round++) {
     await Promise.all(
       Array.from({ length: CONCURRENCY }, (_, i) => increment(`counter:${first + i}`, round)),
     );
-    await sleep(PAUSE_MS);
+    await pace(PAUSE_MS);
   }
   console.log(`${round * COUNTERS} writes checked`);
 }

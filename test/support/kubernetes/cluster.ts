@@ -5,7 +5,6 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 
 import { until } from '../../../chaos/processes/process-cluster.js';
@@ -14,6 +13,7 @@ import { Network } from './network.js';
 import { BACK_OFF_MS, Pod } from './pod.js';
 import type { CronJob, DataResource, Job, PodTemplate, Resource, Service, StatefulSet } from './resources.js';
 import { StatefulSetController } from './stateful-set.js';
+import { pace } from '../real-time.mjs';
 
 const RECONCILE_MS = 50;
 /** Long enough for a whole rolling update on a busy machine. */
@@ -199,7 +199,7 @@ export class Cluster implements Storage {
     this.jobs.set(name, state);
     const exists = (): boolean => this.resources.has(keyOf(job)) && this.jobs.get(name) === state;
     // Start after the resources that are applied along with the Job, as a real pod would wait for its volumes.
-    await sleep(RECONCILE_MS);
+    await pace(RECONCILE_MS);
     for (let attempt = 0; exists(); attempt++) {
       const pod = this.createPod(`${name}-${attempt}`, template);
       state.pods.push(pod);
@@ -207,7 +207,7 @@ export class Cluster implements Storage {
       this.removePod(pod);
       if (state.isComplete || !exists()) return;
       if (attempt === backoffLimit) throw new Error(`Job ${name} failed:\n${pod.log}`);
-      await sleep(BACK_OFF_MS);
+      await pace(BACK_OFF_MS);
     }
   }
 }

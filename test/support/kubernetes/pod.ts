@@ -7,12 +7,12 @@
 import { spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Running, type Finished } from '../../../chaos/processes/process-cluster.js';
 import { commandOf, mountVolume, type PodContext, type Storage } from './containers.js';
 import { httpProbe, type Endpoint, type Network } from './network.js';
 import { unsupported, type Container, type Labels, type PodTemplate, type Probe } from './resources.js';
+import { pace } from '../real-time.mjs';
 
 export const BACK_OFF_MS = 500;
 const FIRST_SUCCESS_POLL_MS = 100;
@@ -95,7 +95,7 @@ export class Pod implements Endpoint {
   async runUntilTerminated(): Promise<void> {
     while (!this.isTerminating) {
       if (!this.isRestartDelayed) await this.runOnce();
-      await sleep(BACK_OFF_MS);
+      await pace(BACK_OFF_MS);
     }
   }
 
@@ -209,7 +209,7 @@ export class Pod implements Endpoint {
         failures = 0;
         yield true;
       } else if (isDue && ++failures >= failureThreshold) yield false;
-      await sleep(FIRST_SUCCESS_POLL_MS);
+      await pace(FIRST_SUCCESS_POLL_MS);
     }
   }
 

@@ -1,9 +1,8 @@
 /** What the failover experiments share: finding the nodes that a proxy uses, and making one node fail. */
-import { setTimeout as sleep } from 'node:timers/promises';
-
 import type { ChaosCluster } from '../../../chaos/cluster/cluster.js';
 import type { Links } from '../../../chaos/cluster/links.js';
 import type { ProxyProcess } from '../../../chaos/processes/proxy-process.js';
+import { holdFault } from '../real-time.mjs';
 
 export const NODES = [1, 2, 3] as const;
 export const NODE_FAULTS = ['kill', 'pause', 'partition'] as const;
@@ -44,11 +43,11 @@ export async function failNode(
     await cluster.start(victim);
   } else if (fault === 'pause') {
     cluster.signal(victim, 'SIGSTOP');
-    await sleep(FAULT_MS);
+    await holdFault(FAULT_MS);
     cluster.signal(victim, 'SIGCONT');
   } else {
     changeLinks(cluster.links, victim, 'cut');
-    await sleep(FAULT_MS);
+    await holdFault(FAULT_MS);
     changeLinks(cluster.links, victim, 'heal');
   }
   await cluster.untilAllReady();

@@ -1,11 +1,11 @@
 /** Packet loss: no packet gets through a port while the fault is active, and none is lost afterward. */
 import { once } from 'node:events';
 import net from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { losePackets, whyNoPacketLoss } from '../../../chaos/cluster/packet-loss.js';
 import { skipWithout } from '../../support/platforms/features.js';
+import { observeQuiet } from '../../support/real-time.mjs';
 
 it('packets are dropped only while the fault is active', async (context) => {
   skipWithout('a Unix shell', context);
@@ -18,7 +18,7 @@ it('packets are dropped only while the fault is active', async (context) => {
   const end = await losePackets(port, 1);
   const client = net.connect(port, '127.0.0.1');
   const replied = once(client, 'data');
-  await sleep(300);
+  await observeQuiet(300);
   expect(client.bytesRead).toBe(0);
   await end();
   expect(String((await replied)[0])).toBe('here');

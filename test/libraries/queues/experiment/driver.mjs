@@ -6,7 +6,8 @@
  * `ready` first.
  */
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
+
+import { pace } from '../../../support/real-time.mjs';
 
 const CONCURRENCY = 50;
 const RETRY_MS = 100;
@@ -68,7 +69,7 @@ async function produce(numbers) {
         break;
       } catch (error) {
         report(error);
-        await sleep(RETRY_MS);
+        await pace(RETRY_MS);
       }
     }
     print(`acknowledged ${line}`);

@@ -8,6 +8,7 @@ import { createInterface } from 'node:readline';
 import { until } from '../../../../chaos/processes/process-cluster.js';
 import { QUEUE_LIBRARIES, type LibraryName } from '../libraries.js';
 import type { System } from './system.js';
+import { pace } from '../../../support/real-time.mjs';
 
 const RESTART_MS = 500;
 /** Missing jobs count as lost once no job has run for this long. */
@@ -129,7 +130,7 @@ class Driver {
     createInterface({ input: child.stderr }).on('line', (line) => {
       if (errors.size < ERRORS_MAX) errors.add(line);
     });
-    child.once('exit', () => setTimeout(() => this.restart(), RESTART_MS).unref());
+    child.once('exit', () => void pace(RESTART_MS, undefined, { ref: false }).then(() => this.restart()));
     return child;
   }
 

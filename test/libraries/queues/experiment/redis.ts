@@ -4,7 +4,6 @@
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 import { RespClient, type Reply } from '../../../../chaos/clients/resp-client.js';
 import { callerAddress, Links, PROXY_HOST } from '../../../../chaos/cluster/links.js';
@@ -14,6 +13,7 @@ import { AS_SERVER, PROGRAM } from '../../../differential/servers.js';
 import { Balancer } from '../../../support/processes/balancer.js';
 import { changeLinks, FAULT_MS, NODES } from '../../../support/processes/failovers.js';
 import type { Fault, System } from './system.js';
+import { holdFault, pace } from '../../../support/real-time.mjs';
 
 const DURABLE = ['save ""', 'appendonly yes', 'appendfsync always'];
 const REPLICATED = ['min-replicas-to-write 1', 'min-replicas-max-lag 1', 'repl-diskless-sync-delay 0'];
@@ -118,7 +118,7 @@ class ReplicatedRedis implements System {
         await this.startNode(victim);
       } else {
         changeLinks(this.links, victim, 'cut');
-        await Promise.all([this.untilReplaced(victim), sleep(FAULT_MS)]);
+        await Promise.all([this.untilReplaced(victim), holdFault(FAULT_MS)]);
         changeLinks(this.links, victim, 'heal');
       }
       await this.untilHealthy();
@@ -147,7 +147,7 @@ class ReplicatedRedis implements System {
     const sentinels = await Promise.all(
       NODES.map((node) => RespClient.connect(`127.0.0.1:${this.sentinelPort(node)}`)),
     );
-    for (let knownEpoch = 0; ; await sleep(FOLLOW_MS)) {
+    for (let knownEpoch = 0; ; await pace(FOLLOW_MS)) {
       for (const sentinel of sentinels) {
         const fields = (await sentinel.call('SENTINEL', 'MASTER', GROUP)) as string[];
         const epoch = Number(fields[fields.indexOf('config-epoch') + 1]);

@@ -41,10 +41,12 @@ function damageTables(store: string): void {
   }
 }
 
+/** Keeps the store open in another process until a background compaction crashes it, and returns the signal. */
 function openElsewhere(store: string): string | null {
   const script = `const { ClassicLevel } = require('classic-level');
-    new ClassicLevel(process.argv[1]).open().then(() => setTimeout(() => process.exit(0), 1000));`;
-  return spawnSync(process.execPath, ['-e', script, store], { stdio: 'ignore' }).signal;
+    const store = new ClassicLevel(process.argv[1]);
+    store.open().then(() => setInterval(() => store, 1000));`;
+  return spawnSync(process.execPath, ['-e', script, store], { stdio: 'ignore', timeout: 90_000 }).signal;
 }
 
 it('E62 a log whose corrupt tables crash the process on every open is rejected after two crashes', async (context) => {

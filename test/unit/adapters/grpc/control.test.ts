@@ -742,9 +742,10 @@ describe('control over gRPC', () => {
   });
 
   it('closes although a call is in flight', async () => {
-    const address = await listen(() => undefined);
+    let hasArrived = false;
+    const address = await listen(() => void (hasArrived = true));
     const pending = call(address, 'status', {}, 10_000);
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    await expect.poll(() => hasArrived).toBe(true);
     await closers.pop()?.();
     expect((await pending).failure?.code).toBeDefined();
   });

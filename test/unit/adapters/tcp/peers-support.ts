@@ -7,6 +7,7 @@ import { createTcpPeers } from '../../../../src/adapters/peers/network.js';
 import type { NodeId } from '../../../../src/base/index.js';
 import type { Clock, Logger, PeerHandlers, PeerNetwork, Timers } from '../../../../src/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';
+import { pace } from '../../../support/real-time.mjs';
 
 export interface TestPeer {
   readonly network: PeerNetwork;
@@ -129,7 +130,7 @@ export class SlowRelay {
       outbound.write(bytes);
       if (this.rate === Infinity) return;
       inbound.pause();
-      setTimeout(() => inbound.resume(), bytes.length / this.rate);
+      void pace(bytes.length / this.rate).then(() => inbound.resume());
     });
   }
 }

@@ -230,7 +230,7 @@ describe('a broken connection', () => {
       await up(a, 2, 'forward', round);
       await up(b, 1, 'forward', round);
     }
-    await realWorld.settle();
+    await realWorld.observeQuiet();
     const count = (events: string[], word: string): number =>
       events.filter((t) => t.startsWith(word) && t.endsWith('forward')).length;
     expect([count(a.events, 'down'), count(b.events, 'down')]).toEqual([3, 3]);

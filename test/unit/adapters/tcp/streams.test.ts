@@ -5,6 +5,7 @@ import { parseAddress } from '../../../../src/adapters/tcp/address.js';
 import { createTcpStreams } from '../../../../src/adapters/tcp/streams.js';
 import type { ByteStream, CloseListener } from '../../../../src/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';
+import { holdFault } from '../../../support/real-time.mjs';
 
 describe('a client that half-closes', () => {
   it('still gets the in-flight replies, and then the end of the stream', async () => {
@@ -14,7 +15,7 @@ describe('a client that half-closes', () => {
     createTcpStreams(() => true).listen(
       '127.0.0.1:0',
       (stream: ByteStream) => ({
-        onData: () => setTimeout(() => stream.write(new Uint8Array([80, 79, 78, 71])), 30),
+        onData: () => void holdFault(30).then(() => stream.write(new Uint8Array([80, 79, 78, 71]))),
         onDrain: () => undefined,
         onClose: () => closes++,
       }),
