@@ -74,9 +74,15 @@ export class Watch {
     let missing = addresses.length;
     return new Promise((resolve) => {
       for (const address of addresses)
-        this.control.call(address, 'cluster', { forwarded: false }, REPLY_MS_MAX, (_, response) => {
-          if (response !== null || --missing === 0) resolve(response);
-        });
+        this.control.call(
+          address,
+          'cluster',
+          { forwarded: false, noWait: true },
+          REPLY_MS_MAX,
+          (_, response) => {
+            if (response !== null || --missing === 0) resolve(response);
+          },
+        );
     });
   }
 }

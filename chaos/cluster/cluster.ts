@@ -304,7 +304,7 @@ export class ChaosCluster {
 
   /** Returns the coordinator's view of the cluster, or null if no node responds. */
   async fetchStatus(): Promise<ClusterResponse | null> {
-    return this.ask('cluster', { forwarded: false });
+    return this.ask('cluster', { forwarded: false, noWait: true });
   }
 
   /** Moves a replica of some shard to a node that doesn't have that shard. Returns false if no move started. */

@@ -42,19 +42,19 @@ export interface ClientsPortDeps {
 
 /** The handler for the client port. Its responses omit the cluster state, which contains password hashes. */
 export function atClientsPort(control: ControlHandler, deps: ClientsPortDeps): ControlHandler {
-  return (method, request, reply) => {
+  return (method, request, reply, timeoutMs) => {
     if (method === 'hello' && deps.hasAuthenticator)
       return replyToHello(deps, request as HelloRequest, reply as Replied<'hello'>);
     if (NODE_ONLY_CALLS.has(method)) {
       const message = `only nodes can call ${method}, and they must use the peer port (--peer)`;
       return reply({ code: 'REJECTED', message }, null);
     }
-    control(method, request, (failure, response) =>
+    const replyWithoutState: typeof reply = (failure, response) =>
       reply(
         failure,
         response !== null && 'state' in response ? { ...response, state: EMPTY_BYTES } : response,
-      ),
-    );
+      );
+    control(method, request, replyWithoutState, timeoutMs);
   };
 }
 
@@ -92,14 +92,15 @@ export function withCallLog(
 ): ControlHandler {
   const { clock } = ports;
   const logger = ports.logger.child({ component: 'request' });
-  return (method, request, reply) => {
+  return (method, request, reply, timeoutMs) => {
     const correlationId = correlationIdOf(request);
-    if (correlationId === undefined) return control(method, request, reply);
+    if (correlationId === undefined) return control(method, request, reply, timeoutMs);
     const beganMs = clock.monoMs();
-    control(method, request, (failure, response) => {
+    const logAndReply: typeof reply = (failure, response) => {
       const durationMicros = Math.round(1000 * (clock.monoMs() - beganMs));
       logger.debug('control call', { correlationId, command: method, durationMicros, error: failure?.code });
       reply(failure, response);
-    });
+    };
+    control(method, request, logAndReply, timeoutMs);
   };
 }

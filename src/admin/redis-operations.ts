@@ -13,6 +13,7 @@ import {
   hasSlots,
   NO_SLOTS,
   META_GROUP,
+  QuorateError,
   VERSION,
   type MetricsRegistry,
   type MonoMs,
@@ -23,7 +24,14 @@ import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import type { Clock, ControlMethods, ReadProcess, Timers } from '../ports/index.js';
 import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../settings/index.js';
-import type { ClusterView, MetaClient, NodeService, Replied } from '../membership/index.js';
+import type {
+  ClusterView,
+  ElectionWaits,
+  MetaClient,
+  MetaResult,
+  NodeService,
+  Replied,
+} from '../membership/index.js';
 import type { Memory } from '../replicas/index.js';
 import { DatabaseSurvey, IN_FLUX, sumOf } from './database-survey.js';
 import { hideKeys } from './access/call-permissions.js';
@@ -45,6 +53,7 @@ export interface RedisOperationsDeps {
   readonly view: ClusterView;
   readonly users: UserAdministration;
   readonly meta: MetaClient;
+  readonly elections: ElectionWaits;
   readonly memory: Memory;
   readonly settings: NodeSettings;
   readonly clock: Clock;
@@ -172,7 +181,11 @@ export class RedisOperations implements NodeOperations, NodeService {
   }
 
   readonly changeUsers: NodeOperations['changeUsers'] = (change, done) =>
-    this.deps.users.change(change, done);
+    this.deps.elections.run(
+      META_GROUP,
+      (attempted) => this.deps.users.change(change, attempted),
+      (failure) => done(failure && new QuorateError(failure.code, failure.message)),
+    );
 
   readonly slowCommands: NodeOperations['slowCommands'] = (limit, done) =>
     this.deps.monitor().slowCommands({ limit, forwarded: false }, (_, reply) => done(reply?.commands ?? []));
@@ -187,13 +200,18 @@ export class RedisOperations implements NodeOperations, NodeService {
   }
 
   changeClusterSetting(name: string, value: string, done: OperationDone): void {
-    const { meta, view } = this.deps;
+    const { meta, view, elections } = this.deps;
     const read = value === '' ? ({ ok: true, value: '' } as const) : readClusterSetting(name, value);
     if (!read.ok) return done(read.problem);
-    meta.set(name, read.value, (failure, outcome) => {
-      if (outcome !== null) view.update(outcome.state);
-      done(outcome === null ? (failure?.message ?? 'there was no response') : '');
-    });
+    elections.run<MetaResult>(
+      META_GROUP,
+      (attempted) => meta.set(name, read.value, attempted),
+      (failure, outcome) => {
+        if (outcome === null) return done(failure?.message ?? 'there was no response', failure?.code);
+        view.update(outcome.state);
+        done('');
+      },
+    );
   }
 
   writeCheckpoints(done: OperationDone): void {

@@ -44,14 +44,14 @@ function transfer(host: Host, replica: Replica, node: NodeId, reply: Replied<'tr
     const message =
       `${node === 0 ? 'no other node can' : `node ${node} can't`} lead ${group} right now: a new leader must be up and not shutting down, and needs ` +
       'free disk space, an accurate clock, and a healthy replica that follows the current leader';
-    reply({ code: 'UNAVAILABLE', message }, null);
+    reply({ code: 'REJECTED', message }, null);
     return;
   }
   leaderTransfers.watch(replica, Infinity, ({ isDone, tookMs }) => {
     if (isDone) reply(null, { leader: replica.leaderNode, tookMs });
     else
       reply(
-        { code: 'UNAVAILABLE', message: `replica ${to} didn't become the leader of ${group} in time` },
+        { code: 'REJECTED', message: `replica ${to} didn't become the leader of ${group} in time` },
         null,
       );
   });

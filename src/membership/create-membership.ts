@@ -4,6 +4,7 @@ import { encodeMetaState } from '../meta/index.js';
 import type { AddressProblems } from './addresses.js';
 import { MemberLiveness } from './cluster-view.js';
 import { Directory } from './directory.js';
+import { ElectionWaits } from './election-waits.js';
 import { Gossip, LeaderHintCache, type GossipDeps } from './gossip.js';
 import { handleJoin, handleJoinToken } from './join-calls.js';
 import type { CallHandlers, MemberContext, MemberCore } from './member-context.js';
@@ -30,10 +31,13 @@ export function createMembership(core: MemberCore, deps: MembershipDeps) {
   const calls = new NodeCalls({ host, view, client });
   const meta = new MetaClient({ self, host, view, calls, client });
   const liveness = new MemberLiveness(core);
+  const served = createServedGroups({ ...core, ...deps, liveness });
+  const elections = new ElectionWaits({ ...core, served });
   const context: MemberContext = {
     ...core,
     calls,
     meta,
+    elections,
     liveness,
     silentNodes: () => liveness.silentNodes(),
   };
@@ -41,7 +45,6 @@ export function createMembership(core: MemberCore, deps: MembershipDeps) {
   const book = new PeerRegistry({ node: nodeId, bootNumber, addresses: self.addresses }, ports.peers);
   const gossip = new Gossip({ ...all, book });
   const directory = new Directory(context);
-  const served = createServedGroups(all);
   const registration = new NodeRegistration({ ...all, join: settings.join });
   const seeds = new SeedNodes({
     ...all,
@@ -61,7 +64,7 @@ export function createMembership(core: MemberCore, deps: MembershipDeps) {
         else reply(null, { state: encodeMetaState(outcome.state) });
       }),
   } satisfies Partial<CallHandlers>;
-  const services = [book, seeds, registration, hintCache];
+  const services = [book, seeds, registration, hintCache, elections];
   /** These services publish leader changes. Keep their order, so that clients are notified before other nodes are. */
   const publishers = [served, directory, gossip];
   return {

@@ -10,6 +10,7 @@ export { ownClusterOf, UninitializedNode } from './bootstrap.js';
 export { SecretKeeper } from './cluster-secret.js';
 export { ClusterView, type MemberLiveness } from './cluster-view.js';
 export { createMembership, type MembershipParts } from './create-membership.js';
+export type { ElectionWaits } from './election-waits.js';
 export type { Gossip } from './gossip.js';
 export { nameGroups } from './group-names.js';
 export type { CallHandlers, MemberContext, MemberCore } from './member-context.js';

@@ -12,6 +12,7 @@ import type {
 import type { NodeSettings } from '../settings/index.js';
 import type { LogStore } from '../storage/index.js';
 import type { ClusterView, MemberLiveness } from './cluster-view.js';
+import type { ElectionWaits } from './election-waits.js';
 import type { MetaClient } from './meta-client.js';
 import type { NodeCalls, Replied } from './node-calls.js';
 
@@ -49,6 +50,7 @@ export interface MemberCore extends Pick<
 export interface MemberContext extends MemberCore {
   readonly calls: NodeCalls;
   readonly meta: MetaClient;
+  readonly elections: ElectionWaits;
   readonly liveness: MemberLiveness;
   /** The members that this node hasn't received anything from recently. */
   readonly silentNodes: () => NodeId[];

@@ -40,7 +40,7 @@ import {
 } from '../meta/index.js';
 import type { ControlClient, ControlFailure, ControlMethods, Instance, Logger } from '../ports/index.js';
 import type { ClusterView } from './cluster-view.js';
-import { callNode, type Replied, type NodeCalls } from './node-calls.js';
+import { asRepeatable, callNode, type Replied, type NodeCalls } from './node-calls.js';
 
 const CALL_MS = 3000;
 
@@ -97,7 +97,7 @@ export class MetaClient {
 
   /** Does a linearizable read of the state. */
   read(done: Done): void {
-    this.report(META_GROUP, EMPTY_REPORT, done);
+    this.report(META_GROUP, EMPTY_REPORT, (failure, outcome) => done(asRepeatable(failure), outcome));
   }
 
   /** Records a group's configuration as reported by its leader. */

@@ -193,7 +193,8 @@ export function formatRejection({ addresses, versions }: Instance): ControlFailu
   return { code: 'UNSUPPORTED_VERSION', message };
 }
 
-function asRepeatable(failure: ControlFailure | null): ControlFailure | null {
+/** A read can be repeated, so the loss of its response leaves nothing unknown. */
+export function asRepeatable(failure: ControlFailure | null): ControlFailure | null {
   return failure?.code === 'OUTCOME_UNKNOWN' ? { ...failure, code: 'UNAVAILABLE' } : failure;
 }
 

@@ -42,6 +42,7 @@ import {
   createMembership,
   giveUpMembership,
   type CallHandlers,
+  type ElectionWaits,
   type MemberCore,
   type MembershipParts,
   type NodeCalls,
@@ -100,6 +101,7 @@ export class ClusterNode {
   readonly view: ClusterView;
   readonly host: Host;
   readonly calls: NodeCalls;
+  readonly elections: ElectionWaits;
   readonly served: ServedGroups;
   readonly catchUp: CatchUp;
   readonly readiness: Readiness;
@@ -175,6 +177,7 @@ export class ClusterNode {
     }));
     const { context, book, directory, gossip, registration } = membership;
     this.calls = context.calls;
+    this.elections = context.elections;
     this.served = membership.served;
 
     const { clientMemory } = ports;

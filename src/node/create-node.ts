@@ -629,15 +629,15 @@ class QuorateNode implements Node {
     for (const reply of this.earlyCalls.splice(0)) reply();
   }
 
-  private readonly control: ControlHandler = (method, request, reply) => {
+  private readonly control: ControlHandler = (method, request, reply, timeoutMs) => {
     const isEarly = this.uninitializedNode === null && this.clusterNode === null && !this.stopped;
     if (isEarly && this.earlyCalls.length < EARLY_CALLS_MAX && (method === 'init' || method === 'status')) {
       this.earlyCalls.push(() => this.control(method, request, reply));
       return;
     }
-    const { ports, self, clusterNode, uninitializedNode } = this;
+    const { self, clusterNode, uninitializedNode } = this;
     const status = () => statusResponse(clusterNode, this.status());
-    handleControlCall({ ports, self, clusterNode, uninitializedNode, status }, method, request, reply);
+    handleControlCall({ self, clusterNode, uninitializedNode, status }, method, request, reply, timeoutMs);
   };
 }
 

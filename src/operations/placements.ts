@@ -4,14 +4,10 @@ import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
 import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
 import type { AdminClient } from './cluster.js';
 
-/**
- * Errors that are retried. They can occur when two applications place their keys at the same time, or right after the
- * cluster has started.
- */
-const TRANSIENT_CODES: readonly string[] = ['OVERLOADED', 'NOT_LEADER', 'SHARD_LEADER_UNKNOWN'];
 const RETRY_MS_MAX = 15_000;
 const PAUSE_MS = 200;
 
+/** Retries after OVERLOADED, which occurs when two applications place their keys at the same time. */
 async function callWithRetries(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
   const { ports, timeoutMs } = admin;
   const endMs = ports.monoMs() + Math.min(RETRY_MS_MAX, timeoutMs);
@@ -19,8 +15,7 @@ async function callWithRetries(admin: AdminClient, request: PlaceRequest): Promi
     try {
       return await admin.call('place', request);
     } catch (error) {
-      if (!QuorateError.is(error) || !TRANSIENT_CODES.includes(error.code) || ports.monoMs() >= endMs)
-        throw error;
+      if (!QuorateError.is(error) || error.code !== 'OVERLOADED' || ports.monoMs() >= endMs) throw error;
     }
     await ports.sleep(PAUSE_MS);
   }

@@ -53,10 +53,14 @@ export async function collectSupportBundle(
 
 async function collectOfCluster(admin: AdminClient, sources: FactSources, bundle: Bundle): Promise<void> {
   const events = { afterId: 0, sinceMs: 0, limit: EVENTS_MAX, kinds: [], forwarded: false };
+  const cluster = admin.call('cluster', { forwarded: false, noWait: true });
   await Promise.all([
     bundle.addJson('command-line.json', () => Promise.resolve({ version: VERSION, node: process.version })),
-    bundle.addJson('cluster.json', () => admin.call('cluster', { forwarded: false })),
-    bundle.addJson('settings.json', () => admin.call('config', { action: 'list', name: '', value: '' })),
+    bundle.addJson('cluster.json', () => cluster),
+    // Without a coordinator, this call would wait for an election.
+    bundle.addJson('settings.json', () =>
+      cluster.then(() => admin.call('config', { action: 'list', name: '', value: '' })),
+    ),
     bundle.addJson('events.json', () => admin.call('events', events)),
     bundle.addJson('doctor.json', async () => (await examineCluster(sources)).findings),
   ]);

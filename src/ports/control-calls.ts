@@ -110,6 +110,8 @@ export type ControlHandler = <M extends ControlMethod>(
   method: M,
   request: ControlMethods[M]['request'],
   reply: (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null) => void,
+  /** The time until the caller's deadline, if it has one. */
+  timeoutMs?: number,
 ) => void;
 
 /** The handlers for one client's calls. They enforce the user's permissions. */

@@ -162,7 +162,7 @@ export class ChangingCluster {
   }
 
   describeCluster(): Promise<ClusterResponse> {
-    return this.ask('cluster', { forwarded: false });
+    return this.ask('cluster', { forwarded: false, noWait: true });
   }
 
   async idOf({ grpc }: Node): Promise<number> {

@@ -230,10 +230,11 @@ function handleControlCall(
     action === undefined ? decoded : { action, ...decoded },
     parseTraceParent(call.header(TRACE_PARENT_KEY))?.traceId,
   );
-  handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) => {
+  const reply: Parameters<ControlHandler>[2] = (failure, result) => {
     if (failure === null && result) call.reply(response.encode(result));
     else failControlCall(call, failure ?? { code: 'INTERNAL', message: `${method}: no response` });
-  });
+  };
+  handler(method, whole as ControlMethods[typeof method]['request'], reply, call.timeLeftMs);
 }
 
 function failControlCall(call: ServerCall, { code, message }: ControlFailure): void {

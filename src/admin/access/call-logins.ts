@@ -197,9 +197,9 @@ export class CallLogins {
     requestId?: string,
   ): ControlHandler {
     const { access } = this.deps;
-    return (method, request, reply) => {
+    return (method, request, reply, timeoutMs) => {
       const right = permissionFor(method, request);
-      if (right === null) return control(method, request, reply);
+      if (right === null) return control(method, request, reply, timeoutMs);
       const correlationId = requestId ?? correlationIdOf(request) ?? access.correlationIds.of();
       const event: AuditEvent = {
         correlationId,
@@ -209,7 +209,7 @@ export class CallLogins {
       };
       const rejection = this.check(outcome, right.action, event);
       if (rejection !== null) return reply(rejection, null);
-      control(method, withCorrelationId(request, correlationId), (failure, response) => {
+      const auditAndReply: typeof reply = (failure, response) => {
         if (right.isChange) access.audit.record('admin', event, failure?.code ?? 'ok');
         else if (right.touchesKeys === true && access.audit.samples(event.user, null))
           access.audit.record('data', event, failure?.code ?? 'ok');
@@ -218,7 +218,8 @@ export class CallLogins {
           failure && hideKeysInFailure(failure, permissions),
           response && hideKeys(method, response, permissions),
         );
-      });
+      };
+      control(method, withCorrelationId(request, correlationId), auditAndReply, timeoutMs);
     };
   }
 

@@ -27,16 +27,8 @@ import type { ClusterView, MetaClient, Replied } from '../../membership/index.js
 
 const WAITING_MAX = 256;
 const ATTEMPTS_MAX = 16;
-/**
- * How long to retry reading the user table. The meta group may be electing a leader, for example right after `init`.
- */
-const LEADER_WAIT_MS = 2_000;
-const RETRY_MS = 100;
 
-export interface UserAdministrationDeps extends Pick<
-  NodePorts,
-  'clock' | 'timers' | 'entropy' | 'passwords'
-> {
+export interface UserAdministrationDeps extends Pick<NodePorts, 'clock' | 'entropy' | 'passwords'> {
   readonly view: ClusterView;
   readonly meta: MetaClient;
 }
@@ -96,15 +88,8 @@ export class UserAdministration {
     });
   }
 
-  private read(
-    failed: Done,
-    then: (state: MetaState) => void,
-    untilMs = this.deps.clock.monoMs() + LEADER_WAIT_MS,
-  ): void {
-    const { meta, clock, timers } = this.deps;
-    meta.read((failure, result) => {
-      if (result === null && clock.monoMs() < untilMs)
-        return void timers.after(RETRY_MS, () => this.read(failed, then, untilMs));
+  private read(failed: Done, then: (state: MetaState) => void): void {
+    this.deps.meta.read((failure, result) => {
       if (result === null) return failed(errorOf(failure), '');
       this.deps.view.update(result.state);
       then(result.state);

@@ -3,7 +3,7 @@
  * that they change.
  */
 import type { Permissions, UserChange } from '../../access/index.js';
-import type { QuorateError, WallMs } from '../../base/index.js';
+import type { ErrorReason, QuorateError, WallMs } from '../../base/index.js';
 import type { Advice, ProcessStats, SlowCommandInfo } from '../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
@@ -68,8 +68,8 @@ export interface NodeFacts {
 
 export type ConfigRow = readonly [name: string, value: string];
 
-/** `problem` is '' on success. Otherwise it describes the error, without an error code. */
-export type OperationDone = (problem: string) => void;
+/** `problem` is '' on success. Otherwise it describes the error, and `reason` is set if the cluster gave one. */
+export type OperationDone = (problem: string, reason?: ErrorReason) => void;
 
 export interface NodeOperations {
   facts(): NodeFacts;

@@ -59,7 +59,7 @@ const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
 async function showStatus(run: CommandRun): Promise<number> {
   let reply: ClusterResponse;
   try {
-    reply = await run.call('cluster', { forwarded: false });
+    reply = await run.call('cluster', { forwarded: false, noWait: true });
   } catch (error) {
     if (!QuorateError.is(error) || !NO_COORDINATOR.has(error.code)) throw error;
     return showWithoutCoordinator(run, error);

@@ -66,10 +66,10 @@ async function watch(run: CommandRun, { keys, limit, once = false }: TopOptions)
 
 /** Reads the initial metrics, and returns a function that shows the load since its previous call. */
 async function beginLoads(run: CommandRun): Promise<(frame: CommandRun) => Promise<void>> {
-  let before = await readPages(run, await run.call('cluster', { forwarded: false }));
+  let before = await readPages(run, await run.call('cluster', { forwarded: false, noWait: true }));
   await run.deps.tty.sleep(EVERY_MS);
   return async (frame) => {
-    const reply = await frame.call('cluster', { forwarded: false });
+    const reply = await frame.call('cluster', { forwarded: false, noWait: true });
     const now = await readPages(frame, reply);
     show(frame, reply, before, now);
     before = now;

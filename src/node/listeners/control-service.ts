@@ -2,15 +2,9 @@
  * Handles control calls in every node state: opening the data directory, waiting for a cluster, and running as a
  * cluster member.
  */
-import { count, isAddress, META_GROUP } from '../../base/index.js';
+import { count, isAddress, META_GROUP, type GroupId } from '../../base/index.js';
 import { readMetaState } from '../../meta/index.js';
-import type {
-  ControlFailure,
-  ControlMethod,
-  ControlMethods,
-  Instance,
-  NodePorts,
-} from '../../ports/index.js';
+import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
 import { isLabels } from '../../settings/index.js';
 import type { ClusterNode } from '../cluster-node.js';
 import {
@@ -24,7 +18,6 @@ import {
 } from '../../membership/index.js';
 
 export interface ControlledNode {
-  readonly ports: Pick<NodePorts, 'clock' | 'timers'>;
   readonly self: Instance | null;
   readonly uninitializedNode: UninitializedNode | null;
   readonly clusterNode: ClusterNode | null;
@@ -65,18 +58,22 @@ const META_LEADER_CALLS: readonly ControlMethod[] = [
   'storeFunctions',
 ];
 
-/** The calls that wait for an election of the meta group, as clients' requests wait for a shard's. */
-const OPERATOR_CALLS: readonly ControlMethod[] = ['config', 'upgrade', 'manage', 'place'];
-/** The failures during an election that guarantee that nothing has changed. */
-const ELECTION_FAILURES: readonly string[] = ['SHARD_LEADER_UNKNOWN', 'NOT_LEADER', 'UNAVAILABLE'];
-const ELECTION_RETRY_MS = 50;
-const ELECTION_WAIT_MS = 3000;
+/** The administrators' calls that need the meta group's leader. */
+const COORDINATOR_CALLS: readonly ControlMethod[] = [
+  'cluster',
+  'manage',
+  'config',
+  'upgrade',
+  'place',
+  'users',
+];
 
 export function handleControlCall<M extends ControlMethod>(
   node: ControlledNode,
   method: M,
   request: Request<M>,
   reply: Replied<M>,
+  timeoutMs?: number,
 ): void {
   const caller = 'from' in request ? request.from : 'initiator' in request ? request.initiator : null;
   if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
@@ -93,26 +90,17 @@ export function handleControlCall<M extends ControlMethod>(
     leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
   if (isMisrouted) return reply(noLeaderOf(META_GROUP), null);
   const call = (done: Replied<M>): void => (clusterNode.handlers as CallHandlers)[method](request, done);
-  if (OPERATOR_CALLS.includes(method) && !isForwarded(request))
-    callAcrossElection(clusterNode, node.ports, call, reply);
-  else call(reply);
+  const group = groupToWaitFor(method, request);
+  if (group === null) call(reply);
+  else clusterNode.elections.run(group, call, reply, timeoutMs);
 }
 
-/** Retries a call while the meta group may be in a normal election. If it has long had no leader, the call fails at once. */
-function callAcrossElection<M extends ControlMethod>(
-  node: ClusterNode,
-  { clock, timers }: ControlledNode['ports'],
-  call: (done: Replied<M>) => void,
-  reply: Replied<M>,
-): void {
-  const untilMs = clock.monoMs() + ELECTION_WAIT_MS;
-  const done: Replied<M> = (failure, response) => {
-    const mayPass =
-      ELECTION_FAILURES.includes(failure?.code ?? '') && !node.served.unserved().includes(META_GROUP);
-    if (!mayPass || clock.monoMs() >= untilMs) return reply(failure, response);
-    timers.after(ELECTION_RETRY_MS, () => (node.isStopped ? reply(failure, null) : call(done)));
-  };
-  call(done);
+/** The group whose election a call waits for, or null. Only the node that a client called waits. */
+function groupToWaitFor(method: ControlMethod, request: object): GroupId | null {
+  if (isForwarded(request)) return null;
+  if (method === 'transfer') return (request as Request<'transfer'>).group;
+  if (method === 'cluster' && (request as Request<'cluster'>).noWait === true) return null;
+  return COORDINATOR_CALLS.includes(method) ? META_GROUP : null;
 }
 
 function hello(node: ControlledNode, request: Request<'hello'>, reply: Replied<'hello'>): void {

@@ -164,7 +164,11 @@ export class ClusterCalls {
 }
 
 async function describe(admin: AdminClient): Promise<ClusterResponse> {
-  const cluster = await admin.call('cluster', { forwarded: false }, Math.min(admin.timeoutMs, CALL_MS_MAX));
+  const cluster = await admin.call(
+    'cluster',
+    { forwarded: false, noWait: true },
+    Math.min(admin.timeoutMs, CALL_MS_MAX),
+  );
   admin.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
   return cluster;
 }

@@ -54,7 +54,7 @@ export async function collectFacts(sources: FactSources): Promise<Facts> {
     );
     throw new QuorateError('NOT_INITIALIZED', `the node hasn't joined a cluster yet${problems.join('')}`);
   }
-  const cluster = await orNull(sources.call('cluster', { forwarded: false }));
+  const cluster = await orNull(sources.call('cluster', { forwarded: false, noWait: true }));
   const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));
   const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
   const [nodes, advised, transactions] = await Promise.all([

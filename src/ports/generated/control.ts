@@ -2932,19 +2932,23 @@ export const CAN_STOP_RESPONSE: pb.JsonMessageType<CanStopResponse> = /* @__PURE
 export interface GetClusterRequest {
   /** Set by a node that forwards the request, to prevent further forwarding. Clients leave it unset. */
   readonly forwarded: boolean;
+  /** Fail at once if the cluster has no coordinator, instead of waiting for an election. */
+  readonly noWait?: boolean | undefined;
 }
 export const GET_CLUSTER_REQUEST: pb.JsonMessageType<GetClusterRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): GetClusterRequest => ({ forwarded: false }),
+  create: (): GetClusterRequest => ({ forwarded: false, noWait: undefined }),
   readField(m: pb.Draft<GetClusterRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.forwarded = r.expect(tag, 0).bool(); return;
+      case 2: m.noWait = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<GetClusterRequest>) {
     pb.writeBool(w, 1, m.forwarded);
+    pb.writeBool(w, 2, m.noWait);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { forwarded: pb.SCALAR_SCHEMAS.bool, noWait: pb.SCALAR_SCHEMAS.bool }, [], ['noWait']),
 });
 
 export interface ClusterResponse {

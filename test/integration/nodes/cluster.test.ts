@@ -10,10 +10,12 @@ import {
   Sandbox,
   statusOf,
   until,
+  type Finished,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 import { pace } from '../../support/real-time.mjs';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const SHARDS = 8;
 /** With this many keys, every shard almost certainly gets one. */
@@ -170,6 +172,28 @@ describe('three processes', () => {
       await allReady();
       for (const writer of writers) await expectAll(victim, writer.acknowledged);
     }
+  });
+
+  it("E344 run an administrator's commands while the coordinator's successor is being elected", async () => {
+    const quorate = (node: ServerNode, line: string): Promise<Finished> =>
+      runInProcess(...line.split(' '), '--endpoint', node.grpc, '--timeout', '60s', '--json');
+    let coordinator: number | undefined;
+    await until(async () => {
+      ({ coordinator } = JSON.parse((await quorate(nodes[0] as ServerNode, 'status')).out) as {
+        coordinator?: number;
+      });
+      return coordinator !== undefined;
+    }, 'the coordinator is known');
+    const ids = await Promise.all(nodes.map(async ({ grpc }) => (await statusOf(grpc))?.nodeId));
+    const victim = nodes[ids.indexOf(coordinator)] as ServerNode;
+    const asked = nodes.find((node) => node !== victim) as ServerNode;
+    await victim.kill();
+    // Only reads, because a change that is sent just before a connection breaks has an unknown outcome.
+    const lines = ['node list', 'config list', 'upgrade status', 'user list'];
+    const ran = await Promise.all(lines.map((line) => quorate(asked, line)));
+    expect(ran).toMatchObject(lines.map(() => ({ code: 0 })));
+    victim.start();
+    await allReady();
   });
 
   it('E60 have everything acknowledged after all were killed at once', async () => {

@@ -159,16 +159,7 @@ it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an err
     if (reply === null) throw new Error(admin.lastFailure);
     return reply;
   };
-  /** Repeats a call that had no effect because the meta group was electing a leader. Any other error fails the test. */
-  const askCoordinator = async <T>(ask: () => Promise<T | null>): Promise<T> => {
-    let reply: T | null = null;
-    await until(
-      async () => (reply = await ask()) !== null || !admin.lastFailure.includes('has no coordinator'),
-      'there is a coordinator',
-    );
-    return replied<T>(reply);
-  };
-  const look = (): Promise<ClusterResponse> => askCoordinator(() => admin.fetchStatus());
+  const look = async (): Promise<ClusterResponse> => replied(await admin.fetchStatus());
   const errors: unknown[] = [];
   const clients = await connectClients(nodes, errors);
   const sleeper = new Redis(nodes[0]?.ports.resp ?? 0, '127.0.0.1');
@@ -186,8 +177,8 @@ it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an err
   const finished = Promise.all(load.map((client) => client.catch((error: unknown) => errors.push(error))));
   /** Each client finishes a round after each change. */
   const change = async (request: AdminRequest): Promise<void> => {
-    const { plan } = await askCoordinator(() =>
-      admin.ask('manage', { ...request, dryRun: false, forwarded: false }, 60_000),
+    const { plan } = replied(
+      await admin.ask('manage', { ...request, dryRun: false, forwarded: false }, 60_000),
     );
     const ended = await followPlan(admin, plan?.id ?? 0);
     expect(ended?.state, JSON.stringify(ended)).toBe('done');
@@ -222,9 +213,7 @@ it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an err
       await change({ action: 'merge', group, source: merged[i] ?? 0, force: false });
     left = kept;
   }
-  await askCoordinator(() =>
-    admin.ask('config', { action: 'set', name: 'shards.retireAfterMs', value: '1000' }),
-  );
+  replied(await admin.ask('config', { action: 'set', name: 'shards.retireAfterMs', value: '1000' }));
   await until(async () => (await look()).shards.length === 2, 'the merged shards are retired');
   isOver = true;
   await finished;

@@ -38,15 +38,10 @@ function at(index: number): ServerNode {
   return nodes[index] as ServerNode;
 }
 
-/** Waits for a coordinator, because draining a node may replace it. */
 async function rows(): Promise<NodeRow[]> {
   const endpoints = nodes.map(({ grpc }) => grpc).join(',');
-  let out = '';
-  await until(async () => {
-    const listed = await sandbox.run('node', 'list', '--json', '--endpoint', endpoints);
-    out = listed.out;
-    return listed.code === 0;
-  }, 'the coordinator lists the nodes');
+  const { code, out, err } = await sandbox.run('node', 'list', '--json', '--endpoint', endpoints);
+  expect(code, err).toBe(0);
   return (JSON.parse(out) as { nodes: NodeRow[] }).nodes;
 }
 

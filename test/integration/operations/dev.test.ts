@@ -92,10 +92,10 @@ describe('quorate dev', () => {
       'the restart line is printed',
     );
     for (const node of others) expect(isAlive(node.pid)).toBe(true);
-    // The dead node was probably the coordinator, so the others have to elect one first.
-    await expect
-      .poll(() => sandbox.run('status'))
-      .toMatchObject({ code: 0, out: expect.stringContaining(': 3 nodes, 4 shards, ') });
+    // The dead node was probably the coordinator. `node list` waits for its successor, but `status` wouldn't.
+    expect(await sandbox.run('node', 'list')).toMatchObject({ code: 0 });
+    const status = await sandbox.run('status');
+    expect([status.code, status.out]).toEqual([0, expect.stringContaining(': 3 nodes, 4 shards, ')]);
 
     await dev.kill('SIGKILL');
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');

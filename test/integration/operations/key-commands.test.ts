@@ -329,12 +329,7 @@ describe('explain', () => {
     await cache.delete('last');
     await cluster.stop(3);
     await cluster.ready();
-    // If node 3 was the coordinator, there are more notes until its successor has taken over.
-    await expect
-      .poll(() => explained('last'))
-      .toMatchObject({
-        gone: { cause: 'deleted' },
-        notes: [expect.stringContaining("node 3's recent deletes")],
-      });
+    const { gone, notes } = await explained('last');
+    expect([gone?.cause, notes]).toEqual(['deleted', [expect.stringContaining("node 3's recent deletes")]]);
   });
 });

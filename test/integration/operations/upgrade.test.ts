@@ -77,10 +77,10 @@ interface UpgradeStatus {
   readonly shardsBehind: readonly unknown[];
 }
 
-/** Returns null while there is no coordinator. */
-async function upgradeStatus(): Promise<UpgradeStatus | null> {
-  const { code, out } = await upgrade('status', '--json');
-  return code === 0 ? (JSON.parse(out) as UpgradeStatus) : null;
+async function upgradeStatus(): Promise<UpgradeStatus> {
+  const { code, out, err } = await upgrade('status', '--json');
+  expect(code, err).toBe(0);
+  return JSON.parse(out) as UpgradeStatus;
 }
 
 async function restartWith(node: ServerNode, program: string): Promise<void> {
@@ -93,7 +93,7 @@ async function restartWith(node: ServerNode, program: string): Promise<void> {
   // A node reports its versions to the coordinator in the background, possibly after it is ready.
   const version = program === newer ? NEXT_VERSION : CURRENT;
   const isRegistered = async (): Promise<boolean> =>
-    (await upgradeStatus())?.nodes.find(({ address }) => address === node.grpc)?.max === version;
+    (await upgradeStatus()).nodes.find(({ address }) => address === node.grpc)?.max === version;
   await until(isRegistered, `the coordinator knows the build of node ${node.number}`, READY_MS_MAX);
 }
 
@@ -149,7 +149,7 @@ it(
       0,
       `version ${NEXT_VERSION} is active; older builds are now rejected\n`,
     ]);
-    const isRaised = async (): Promise<boolean> => (await upgradeStatus())?.shardsBehind.length === 0;
+    const isRaised = async (): Promise<boolean> => (await upgradeStatus()).shardsBehind.length === 0;
     await until(isRaised, 'every shard has the next version', READY_MS_MAX);
     await goOn();
     isOver = true;

@@ -14,7 +14,12 @@ function coordinators(world: PlainWorld): Set<number> {
   for (const machine of world.cluster.machines) {
     if (machine.life === null) continue;
     let reply: ClusterResponse | null = null;
-    world.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (reply = response));
+    world.cluster.call(
+      machine,
+      'cluster',
+      { forwarded: false, noWait: true },
+      (_, response) => (reply = response),
+    );
     world.run(50);
     reported.add((reply as ClusterResponse | null)?.coordinator ?? 0);
   }

@@ -19,24 +19,3 @@ test('two nodes that each consider the other the meta group leader do not forwar
   expect(ask(false)).toBe('answered');
   expect(ask(true)).toMatchObject({ code: 'SHARD_LEADER_UNKNOWN' });
 });
-
-test("E344 an operator's call waits for an election of the meta group, but not for a lost majority", () => {
-  const world = new PlainWorld(2, 3);
-  world.run(1000);
-  const { cluster } = world;
-  const leader = world.leaderOf(0);
-  const [asked, third] = cluster.machines.filter((machine) => machine !== leader);
-  if (asked === undefined || third === undefined) throw new Error('no other nodes');
-  const ask = (withinMs: number): string | undefined => {
-    let reply: string | undefined;
-    const request = { action: 'set', name: 'rule:jobs*', value: 'redeliver=true' } as const;
-    cluster.call(asked, 'config', request, (failure) => (reply = failure?.code ?? 'done'));
-    world.stepUntil('answered', withinMs, () => reply !== undefined);
-    return reply;
-  };
-  cluster.crash(leader, 'kill');
-  expect(ask(3000)).toBe('done');
-  cluster.crash(third, 'kill');
-  world.run(10_000);
-  expect(ask(100)).toBe('SHARD_LEADER_UNKNOWN');
-});

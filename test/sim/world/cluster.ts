@@ -415,10 +415,10 @@ export class SimCluster {
     });
   }
 
-  /** Requests a leadership transfer through the control call, and ignores the outcome. */
+  /** Requests a leadership transfer through the control call, and ignores the outcome. It waits for no election. */
   transfer(machine: Machine, group: GroupId, node: NodeId): void {
     const request = { group, node, forwarded: false };
-    this.control.call(machine.settings.grpc, 'transfer', request, 10_000, () => undefined);
+    this.control.call(machine.settings.grpc, 'transfer', request, 100, () => undefined);
   }
 
   /** Runs `quorate shard verify` through one node, as an operator would. */

@@ -30,10 +30,10 @@ export class ControlListener implements SimListener {
 
   /** Each call has a connection of its own. */
   controlFor(authorization: string): ControlHandler {
-    return (method, request, reply) => {
+    return (method, request, reply, timeoutMs) => {
       const caller = new FakeCaller('sim:1');
       this.handlers.logIn(caller, authorization, ({ control }) => {
-        control(method, request, reply);
+        control(method, request, reply, timeoutMs);
         caller.close();
       });
     };
@@ -95,6 +95,7 @@ export class SimControl implements RpcServer, ControlClient {
   ): void {
     const { loop, counters } = this.wire;
     const body = deepCopy(request);
+    const untilMs = loop.now() + deadlineMs;
     let replied = false;
     counters.controlCalls++;
     const finish = (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null): void => {
@@ -116,11 +117,12 @@ export class SimControl implements RpcServer, ControlClient {
       }
       const serve = (): void => {
         loop.note(`control ${this.owner}>${listener.owner} ${method}`);
-        listener.controlFor(this.authorization)(method, body, (failure, response) => {
+        const reply: typeof done = (failure, response) => {
           const copy = deepCopy(response);
           if (this.draw(address)) return;
           loop.schedule(this.owner, this.delay(), () => finish(failure, copy));
-        });
+        };
+        listener.controlFor(this.authorization)(method, body, reply, untilMs - loop.now());
       };
       if (method === 'order') this.wire.repeats?.push(this.repeatOf(address, method, body));
       if (loop.isPaused(listener.owner)) loop.hold(listener.owner, serve);

@@ -126,7 +126,12 @@ export class PlainWorld {
     let view: ClusterResponse | null = null;
     const machine = this.cluster.machines.find(({ life }) => life !== null);
     if (machine === undefined) return null;
-    this.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (view = response));
+    this.cluster.call(
+      machine,
+      'cluster',
+      { forwarded: false, noWait: true },
+      (_, response) => (view = response),
+    );
     this.run(20);
     return view;
   }

@@ -140,7 +140,8 @@ function adminReader(call: RouteCall, admin: readonly AdminRoute[], name: string
   if (route?.query === undefined)
     throw invalidArgument(`follow: expected load, doctor, or a GET route under ${ADMIN_PATH}`);
   const fields = readQuery(route.query, query);
-  return () => route.run(call, fields);
+  // A stream reports a missing coordinator at once, and its next round finds the new one.
+  return () => route.run(call, path === 'cluster' ? { ...fields, noWait: true } : fields);
 }
 
 /**

@@ -741,6 +741,14 @@ describe('control over gRPC', () => {
     await new Promise((resolve) => other.close(resolve));
   });
 
+  it("tells the handler how much time is left until the caller's deadline", async () => {
+    const address = await listen((_method, _request, reply, timeoutMs) =>
+      reply({ code: 'REJECTED', message: String(timeoutMs) }, null),
+    );
+    const { failure } = await call(address, 'status', {}, 3_600_000);
+    expect(Math.round(Number(failure?.message) / 3_600_000)).toBe(1);
+  });
+
   it('closes although a call is in flight', async () => {
     let hasArrived = false;
     const address = await listen(() => void (hasArrived = true));

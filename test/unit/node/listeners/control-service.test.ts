@@ -15,7 +15,6 @@ function service(context: Partial<ControlledNode>): {
   ask: <M extends ControlMethod>(method: M, request: ControlMethods[M]['request']) => unknown;
 } {
   const full: ControlledNode = {
-    ports: {} as ControlledNode['ports'],
     self: makeInstance(1),
     uninitializedNode: null,
     clusterNode: null,

@@ -125,10 +125,14 @@ function makeChanges(
     return;
   }
   const [name, change] = first;
-  change((problem) => {
+  change((problem, reason) => {
     if (problem === '') return makeChanges(others, reply);
     reply((w) => {
-      writeError(w, failedText(name, problem));
+      const isUnknown = reason === 'OUTCOME_UNKNOWN';
+      writeError(
+        w,
+        isUnknown ? `OUTCOMEUNKNOWN '${name}' may have been set: ${problem}` : failedText(name, problem),
+      );
       return Outcome.error;
     });
   });

@@ -136,7 +136,7 @@ const REQUIREPASS: Parameter = {
     const rules = text === '' ? ['nopass'] : ['resetpass', `#${digest}`];
     return (done) =>
       node.changeUsers({ action: 'setUser', name: DEFAULT_USER, rules }, (error) =>
-        done(error?.message ?? ''),
+        done(error?.message ?? '', error?.code),
       );
   },
 };
