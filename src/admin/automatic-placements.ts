@@ -53,7 +53,7 @@ const REQUEST_MS = 2000;
 /** How often waiting links are looked at. Those that arrive in between share one slot migration. */
 const STEP_MS = 20;
 /** More links are ignored until they are requested again. */
-const OWNER_WANTED_MAX = 64;
+const OWNER_WANTED_MAX = 128;
 /** A link is still placed this long after its last request, so that the client's next attempt succeeds. */
 const WANTED_MS = 600_000;
 /** An automatic split is stopped once a link has waited this long for it. */
@@ -63,11 +63,11 @@ const YIELDING_BYTES_MAX = 2.5 * 1024 ** 3;
 /** A placement that failed isn't tried again for this long, because each try reads all keys. */
 const FAILURE_KEPT_MS = 60_000;
 /**
- * A user who may not write all keys gets this many tries at once, and one more per interval. Each try reads all keys and
- * holds up splits, and the quota alone doesn't limit them, because a wider placement frees entries.
+ * A user who may not write all keys can cause this many moves an hour. Each one restarts all users' scans and holds up
+ * splits, and the cap on placements doesn't limit them, because a wider placement frees entries.
  */
-const TRIES_MAX = 48;
-const TRY_INTERVAL_MS = 300_000;
+export const USER_MOVES_MAX = 64;
+const HOUR_MS = 3_600_000;
 /** The cause may be temporary, so requests keep waiting instead of being refused. */
 const ABORTED = 'the plan that moved them was aborted';
 const CLEAN_UP_MS = 600_000;
@@ -94,8 +94,9 @@ export class AutomaticPlacements implements KeyPlacer {
   private readonly wanted = new Map<string, { readonly link: LinkedKeys; readonly sinceMs: MonoMs }>();
   /** By `describePlaced`. */
   private readonly failures = new Map<string, { readonly why: string; readonly atMs: MonoMs }>();
-  /** When each owner will have all of its tries again. */
-  private readonly restedAtMs = new Map<number, MonoMs>();
+  /** By owner, in the current hour. */
+  private readonly moves = new Map<number, number>();
+  private hour = 0;
   /** The plan that this node has started, and the placements that it adds or moves. */
   private running: { readonly plan: number; readonly changed: readonly KeyPlacement[] } | null = null;
   private isBusy = false;
@@ -160,8 +161,8 @@ export class AutomaticPlacements implements KeyPlacer {
   private withLink(table: KeyPlacements, link: LinkedKeys): KeyPlacements | string {
     const next = withLink(table, link, this.deps.clock.wallMs());
     if (typeof next === 'string' || next === table) return next;
-    const restMs = (this.restedAtMs.get(link.owner) ?? -Infinity) - this.deps.clock.monoMs();
-    if (restMs > (TRIES_MAX - 1) * TRY_INTERVAL_MS) return 'the user has needed too many placements recently';
+    if ((this.moves.get(link.owner) ?? 0) >= USER_MOVES_MAX)
+      return 'the user has needed too many placements this hour';
     const failures = changesOf(table, next).map((each) => this.failures.get(describePlaced(each)));
     return failures.find((each) => each !== undefined)?.why ?? next;
   }
@@ -187,7 +188,9 @@ export class AutomaticPlacements implements KeyPlacer {
     if (state === null || !clusterSettingsOf(state).placesAutomatically) return wanted.clear();
     if (this.isBusy) return;
     for (const [keys, { atMs }] of failures) if (nowMs - atMs >= FAILURE_KEPT_MS) failures.delete(keys);
-    for (const [owner, atMs] of this.restedAtMs) if (atMs <= nowMs) this.restedAtMs.delete(owner);
+    const hour = Math.floor(this.deps.clock.wallMs() / HOUR_MS);
+    if (hour !== this.hour) this.moves.clear();
+    this.hour = hour;
     if (running !== null) {
       const plan = state.plans.find(({ id }) => id === running.plan);
       if (plan !== undefined && !isPlanFinished(plan)) return;
@@ -218,7 +221,7 @@ export class AutomaticPlacements implements KeyPlacer {
   }
 
   private placeWanted(state: MetaState): void {
-    const { gateway, placements, bytesOf, memory, clock } = this.deps;
+    const { gateway, placements, bytesOf, memory } = this.deps;
     const current = placementsOf(state);
     let table = current;
     for (const [id, { link }] of this.wanted) {
@@ -230,8 +233,7 @@ export class AutomaticPlacements implements KeyPlacer {
     const owners = new Set([...this.wanted.values()].map(({ link }) => link.owner));
     owners.delete(0);
     const onCounts = (counts: readonly ShardCount[]): void => {
-      for (const owner of owners)
-        this.restedAtMs.set(owner, (this.restedAtMs.get(owner) ?? clock.monoMs()) + TRY_INTERVAL_MS);
+      for (const owner of owners) this.moves.set(owner, (this.moves.get(owner) ?? 0) + 1);
       const next = chooseHomes(table, counts, bytesOf, (shard, bytes) =>
         memory.fitsPlacement(shard, bytes, EVICTED_RATIO_MAX),
       );

@@ -122,12 +122,6 @@ export function linkIdOf(link: LinkedKeys): string {
   return [link.owner, link.databases, ...FLAGS.map((name) => link[name]), ...parts].join('\n');
 }
 
-/** The shorter prefixes that end in a colon and cover these keys, from short to long. */
-export function widerPrefixesOf({ prefix, isExact }: PlacedKeys): string[] {
-  const text = isExact === true ? prefix : prefix.slice(0, -1);
-  return [...text.matchAll(/:/g)].map(({ index }) => text.slice(0, index + 1));
-}
-
 export function ownsKeys({ ownedPrefixes }: LinkOwner, { prefix }: PlacedKeys): boolean {
   return ownedPrefixes.some((owned) => prefix.startsWith(owned));
 }

@@ -135,7 +135,7 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   [KvError.tooLargeAcrossShards]: {
     reason: 'TOO_LARGE',
     message:
-      'CROSSSLOT the keys are too many or too large for a cross-shard transaction; nothing was applied',
+      'CROSSSLOT the keys are too many or too large for a cross-shard transaction; nothing was applied. See: quorate place --help',
   },
   [KvError.transactionsFull]: {
     reason: 'OVERLOADED',

@@ -19,7 +19,6 @@ import {
   ownsKeys,
   SLOT_COUNT,
   slotCountOf,
-  widerPrefixesOf,
   type GroupId,
   type KeyPlacement,
   type LinkedKeys,
@@ -30,107 +29,72 @@ import {
 
 /** The note of an automatic split that was stopped for a placement. */
 export const YIELDED_TO_PLACEMENT = 'a request was waiting for its keys to be placed';
-/** How many of the entries that other users have left a user may take: one who may write all keys, and any other. */
-const TRUSTED_SHARE = 1 / 2;
-const SHARE = 1 / 8;
-/** More placements under one prefix are replaced by that prefix. Those that differ by a number count several times. */
-const SIBLINGS_MAX = 32;
-const NUMBER_WEIGHT = 8;
-/** Scripts that need more keys without a prefix get their whole database. */
-const SINGLE_KEYS_MAX = 4;
-/** A last segment that looks like a random ID. The next request would have another one, and it may be a secret. */
-const RANDOM_ID = /(?<=:)(?=[^:]*\d)[^:]{20,}[:}]$/;
-/** What names such as `job17` or `queue_mail:` may share although they have no common segment. */
-const STEM = /^(?![\da-f-]{8})[^\d:]+?([_./-]|(?=\d))/i;
+/** The cap that the users who may write all keys share, and the cap of any other user. Databases don't count. */
+export const SHARED_PLACEMENTS_MAX = 64;
+export const USER_PLACEMENTS_MAX = 16;
 /** A group with less data goes to the shard with the fewest placements, wherever its keys are now. */
 const SIGNIFICANT_BYTES_MIN = 1024 ** 2;
 /** No placement fills a shard beyond this size, at which it slows down writes. */
 const HOME_BYTES_MAX = 3 * 1024 ** 3;
-/** A placement that was made for size may make room for another such placement after this time. */
-const REPLACEABLE_AFTER_MS = 600_000;
-const TOO_MANY = 'the user has too many automatic placements';
+const TOO_MANY = 'there are too many automatic placements';
 
 /** Returns a table in which the linked keys are in one slot, or the reason why there is none. */
 export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number): KeyPlacements | string {
   if (areTogether(link, table)) return table;
-  const isOwn = ({ automatic }: KeyPlacement): boolean => automatic?.owner === link.owner;
-  const others = table.list.filter((each) => each.automatic !== undefined && !isOwn(each));
-  const share = Math.ceil(
-    (AUTOMATIC_PLACEMENTS_MAX - others.length) * (link.owner === 0 ? TRUSTED_SHARE : SHARE),
+  let next: KeyPlacements | string | undefined = withParts(table, link, nowMs);
+  while (next instanceof KeyPlacements && isOverCap(next, link))
+    next = withoutOldestForSize(next, link) ?? withCommonPrefix(next, link, nowMs);
+  if (next !== undefined) return next;
+  if (link.isForSize) return TOO_MANY;
+  const all = withParts(table, { ...link, parts: [ALL_KEYS, ...link.parts] }, nowMs);
+  return typeof all === 'string' || !isOverCap(all, link) ? all : TOO_MANY;
+}
+
+function withParts(table: KeyPlacements, link: LinkedKeys, nowMs: number): KeyPlacements | string {
+  const keys = keysToPlace(link, table);
+  const needsFirstSlot = link.needsFirstSlot && keys.some(({ database }) => database === undefined);
+  return join(table, keys, { ...link, needsFirstSlot }, nowMs);
+}
+
+/** The placements that count toward the cap of the link's user. */
+function ownPlacements({ list }: KeyPlacements, { owner }: LinkedKeys): KeyPlacement[] {
+  return list.filter(({ automatic, database }) => automatic?.owner === owner && database === undefined);
+}
+
+function isOverCap(table: KeyPlacements, link: LinkedKeys): boolean {
+  return (
+    ownPlacements(table, link).length > (link.owner === 0 ? SHARED_PLACEMENTS_MAX : USER_PLACEMENTS_MAX) ||
+    table.list.filter(({ automatic }) => automatic !== undefined).length > AUTOMATIC_PLACEMENTS_MAX
   );
-  const quota = Math.max(share, table.list.filter(isOwn).length);
+}
 
-  const withKeysOf = (wider: LinkedKeys): KeyPlacements | string => {
-    const keys = keysToPlace(wider, table);
-    const needsFirstSlot = link.needsFirstSlot && keys.some(({ database }) => database === undefined);
-    return join(table, keys, { ...link, needsFirstSlot }, nowMs);
-  };
-  // Keys that start with an ID have no common prefix. There are few databases, so they may exceed the quota.
-  const withAllKeys = (): KeyPlacements | string => {
-    const all = link.isForSize ? TOO_MANY : withKeysOf({ ...link, parts: [ALL_KEYS, ...link.parts] });
-    const most = link.owner === 0 ? AUTOMATIC_PLACEMENTS_MAX - others.length : quota;
-    return typeof all !== 'string' && all.list.filter(isOwn).length <= most ? all : TOO_MANY;
-  };
-  const mayPlace = (prefix: string): boolean =>
-    ownsKeys(link, { prefix }) &&
-    !overlapsSdkKeys({ prefix }) &&
-    table.list.every((each) => isOwn(each) || !coversKeys({ prefix }, each));
-  let next = withKeysOf(generalized(link, table.list.filter(isOwn), mayPlace));
-  while (typeof next !== 'string') {
-    const own = next.list.filter(isOwn);
-    const isOverQuota = own.length > quota;
-    const smaller: KeyPlacements | undefined =
-      (isOverQuota ? withoutOldest(next, own, link, nowMs) : undefined) ??
-      withWiderPrefix(next, widerPrefixes(own, isOverQuota), link, nowMs) ??
-      (isOverQuota && !link.isForSize
-        ? withWiderPrefix(next, commonStems(own).filter(mayPlace), link, nowMs)
-        : undefined);
-    if (smaller === undefined) return isOverQuota ? withAllKeys() : next;
-    next = smaller;
+/** Removes the oldest placement that was made for size. Such keys are often temporary, and are renamed once. */
+function withoutOldestForSize(table: KeyPlacements, link: LinkedKeys): KeyPlacements | undefined {
+  const oldest = ownPlacements(table, link)
+    .filter(({ automatic }) => automatic?.isForSize === true)
+    .sort((a, b) => (a.automatic?.sinceMs ?? 0) - (b.automatic?.sinceMs ?? 0))
+    .find((each) => areTogether(link, table.without(each)));
+  return oldest && table.without(oldest);
+}
+
+/** Replaces several of the user's placements with the longest prefix that they share and that the user may place. */
+function withCommonPrefix(table: KeyPlacements, link: LinkedKeys, nowMs: number): KeyPlacements | undefined {
+  const prefixes = ownPlacements(table, link).flatMap(widerPrefixesOf).sort(byLength);
+  for (const prefix of new Set(prefixes.filter((each, at) => each === prefixes[at + 1]))) {
+    const next = join(table, [{ prefix }], { ...link, isForSize: false, needsFirstSlot: false }, nowMs);
+    if (typeof next !== 'string' && next.list.length < table.list.length) return next;
   }
-  return next;
+  return undefined;
 }
 
-/** Widens a script's link if later runs are unlikely to stay inside it. */
-function generalized(
-  link: LinkedKeys,
-  own: readonly KeyPlacement[],
-  mayPlace: (stem: string) => boolean,
-): LinkedKeys {
-  if (link.isForSize) return link;
-  const singles = link.parts.filter((part) => isSingle(part) && !own.some((each) => coversKeys(each, part)));
-  const placed = own.filter((each) => isSingle(each) && each.automatic?.isForSize === false);
-  if (
-    singles.length > 0 &&
-    singles.length + placed.length > SINGLE_KEYS_MAX &&
-    singles.every((part) => ownsKeys(link, part))
-  ) {
-    const all = [...singles, ...placed];
-    const stems = commonStems(all).filter(mayPlace);
-    const stemOf = ({ prefix }: PlacedKeys): string | undefined =>
-      stems.find((stem) => prefix.startsWith(stem));
-    const isScattered = new Set(all.map((each) => stemOf(each) ?? each)).size > SINGLE_KEYS_MAX;
-    const wider = isScattered ? [''] : singles.flatMap((each) => stemOf(each) ?? []);
-    link = { ...link, parts: [...wider.map((prefix) => ({ prefix, isExact: false })), ...link.parts] };
-  }
-  const parts = link.parts.map((part) => {
-    const wider = { ...part, prefix: part.prefix.replace(RANDOM_ID, '') };
-    return ownsKeys(link, wider) ? wider : part;
-  });
-  return { ...link, parts };
+function byLength(a: string, b: string): number {
+  return b.length - a.length || (a < b ? -1 : 1);
 }
 
-/** The stems that several of the keys have, the most frequent first. */
-function commonStems(all: readonly PlacedKeys[]): string[] {
-  const counts = new Map<string, number>();
-  for (const stem of all.flatMap(({ prefix }) => STEM.exec(prefix)?.[0] ?? []))
-    counts.set(stem, (counts.get(stem) ?? 0) + 1);
-  return [...counts].sort((a, b) => b[1] - a[1]).flatMap(([stem, count]) => (count > 1 ? stem : []));
-}
-
-/** Whether the keys are one key, or have a prefix that is only an ID, such as `17:` or the start of a UUID. */
-function isSingle({ prefix, isExact }: PlacedKeys): boolean {
-  return isExact === true || /^(\d+|[\da-f-]{8,})[:_./-]$/i.test(prefix);
+/** The shorter prefixes that end in a colon and cover these keys. */
+function widerPrefixesOf({ prefix, isExact }: PlacedKeys): string[] {
+  const text = isExact === true ? prefix : prefix.slice(0, -1);
+  return [...text.matchAll(/:/g)].map(({ index }) => text.slice(0, index + 1));
 }
 
 /** Puts the keys, and the groups that they overlap, into one slot. */
@@ -168,56 +132,6 @@ function join(
       .map((each) => (slots.has(each.slot) ? { ...each, slot } : each)),
     ...added.map((keys) => ({ ...keys, slot, isQueue: false, automatic })),
   ]);
-}
-
-/** Removes the oldest placement that was made for size. Such keys are often temporary, and are renamed once. */
-function withoutOldest(
-  table: KeyPlacements,
-  own: readonly KeyPlacement[],
-  link: LinkedKeys,
-  nowMs: number,
-): KeyPlacements | undefined {
-  const ageMsOf = ({ automatic }: KeyPlacement): number =>
-    automatic?.isForSize === true ? nowMs - automatic.sinceMs : -Infinity;
-  const oldest = own
-    .filter((each) => ageMsOf(each) >= (link.isForSize ? REPLACEABLE_AFTER_MS : 0))
-    .sort((a, b) => ageMsOf(b) - ageMsOf(a))
-    .find((each) => areTogether(link, table.without(each)));
-  return oldest && table.without(oldest);
-}
-
-/** The prefixes that should replace several placements, the narrowest first. */
-function widerPrefixes(own: readonly KeyPlacement[], isOverQuota: boolean): string[] {
-  const families = new Map<string, number>();
-  for (const each of own) {
-    for (const prefix of widerPrefixesOf(each)) {
-      const isNumber = /^\{?\d+[:}]/.test(each.prefix.slice(prefix.length));
-      const weight = isOverQuota
-        ? SIBLINGS_MAX
-        : each.automatic?.isForSize === true
-          ? 0
-          : isNumber
-            ? NUMBER_WEIGHT
-            : 1;
-      families.set(prefix, (families.get(prefix) ?? 0) + weight);
-    }
-  }
-  return [...families]
-    .flatMap(([prefix, weight]) => (weight > SIBLINGS_MAX ? prefix : []))
-    .sort((a, b) => b.length - a.length);
-}
-
-function withWiderPrefix(
-  table: KeyPlacements,
-  prefixes: readonly string[],
-  link: LinkedKeys,
-  nowMs: number,
-): KeyPlacements | undefined {
-  for (const prefix of prefixes) {
-    const next = join(table, [{ prefix }], { ...link, needsFirstSlot: false }, nowMs);
-    if (typeof next !== 'string' && next.list.length < table.list.length) return next;
-  }
-  return undefined;
 }
 
 /** The keys of one shard that a new table assigns to slots which the shard doesn't have, by slot. */

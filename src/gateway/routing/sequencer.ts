@@ -422,13 +422,8 @@ export class Sequencer {
   private finalResultOf(queue: ClientQueue, held: HeldRequest, result: Uint8Array): Uint8Array | null {
     const { table, placements, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
-    if (pendingIndex < 0) return result;
-    const { linkOwner } = table.clientOf(pendingIndex);
-    if (result[0] !== Tag.error) {
-      placements.onTransaction(held, linkOwner);
-      return result;
-    }
-    const need = needOfTransaction(held, result, linkOwner);
+    if (pendingIndex < 0 || result[0] !== Tag.error) return result;
+    const need = needOfTransaction(held, result, table.clientOf(pendingIndex).linkOwner);
     if (need instanceof Uint8Array) return need;
     if (!placements.mayWait(need.link)) return placements.errorOf(need);
     if (need.text !== undefined) trials.onKeysApart(held.request);
@@ -440,9 +435,6 @@ export class Sequencer {
     const first = this.finalResultOf(queue, batch[0] as HeldRequest, results[0] as Uint8Array);
     if (first === null) return;
     results[0] = first;
-    // A batch returns no error that placing keys would fix, but its copies count toward a placement.
-    for (let at = 1; at < batch.length; at++)
-      this.finalResultOf(queue, batch[at] as HeldRequest, results[at] as Uint8Array);
     if (first[0] !== Tag.failed && !isLockedResult(first, 0)) queue.progressAtMs = this.deps.now();
     queue.held.splice(0, batch.length);
     if (queue.held.length === 0) this.endHolding(queue);

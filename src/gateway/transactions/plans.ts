@@ -352,8 +352,6 @@ export interface RemoteRequest {
   readonly request: Uint8Array;
   /** By `keyIdOf`. */
   readonly keys: ReadonlyMap<string, RemoteKey>;
-  /** The size of its remote keys in the last attempt. */
-  copiedBytes: number;
   readonly memory: Origin['memory'];
 }
 
@@ -383,7 +381,7 @@ function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Roun
     nested === undefined ? withText(parsed.request, origin) : transactionOf(0, [], nested, origin).request;
   const byId = remoteKeysOf(nested ?? [parsed], map);
   if (byId === null) return reply(TOO_LARGE);
-  const remote = { request, keys: byId, copiedBytes: 0, memory: origin.memory };
+  const remote = { request, keys: byId, memory: origin.memory };
   const read = readAndRun([remote], byId, map);
   const watches = nested === undefined ? [] : piecesOfWatches(parsed.keys, map);
   return { ...read, remote, pieces: [...read.pieces, ...watches] };
@@ -411,8 +409,7 @@ function readAndRun(requests: readonly RemoteRequest[], byId: RemoteRequest['key
     let copiedBytes = 0;
     for (const each of requests) {
       const copied = [...each.keys.keys()].map((id) => byId.get(id) as RemoteKey).filter(isRemote);
-      each.copiedBytes = copied.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-      copiedBytes += each.copiedBytes;
+      copiedBytes += copied.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     }
     if (copiedBytes > (isBatch ? BATCH_COPIED_BYTES_MAX : REMOTE_KEY_BYTES_MAX)) return tooLarge;
     const unread = remoteKeys.filter(({ image }) => image === null);

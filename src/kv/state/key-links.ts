@@ -8,23 +8,21 @@ import {
   AUTOMATIC_PLACEMENTS_MAX,
   ByteWriter,
   linkIdOf,
-  ownsKeys,
   putLinks,
   recentLinks,
-  widerPrefixesOf,
   type KeyPlacement,
   type LinkedKeys,
-  type LinkPart,
 } from '../../base/index.js';
 import { Digest } from '../../store/index.js';
 
 /** The minimum interval between renewals of a link's timestamp. */
 export const LINK_RENEW_MS = 3_600_000;
-/** These limits don't count the links that record a placement's use. */
-export const LINKS_MAX = 96;
-export const OWNER_LINKS_MAX = 48;
-/** More links that differ only after their first segments, such as one for each user ID, are merged into one. */
-export const SIMILAR_LINKS_MAX = 32;
+/**
+ * These limits don't count the links that record a placement's use. A user has more links than placements, so that a script
+ * with a prefix for each ID reaches its cap, and gets the common prefix, before the shard splits.
+ */
+export const LINKS_MAX = 120;
+export const OWNER_LINKS_MAX = 80;
 
 /** An immutable record of links, in the order of their last renewal. */
 export class KeyLinks {
@@ -92,28 +90,5 @@ function withLink(list: readonly LinkedKeys[], link: LinkedKeys): readonly Linke
     return [...list.filter((each) => each !== oldest), link];
   }
   const own = ofKind.filter(({ owner }) => owner === link.owner);
-  if (own.length >= OWNER_LINKS_MAX || ofKind.length >= LINKS_MAX) return list;
-  if (own.length < SIMILAR_LINKS_MAX) return [...list, link];
-  const shape = shapeOf(link);
-  const similar = own.filter((each) => shapeOf(each) === shape);
-  if (similar.length < SIMILAR_LINKS_MAX) return [...list, link];
-  const covers = (prefix: string): boolean =>
-    similar.every(({ parts }) => parts.some((part) => part.prefix.startsWith(prefix)));
-  const parts = link.parts.map((part) =>
-    covers(part.prefix) ? part : widened(part, widerPrefixesOf(part).findLast(covers)),
-  );
-  return [...list.filter((each) => !similar.includes(each)), { ...link, parts }];
-}
-
-/** Identifies a link by the shortest prefixes of its parts that its user owns. */
-function shapeOf(link: LinkedKeys): string {
-  const isOwned = (prefix: string): boolean => ownsKeys(link, { prefix });
-  return linkIdOf({
-    ...link,
-    parts: link.parts.map((part) => widened(part, widerPrefixesOf(part).find(isOwned))),
-  });
-}
-
-function widened(part: LinkPart, prefix: string | undefined): LinkPart {
-  return prefix === undefined ? part : { prefix, isExact: false };
+  return own.length >= OWNER_LINKS_MAX || ofKind.length >= LINKS_MAX ? list : [...list, link];
 }

@@ -6,7 +6,6 @@
  */
 import {
   ALL_KEYS,
-  encodeUtf8,
   hashBytes,
   hasSlot,
   LINK_KEPT_MS,
@@ -28,11 +27,8 @@ export const ANY_SLOT = -1;
 const NO_KEY_YET = -2;
 /** A transaction records the links of this many scripts. */
 const FOUND_LINKS_MAX = 4;
-/** Prefixes that share only their first segment stay separate while a link has at most this many parts. */
-const SIBLING_PARTS_MAX = 4;
 const FILTER_BITS = 2048;
 const [COLON, OPEN_BRACE, CLOSE_BRACE] = [0x3a, 0x7b, 0x7d];
-const SEPARATORS = encodeUtf8('_-./');
 const ANY_USER: LinkOwner = { owner: 0, ownedPrefixes: [''] };
 /** A command such as SORT doesn't carry its user's rules, so the gateway completes its link (`withKnownUser`). */
 export const UNKNOWN_USER: LinkOwner = { owner: 1, ownedPrefixes: [] };
@@ -45,26 +41,18 @@ function namedLength(bytes: Uint8Array, start: number, end: number): number {
   return at - start;
 }
 
-/**
- * Whether a prefix may end with the byte at `at`, which is a colon or the end of a hash tag. A leading tag such as `{12}`
- * doesn't count, because the SDK uses such tags to reach a slot.
- */
-function endsSegment(bytes: Uint8Array, start: number, at: number): boolean {
-  if (bytes[at] !== CLOSE_BRACE) return bytes[at] === COLON;
+/** The length of a key up to the end of its hash tag, or 0. The SDK reaches a slot with a leading tag such as `{12}`. */
+function tagLength(bytes: Uint8Array, start: number, length: number): number {
   const second = bytes[start + 1] as number;
-  return bytes[start] !== OPEN_BRACE || second < 0x30 || second > 0x39;
-}
-
-/** The length of the whole segments among a key's first `length` bytes. */
-function segmentsLength(bytes: Uint8Array, start: number, length: number): number {
-  while (length > 0 && !endsSegment(bytes, start, start + length - 1)) length--;
-  return length;
-}
-
-/** For a key without segments, such as `job_17`: the length up to and including its first separator, or 0. */
-function firstWordLength(bytes: Uint8Array, start: number, length: number): number {
-  for (let at = 1; at < length; at++) if (SEPARATORS.includes(bytes[start + at] as number)) return at + 1;
+  if (bytes[start] === OPEN_BRACE && second >= 0x30 && second <= 0x39) return 0;
+  for (let at = 1; at < length; at++) if (bytes[start + at] === CLOSE_BRACE) return at + 1;
   return 0;
+}
+
+/** The length of a key's first `length` bytes up to their last colon, or 0. */
+function segmentsLength(bytes: Uint8Array, start: number, length: number): number {
+  while (length > 0 && bytes[start + length - 1] !== COLON) length--;
+  return length;
 }
 
 /** A `LinkPart` that can change without allocating. */
@@ -72,6 +60,18 @@ class Part {
   readonly bytes = new Uint8Array(LINK_PREFIX_BYTES_MAX);
   length = 0;
   isExact = false;
+
+  commonLength(bytes: Uint8Array, start: number, end: number): number {
+    const most = Math.min(this.length, end - start);
+    let same = 0;
+    while (same < most && this.bytes[same] === bytes[start + same]) same++;
+    return same;
+  }
+
+  covers(bytes: Uint8Array, start: number, end: number, isPrefix: boolean): boolean {
+    if (this.isExact && (isPrefix || this.length !== end - start)) return false;
+    return this.commonLength(bytes, start, end) === this.length;
+  }
 
   isInside({ prefix, isExact }: LinkPart): boolean {
     if (isExact ? !this.isExact || prefix.length !== this.length : prefix.length > this.length) return false;
@@ -82,14 +82,17 @@ class Part {
 }
 
 /**
- * Summarizes keys by their common prefixes. A key without a prefix is a part by itself. If there are
- * too many parts, the summary is "all keys".
+ * Summarizes keys by their prefixes, which end with the hash tag or else the last colon. A key without a prefix is a part by
+ * itself. Too many parts are merged by their longest common prefix. If they have none, the summary is "all keys".
  */
 class KeySummary {
   databases = 0;
   private readonly parts: Part[] = [];
   private count = 0;
   private isAll = false;
+
+  /** With `prefersNames`, a colon doesn't give a key a prefix. */
+  constructor(private readonly prefersNames = false) {}
 
   clear(): void {
     this.databases = this.count = 0;
@@ -100,32 +103,54 @@ class KeySummary {
   add(database: number, bytes: Uint8Array, start: number, end: number, isPrefix: boolean): void {
     this.databases |= 1 << database;
     if (this.isAll) return;
-    for (let i = 0; i < this.count; i++) {
-      const part = this.parts[i] as Part;
-      const most = Math.min(part.length, end - start);
-      let same = 0;
-      while (same < most && part.bytes[same] === bytes[start + same]) same++;
-      if (same === part.length && (!part.isExact || (same === end - start && !isPrefix))) return;
-      same = segmentsLength(bytes, start, same);
-      if (same === 0) continue;
-      // Two queues, such as `bull:a:` and `bull:b:`, must not take all other queues with them.
-      const areSiblings =
-        segmentsLength(bytes, start, same - 1) === 0 &&
-        segmentsLength(bytes, start, namedLength(bytes, start, end)) > same;
-      if (!areSiblings || this.count > SIBLING_PARTS_MAX) return void (part.length = same);
-    }
+    for (let i = 0; i < this.count; i++)
+      if ((this.parts[i] as Part).covers(bytes, start, end, isPrefix)) return;
     const named = namedLength(bytes, start, end);
-    let length = segmentsLength(bytes, start, named) || firstWordLength(bytes, start, named);
-    // A pattern such as `job*` states its prefix, even without a separator.
+    const hasName = !isPrefix && named > 0 && named === end - start;
+    let length = tagLength(bytes, start, named);
+    if (length === 0 && !(hasName && this.prefersNames)) length = segmentsLength(bytes, start, named);
+    // A pattern such as `job*` states its prefix, even without a colon.
     if (length === 0 && isPrefix && !overlapsSdkKeys({ prefix: textOf(bytes.subarray(start), named) }))
       length = named;
-    const hasName = length > 0 || (!isPrefix && named > 0 && named === end - start);
-    this.isAll = !hasName || this.count === LINK_PARTS_MAX;
+    this.isAll = length === 0 && !hasName;
     if (this.isAll) return;
     const part = (this.parts[this.count++] ??= new Part());
     part.isExact = length === 0;
     part.length = length || named;
     for (let at = 0; at < part.length; at++) part.bytes[at] = bytes[start + at] as number;
+    this.dropInside(part);
+    if (this.count > LINK_PARTS_MAX) this.mergeClosest();
+  }
+
+  private dropInside(outer: Part): void {
+    const { parts } = this;
+    let kept = 0;
+    for (let i = 0; i < this.count; i++) {
+      const part = parts[i] as Part;
+      if (part !== outer && outer.covers(part.bytes, 0, part.length, !part.isExact)) continue;
+      parts[i] = parts[kept] as Part;
+      parts[kept++] = part;
+    }
+    this.count = kept;
+  }
+
+  private mergeClosest(): void {
+    let closest: Part | null = null;
+    let longest = 0;
+    for (let i = 1; i < this.count; i++) {
+      const part = this.parts[i] as Part;
+      for (let j = 0; j < i; j++) {
+        const same = (this.parts[j] as Part).commonLength(part.bytes, 0, part.length);
+        const length = segmentsLength(part.bytes, 0, same);
+        if (length <= longest) continue;
+        closest = part;
+        longest = length;
+      }
+    }
+    if (closest === null) return void (this.isAll = true);
+    closest.length = longest;
+    closest.isExact = false;
+    this.dropInside(closest);
   }
 
   isInside({ databases, parts }: LinkedKeys): boolean {
@@ -159,27 +184,14 @@ function linkOf(databases: number, parts: readonly LinkPart[], user: LinkOwner):
   return { databases, parts, owner: user.owner, ownedPrefixes, usedMs: 0, ...flags };
 }
 
-/**
- * Returns the link for a request that is too large to run across shards. It names the keys themselves or their hash tags
- * if there are few, and otherwise their prefixes. Returns null if it would take whole databases.
- */
+/** Returns the link for a request that is too large to run across shards, or null if it would take whole databases. */
 export function linkOfDeclaredKeys(
   keys: readonly { readonly database: number; readonly bytes: Uint8Array }[],
   user: LinkOwner,
 ): LinkedKeys | null {
-  const summary = new KeySummary();
-  const narrow = new Map<string, LinkPart>();
-  for (const { database, bytes } of keys) {
-    summary.add(database, bytes, 0, bytes.length, false);
-    if (narrow.size > LINK_PARTS_MAX) continue;
-    const named = namedLength(bytes, 0, bytes.length);
-    const tagEnd = bytes.subarray(0, named).indexOf(CLOSE_BRACE);
-    const hasTag = tagEnd > 0 && endsSegment(bytes, 0, tagEnd);
-    const isExact = !hasTag && named === bytes.length;
-    const prefix = textOf(bytes, hasTag ? tagEnd + 1 : isExact ? named : segmentsLength(bytes, 0, named));
-    narrow.set(`${Number(isExact)}${prefix}`, { prefix, isExact });
-  }
-  const parts = narrow.size > LINK_PARTS_MAX ? summary.toParts() : [...narrow.values()];
+  const summary = new KeySummary(true);
+  for (const { database, bytes } of keys) summary.add(database, bytes, 0, bytes.length, false);
+  const parts = summary.toParts();
   if (parts.length === 0 || parts.some(({ prefix }) => prefix === '')) return null;
   return { ...linkOf(summary.databases, parts, user), isForSize: true };
 }

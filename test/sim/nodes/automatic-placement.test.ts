@@ -1,7 +1,9 @@
 /** Automatic placement on real nodes in simulated time (docs/decisions/0136-automatic-placement.md). */
 import { expect, test } from 'vitest';
 
+import { USER_MOVES_MAX } from '../../../src/admin/automatic-placements.js';
 import { describePlaced, LINK_KEPT_MS, META_GROUP } from '../../../src/base/index.js';
+import { SHARED_PLACEMENTS_MAX } from '../../../src/coordinator/planning/key-placement.js';
 import { TRIALS } from '../../../src/gateway/routing/script-trials.js';
 import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/meta/index.js';
 import { sendRedis } from '../clients/resp-call.js';
@@ -106,16 +108,28 @@ test('E336 every way to use an undeclared key works', () => {
   ];
   expect(world.ask(...multi).join()).not.toContain('error');
   expect(placed(world).join()).not.toContain('database');
-  expect(numbersOf(world.ask(['SELECT', '1'], ...range(20, () => addJob('job')))).slice(1)).toEqual(
-    range(20, (i) => i + 1),
-  );
-  expect(placed(world)).toContain('prefix job');
-  expect(placed(world).join()).not.toContain('database');
-  expect(numbersOf(world.ask(['SELECT', '1'], ...range(20, () => addJob('')))).slice(1)).toEqual(
-    range(20, (i) => i + 1),
-  );
-  expect(placed(world)).toContain('database 1');
 });
+
+test('E380 a script that keeps using new names gets them placed, and then its database', () => {
+  const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
+  const addJobs = (count: number) => numbersOf(world.ask(...range(count, () => addJob('job'))));
+  expect(addJobs(20)).toEqual(range(20, (i) => i + 1));
+  expect(placed(world).filter((each) => !each.startsWith('key job'))).toEqual([]);
+  expect(addJobs(100)).toEqual(range(100, (i) => i + 21));
+  expect(placed(world)).toContain('database 0');
+});
+
+test.each([1, 4])(
+  'E380 a script with a prefix for each user gets their common prefix (%i shards)',
+  async (shards) => {
+    const world = new BackupWorld(shards, 3, undefined, { nodes: 1 });
+    const users = 3 * SHARED_PLACEMENTS_MAX;
+    world.number(...addJob('app:queue:'));
+    expect(range(users, (i) => world.number(...addJob(`app:user:${i}:`)))).toEqual(range(users, () => 1));
+    if (shards === 1) await world.json('shard split 1');
+    expect(placed(world).filter((each) => each !== 'prefix app:queue:')).toEqual(['prefix app:user:']);
+  },
+);
 
 test('E381 SWAPDB still works after one of its databases was placed automatically', () => {
   const world = new BackupWorld(4, 3);
@@ -220,13 +234,19 @@ test('E396 SWAPDB swaps in all shards or in none if its node crashes', () => {
   expect(new Set(outcomes)).toEqual(new Set(['20 OK 0', '0 OK 20']));
 });
 
-test('E384 the largest of many unrelated keys are moved together, until the others can be copied', () => {
+test('E384 many large keys are moved together by their prefix, or the error names the command that does it', async () => {
   const world = new BackupWorld(8, 4, undefined, { nodes: 1 });
-  const large = range(24, (i) => `large${i}`);
-  for (const key of large) world.ask(['SETRANGE', key, '1500000', 'x']);
-  const keys = [...world.fill('small', 20), ...large];
-  expect(world.number('EVAL', "return redis.call('DEL', unpack(KEYS))", '44', ...keys)).toBe(44);
-  expect(placed(world)).toEqual(range(15, (): unknown => expect.stringMatching(/^key large/)));
+  const deleteAll = (prefix: string): string[] => {
+    const keys = range(24, (i) => prefix + i);
+    for (const key of keys) world.ask(['SETRANGE', key, '1500000', 'x']);
+    return ['EVAL', "return redis.call('DEL', unpack(KEYS))", '24', ...keys];
+  };
+  expect([world.number(...deleteAll('day:')), placed(world)]).toEqual([24, ['prefix day:']]);
+  const request = deleteAll('large');
+  expect(world.ask(request).join()).toMatch(/CROSSSLOT.*quorate place/);
+  world.run(1000);
+  await world.json('place prefix large');
+  expect(world.number(...request)).toBe(24);
 });
 
 test('E337 keys that are too large to copy for each request are moved together', async () => {
@@ -242,18 +262,14 @@ test('E337 keys that are too large to copy for each request are moved together',
   expect(placed(world)).toEqual(['key b']);
 });
 
-test('E337 so are the keys of a script that keeps copying a smaller backlog', () => {
-  const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
-  const runScripts = (count: number): void => {
-    const script = ['EVAL', "return redis.call('STRLEN', KEYS[1])", '2', 'a', 'b'];
-    expect(numbersOf(world.ask(...range(count, () => script)))).toEqual(range(count, () => 2 ** 20));
-    world.run(3000);
-  };
-  for (const key of ['a', 'b']) world.ask(['SET', key, 'x'.repeat(2 ** 20)]);
-  runScripts(10);
-  expect(placed(world)).toEqual([]);
-  runScripts(10);
-  expect(placed(world)).toEqual(['key a', 'key b']);
+test('E337 a large RENAME or SUNIONSTORE places its keys by name, and leaves the rest of their prefix alone', () => {
+  const world = new BackupWorld(8, 4, undefined, { nodes: 1 });
+  for (const key of ['set:a', 'set:b'])
+    world.ask(...range(17, (i) => ['SADD', key, String(i).padEnd(2 ** 20, 'x')]));
+  expect(world.number('SUNIONSTORE', 'set:new', 'set:a', 'set:b')).toBe(17);
+  expect(world.ask(['RENAME', 'set:new', 'set:live']).join()).toContain('OK');
+  expect(world.number('SCARD', 'set:live')).toBe(17);
+  expect(placed(world)).toEqual(['a', 'b', 'new', 'live'].map((name) => `key set:${name}`));
 });
 
 test.each(['the balancer', 'an operator'])(
@@ -393,10 +409,13 @@ test("E338 a user can't cause one slot migration after another", () => {
     '1',
     prefix,
   ];
-  const widening = range(50, (i) => list('t:'.repeat(50 - i)));
+  const widening = range(USER_MOVES_MAX + 2, (i) => list(`t${':'.repeat(100 - i)}`));
   const replies = world.ask(['AUTH', 'tenant', 'a-long-password'], ...widening);
-  expect(replies.filter((reply) => reply.includes('too many placements recently'))).toHaveLength(2);
+  expect(replies.filter((reply) => reply.includes('too many placements this hour'))).toHaveLength(2);
   expect(world.ask(list('other:')).join()).not.toContain('error');
+  world.machineOf(1).clock.wallOffsetMs += 3_600_000;
+  world.run(2000);
+  expect(world.ask(['AUTH', 'tenant', 'a-long-password'], list('t:')).join()).not.toContain('error');
 });
 
 test("a backup's placement replaces an automatic one", async () => {

@@ -17,6 +17,10 @@ import {
   type LinkedKeys,
 } from '../../../src/base/index.js';
 import { chooseHomes, withLink } from '../../../src/coordinator/index.js';
+import {
+  SHARED_PLACEMENTS_MAX,
+  USER_PLACEMENTS_MAX,
+} from '../../../src/coordinator/planning/key-placement.js';
 import { linkOf } from '../../support/links.js';
 
 const GIB = 1024 ** 3;
@@ -57,13 +61,27 @@ test('each queue gets its own slot, and links that overlap share one', () => {
   expect(groupsAfter('bull:a:* x', 'bull:b:* y:*', 'bull:*')).toEqual(['key x, prefix y:, prefix bull:']);
 });
 
-test('placements that keep coming are widened', () => {
-  expect(groupsAfter(...range(32, (i) => `bull:q${i}:*`))).toHaveLength(32);
-  expect(groupsAfter(...range(33, (i) => `bull:q${i}:*`))).toEqual(['prefix bull:']);
-  expect(groupsAfter(...range(5, (i) => `app:user:${i}:*`))).toEqual(['prefix app:user:']);
-  expect(groupsAfter('session:6f1ed002ab5595859014ebf0:*')).toEqual(['prefix session:']);
-  expect(groupsAfter(...range(4, (i) => `id ${i}job`))).toContain('database 0');
-  expect(groupsAfter(...range(5, (i) => `${i}:*`))).toContain('database 0');
+test('E380 beyond the cap, placements are replaced by the longest prefix that they share', () => {
+  const queues = range(SHARED_PLACEMENTS_MAX, (i) => `bull:q${i}:*`);
+  expect(groupsAfter(...queues)).toHaveLength(SHARED_PLACEMENTS_MAX);
+  expect(groupsAfter(...queues, 'bull:more:*')).toEqual(['prefix bull:']);
+  expect(groupsAfter(...queues, 'new:*')).toEqual(['prefix new:', 'prefix bull:']);
+  expect(groupsAfter('app:q:*', ...range(1000, (i) => `app:user:${i}:*`))).toEqual([
+    'prefix app:q:',
+    'prefix app:user:',
+  ]);
+  expect(groupsAfter(...range(1000, (i) => `user:${i >> 1}:${i % 2}:*`))).toEqual(['prefix user:']);
+});
+
+test('E380 without a common prefix, scripts get their database, or all keys of their user', () => {
+  const names = range(SHARED_PLACEMENTS_MAX + 1, (i) => `u${i}`);
+  expect(groupsAfter(...names.map((name) => `u0 ${name}`).slice(0, -1)).join()).not.toContain('database');
+  expect(groupsAfter(...names.map((name) => `u0 ${name}`))).toContain('database 0');
+  expect(groupsOf(placed(names.map((name) => linkOf(`${name}:*`, TENANT))))).toEqual([
+    'prefix u, prefix t:a:',
+  ]);
+  const full = placed(names.slice(1).map((name) => linkOf(`${name}:*`)));
+  expect(withLink(full, linkOf('a b', { isForSize: true }), 0)).toMatch(/too many/);
 });
 
 test("E338 an operator's placements never move", () => {
@@ -84,36 +102,20 @@ test("E338 a user places only its own keys, and can't move another user's", () =
   expect(withLink(table, linkOf('u1:* u2:*', TENANT), 0)).toMatch(/other placements/);
 });
 
-test('E338 users who take all that they can leave room for the next one', () => {
+test('E338 a user who takes all that it can leaves room for others, and the table has a limit', () => {
   const greedy = (owner: number) =>
     range(100, (i) => linkOf(`u${owner}-${i}:*`, { ...TENANT, owner, isForSize: true }));
-  expect(placed(greedy(1)).list).toHaveLength(16);
-  const table = placed(range(5, greedy).flat());
-  expect(withLink(table, linkOf('u1-new:*', { ...TENANT, owner: 1, isForSize: true }), 0)).toMatch(
-    /too many/,
-  );
-  expect(withLink(table, linkOf('t:a:*', TENANT), 0)).toBeInstanceOf(KeyPlacements);
+  expect(placed(greedy(1)).list).toHaveLength(USER_PLACEMENTS_MAX);
+  expect(withLink(placed(range(4, greedy).flat()), linkOf('t:a:*', TENANT), 0)).toBeInstanceOf(KeyPlacements);
+  const full = placed(range(6, greedy).flat());
+  expect(full.list).toHaveLength(AUTOMATIC_PLACEMENTS_MAX);
+  expect(withLink(full, linkOf('t:a:*', { ...TENANT, ownedPrefixes: ['t:'] }), 0)).toMatch(/too many/);
 });
 
-test('scripts whose keys start with an ID get their database, or all keys of their user', () => {
-  const name = (i: number): string => String.fromCharCode(103 + (i % 10), 103 + Math.floor(i / 10));
-  const links = (user = {}) => range(70, (i) => linkOf(`u${name(i)}:*`, user));
-  expect(groupsOf(placed(links()))).toContain('database 0');
-  expect(groupsOf(placed(links(TENANT)))).toEqual(['prefix u, prefix t:a:']);
-  // Placements that were made for size make room first.
-  expect(groupsOf(placed([...links({ isForSize: true }), linkOf('q:*')]))).toContain('prefix q:');
-});
-
-test('E380 keys that share a word get that word instead of their database', () => {
-  expect(groupsAfter(...range(9, (i) => `id job${i}`))).toEqual(['key id, prefix job']);
-  expect(groupsAfter(...range(70, (i) => `tenant${i}:*`))).toEqual(['prefix tenant']);
-  expect(groupsAfter(...range(64, (i) => `queue-n${i}:*`), 'new:*')).toEqual([
-    'prefix new:',
-    'prefix queue-',
-  ]);
-  // These are random IDs, and a word that would include the SDK's keys.
-  expect(groupsAfter(...range(5, (i) => `id a${i}b2c3d4e5`))).toContain('database 0');
-  expect(groupsAfter(...range(5, (i) => `id q${i}`))).toContain('database 0');
+test('placements that were made for size make room first', () => {
+  const links = range(SHARED_PLACEMENTS_MAX, (i) => linkOf(`big:${i}`, { isForSize: true }));
+  const groups = groupsOf(placed([...links, linkOf('q:*')]));
+  expect(groups.filter((group) => !group.startsWith('key big:'))).toEqual(['prefix q:']);
 });
 
 test('a job that renames a new large key every hour never runs out of placements', () => {

@@ -14,7 +14,7 @@ import {
 import { Permissions } from '../../../../src/kv/acl/index.js';
 import { encodeAddLinks, linkOfDeclaredKeys } from '../../../../src/kv/index.js';
 import { encodeSetOwnership } from '../../../../src/protocol/index.js';
-import { OWNER_LINKS_MAX, SIMILAR_LINKS_MAX } from '../../../../src/kv/state/key-links.js';
+import { OWNER_LINKS_MAX } from '../../../../src/kv/state/key-links.js';
 import { linkOf } from '../../../support/links.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, call, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
@@ -41,7 +41,7 @@ function after(...commands: Uint8Array[]): string[] {
   return shown(d);
 }
 
-test('a script with undeclared keys links the narrowest prefixes that cover its keys', () => {
+test('a script with undeclared keys links their prefixes, or their names if they have none', () => {
   expect(after(script('bull:a:id', 'bull:a:1:lock'), script('bull:b:id', 'bull:b:1'))).toEqual([
     '1 bull:a:*',
     '1 bull:b:*',
@@ -56,15 +56,16 @@ test('a script with undeclared keys links the narrowest prefixes that cover its 
   expect(after(script('bull:a:id', 'bull:b:1:deps', 'bull:b:wait', 'bull:a:1'))).toEqual([
     '1 bull:a:* bull:b:*',
   ]);
-  expect(after(script('u:0:x', ...range(20, (i) => `u:${i}:x`)))[0]).toMatch(/^1 u:\* /);
-  expect(after(script('b_one_settings', 'b_one_jobs'))).toEqual(['1 b_*']);
+  expect(after(script('u:{1}:a:b', 'v:1:a', 'v:1'))).toEqual(['1 u:{1}* v:*']);
+  expect(after(script('a:q:1', ...range(20, (i) => `a:u:${i}:x`), 'total'))).toEqual(['1 a:q:* a:u:* total']);
+  expect(after(script('b_one_settings', 'b_one_jobs'))).toEqual(['1 b_one_settings b_one_jobs']);
   expect(after(script('a', ...range(20, String)))).toEqual(['1 *']);
 });
 
 test('so does a script that needs the whole shard: one that declares no key, or lists keys', () => {
   expect(after(evalCommand("return redis.call('GET', 'a:1')"))).toEqual(['1 a:*']);
   expect(after(evalCommand("return redis.call('KEYS', 'bull:*')", ['bull:q']))).toEqual(['1 bull:*']);
-  expect(after(evalCommand("return redis.call('KEYS', 'job*')", ['job:1']))).toEqual(['1 job:* job*']);
+  expect(after(evalCommand("return redis.call('KEYS', 'job*')", ['job:1']))).toEqual(['1 job*']);
   expect(after(evalCommand("return redis.call('KEYS', 'q*')", ['q1']))).toEqual(['1 *']);
   expect(after(evalCommand("return redis.call('DBSIZE')", ['bull:q']))).toEqual(['1 *']);
   expect(
@@ -127,11 +128,6 @@ test('a read changes no state, but leaves its link for the node to propose', () 
   expect(shown(d)).toEqual(['1 s:*', '1 t:*']);
   d.read(read('s:more'));
   expect(d.kv.takeReadLinks()).toBeNull();
-});
-
-test('many similar links become one', () => {
-  const all = range(2 * SIMILAR_LINKS_MAX, (i) => script(`app:user:${i}:a`, `app:user:${i}:b`, 'total'));
-  expect(after(script('q:a:1', 'q:a:2'), ...all)).toEqual(['1 q:a:*', '1 app:user:* total']);
 });
 
 test('the record is bounded, changes at most once an hour under a steady load, and forgets by log time', () => {
