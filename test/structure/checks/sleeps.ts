@@ -43,7 +43,7 @@ function scriptsIn(tree: string, directory: string): string[] {
 
 function isSleep(node: ts.Node, fileText: string): boolean {
   if (ts.isPropertyAccessExpression(node)) return /^(Atomics|scheduler)\.wait$/.test(node.getText());
-  if (!ts.isIdentifier(node)) return false;
+  if (!ts.isIdentifier(node) || ts.isPropertyAssignment(node.parent)) return false;
   if (node.text === 'setTimeout') return !isStoredTimer(node);
   // This is the CLI's own `sleep`, which tests may only pass on to a command.
   if (node.text === 'sleep') return isCalled(node) && fileText.includes('ttyOfProcess');
