@@ -1,6 +1,7 @@
 /**
  * Parses docs/internals/edge-cases.md. Its tables are the only list of edge cases. Each row has the required behavior,
- * and either the test files or `later: FEATURE`. Invariant: every number from 1 to the highest has exactly one row.
+ * and either the test files or `later: FEATURE`. Invariant: every number from 1 to the highest has exactly one row,
+ * or is listed as retired.
  */
 
 export interface CaseRow {
@@ -20,6 +21,7 @@ export interface CaseTable {
 
 const ROW = /^\| *E(\d+) *\|(.*)\|(.*)\|$/;
 const LATER = /^later: (\S.*)$/;
+const RETIRED = /^Retired numbers: (.*)$/m;
 const FILE = /^`([^`]+)`$/;
 
 export function readTable(text: string): CaseTable {
@@ -37,8 +39,10 @@ export function readTable(text: string): CaseTable {
   }
   const last = Math.max(0, ...rows.keys());
   if (last === 0) problems.push('there are no rows');
-  for (let number = 1; number < last; number++) {
-    if (!rows.has(number)) problems.push(`E${number} has no row`);
+  const retired: readonly string[] = RETIRED.exec(text)?.[1]?.match(/E\d+/g) ?? [];
+  for (let number = 1; number <= last; number++) {
+    if (rows.has(number) === retired.includes(`E${number}`))
+      problems.push(`E${number} ${rows.has(number) ? 'is retired, but has a row' : 'has no row'}`);
   }
   return { rows: [...rows.values()].sort((a, b) => a.number - b.number), problems };
 }

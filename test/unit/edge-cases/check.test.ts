@@ -53,6 +53,8 @@ describe('the page', () => {
 
   it.each([
     ['| E1 | one thing | `unit/a` |\n| E3 | a third | `unit/c` |', 'E2 has no row'],
+    ['Retired numbers: E2.\n| E1 | one | `unit/a` |\n| E4 | four | `unit/c` |', 'E3 has no row'],
+    ['Retired numbers: E1.\n| E1 | one thing | `unit/a` |', 'E1 is retired, but has a row'],
     ['| E1 | one thing | `unit/a` |\n| E1 | again | `unit/c` |', 'E1 has two rows'],
     ['| E1 | one thing | unit/a |', 'line 1 is not a valid row'],
     ['| E1 | one thing | later: |', 'line 1 is not a valid row'],
