@@ -152,6 +152,7 @@ export interface Parsed {
   readonly nested?: readonly Parsed[];
 }
 
+/** Routes a request again after its keys have moved. If the result has a `join`, the request needs a transaction. */
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
   const byKey = divideCallByKey(request, origin, map);
   if (byKey !== null) return byKey;

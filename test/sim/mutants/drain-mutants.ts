@@ -9,8 +9,8 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     rule: 'the reply to a transaction that writes is delivered whatever its size',
     arena,
     file: 'src/api/resp/connection/reply-queue.ts',
-    find: 'return command.isWrite ? Infinity : this.roomForRead + keptBytes;',
-    replace: 'return this.budget.replyBytesMax;',
+    find: 'if (command.isWrite || this.pending.isFirst(command.sequence)) return Infinity;',
+    replace: 'if (command.isWrite) return this.budget.replyBytesMax;',
   },
   {
     name: 'write-reply-dropped',
