@@ -105,7 +105,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const hasQueues = options.workloads.includes('queue');
   if (hasQueues) for (const [name, rule] of Object.entries(QUEUE_RULES)) await cluster.configure(name, rule);
   const hasSlotMigrations = options.faults.some(isSlotMigrationFault);
-  if (hasSlotMigrations) await cluster.configure('shards.retireAfterMs', String(RETIRE_AFTER_MS));
+  if (hasSlotMigrations) await cluster.configure('internal.retireAfterMs', String(RETIRE_AFTER_MS));
   const { shards } = await clusterOf(cluster);
   const ranges = rangesOf(shards, hasSlotMigrations);
   const socketsBefore = cluster.pids().map(socketsOf);
@@ -320,7 +320,7 @@ async function retireMergedShards(
   cluster: ChaosCluster,
   headers: Readonly<Record<string, string>>,
 ): Promise<void> {
-  await cluster.configure('shards.retireAfterMs', String(RETIRE_SOON_MS));
+  await cluster.configure('internal.retireAfterMs', String(RETIRE_SOON_MS));
   const isDone = async (): Promise<boolean> => {
     const { shards } = await clusterOf(cluster);
     const metrics = (await cluster.metrics(headers)).join('\n');
@@ -333,7 +333,7 @@ async function retireMergedShards(
   };
   await until(isDone, 'every shard without slots or receipts is retired');
   // The remaining checks need a list of shards that doesn't change.
-  await cluster.configure('shards.retireAfterMs', '1h');
+  await cluster.configure('internal.retireAfterMs', '1h');
 }
 
 /**

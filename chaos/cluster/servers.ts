@@ -26,7 +26,7 @@ export function memoryMaxBytes({ evicts }: Pick<Chosen, 'evicts'>): number {
 export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAccess): ServerKind {
   const settings = ['--memory-max', String(memoryMaxBytes(chosen)), '--reads', readsOf(chosen)];
   // With the default, a short run would rarely truncate a log or send a snapshot.
-  settings.push('--log-checkpoint-entries', '10000');
+  settings.push('--internal-checkpoint-entries', '10000');
   if (chosen.evicts) settings.push('--memory-max-items', String(FEW_ITEMS));
   return { program: programFor(sandbox, chosen), settings: [...settings, ...access.serverFlags], access };
 }

@@ -127,7 +127,7 @@ export async function killDuringCheckpoints(
   rounds: number,
   onRound: (counts: KillCounts) => void = () => undefined,
 ): Promise<KillCounts> {
-  const limits = ['--log-checkpoint-entries', '16', '--log-checkpoint-bytes', '4096'];
+  const limits = ['--internal-checkpoint-entries', '16', '--internal-checkpoint-bytes', '4096'];
   const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', String(SHARDS), ...limits])) as [
     ServerNode,
   ];

@@ -20,12 +20,7 @@ const FORMATS: readonly (readonly [RegExp, (value: number) => string])[] = [
   [/\.maxItems$/, (keys) => `${keysText(keys)}`],
   [/^work\.steps/, (steps) => `${whole(steps)} steps`],
   [/^replicas$/, (replicas) => count(replicas, 'replica')],
-  [/^moves\.perNodeMax$/, (moves) => count(moves, 'move')],
   [/connectionsMax$/i, (connections) => count(connections, 'connection')],
-  [/StreamsMax$/, (calls) => count(calls, 'call')],
-  [/Entries$/, (entries) => `${whole(entries)} entries`],
-  [/\.eventsMax$/, (changes) => count(changes, 'change')],
-  [/\.requestsPerSecondMax$/, (rate) => `${whole(rate)} requests/s`],
   [/\.copiedUpTo$/, time],
 ];
 

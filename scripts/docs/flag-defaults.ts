@@ -1,9 +1,9 @@
 /** Generates `src/settings/flags/defaults.ts`, so that `--help` can show defaults without loading the schema. */
-import { nodeSettingsSchema, SETTING_NAMES } from '../../src/settings/index.js';
+import { nodeSettingsSchema, OPERATOR_SETTING_NAMES } from '../../src/settings/index.js';
 
 export function flagDefaults(): string {
   const defaults = nodeSettingsSchema.parse({});
-  const lines = SETTING_NAMES.flatMap((name) => {
+  const lines = OPERATOR_SETTING_NAMES.flatMap((name) => {
     let value: unknown = defaults;
     for (const part of name.split('.')) value = (value as Record<string, unknown>)[part];
     const isPlain = value === true || typeof value === 'number' || (typeof value === 'string' && value !== '');

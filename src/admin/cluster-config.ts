@@ -11,11 +11,11 @@ import type {
   UpgradeResponse,
 } from '../ports/index.js';
 import {
-  CLUSTER_SETTING_NAMES,
   CLUSTER_SETTINGS,
   describeRule,
   isClusterSettingName,
   isOverrideName,
+  listedSettingNames,
   overrideConflict,
   patternProblem,
   readClusterSetting,
@@ -44,8 +44,7 @@ export function handleConfig(deps: ConfigDeps, request: ConfigRequest, reply: Re
     if (outcome === null) return reply(failure, null);
     const { state } = outcome;
     deps.view.update(state);
-    const wanted =
-      action === 'list' ? CLUSTER_SETTING_NAMES : CLUSTER_SETTING_NAMES.filter((n) => n === name);
+    const wanted = action === 'list' ? listedSettingNames(state) : [name].filter(isClusterSettingName);
     reply(null, { settings: wanted.map((n) => rowOf(n, state)), state: encodeMetaState(state) });
   };
   if (action !== 'list' && !isClusterSettingName(name))

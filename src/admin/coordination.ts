@@ -15,7 +15,7 @@ import {
   type WhyCopyDoesNotFit,
 } from '../coordinator/index.js';
 import type { Dispatcher } from '../gateway/index.js';
-import type { Host } from '../host/index.js';
+import { TRANSFER_PAUSE_MS_MAX, type Host } from '../host/index.js';
 import { isPlanFinished, membersOf, MetaMachine, type MetaState } from '../meta/index.js';
 import type { EventRecorder, NodePorts, OrderRequest, ReportedMembers, ShardUsage } from '../ports/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
@@ -29,6 +29,9 @@ import {
 } from '../membership/index.js';
 import { settingsOfShard } from '../replicas/index.js';
 import { Orders, type OrdersDeps } from './orders.js';
+
+/** More moves at a time would only share the same `moves.bytesPerSecondMax`. */
+const MOVES_PER_NODE_MAX = 2;
 
 /** How long the coordinator waits for a group's leader to execute an order. This is longer than execution takes. */
 const ORDER_MS = 5_000;
@@ -227,8 +230,8 @@ export class Coordination {
 function settingsOf(state: MetaState): CoordinatorSettings {
   const settings = clusterSettingsOf(state);
   return {
-    movesPerNodeMax: settings.movesPerNodeMax,
-    pauseMsMax: settings.movesPauseMsMax,
+    movesPerNodeMax: MOVES_PER_NODE_MAX,
+    pauseMsMax: TRANSFER_PAUSE_MS_MAX,
     isRebalancing: settings.rebalance === 'auto',
     repairAfterMs: settings.repairAfterMs,
     copyBytesPerSecondMax: settings.shardsCopyBytesPerSecondMax,

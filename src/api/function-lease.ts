@@ -9,6 +9,7 @@ import type { MapVersion, NodeId } from '../base/index.js';
 import { BusTopic, type MessageBus } from '../bus/index.js';
 import type { ClusterView, MetaClient } from '../membership/index.js';
 import type { Clock, Timers } from '../ports/index.js';
+import { CLOCK_DRIFT_RATIO } from '../settings/index.js';
 
 const LEASE_MS = 2000;
 /** How long requests wait for a lease, which is enough for an election. */
@@ -22,7 +23,6 @@ export interface FunctionLeaseDeps {
   readonly bus: MessageBus;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly clockDriftRatio: number;
 }
 
 export class FunctionLease {
@@ -64,7 +64,7 @@ export class FunctionLease {
     const version = view.state.functions?.version ?? 0;
     const others = view.state.nodes.filter(({ id, state }) => id !== nodeId && state !== 'removed');
     if (version === this.announcedVersion || others.length === 0) return done();
-    const timeoutMs = Math.ceil(LEASE_MS * (1 + 2 * this.deps.clockDriftRatio));
+    const timeoutMs = Math.ceil(LEASE_MS * (1 + 2 * CLOCK_DRIFT_RATIO));
     const expiredAtMs = clock.monoMs() + timeoutMs;
     const finish = (): void => {
       this.announcedVersion = version;

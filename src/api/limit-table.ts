@@ -448,8 +448,8 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'pending_commands',
-    what: "A node's commands that haven't been answered yet",
-    value: { setting: 'limits.inflightBytesMax' },
+    what: "A node's commands that haven't been answered yet, which get [a part of the setting](../decisions/0011-budgets.md), up to 64 MiB",
+    value: { setting: 'memory.max' },
     effect: 'Connections and streams wait, and unary gRPC calls fail with `OVERLOADED`',
     metric: 'overloaded_total{reason="pending"}',
   },

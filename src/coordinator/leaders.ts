@@ -1,7 +1,7 @@
 /** Transfers leadership away from this node: to each group's preferred replica, or to any replica before a shutdown. */
 import type { GroupId, MonoMs, ReplicaId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
-import type { Host, LeaderTransferRequest } from '../host/index.js';
+import { TRANSFER_PAUSE_MS_MAX, type Host, type LeaderTransferRequest } from '../host/index.js';
 
 /** How long a replica keeps its leadership after it becomes leader, or after the last attempt to transfer it. */
 const TENURE_MS = 10_000;
@@ -26,8 +26,6 @@ export interface LeaderBalanceDeps {
   readonly host: Pick<Host, 'nodeId' | 'all' | 'isLowOnDisk' | 'leaderTransfers'>;
   /** The group's preferred leader, or 0 if there is none. */
   readonly preferredLeader: (group: GroupId) => ReplicaId;
-  /** How long one transfer may pause writes. */
-  readonly pauseMsMax: () => number;
   /** Called when a transfer paused writes, whether or not it succeeded. */
   readonly onPause: (pausedMs: number) => void;
   /** Whether this node is shutting down, in which case `ShutdownTransfers` takes over. */
@@ -82,7 +80,7 @@ export class LeaderBalance {
       this.leadingSinceMs.set(replica, nowMs);
       return;
     }
-    const { host, pauseMsMax, onPause } = this.deps;
+    const { host, onPause } = this.deps;
     const leadsNothing = host.isLowOnDisk || isDraining;
     if (nowMs - sinceMs <= (leadsNothing ? SHORT_TENURE_MS : TENURE_MS)) return;
     const isOneOfSeveral = replica.raft.quiesced || isDraining;
@@ -93,7 +91,7 @@ export class LeaderBalance {
     if (isOneOfSeveral) this.transfersLeft--;
     else this.lastTransferMs = nowMs;
     this.leadingSinceMs.set(replica, nowMs);
-    host.leaderTransfers.watch(replica, pauseMsMax(), ({ hasPaused, pausedMs }) => {
+    host.leaderTransfers.watch(replica, TRANSFER_PAUSE_MS_MAX, ({ hasPaused, pausedMs }) => {
       if (hasPaused) onPause(pausedMs);
     });
   }

@@ -21,7 +21,7 @@ export interface Rejection {
   readonly message: string;
 }
 
-/** The cluster settings that the coordinator uses. */
+/** The cluster settings and limits that the coordinator uses. */
 export interface CoordinatorSettings {
   /** Maximum number of concurrent moves per node. */
   readonly movesPerNodeMax: number;

@@ -15,6 +15,7 @@ export interface DiskStallDeps {
   readonly metrics: MetricsRegistry;
   readonly nowMs: () => MonoMs;
   readonly transfers: LeaderTransfers;
+  readonly limitTicks: number;
 }
 
 /**
@@ -30,7 +31,6 @@ export interface DiskStallDeps {
  * stalled disk, because the write may already have completed, with its callback still queued.
  */
 export class DiskStall {
-  limitTicks = Infinity;
   /** Ticks since the current write began or made progress, or null if no write is in flight. */
   private ticks: number | null = null;
   private sinceMs: MonoMs = 0;
@@ -47,7 +47,7 @@ export class DiskStall {
   }
 
   get isStalled(): boolean {
-    return this.ticks !== null && this.ticks >= this.limitTicks;
+    return this.ticks !== null && this.ticks >= this.deps.limitTicks;
   }
 
   /** How many ticks the current write has taken. Ticks don't advance while the whole process is paused. */

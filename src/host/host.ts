@@ -146,8 +146,8 @@ export class Host implements ReplicaHost {
       metrics,
       nowMs: () => clock.monoMs(),
       transfers: this.leaderTransfers,
+      limitTicks: Math.ceil(options.diskStallMs / tickMs),
     });
-    this.setDiskStallMs(options.diskStallMs);
     this.clockWatch = new ClockWatch({ ...options, offsets: this.clockOffsets });
     this.diskStatus = new PeerDiskStatus(clock, () => options.hasRoomFor(0));
     this.droppedMessages = new DroppedMessages(hostMetrics, clock, logger);
@@ -423,10 +423,6 @@ export class Host implements ReplicaHost {
   /** How long the current log write has been in flight, or 0 if there is none. */
   get logWriteMs(): number {
     return this.diskStall.writeTicks * this.options.tickMs;
-  }
-
-  setDiskStallMs(stallMs: number): void {
-    this.diskStall.limitTicks = Math.ceil(stallMs / this.options.tickMs);
   }
 
   get isNodeRestarting(): boolean {

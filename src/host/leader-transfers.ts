@@ -31,6 +31,9 @@ import type { Replica } from '../group/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import { transferCandidates, transferLag, type FollowerStatus, type RaftStatus } from '../raft/index.js';
 
+/** How long a planned leadership transfer may pause writes. */
+export const TRANSFER_PAUSE_MS_MAX = 200;
+
 /** The delay after a failed attempt. Even the first delay is longer than an attempt takes. */
 const RETRY_BACKOFF = new Backoff(1_000, 60_000);
 /** How often to check whether a transfer has finished. */

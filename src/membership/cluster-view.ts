@@ -25,7 +25,6 @@ import {
 } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
-import { clusterSettingsOf } from '../settings/index.js';
 import { Reachability, LeaderHints, ShardMap } from '../topology/index.js';
 
 const NONE_SKIPPED: readonly number[] = [];
@@ -181,6 +180,9 @@ export interface MemberLivenessDeps {
   readonly clock: Clock;
 }
 
+/** A node that is silent for this long counts as down. A live node sends each peer a frame about once a second. */
+const SILENT_MS_MAX = 5000;
+
 /**
  * Tracks which cluster members this node receives frames from. Any frame counts as a sign of life, because two nodes
  * may have no Raft group in common. The groups' own failure detection is stricter: it counts only Raft frames, which
@@ -196,11 +198,10 @@ export class MemberLiveness {
     this.heardAtMs.set(node, this.deps.clock.monoMs());
   }
 
-  isAlive(node: NodeId, silentMs?: number): boolean {
-    const { nodeId, host, clock, view } = this.deps;
+  isAlive(node: NodeId, silentMsMax = SILENT_MS_MAX): boolean {
+    const { nodeId, host, clock } = this.deps;
     if (node === nodeId || !host.isNodeDown(node)) return true;
     const heardAtMs = this.heardAtMs.get(node);
-    const silentMsMax = silentMs ?? clusterSettingsOf(view.state).health.nodeSilentMs;
     return heardAtMs !== undefined && clock.monoMs() - heardAtMs < silentMsMax;
   }
 

@@ -13,7 +13,7 @@ import type { Host } from '../host/index.js';
 import { hasEnded, type MetaState } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
 import { isVoter } from '../raft/index.js';
-import { clusterSettingsOf, type NodeSettings } from '../settings/index.js';
+import type { NodeSettings } from '../settings/index.js';
 import type { ClusterView, MemberLiveness } from './cluster-view.js';
 
 /** By default, a group counts as unserved after it has had no leader for this many election timeouts. */
@@ -104,9 +104,7 @@ export class ServedGroups {
     const groups = this.leaderless();
     if (groups.length === 0) return groups;
     const nowMs = this.deps.nowMs();
-    const graceMs =
-      clusterSettingsOf(this.deps.view.state).health.leaderlessMs ?? this.deps.leaderlessGraceMs;
-    const isLong = (sinceMs: MonoMs): boolean => nowMs - sinceMs >= graceMs;
+    const isLong = (sinceMs: MonoMs): boolean => nowMs - sinceMs >= this.deps.leaderlessGraceMs;
     return groups.filter((group) => isLong(this.leaderlessSince.get(group) ?? nowMs));
   }
 

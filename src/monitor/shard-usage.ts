@@ -45,7 +45,7 @@ type SlotWeights = ReadonlyMap<Slot, number>;
 /** Measurements of a shard since this node became its leader. */
 interface Tenure {
   readonly sinceMs: MonoMs;
-  /** Key operations per second in the last step (a sixth of `balance.windowMs`). Null until a full step has passed. */
+  /** Key operations per second in the last step (a sixth of `loadWindowMs`). Null until a full step has passed. */
   load: number | null;
   sizes: { readonly atMs: MonoMs; readonly range: SlotRange; readonly point: SplitPoint | undefined } | null;
 }

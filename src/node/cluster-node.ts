@@ -34,7 +34,7 @@ import {
   type MetaState,
 } from '../meta/index.js';
 import type { ByteStream, Instance, NodePorts } from '../ports/index.js';
-import { applyOverrides, clusterSettingsOf, type NodeSettings } from '../settings/index.js';
+import { applyOverrides, clusterSettingsOf, HEARTBEAT_TICKS, type NodeSettings } from '../settings/index.js';
 import type { LogStore, RecoveredGroup } from '../storage/index.js';
 import { createAdmin, type AdminParts, type NodeAccess } from '../admin/index.js';
 import {
@@ -261,7 +261,6 @@ export class ClusterNode {
     const functions = new FunctionStore({
       ...context,
       bus,
-      clockDriftRatio: settings.raft.clockDriftRatio,
       createSha1: options.compiledScripts.createSha1,
     });
     /** Dependencies shared by the Redis and gRPC servers. */
@@ -388,7 +387,7 @@ export class ClusterNode {
     const { view, options } = this;
     const { ports, settings, nodeId, bootNumber, store, hasRoomFor } = options;
     const { clock, timers, metrics, peers, observer, tracer, fatal } = ports;
-    const { tickMs, diskStallMs, heartbeatTicks, electionTicks } = settings.raft;
+    const { tickMs, diskStallMs, electionTicks } = settings.raft;
     return new Host({
       nodeId,
       bootNumber,
@@ -403,11 +402,11 @@ export class ClusterNode {
       fatal,
       tickMs,
       diskStallMs,
-      heartbeatTicks,
+      heartbeatTicks: HEARTBEAT_TICKS,
       electionTicks,
       logger: ports.logger.child({ component: 'raft' }),
       checkpoints: options.checkpointStore,
-      snapshotBytesPerSecond: settings.snapshot.bytesPerSecondMax,
+      snapshotBytesPerSecond: clusterSettingsOf(view.state).movesBytesPerSecondMax,
       nodeOf: (group, replica) => view.nodeOf(group, replica),
       mapVersion: () => view.version,
       isStopping: (node) => this.shutdown.isStopping(node),
@@ -516,12 +515,7 @@ export class ClusterNode {
   private applySettings(state: MetaState): void {
     const { settings, ownSettings } = this.options;
     applyOverrides(settings, ownSettings, state.settings);
-    const { raft, snapshot } = settings;
-    this.host.setDiskStallMs(raft.diskStallMs);
-    this.host.snapshotTraffic.limit(
-      clusterSettingsOf(state).movesBytesPerSecondMax,
-      snapshot.bytesPerSecondMax,
-    );
+    this.host.snapshotTraffic.limit(clusterSettingsOf(state).movesBytesPerSecondMax);
   }
 
   /** Another node reported a leader, so commands that are waiting for one can continue. */

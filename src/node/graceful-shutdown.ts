@@ -62,7 +62,10 @@ export interface GracefulShutdownDeps {
   readonly controlClient: ControlClient;
   /** The members that this node hasn't received anything from recently. */
   readonly silentNodes: () => readonly NodeId[];
-  readonly settings: { readonly shutdown: { readonly timeoutMs: number; readonly waitForQuorum: boolean } };
+  readonly settings: {
+    readonly shutdown: { readonly timeoutMs: number };
+    readonly internal: { readonly waitForQuorum: boolean };
+  };
 }
 
 type Step = 'leaderships' | 'quorum' | 'clients' | 'peers' | 'checkpoints' | 'nothing';
@@ -212,9 +215,9 @@ export class GracefulShutdown {
    */
   private holdsLastQuorum(nowMs: MonoMs): boolean {
     const { nodeId, settings, clock, logger, silentNodes, view } = this.deps;
-    const { timeoutMs, waitForQuorum } = settings.shutdown;
+    const { timeoutMs } = settings.shutdown;
     const leftMs = this.begunMs + timeoutMs - Math.min(LATER_STEPS_MS, timeoutMs / 2) - nowMs;
-    if (!waitForQuorum || !this.waitsForQuorum || leftMs <= 0) return false;
+    if (!settings.internal.waitForQuorum || !this.waitsForQuorum || leftMs <= 0) return false;
     if (view.state.nodes.every(({ id, state }) => id === nodeId || state === 'removed')) return false;
     if (this.risks?.lastQuorum.length === 0) return false;
     if (this.risks !== null && !this.hasWarned) {

@@ -33,6 +33,9 @@ import {
   type ServedGroups,
 } from '../membership/index.js';
 
+/** The liveness probe fails once a log write has been stuck for this long. */
+const LOG_STALL_MS_MAX = 120_000;
+
 /**
  * After startup, peer links come up one by one. No shard is assumed to have lost its quorum until this time has passed.
  */
@@ -86,7 +89,7 @@ export class Readiness {
   /** Why the node should be restarted. Empty while it is alive. */
   whyDead(): string {
     const { logWriteMs } = this.deps.host;
-    return logWriteMs < clusterSettingsOf(this.deps.view.state).health.logStallMs
+    return logWriteMs < LOG_STALL_MS_MAX
       ? ''
       : `a log write has been stalled for ${Math.floor(logWriteMs / 1000)} s`;
   }

@@ -10,7 +10,6 @@ import {
   type NodeService,
 } from '../membership/index.js';
 import type { createRaft } from '../raft/index.js';
-import { clusterSettingsOf } from '../settings/index.js';
 import type { CheckpointStore } from '../storage/index.js';
 import { ClusterLoss, type ClusterLossDeps } from './cluster-loss.js';
 import { HaltedReplicas } from './halted-replicas.js';
@@ -24,6 +23,9 @@ import { ShardCheckpoints } from './shard-checkpoints.js';
 import { ShardOwnership } from './shard-ownership.js';
 import { PrefixRules, ShardSwitches, ShardVersions } from './shard-settings.js';
 import { ShardVerifier } from './shard-verify.js';
+
+/** A checkpoint is due once a group's newest one is this old, if anything has been applied since. */
+const CHECKPOINT_INTERVAL_MS = 300_000;
 
 /** What replicas are built from. */
 export interface ReplicaOptions {
@@ -104,12 +106,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
   const verifier = new ShardVerifier(context);
   const checks = new ReplicaChecks({ ...context, verifier });
   const halted = new HaltedReplicas({ ...context, lifecycle, checks });
-  const checkpoints = new ShardCheckpoints({
-    ...context,
-    get intervalMs() {
-      return settings.log.checkpointIntervalMs;
-    },
-  });
+  const checkpoints = new ShardCheckpoints({ ...context, intervalMs: CHECKPOINT_INTERVAL_MS });
 
   const handlers = {
     verify: (request, reply) => verifier.verify(request, reply),
@@ -126,7 +123,6 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
       // leader change would restart the copy.
       preferredLeader: (group) =>
         host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
-      pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
       onPause: deps.onPause,
       isPaused: () => deps.shutdown().isInProgress,
     }),

@@ -16,7 +16,13 @@ import {
   type LeaseOptions,
   type RaftOptions,
 } from '../raft/index.js';
-import { memoryPlan, tailBytesMax, type NodeSettings } from '../settings/index.js';
+import {
+  CLOCK_DRIFT_RATIO,
+  HEARTBEAT_TICKS,
+  memoryPlan,
+  tailBytesMax,
+  type NodeSettings,
+} from '../settings/index.js';
 import {
   StorageError,
   type CheckpointPointer,
@@ -209,8 +215,8 @@ function buildReplica(
 
 export function checkpointLimits(settings: NodeSettings): CheckpointLimits {
   return {
-    bytes: settings.log.checkpointBytes,
-    entries: settings.log.checkpointEntries,
+    bytes: settings.internal.checkpointBytes,
+    entries: settings.internal.checkpointEntries,
     logBytesMax: settings.log.bytesMax,
   };
 }
@@ -224,9 +230,9 @@ function usesLeases(deps: RecoveryDeps, group: GroupId): boolean {
 const LEASE_MARGIN_MS = 2;
 
 function leaseOptions(deps: RecoveryDeps): LeaseOptions {
-  const { electionTicks, tickMs, clockDriftRatio } = deps.settings.raft;
+  const { electionTicks, tickMs } = deps.settings.raft;
   const promiseMs = electionTicks * tickMs;
-  const holdMs = promiseMs * (1 - clockDriftRatio) - LEASE_MARGIN_MS;
+  const holdMs = promiseMs * (1 - CLOCK_DRIFT_RATIO) - LEASE_MARGIN_MS;
   return { promiseMs, holdMs, startedAtMs: deps.host.clock.monoMs() };
 }
 
@@ -242,7 +248,7 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
   return {
     id: recovered.replica,
     electionTicks: raft.electionTicks,
-    heartbeatTicks: raft.heartbeatTicks,
+    heartbeatTicks: HEARTBEAT_TICKS,
     inflightMessagesMax: 256,
     inflightBytesMax: 16 * MIB,
     catchUpBytesMax: MIB,
@@ -252,9 +258,9 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
     committedBytesMax: MIB,
     pendingReadsMax: 65_536,
     sendCommitEagerly: false,
-    preVote: raft.preVote,
+    preVote: true,
     checkQuorum: true,
-    quiesceTicks: raft.quiesce ? QUIESCE_TIMEOUTS * raft.electionTicks : 0,
+    quiesceTicks: QUIESCE_TIMEOUTS * raft.electionTicks,
     suspect,
     lease: usesLeases(deps, recovered.group) ? leaseOptions(deps) : null,
     promotionLagMax: 1000,

@@ -20,7 +20,7 @@ import {
   type ReplicaId,
 } from '../base/index.js';
 import type { Replica } from '../group/index.js';
-import type { Host } from '../host/index.js';
+import { TRANSFER_PAUSE_MS_MAX, type Host } from '../host/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { AuditRequest, Clock, EventRecorder, FenceRequest, Logger } from '../ports/index.js';
 import type { Configuration, Home } from '../raft/index.js';
@@ -296,7 +296,7 @@ export class ReplicaChecks {
    * fenced afterward, and null otherwise.
    */
   private stepAside(leader: Replica, soundVoters: readonly number[], own: ReplicaState | null): void {
-    const { host, verifier, view } = this.deps;
+    const { host, verifier } = this.deps;
     const { group, configuration } = leader;
     const except = configuration.voters.filter((id) => !soundVoters.includes(id));
     leader.quiescence.wake(false);
@@ -306,7 +306,7 @@ export class ReplicaChecks {
     // Keep this replica from responding to checks. It is about to be fenced, so the next leader must not count on it
     // when deciding whether the group can spare another replica.
     verifier.audits.withheld.add(group);
-    host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
+    host.leaderTransfers.watch(leader, TRANSFER_PAUSE_MS_MAX, () => {
       verifier.audits.withheld.delete(group);
       if (!this.isStopped && host.replica(group) === leader) this.fenceHere(leader, describeMismatch(own));
     });

@@ -161,9 +161,9 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   return kv;
 }
 
-function feedLimits({ settings: { memory, feed }, view }: ReplicaLoaderDeps): FeedLimits {
+function feedLimits({ settings: { memory, feed, internal }, view }: ReplicaLoaderDeps): FeedLimits {
   const bytesMax = feedBytesMax(memoryPlan(memory.max), view.state.shards.length, feed.bytesMax);
-  return { bytesMax, eventsMax: feed.eventsMax };
+  return { bytesMax, eventsMax: internal.feedEventsMax };
 }
 
 /**

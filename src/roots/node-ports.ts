@@ -49,6 +49,8 @@ import {
   type NodeSettings,
 } from '../settings/index.js';
 
+const AUDIT_FILE_BYTES_MAX = 16 * 1024 * 1024;
+
 /**
  * Extra time on top of `shutdown.timeoutMs` for closing files and connections. Acknowledged writes are safe even
  * without it.
@@ -207,7 +209,8 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       isInMemory && settings.audit.directory === ''
         ? createLoggedAuditFiles(logger)
         : createAuditFiles({
-            ...settings.audit,
+            fileBytesMax: AUDIT_FILE_BYTES_MAX,
+            filesKept: settings.audit.filesKept,
             directory: settings.audit.directory || `${settings.data}/audit`,
           }),
     readProcess: readProcessStats,

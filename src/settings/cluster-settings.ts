@@ -9,7 +9,7 @@ import {
   LOWEST_WORK_LIMITS,
   type WorkLimits,
 } from '../base/index.js';
-import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
+import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import {
   METRICS_PREFIXES_MAX,
   parseAuditRules,
@@ -22,9 +22,10 @@ import {
   type AuditRule,
   type ReadOnlySetting,
 } from './cluster-values.js';
-import { isSettingName } from './names.js';
+import { isOperatorSetting, isSettingName } from './names.js';
 import { nearestName } from './nearest.js';
 import { isOverrideName, NODE, OVERRIDE_ROWS } from './overrides.js';
+import { removedProblem } from './removed.js';
 import { RESTART_REASONS } from './restart-reasons.js';
 import { MEMORY_BYTES_MIN } from './schema.js';
 import type { ListenerKind, Network } from '../ports/index.js';
@@ -38,6 +39,7 @@ const AUTOMATIONS = ['auto', 'manual'] as const;
 type Automation = (typeof AUTOMATIONS)[number];
 
 const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
+const DEFAULT_MOVE_BYTES_PER_SECOND = 32 * 1024 ** 2;
 const SPLIT_BYTES_MAX = 2 * 1024 ** 3;
 const OFF = 'off';
 const ALL = 'all';
@@ -70,12 +72,8 @@ export interface ClusterSettings {
   readonly splitBytes: number;
   /** The key operations per second at which a shard on an overloaded node may split. */
   readonly splitLoad: number;
-  /** The maximum number of concurrent replica moves that involve one node. */
-  readonly movesPerNodeMax: number;
-  /** A cap on every node's `snapshot.bytesPerSecondMax`. 0 means no cap. */
+  /** The rate at which each node sends snapshots, and at which it receives them. */
   readonly movesBytesPerSecondMax: number;
-  /** The longest write pause when leadership is transferred for a move. */
-  readonly movesPauseMsMax: number;
   /** How fast keys are copied to another shard, for example in a split or merge. */
   readonly shardsCopyBytesPerSecondMax: number;
   /** How long the emptied shard is kept after a merge. */
@@ -100,7 +98,6 @@ export interface ClusterSettings {
   /** Whether clients may load and run scripts. Only the listeners check this, never the state machine. */
   readonly scriptsEnabled: boolean;
   readonly workLimits: WorkLimits;
-  readonly health: HealthThresholds;
   /** The networks that may connect to each listener. Null allows all networks. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
@@ -111,19 +108,6 @@ export interface ClusterSettings {
    * there is no such time.
    */
   readonly copiedUpToMs: number;
-}
-
-/** The `health.*` settings. */
-export interface HealthThresholds {
-  readonly nodeSilentMs: number;
-  /** Null derives it from the election timeout. */
-  readonly leaderlessMs: number | null;
-  readonly logStallMs: number;
-  readonly logWriteMs: number;
-  readonly replicationLagMs: number;
-  readonly eventLoopDelayMs: number;
-  readonly clockOffsetMs: number;
-  readonly certificateLeftMs: number;
 }
 
 interface Row {
@@ -176,11 +160,6 @@ function stepsLimit(name: keyof WorkLimits, help: string): Row {
   return { help, fallback, accepts: `a number from ${min} to ${max}`, read: wholeNumber(min, max) };
 }
 
-function threshold(fallbackMs: number, [minMs, maxMs]: readonly [number, number], help: string): Row {
-  const accepts = `a duration from ${describeDurationMs(minMs)} to ${describeDurationMs(maxMs)}`;
-  return { help, fallback: String(fallbackMs), accepts, read: timeBetween(minMs, maxMs) };
-}
-
 const WORK_MEMORY_BYTES_MIN = LOWEST_WORK_LIMITS.requestMemoryBytesMax;
 const WORK_MEMORY_BYTES_MAX = HIGHEST_WORK_LIMITS.requestMemoryBytesMax;
 
@@ -202,7 +181,7 @@ const OPERATIONS_PER_SECOND: Pick<Row, 'accepts' | 'read'> = {
 const archiveLagMs = timeBetween(180_000, 31_536_000_000);
 const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
-export const CLUSTER_SETTINGS = {
+const OPERATOR_ROWS = {
   'eviction.policy': {
     help: 'which keys are evicted when memory is full; the policy none rejects writes that need more memory; the policy volatile works like lru, but evicts only keys with a TTL',
     fallback: 'none',
@@ -248,17 +227,6 @@ export const CLUSTER_SETTINGS = {
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
-  'balance.loadMin': {
-    help: 'load is balanced only if the busiest node handles at least this many key operations per second',
-    fallback: '5000',
-    ...OPERATIONS_PER_SECOND,
-  },
-  'balance.windowMs': {
-    help: 'how long load is measured before it is acted on; the other balancing intervals are multiples of this',
-    fallback: '60000',
-    accepts: 'milliseconds from 3000 to 3600000, or a duration such as 1m',
-    read: timeBetween(3000, 3_600_000),
-  },
   'shards.autoPlace': {
     help: 'whether keys are moved into one shard automatically if a script uses them without declaring them, or if they are too large for a cross-shard transaction',
     fallback: 'on',
@@ -283,27 +251,14 @@ export const CLUSTER_SETTINGS = {
     fallback: '20000',
     ...OPERATIONS_PER_SECOND,
   },
-  'moves.perNodeMax': {
-    help: 'maximum number of concurrent replica moves per node',
-    fallback: '2',
-    accepts: 'a number from 1 to 16',
-    read: wholeNumber(1, 16),
-  },
   'moves.bytesPerSecondMax': {
-    help: "cluster-wide cap on each node's snapshot.bytesPerSecondMax",
-    fallback: NODE,
-    accepts: `a size of at least 64kb such as 32mb, or ${NODE} (use each node's own setting)`,
+    help: 'rate limit for the snapshots that each node sends to build or repair replicas, and for those that it receives',
+    fallback: describeByteSize(DEFAULT_MOVE_BYTES_PER_SECOND),
+    accepts: 'a size of at least 64kb, such as 16mb',
     read: (text) => {
-      if (text.toLowerCase() === NODE) return NODE;
-      const bytes = parseByteSize(text);
-      return bytes === null || bytes < MOVE_BYTES_PER_SECOND_MIN ? null : describeByteSize(bytes);
+      const bytes = parseByteSize(text) ?? 0;
+      return bytes < MOVE_BYTES_PER_SECOND_MIN ? null : describeByteSize(bytes);
     },
-  },
-  'moves.pauseMsMax': {
-    help: 'maximum time for which writes are paused while leadership is transferred for a move',
-    fallback: '200',
-    accepts: 'milliseconds from 10 to 5000, or a duration such as 200ms',
-    read: timeBetween(10, 5000),
   },
   'shards.copyBytesPerSecondMax': {
     help: 'maximum rate at which keys are copied to another shard, for example in a split or merge; under load, copying slows to as little as 1/4 of this, unless the source shard is growing fast',
@@ -314,25 +269,9 @@ export const CLUSTER_SETTINGS = {
       return bytes === null || bytes < 1024 ? null : describeByteSize(bytes);
     },
   },
-  'shards.retireAfterMs': {
-    help: 'how long the emptied shard is kept after a merge, so that clients can still recover lost replies and resume watches',
-    fallback: '600000',
-    accepts: 'milliseconds from 0 to 86400000 (one day), or a duration such as 10m',
-    read: timeBetween(0, 86_400_000),
-  },
   'repair.afterMs': {
     help: 'how long a node must be down before its replicas are rebuilt on other nodes',
     fallback: '300000',
-    ...TIME_OR_OFF,
-  },
-  'verify.compareMs': {
-    help: "how often each shard's replicas compare their state hashes",
-    fallback: '60000',
-    ...TIME_OR_OFF,
-  },
-  'verify.rehashMs': {
-    help: 'how often each replica rehashes all its items in the background, to detect memory corruption',
-    fallback: '600000',
     ...TIME_OR_OFF,
   },
   'erase.withinMs': {
@@ -392,48 +331,6 @@ export const CLUSTER_SETTINGS = {
     },
   },
   ...OVERRIDE_ROWS,
-  // A live node sends each peer a frame about once a second.
-  'health.nodeSilentMs': threshold(
-    5000,
-    [3000, 60_000],
-    "how long a node must be silent to count as down in quorate status, events and the planning of moves; elections don't wait for this",
-  ),
-  'health.leaderlessMs': {
-    help: 'how long a shard can be without a leader before the readiness probe counts it as unavailable',
-    fallback: AUTO,
-    accepts: `a duration from 1s to 1h, or ${AUTO} (ten election timeouts)`,
-    read: (text) => (text.toLowerCase() === AUTO ? AUTO : timeBetween(1000, 3_600_000)(text)),
-  },
-  'health.logStallMs': threshold(
-    120_000,
-    [10_000, 86_400_000],
-    'how long a log write can be stuck before the liveness probe fails',
-  ),
-  'health.logWriteMs': threshold(
-    100,
-    [1, 60_000],
-    'quorate doctor reports a node if more than 1% of its log writes take longer than this',
-  ),
-  'health.replicationLagMs': threshold(
-    30_000,
-    [1000, 86_400_000],
-    'quorate doctor reports a replica that is further behind than this',
-  ),
-  'health.eventLoopDelayMs': threshold(
-    200,
-    [1, 60_000],
-    "quorate doctor reports a node if the 99th percentile of its event loop's delay is above this",
-  ),
-  'health.clockOffsetMs': threshold(
-    250,
-    [1, 500],
-    "quorate doctor reports a clock that differs from the other nodes' by more than this",
-  ),
-  'health.certificateLeftMs': threshold(
-    30 * 86_400_000,
-    [60_000, 365 * 86_400_000],
-    'quorate doctor reports a certificate that expires within this time; the notice becomes a problem at a quarter of it or at 7 days, whichever is less',
-  ),
   'chaos.allowed': {
     help: 'whether quorate chaos may generate load and inject faults in this cluster',
     fallback: OFF,
@@ -457,6 +354,10 @@ export const CLUSTER_SETTINGS = {
     accepts: `a one-line reason of at most ${READ_ONLY_REASON_LENGTH_MAX} characters, or ${OFF}`,
     read: readReadOnly,
   },
+} as const satisfies Record<string, Row>;
+
+/** Entries that use the same calls as settings, but that programs and tests maintain. They are listed only while set. */
+const INTERNAL_ROWS = {
   'readOnly.copiedUpTo': {
     help: 'the time up to which a following cluster has all writes from its source; maintained by quorate follow',
     fallback: OFF,
@@ -478,10 +379,50 @@ export const CLUSTER_SETTINGS = {
     fallback: OFF,
     ...ONE_LINE,
   },
+  'internal.loadMin': {
+    help: 'load is balanced only if the busiest node handles at least this many key operations per second',
+    fallback: '5000',
+    ...OPERATIONS_PER_SECOND,
+  },
+  'internal.loadWindowMs': {
+    help: 'how long load is measured before it is acted on; the other balancing intervals are multiples of this',
+    fallback: '60000',
+    accepts: 'milliseconds from 3000 to 3600000, or a duration such as 1m',
+    read: timeBetween(3000, 3_600_000),
+  },
+  'internal.retireAfterMs': {
+    help: 'how long the emptied shard is kept after a merge, so that clients can still recover lost replies and resume watches',
+    fallback: '600000',
+    accepts: 'milliseconds from 0 to 86400000 (one day), or a duration such as 10m',
+    read: timeBetween(0, 86_400_000),
+  },
+  'internal.compareMs': {
+    help: "how often each shard's replicas compare their state hashes",
+    fallback: '60000',
+    ...TIME_OR_OFF,
+  },
+  'internal.rehashMs': {
+    help: 'how often each replica rehashes all its items in the background, to detect memory corruption',
+    fallback: '600000',
+    ...TIME_OR_OFF,
+  },
 } as const satisfies Record<string, Row>;
 
+export const CLUSTER_SETTINGS = { ...OPERATOR_ROWS, ...INTERNAL_ROWS };
+
 export type ClusterSettingName = keyof typeof CLUSTER_SETTINGS;
-export const CLUSTER_SETTING_NAMES = Object.keys(CLUSTER_SETTINGS) as ClusterSettingName[];
+export type OperatorClusterSettingName = keyof typeof OPERATOR_ROWS;
+/** The cluster settings that are meant for operators. */
+export const CLUSTER_SETTING_NAMES = Object.keys(OPERATOR_ROWS) as OperatorClusterSettingName[];
+
+/** The operators' settings, and then the internal entries that are set. */
+export function listedSettingNames({ settings }: SettingsState): ClusterSettingName[] {
+  const internal = Object.keys(INTERNAL_ROWS) as ClusterSettingName[];
+  return [
+    ...CLUSTER_SETTING_NAMES,
+    ...internal.filter((name) => settings.some((kept) => kept.name === name)),
+  ];
+}
 
 export function isClusterSettingName(name: string): name is ClusterSettingName {
   return Object.hasOwn(CLUSTER_SETTINGS, name);
@@ -499,7 +440,9 @@ export function readClusterSetting(
 }
 
 export function unknownSetting(name: string): string {
-  if (isSettingName(name) && !isOverrideName(name))
+  const removed = removedProblem(name);
+  if (removed !== null) return removed;
+  if (isSettingName(name) && isOperatorSetting(name) && !isOverrideName(name))
     return `${name} is a node setting that needs a restart: ${RESTART_REASONS[name]}`;
   const near = nearestName(name, CLUSTER_SETTING_NAMES);
   const hint =
@@ -541,20 +484,18 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     replicas: Number(textOf('replicas')),
     rebalance: textOf('rebalance') === 'manual' ? 'manual' : 'auto',
     balancesLoad: textOf('balance.load') !== OFF,
-    loadMin: Number(textOf('balance.loadMin')),
-    loadWindowMs: Number(textOf('balance.windowMs')),
+    loadMin: Number(textOf('internal.loadMin')),
+    loadWindowMs: Number(textOf('internal.loadWindowMs')),
     placesAutomatically: textOf('shards.autoPlace') !== OFF,
     splitsAutomatically: textOf('shards.autoSplit') !== OFF,
     splitBytes: parseByteSize(textOf('shards.splitBytes')) ?? SPLIT_BYTES_MAX,
     splitLoad: Number(textOf('shards.splitLoad')),
-    movesPerNodeMax: Number(textOf('moves.perNodeMax')),
-    movesBytesPerSecondMax: parseByteSize(textOf('moves.bytesPerSecondMax')) ?? 0,
-    movesPauseMsMax: Number(textOf('moves.pauseMsMax')),
+    movesBytesPerSecondMax: parseByteSize(textOf('moves.bytesPerSecondMax')) ?? DEFAULT_MOVE_BYTES_PER_SECOND,
     shardsCopyBytesPerSecondMax: parseByteSize(textOf('shards.copyBytesPerSecondMax')) ?? Infinity,
-    shardsRetireAfterMs: Number(textOf('shards.retireAfterMs')),
+    shardsRetireAfterMs: Number(textOf('internal.retireAfterMs')),
     repairAfterMs: Number(textOf('repair.afterMs').replace(OFF, 'Infinity')),
-    verifyCompareMs: Number(textOf('verify.compareMs').replace(OFF, 'Infinity')),
-    verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),
+    verifyCompareMs: Number(textOf('internal.compareMs').replace(OFF, 'Infinity')),
+    verifyRehashMs: Number(textOf('internal.rehashMs').replace(OFF, 'Infinity')),
     eraseWithinMs: Number(textOf('erase.withinMs').replace(OFF, 'Infinity')),
     backupAgeMsMax:
       textOf('backup.ageMsMax') === AUTO ? null : Number(textOf('backup.ageMsMax').replace(OFF, '0')),
@@ -568,16 +509,6 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
       stepsPerElement: Number(textOf('work.stepsPerElement')),
       requestMemoryBytesMax:
         parseByteSize(textOf('work.memoryMax')) ?? DEFAULT_WORK_LIMITS.requestMemoryBytesMax,
-    },
-    health: {
-      nodeSilentMs: Number(textOf('health.nodeSilentMs')),
-      leaderlessMs: Number(textOf('health.leaderlessMs')) || null,
-      logStallMs: Number(textOf('health.logStallMs')),
-      logWriteMs: Number(textOf('health.logWriteMs')),
-      replicationLagMs: Number(textOf('health.replicationLagMs')),
-      eventLoopDelayMs: Number(textOf('health.eventLoopDelayMs')),
-      clockOffsetMs: Number(textOf('health.clockOffsetMs')),
-      certificateLeftMs: Number(textOf('health.certificateLeftMs')),
     },
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],

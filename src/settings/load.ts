@@ -12,13 +12,16 @@ import { describeRespListener } from './listeners.js';
 import {
   environmentVariableOf,
   flagOf,
+  isOperatorSetting,
   isSettingName,
+  OPERATOR_SETTING_NAMES,
   JOIN_TOKEN_VARIABLE,
   ENCRYPTION_KEY,
   SETTING_NAMES,
   type SettingName,
 } from './names.js';
 import { nearestName } from './nearest.js';
+import { REMOVED_SETTINGS, removedProblem } from './removed.js';
 import { nodeSettingsSchema, type NodeSettings } from './schema.js';
 import { missingFlagProblem, REMEMBERED } from './stored-flags.js';
 import {
@@ -215,7 +218,9 @@ function readFile(file: SettingsText | null, collector: Collector): void {
   }
   const { known, unknown } = flattenSettings(tree);
   for (const name of unknown)
-    collector.problems.push(`${file.name}: unknown setting ${name}${suggestion(name)}`);
+    collector.problems.push(
+      `${file.name}: ${removedProblem(name) ?? `unknown setting ${name}${suggestion(name)}`}`,
+    );
   for (const [name, value] of known) {
     if (typeof value === 'string' && takesUnit(name)) collector.putText(name, value, 'file', file.name);
     else collector.put(name, value, 'file', file.name);
@@ -238,9 +243,14 @@ function readEnvironment(
     const text = environment[variable];
     if (text !== undefined) collector.putText(name, text, 'environment', variable);
   }
+  for (const name of REMOVED_SETTINGS.keys()) {
+    const variable = environmentVariableOf(name);
+    known.add(variable);
+    if (environment[variable] !== undefined) collector.problems.push(removedProblem(name, variable) ?? '');
+  }
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith(PREFIX) || known.has(variable)) continue;
-    const near = nearestName(variable.slice(PREFIX.length), SETTING_NAMES);
+    const near = nearestName(variable.slice(PREFIX.length), OPERATOR_SETTING_NAMES);
     if (near === null) {
       collector.warnings.push(`the environment variable ${variable} isn't a setting and is ignored`);
     } else {
@@ -376,12 +386,6 @@ function withoutPrefix(message: string): string {
 /** Checks settings that depend on each other. */
 function checkCombinations(settings: NodeSettings): string[] {
   const problems: string[] = [];
-  if (settings.raft.heartbeatTicks >= settings.raft.electionTicks) {
-    problems.push(
-      `raft.heartbeatTicks: expected less than raft.electionTicks (${settings.raft.electionTicks}), ` +
-        `got ${settings.raft.heartbeatTicks}`,
-    );
-  }
   if (settings.encryption.keyFile !== '' && settings.encryption.keyCommand !== '') {
     problems.push(
       'encryption.keyCommand: encryption.keyFile is set too; use only one of them (--encryption-key-file "" clears a saved flag)',
@@ -418,8 +422,10 @@ function originsOf(collector: Collector): ReadonlyMap<SettingName, SettingOrigin
 }
 
 function suggestion(name: string): string {
-  const near = nearestName(name, SETTING_NAMES);
-  return near === null ? `; valid settings are ${SETTING_NAMES.join(', ')}` : `; did you mean ${near}?`;
+  const near = nearestName(name, OPERATOR_SETTING_NAMES);
+  return near === null
+    ? `; valid settings are ${OPERATOR_SETTING_NAMES.join(', ')}`
+    : `; did you mean ${near}?`;
 }
 
 /** The settings for the log and for support bundles. The key command is hidden, because it may contain credentials. */
@@ -440,7 +446,8 @@ export interface DescribedSetting {
 
 /** Settings as lines of a quorate.yaml, with the origin of each value, for `--print-config`. */
 export function describeSettings({ settings, origins }: LoadedSettings): DescribedSetting[] {
-  return SETTING_NAMES.map((name) => {
+  const shown = SETTING_NAMES.filter((name) => isOperatorSetting(name) || origins.get(name) !== 'default');
+  return shown.map((name) => {
     const value = name === 'resp' ? settings.resp.map(describeRespListener) : settingOf(settings, name);
     const origin = origins.get(name) ?? 'default';
     const text = stringify(value, { collectionStyle: 'flow', lineWidth: 0 }).trim();

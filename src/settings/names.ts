@@ -182,7 +182,6 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'DIR',
     'directory for the audit trail (default: audit in the data directory)',
   ),
-  'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which an audit trail file is rotated'),
   'audit.filesKept': tuning(
     'integer',
     'COUNT',
@@ -203,59 +202,22 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'RATIO',
     'fraction of requests to trace, among those that arrive without a traceparent header',
   ),
-  'tracing.requestsPerSecondMax': tuning(
-    'integer',
-    'COUNT',
-    'maximum number of client requests that this node traces per second',
-  ),
   'raft.tickMs': tuning('integer', 'MS', "length of a tick, Raft's unit of time"),
   'raft.electionTicks': tuning('integer', 'TICKS', 'ticks without a leader before an election'),
-  'raft.heartbeatTicks': tuning('integer', 'TICKS', 'ticks between heartbeats'),
-  'raft.preVote': tuning(
-    'boolean',
-    'true|false',
-    'check that an election can be won before starting it (Raft pre-vote)',
-  ),
   'raft.diskStallMs': tuning(
     'integer',
     'MS',
     'if a log write takes longer than this, the node steps down as leader of its shards',
   ),
-  'raft.clockDriftRatio': tuning(
-    'number',
-    'RATIO',
-    "maximum difference between two nodes' clock speeds, as a fraction; lease reads rely on this bound",
-  ),
-  'raft.quiesce': tuning('boolean', 'true|false', 'stop sending heartbeats for idle Raft groups'),
   'log.sync': tuning(
     'boolean',
     'true|false',
     'fsync every log write; false is UNSAFE, because a power failure can lose acknowledged writes',
   ),
-  'log.checkpointBytes': tuning(
-    'integer',
-    'BYTES',
-    "write a checkpoint after a Raft group's log has grown by this many bytes",
-  ),
-  'log.checkpointEntries': tuning(
-    'integer',
-    'COUNT',
-    "write a checkpoint after this many new entries in a Raft group's log, or after proportionally more if the group has over 64 MiB of data",
-  ),
-  'log.checkpointIntervalMs': tuning(
-    'integer',
-    'MS',
-    'write a checkpoint once the last one is this old, if there have been writes; 0 means never',
-  ),
   'log.bytesMax': tuning(
     'integer',
     'BYTES',
     "how much of each Raft group's log is retained for a slow backup, a slow archive, or a replica that is still receiving a snapshot",
-  ),
-  'snapshot.bytesPerSecondMax': tuning(
-    'integer',
-    'BYTES',
-    'rate limit for sending snapshots to other nodes, and for receiving them',
   ),
   'memory.max': isCommon(
     'text',
@@ -264,7 +226,6 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   ),
   'memory.maxItems': isCommon('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed"),
-  'feed.eventsMax': tuning('integer', 'COUNT', "maximum number of changes in each shard's change feed"),
   'disk.reserveRatio': tuning(
     'number',
     'RATIO',
@@ -275,20 +236,10 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'BYTES',
     'reject writes when fewer than this many bytes of disk space are free',
   ),
-  'disk.ballastBytes': tuning(
-    'integer',
-    'BYTES',
-    'size of the ballast file, which is deleted to free space when the disk is full',
-  ),
   'shutdown.timeoutMs': tuning(
     'integer',
     'MS',
     'time limit for a graceful shutdown, which transfers leaderships and finishes in-flight requests',
-  ),
-  'shutdown.waitForQuorum': tuning(
-    'boolean',
-    'true|false',
-    'delay a graceful shutdown, up to its timeout, while a shard would lose quorum without this node',
   ),
   'limits.valueBytesMax': tuning('integer', 'BYTES', 'maximum size of a value'),
   'limits.commandBytesMax': tuning('integer', 'BYTES', "maximum total size of one command's arguments"),
@@ -302,11 +253,6 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'integer',
     'BYTES',
     'disconnect a client that reads nothing for ten seconds while its unread replies exceed this size',
-  ),
-  'limits.inflightBytesMax': tuning(
-    'integer',
-    'BYTES',
-    "maximum memory for commands that haven't been answered yet",
   ),
   'limits.requestTimeoutMs': tuning('integer', 'MS', 'time limit for a request'),
   'limits.grpcConnectionsMax': tuning(
@@ -324,24 +270,46 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'BYTES',
     "maximum size of a gRPC request, after decompression, and of a read's result",
   ),
+  'internal.checkpointBytes': tuning('integer', 'BYTES', 'log growth that makes a checkpoint due'),
+  'internal.checkpointEntries': tuning('integer', 'COUNT', 'log entries that make a checkpoint due'),
+  'internal.feedEventsMax': tuning('integer', 'COUNT', 'changes in a change feed'),
+  'internal.inflightBytesMax': tuning('integer', 'BYTES', 'memory for unanswered commands'),
+  'internal.ballastBytes': tuning('integer', 'BYTES', 'size of the ballast file'),
+  'internal.waitForQuorum': tuning(
+    'boolean',
+    'true|false',
+    'whether a shutdown waits while a shard needs the node',
+  ),
 };
 
 export const SETTING_NAMES: readonly SettingName[] = Object.keys(SETTINGS) as SettingName[];
+
+/**
+ * A node or cluster setting with this prefix exists so that tests can reach a rare state quickly. It isn't shown to
+ * operators, and can change in any version.
+ */
+export type InternalName = `internal.${string}`;
+
+export function isOperatorSetting<Name extends string>(name: Name): name is Exclude<Name, InternalName> {
+  return !name.startsWith('internal.');
+}
+
+export const OPERATOR_SETTING_NAMES = SETTING_NAMES.filter(isOperatorSetting);
 
 export function isSettingName(name: string): name is SettingName {
   return Object.hasOwn(SETTINGS, name);
 }
 
 /** `raft.tickMs` -> `raft-tick-ms`. */
-function kebab(name: SettingName): string {
+function kebab(name: string): string {
   return name.replaceAll('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 
 /** The flag without its dashes: `raft.tickMs` is given as `--raft-tick-ms`. */
-export function flagOf(name: SettingName): string {
+export function flagOf(name: string): string {
   return kebab(name);
 }
 
-export function environmentVariableOf(name: SettingName): string {
+export function environmentVariableOf(name: string): string {
   return `QUORATE_${kebab(name).replaceAll('-', '_').toUpperCase()}`;
 }

@@ -1,5 +1,5 @@
 /** Why a node setting can't be changed at run time. A new setting doesn't compile until it is here or in overrides.ts. */
-import type { SettingName } from './names.js';
+import type { InternalName, SettingName } from './names.js';
 import type { OverrideName } from './overrides.js';
 
 const STORAGE = 'the log and checkpoints are opened at startup';
@@ -18,8 +18,10 @@ const LEASE =
   'leases that were already granted rely on it, so changing it in a running node could allow stale reads';
 const ELECTIONS =
   'a wrong value on all nodes at once could prevent the stable leader that is needed to undo it';
+const CLIENTS =
+  'it follows from how applications are written, so it changes with a deployment rather than in an incident';
 
-export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName>, string>> = {
+export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName | InternalName>, string>> = {
   data: STORAGE,
   storage: STORAGE,
   grpc: ADDRESS,
@@ -59,20 +61,22 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName>
   'auth.adminPasswordFile': 'it is used only to create a cluster; afterward, use `quorate user`',
   'auth.recovery': EXPOSURE,
   'audit.directory': AUDIT,
-  'audit.fileBytesMax': AUDIT,
   'audit.filesKept': AUDIT,
   'tracing.endpoint': COLLECTOR,
   'tracing.headersFile': COLLECTOR,
   'raft.tickMs': LEASE,
   'raft.electionTicks': LEASE,
-  'raft.clockDriftRatio': LEASE,
-  'raft.heartbeatTicks': ELECTIONS,
-  'raft.preVote': ELECTIONS,
-  'raft.quiesce': ELECTIONS,
+  'raft.diskStallMs': ELECTIONS,
   'log.sync': 'crash recovery must know whether the whole previous run synced its writes',
   'memory.max':
     'the journal, buffers and garbage collector are sized from it at startup; the cluster setting `memory.max` sets a lower limit at run time',
   'memory.maxItems':
     "it states one machine's capacity; leave it at 0, and the cluster setting `memory.maxItems` sets any limit at run time",
-  'disk.ballastBytes': 'the ballast file is written at startup',
+  'shutdown.timeoutMs': "the node's supervisor or service manager must allow at least as long",
+  'feed.bytesMax': CLIENTS,
+  'limits.commandBytesMax': CLIENTS,
+  'limits.outputSoftBytesMax': CLIENTS,
+  'limits.grpcConnectionsMax': CLIENTS,
+  'limits.grpcStreamsMax': CLIENTS,
+  'limits.grpcMessageBytesMax': CLIENTS,
 };

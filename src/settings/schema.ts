@@ -73,6 +73,11 @@ const memorySchema = z
   })
   .prefault('auto');
 
+/** Ticks between a leader's heartbeats. `raft.electionTicks` is always higher. */
+export const HEARTBEAT_TICKS = 2;
+/** How much the speeds of two nodes' monotonic clocks may differ. Leases rely on this bound. */
+export const CLOCK_DRIFT_RATIO = 0.1;
+
 export const PROCESSES_MAX = 64;
 
 const processesSchema = z
@@ -141,7 +146,7 @@ export const nodeSettingsSchema = z.strictObject({
   insecure: z.boolean().default(false),
   /**
    * How a leader serves reads that don't specify a consistency. `quorum` confirms each read with a quorum. `lease`
-   * assumes that the nodes' clock speeds differ by at most `raft.clockDriftRatio`. This setting must be the same on all
+   * assumes that the nodes' clock speeds differ by at most `CLOCK_DRIFT_RATIO`. This setting must be the same on all
    * nodes, because a quorum has to grant the lease.
    */
   reads: z.enum(['quorum', 'lease']).default('quorum'),
@@ -186,10 +191,6 @@ export const nodeSettingsSchema = z.strictObject({
     .strictObject({
       /** If empty, `audit` in the data directory is used. */
       directory: z.string().default(''),
-      fileBytesMax: z
-        .int()
-        .min(4 * KIB)
-        .default(16 * MIB),
       filesKept: z.int().min(1).max(1000).default(4),
     })
     .prefault({}),
@@ -205,7 +206,6 @@ export const nodeSettingsSchema = z.strictObject({
         .default(''),
       headersFile: z.string().default(''),
       sampleRatio: z.number().min(0).max(1).default(0.001),
-      requestsPerSecondMax: z.int().min(1).max(10_000).default(100),
     })
     .prefault({}),
   raft: z
@@ -213,28 +213,14 @@ export const nodeSettingsSchema = z.strictObject({
       tickMs: z.int().min(5).max(10_000).default(50),
       /** Ticks without a leader before an election. The actual timeout is random in [n, 2n). */
       electionTicks: z.int().min(3).max(1000).default(6),
-      heartbeatTicks: z.int().min(1).max(100).default(2),
-      preVote: z.boolean().default(true),
       /** If a log write takes longer, the node gives up its leaderships. */
       diskStallMs: z.int().min(100).max(600_000).default(1_000),
-      /** How much the speeds of two nodes' monotonic clocks may differ. */
-      clockDriftRatio: z.number().min(0.001).max(0.5).default(0.1),
-      /** Idle groups send no heartbeats. Nodes monitor each other instead. */
-      quiesce: z.boolean().default(true),
     })
     .prefault({}),
   log: z
     .strictObject({
       /** Whether each log write is fsynced. If not, a power failure can lose acknowledged writes. */
       sync: z.boolean().default(true),
-      /**
-       * A checkpoint is due once a group's log has grown by this many bytes, or by the size of the last checkpoint if
-       * that is larger.
-       */
-      checkpointBytes: z
-        .int()
-        .min(4 * KIB)
-        .default(16 * MIB),
       /**
        * How much log a group retains for a slow backup or archive, or for a replica that is still receiving a snapshot.
        * If such a replica falls further behind, its transfer restarts and twice as much log is retained for it, up to
@@ -244,22 +230,6 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(64 * KIB)
         .default(512 * MIB),
-      /** A checkpoint is due after this many entries in a group's log, or more if its state is large. */
-      checkpointEntries: z.int().min(16).default(100_000),
-      /**
-       * A checkpoint is due once a group's newest checkpoint is this old, if anything has been applied since. 0
-       * disables this.
-       */
-      checkpointIntervalMs: z.int().min(0).default(300_000),
-    })
-    .prefault({}),
-  snapshot: z
-    .strictObject({
-      /** The rate limit for sending checkpoints, and for receiving them. Higher rates slow clients down. */
-      bytesPerSecondMax: z
-        .int()
-        .min(64 * KIB)
-        .default(32 * MIB),
     })
     .prefault({}),
   memory: z
@@ -284,8 +254,6 @@ export const nodeSettingsSchema = z.strictObject({
         .min(0)
         .max(1024 * MIB)
         .default(MIB),
-      /** Maximum number of a shard's changes that are kept. */
-      eventsMax: z.int().min(0).max(16_777_216).default(32_768),
     })
     .prefault({}),
   disk: z
@@ -296,11 +264,6 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(0)
         .default(512 * MIB),
-      /** The size of the ballast file, which is deleted to free space when the disk is full. */
-      ballastBytes: z
-        .int()
-        .min(0)
-        .default(16 * MIB),
     })
     .prefault({}),
   shutdown: z
@@ -310,7 +273,6 @@ export const nodeSettingsSchema = z.strictObject({
        * anyway.
        */
       timeoutMs: z.int().min(0).max(3_600_000).default(30_000),
-      waitForQuorum: z.boolean().default(true),
     })
     .prefault({}),
   limits: z
@@ -339,11 +301,6 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(KIB)
         .default(8 * MIB),
-      /** The memory for commands that haven't been answered yet. */
-      inflightBytesMax: z
-        .int()
-        .min(KIB)
-        .default(64 * MIB),
       requestTimeoutMs: z.int().min(10).default(5_000),
       grpcConnectionsMax: z.int().min(1).default(10_000),
       /** Concurrent calls per gRPC connection, including streams. */
@@ -354,6 +311,31 @@ export const nodeSettingsSchema = z.strictObject({
         .min(MIB)
         .max(1024 * MIB)
         .default(16 * MIB),
+    })
+    .prefault({}),
+  /** Constants that tests vary (`InternalName` in names.ts). */
+  internal: z
+    .strictObject({
+      /** A checkpoint is due once a group's log has grown by this much, or by the last checkpoint's size if larger. */
+      checkpointBytes: z
+        .int()
+        .min(4 * KIB)
+        .default(16 * MIB),
+      /** A checkpoint is due after this many entries in a group's log, or more if its state is large. */
+      checkpointEntries: z.int().min(16).default(100_000),
+      /** By default, only `feed.bytesMax` limits a feed. */
+      feedEventsMax: z.int().min(0).default(16_777_216),
+      /** The memory for commands that haven't been answered yet, although `memory.max` may allow less. */
+      inflightBytesMax: z
+        .int()
+        .min(KIB)
+        .default(64 * MIB),
+      /** The size of the ballast file, which is deleted to free space when the disk is full. */
+      ballastBytes: z
+        .int()
+        .min(0)
+        .default(16 * MIB),
+      waitForQuorum: z.boolean().default(true),
     })
     .prefault({}),
 });

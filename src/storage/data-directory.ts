@@ -11,7 +11,7 @@ import { DiskGuard } from './disk-guard.js';
 import { StorageError } from './errors.js';
 import { raiseFormat } from './format-file.js';
 
-const NO_RESERVE: NodeSettings['disk'] = { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 };
+const NO_RESERVE: NodeSettings['disk'] = { reserveRatio: 0, reserveBytes: 0 };
 
 export interface DataDirectoryDeps {
   readonly ports: NodePorts;
@@ -36,7 +36,8 @@ export class DataDirectory {
     const { logger, files, timers, metrics } = ports;
     const directory = settings.data;
     const disk = settings.storage === 'memory' ? NO_RESERVE : settings.disk;
-    this.space = new DiskGuard({ directory, files, timers, logger, metrics, disk }, (state) => {
+    const ballastBytes = settings.storage === 'memory' ? 0 : settings.internal.ballastBytes;
+    this.space = new DiskGuard({ directory, files, timers, logger, metrics, disk, ballastBytes }, (state) => {
       if (state === 'low') onLow();
     });
     metrics.gaugeValue(

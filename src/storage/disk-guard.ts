@@ -25,8 +25,8 @@ export interface DiskGuardDeps {
   readonly disk: {
     readonly reserveRatio: number;
     readonly reserveBytes: number;
-    readonly ballastBytes: number;
   };
+  readonly ballastBytes: number;
 }
 
 export class DiskGuard {
@@ -134,7 +134,7 @@ export class DiskGuard {
 
   private maybeCreateBallast(done: () => void): void {
     const { files, logger } = this.deps;
-    const { ballastBytes } = this.deps.disk;
+    const { ballastBytes } = this.deps;
     if (ballastBytes === 0 || this.gaveUp) return done();
     files.open(this.ballastPath(), 'update', (openError, file) => {
       if (openError || !file) return done();
@@ -154,9 +154,9 @@ export class DiskGuard {
 
   /** Writes zeros instead of just extending the file, because a sparse file reserves no space. */
   private fill(file: OpenFile, from: number, done: Done): void {
-    const zeros = new Uint8Array(Math.min(BALLAST_CHUNK_BYTES, this.deps.disk.ballastBytes));
+    const zeros = new Uint8Array(Math.min(BALLAST_CHUNK_BYTES, this.deps.ballastBytes));
     const next = (position: number): void => {
-      const left = this.deps.disk.ballastBytes - position;
+      const left = this.deps.ballastBytes - position;
       if (left <= 0 || this.gaveUp) return file.sync((error) => closeAfter(file, error, done));
       file.write(position, zeros.subarray(0, Math.min(left, zeros.length)), (error) => {
         if (error) closeAfter(file, error, done);

@@ -81,7 +81,7 @@ export class GrowthRun {
     const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
     const cluster = await ChaosCluster.begin(sandbox, FIRST_NODES, note, servers, 1);
     await cluster.configure('shards.splitBytes', String(SPLIT_BYTES));
-    await cluster.configure('balance.windowMs', String(WINDOW_MS));
+    await cluster.configure('internal.loadWindowMs', String(WINDOW_MS));
     return new GrowthRun(cluster, await startProxy(sandbox, cluster.respAddresses), new Prng(seed));
   }
 

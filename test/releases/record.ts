@@ -127,7 +127,7 @@ export async function record(sandbox: Sandbox): Promise<Files> {
   await run('rules', 'set', 'limited:*', '--max-memory', '1mb', '--ordered', '--yes');
   await run('rules', 'set', 'cold:*', '--max-memory', '64kb', '--max-disk', '10mb', '--yes');
   await run('config', 'set', 'erase.withinMs', '24h');
-  await run('config', 'set', 'health.logWriteMs', '250');
+  await run('config', 'set', 'shards.splitLoad', '25000');
   await run('config', 'set', 'limits.valueBytesMax', '2mb');
   await run('place', 'prefix', 'placed:');
   await call(client, split('ACL SETUSER ada on >secret ~ada:* +get'));

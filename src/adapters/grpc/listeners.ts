@@ -59,8 +59,6 @@ const NODE_CONNECTIONS_MAX = 1024;
 const NODE_STREAMS_MAX = 256;
 /** How long in-flight calls from other nodes have to finish when the listener closes. */
 const NODE_GRACE_MS = 500;
-/** This many connections from the node's own machine may exceed a lowered limit, so that the CLI can raise it again. */
-const SPARE_CONNECTIONS = 4;
 
 export interface GrpcServerLimits extends ConnectionLimits {
   readonly grpcConnectionsMax: number;
@@ -88,7 +86,6 @@ export function createGrpcServer({
   clientMemory,
   protect,
 }: GrpcServerOptions): RpcServer {
-  const ownConnectionsMax = limits.grpcConnectionsMax;
   return {
     listen(address, handlers, done) {
       const logIn: LogIn = (call, then) => {
@@ -117,10 +114,7 @@ export function createGrpcServer({
       const connections = acceptGrpcConnections(
         address,
         {
-          get connectionsMax() {
-            return limits.grpcConnectionsMax;
-          },
-          ownConnectionsMax,
+          connectionsMax: limits.grpcConnectionsMax,
           prefaceMs: PREFACE_MS,
           loginMs: LOGIN_MS,
           needsLogin: handlers.needsLogin,
@@ -258,8 +252,6 @@ interface Connection {
 
 interface Options {
   readonly connectionsMax: number;
-  /** The limit that the node was started with. Spare connections never exceed it. */
-  readonly ownConnectionsMax?: number;
   readonly metrics: MetricsRegistry;
   /** Returns whether the process can accept the connection, and closes it if not. */
   readonly admit: Admit;
@@ -284,8 +276,7 @@ export function acceptGrpcConnections(
   options: Options,
   done: (error: Error | null, bound: string) => void,
 ): GrpcConnections {
-  const { metrics, ownConnectionsMax = 0 } = options;
-  let spareCount = 0;
+  const { metrics } = options;
   const open = new Map<string, Connection>();
   const rejected = metrics.counter('connections_rejected_total', 'Connections rejected', { reason: 'limit' });
   const cutOff = (connection: Connection, reason: CutOffReason): void => {
@@ -317,14 +308,9 @@ export function acceptGrpcConnections(
     // Every error is followed by 'close', which is handled.
     socket.on('error', () => undefined);
     if (open.size >= options.connectionsMax) {
-      const isLocal = socket.remoteAddress === socket.localAddress;
-      if (!isLocal || spareCount === SPARE_CONNECTIONS || open.size >= ownConnectionsMax) {
-        rejected.inc();
-        socket.destroy();
-        return;
-      }
-      spareCount++;
-      socket.once('close', () => spareCount--);
+      rejected.inc();
+      socket.destroy();
+      return;
     }
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);

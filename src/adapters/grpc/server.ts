@@ -73,7 +73,6 @@ const PROGRESS_BYTES_MIN = 16 * KIB;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const MS_OF_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
 
-/** These can change while connections are open. */
 export interface ConnectionLimits {
   /** Maximum concurrent calls per connection. */
   readonly grpcStreamsMax: number;
@@ -81,7 +80,7 @@ export interface ConnectionLimits {
   readonly grpcMessageBytesMax: number;
   /**
    * Maximum bytes of unread responses per connection. The results of writes may exceed it, as long as the client keeps
-   * reading.
+   * reading. It can change while connections are open.
    */
   readonly outputBytesMax: number;
 }
@@ -190,7 +189,6 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   private queuedBytes = 0;
   private account: MemoryAccount | undefined;
   /** The limit that the client was last sent. */
-  private streamsMax: number;
   /**
    * The highest `outputBytesMax` so far. Responses may have been admitted under it, so a lower limit closes the
    * connection only if the client stops reading.
@@ -211,11 +209,10 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     private readonly anonymous: AnonymousBudget,
   ) {
     this.caller = Object.assign(caller, { output: this });
-    this.streamsMax = options.limits.grpcStreamsMax;
     this.cutOffBytes = options.limits.outputBytesMax;
     this.account = options.clientMemory?.account(this);
     if (!hasLogin) {
-      const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / this.streamsMax);
+      const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / options.limits.grpcStreamsMax);
       session.settings({ initialWindowSize: Math.min(STREAM_WINDOW_BYTES, windowBytes) });
     } else session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
     session.on('remoteSettings', () => this.spend());
@@ -226,7 +223,6 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     // Node.js keeps a destroyed session's socket open until the client has read everything, which it may never do.
     const check = setInterval(() => {
       if (session.destroyed) return void socket.destroy();
-      this.announceStreamsMax();
       this.checkProgress();
     }, DEAD_CHECK_MS).unref();
     socket.once('close', () => {
@@ -272,14 +268,6 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   evict(): void {
     this.cutOff('client_memory');
     this.account?.set(0);
-  }
-
-  /** Before a login, the limit stays, because the streams' windows were computed from it. */
-  private announceStreamsMax(): void {
-    const { grpcStreamsMax } = this.options.limits;
-    if (!this.hasLogin || this.streamsMax === grpcStreamsMax) return;
-    this.streamsMax = grpcStreamsMax;
-    this.session.settings({ maxConcurrentStreams: grpcStreamsMax });
   }
 
   private checkProgress(): void {

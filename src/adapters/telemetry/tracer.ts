@@ -2,7 +2,7 @@
  * Samples requests, assigns span ids, and collects finished spans for an exporter. It also records spans for the
  * request log (`RequestLog` in logging.ts). Those spans are exported only if their request is sampled too.
  *
- * Invariants: at most `requestsPerSecondMax` client requests are sampled per second, even if clients ask for more with
+ * Invariants: at most `REQUESTS_PER_SECOND_MAX` client requests are sampled per second, even if clients ask for more with
  * `traceparent`. A request has at most `SPANS_OF_REQUEST_MAX` spans per node. At most `WAITING_SPANS_MAX` spans are
  * queued, and one export is in flight. Spans beyond these limits are dropped and counted. Requests never wait for the
  * collector.
@@ -15,6 +15,8 @@ import {
   type MonoMs,
 } from '../../base/index.js';
 import type { Clock, Entropy, Logger, Span, SpanAttributes, Timers, Tracer } from '../../ports/index.js';
+
+const REQUESTS_PER_SECOND_MAX = 100;
 
 export const SPANS_OF_REQUEST_MAX = 256;
 export const WAITING_SPANS_MAX = 8192;
@@ -70,10 +72,11 @@ export interface RequestWatcher {
 export interface TracerOptions {
   /** The fraction of requests without a `traceparent` that is traced. */
   readonly sampleRatio: number;
-  readonly requestsPerSecondMax: number;
 }
 
 export interface TracerDeps {
+  /** Replaces `REQUESTS_PER_SECOND_MAX` in tests. */
+  readonly requestsPerSecondMax?: number;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly entropy: Entropy;
@@ -128,10 +131,10 @@ class SamplingTracer implements Tracer {
     this.dropped = metrics.counter('trace_spans_total', SPANS_HELP, { outcome: 'dropped' });
     this.limited = metrics.counter(
       'trace_requests_limited_total',
-      'Sampled requests that were not traced because of tracing.requestsPerSecondMax',
+      'Sampled requests that were not traced because of the limit on traced requests per second',
     );
     this.skipCount = this.drawSkipCount();
-    this.tokens = options.requestsPerSecondMax;
+    this.tokens = deps.requestsPerSecondMax ?? REQUESTS_PER_SECOND_MAX;
     this.tokensAtMs = clock.monoMs();
   }
 
@@ -199,7 +202,7 @@ class SamplingTracer implements Tracer {
   }
 
   private takeToken(): boolean {
-    const perSecond = this.options.requestsPerSecondMax;
+    const perSecond = this.deps.requestsPerSecondMax ?? REQUESTS_PER_SECOND_MAX;
     const nowMs = this.deps.clock.monoMs();
     this.tokens = Math.min(perSecond, this.tokens + ((nowMs - this.tokensAtMs) * perSecond) / 1000);
     this.tokensAtMs = nowMs;

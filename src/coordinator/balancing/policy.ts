@@ -4,7 +4,7 @@
  * reports and the time, and returns at most one decision.
  *
  * A node's fair share is its part of the cluster's total load, in proportion to its weight. All times are multiples of
- * the `balance.windowMs` setting.
+ * `loadWindowMs`.
  */
 import {
   must,

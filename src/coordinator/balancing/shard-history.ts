@@ -20,7 +20,7 @@ import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js
 import type { LoadSpread } from '../../topology/index.js';
 import { splitPoints } from '../planning/slot-migration-requests.js';
 
-/** Load is measured this many times in each `balance.windowMs`. */
+/** Load is measured this many times in each `loadWindowMs`. */
 export const STEPS_PER_WINDOW = 6;
 /** A merged shard must stay below this fraction of the split thresholds. */
 const MERGE_RATIO = 1 / 4;

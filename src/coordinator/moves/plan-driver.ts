@@ -6,7 +6,7 @@
  * Invariants:
  *   - A move has at most one request in flight: an order to a group or node, or a proposal to the meta group.
  *   - Nothing is done in a phase until the meta group has committed that phase.
- *   - No node takes part in more than `moves.perNodeMax` moves at a time.
+ *   - No node takes part in more than `movesPerNodeMax` moves at a time.
  */
 import { Backoff, META_GROUP, must, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
 import {

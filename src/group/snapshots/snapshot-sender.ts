@@ -388,7 +388,7 @@ export class SnapshotStreams {
     };
     if (follower.restarts > DOUBLINGS_MAX)
       this.logger.error(
-        'a follower cannot catch up; increase log.bytesMax or snapshot.bytesPerSecondMax',
+        'a follower cannot catch up; increase log.bytesMax or moves.bytesPerSecondMax',
         fields,
       );
     else this.logger.warn('restarting snapshot transfer', fields);

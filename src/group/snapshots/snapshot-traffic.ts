@@ -111,25 +111,17 @@ export class SnapshotTraffic {
   readonly out: ByteRate;
   readonly in: ByteRate;
   readonly slots = new StreamSlots(SENDERS_MAX);
-  private limitInForce: number;
 
-  /** `nodeLimit` is this node's configured limit, in bytes per second in each direction. */
-  constructor(private readonly nodeLimit: number) {
-    this.limitInForce = nodeLimit;
-    this.out = new ByteRate(nodeLimit);
-    this.in = new ByteRate(nodeLimit);
+  /** The limit applies in each direction. */
+  constructor(public bytesPerSecond: number) {
+    this.out = new ByteRate(bytesPerSecond);
+    this.in = new ByteRate(bytesPerSecond);
   }
 
-  /** The effective limit in each direction. */
-  get bytesPerSecond(): number {
-    return this.limitInForce;
-  }
-
-  /** Sets the cluster-wide limit, or removes it if 0. The lower of this and the node's own limit applies. */
-  limit(bytesPerSecond: number, nodeLimit = this.nodeLimit): void {
-    this.limitInForce = bytesPerSecond === 0 ? nodeLimit : Math.min(nodeLimit, bytesPerSecond);
-    this.out.changeRate(this.limitInForce);
-    this.in.changeRate(this.limitInForce);
+  limit(bytesPerSecond: number): void {
+    this.bytesPerSecond = bytesPerSecond;
+    this.out.changeRate(bytesPerSecond);
+    this.in.changeRate(bytesPerSecond);
   }
 
   tick(nowMs: MonoMs): void {

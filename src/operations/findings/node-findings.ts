@@ -1,11 +1,10 @@
 /**
  * The checks that `quorate doctor` runs on individual nodes: their replicas, clocks, disks, memory and certificates.
- * Each problem or notice that it reports is a finding. The default thresholds match the alerts
+ * Each problem or notice that it reports is a finding. The thresholds match the alerts
  * (docs/reference/metrics.md). Counters reset to zero when a node restarts.
  */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
-import { clusterSettingsOf, type HealthThresholds } from '../../settings/index.js';
 import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
 import { addressProblemsOf, diskFailuresOf, secretProblemsOf } from '../node-status.js';
@@ -15,11 +14,15 @@ import type { Facts, NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 import { describeEncryption, encryptionOf, hasKey } from '../encryption-status.js';
 
+const CLOCK_OFFSET_MS_MAX = 250;
+const REPLICATION_LAG_MS_MAX = 30_000;
+const EVENT_LOOP_DELAY_MS_MAX = 200;
+const LOG_WRITE_MS_MAX = 100;
+
 const CORRECT_ADDRESS =
   'start the expected node at that address, or restart this node with the correct address';
 
 export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Finding[] {
-  const { health } = clusterSettingsOf({ settings: [...settings].map(([name, value]) => ({ name, value })) });
   const weak = cluster && findWeakShards(cluster);
   // A missing coordinator, quorum or leader already has a finding, and explains why nodes aren't ready.
   const isExplained = weak === null || weak.lost.length + weak.leaderless.length > 0;
@@ -39,13 +42,13 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
     if (metrics === null) return found;
     return [
       ...found,
-      ...checkDisk(id, metrics, cluster, failing !== null, health),
+      ...checkDisk(id, metrics, cluster, failing !== null),
       ...checkErasure(id, metrics),
       ...checkClients(id, metrics),
-      ...checkClock(id, metrics, health),
-      ...checkReplicas(id, metrics, dead.size > 0, health),
+      ...checkClock(id, metrics),
+      ...checkReplicas(id, metrics, dead.size > 0),
       ...checkMemory(id, metrics, settings),
-      ...checkCertificates(id, metrics, health),
+      ...checkCertificates(id, metrics),
     ];
   });
 }
@@ -150,10 +153,10 @@ function checkClients(id: number, metrics: MetricsPage): Finding[] {
  * Compares the node's clock with the median of all clocks, including its own. If one of three nodes has a wrong clock,
  * only that node is reported.
  */
-function checkClock(id: number, metrics: MetricsPage, health: HealthThresholds): Finding[] {
+function checkClock(id: number, metrics: MetricsPage): Finding[] {
   const offsets = [0, ...metrics.values('clock_offset_seconds')].sort((a, b) => a - b);
   const median = offsets[offsets.length >> 1] ?? 0;
-  if (Math.abs(median) <= health.clockOffsetMs / 1000) return [];
+  if (Math.abs(median) <= CLOCK_OFFSET_MS_MAX / 1000) return [];
   const off = `${Math.round(Math.abs(median) * 1000)} ms ${median > 0 ? 'behind' : 'ahead of'} the other nodes`;
   return [
     problem(
@@ -199,12 +202,7 @@ function* checkConsistency(id: number, metrics: MetricsPage): Iterable<Finding> 
  * `isNodeDown` means that some node in the cluster is down. Replication lag then isn't reported, because that node's
  * replicas are bound to lag and it already has its own finding.
  */
-function* checkReplicas(
-  id: number,
-  metrics: MetricsPage,
-  isNodeDown: boolean,
-  health: HealthThresholds,
-): Iterable<Finding> {
+function* checkReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
   yield* checkConsistency(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
   if (suspect > 0) {
@@ -216,19 +214,19 @@ function* checkReplicas(
       'quorate shard list',
     );
   }
-  if (!isNodeDown && metrics.max('replication_lag_seconds') > health.replicationLagMs / 1000) {
+  if (!isNodeDown && metrics.max('replication_lag_seconds') > REPLICATION_LAG_MS_MAX / 1000) {
     const next = 'check the disk and the load on the nodes with the lagging replicas';
     yield problem(
       'replicas_behind',
-      `node ${id} leads shards with a replica that is more than ${health.replicationLagMs / 1000} s behind`,
+      `node ${id} leads shards with a replica that is more than ${REPLICATION_LAG_MS_MAX / 1000} s behind`,
       next,
       `quorate node show ${id}`,
     );
   }
-  if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > health.eventLoopDelayMs / 1000) {
+  if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > EVENT_LOOP_DELAY_MS_MAX / 1000) {
     yield notice(
       'loop_slow',
-      `node ${id}: its event loop is delayed by more than ${health.eventLoopDelayMs} ms`,
+      `node ${id}: its event loop is delayed by more than ${EVENT_LOOP_DELAY_MS_MAX} ms`,
       'give it more CPU, or add nodes to the cluster',
     );
   }
@@ -277,7 +275,6 @@ function* checkDisk(
   metrics: MetricsPage,
   cluster: ClusterResponse | null,
   isFailing: boolean,
-  health: HealthThresholds,
 ): Iterable<Finding> {
   const look = 'check what else is using the disk; if the disk is failing, drain the node';
   const drain = `quorate node drain ${id}`;
@@ -308,10 +305,10 @@ function* checkDisk(
   }
   if (metrics.sum('log_write_stalled') > 0)
     yield problem('log_stalled', `node ${id}: its disk is not responding`, look, drain);
-  else if (metrics.quantile('log_fsync_seconds', 0.99) > health.logWriteMs / 1000) {
+  else if (metrics.quantile('log_fsync_seconds', 0.99) > LOG_WRITE_MS_MAX / 1000) {
     yield notice(
       'log_slow',
-      `node ${id}: more than 1% of its log writes since startup took longer than ${health.logWriteMs} ms`,
+      `node ${id}: more than 1% of its log writes since startup took longer than ${LOG_WRITE_MS_MAX} ms`,
       'check what else is using its disk, and whether writes are still slow',
       'quorate top',
     );
@@ -369,12 +366,13 @@ function* checkMemory(id: NodeId, metrics: MetricsPage, settings: Facts['setting
 }
 
 const DAY_SECONDS = 86_400;
+const NOTICE_DAYS = 30;
 const PROBLEM_DAYS = 7;
 const RENEW =
   'renew its certificate (`quorate cert node`), or the CA if that expires first (`quorate cert show FILE`); the node reloads the files';
 
 /** Checks a node's certificates. A node without TLS doesn't have these metrics. */
-function checkCertificates(id: number, metrics: MetricsPage, health: HealthThresholds): Finding[] {
+function checkCertificates(id: number, metrics: MetricsPage): Finding[] {
   const found: Finding[] = [];
   if (metrics.sum('tls_files_unusable') > 0) {
     const next =
@@ -382,13 +380,12 @@ function checkCertificates(id: number, metrics: MetricsPage, health: HealthThres
     found.push(problem('certificates_unusable', `node ${id} can't use its new certificates`, next));
   }
   const seconds = Math.min(...metrics.values('tls_certificate_seconds_left'));
-  const noticeSeconds = health.certificateLeftMs / 1000;
-  if (seconds >= noticeSeconds) return found;
+  if (seconds >= NOTICE_DAYS * DAY_SECONDS) return found;
   const days = Math.floor(seconds / DAY_SECONDS);
   const what =
     days < 0
       ? `node ${id}: its certificate or CA has expired, so new connections fail`
       : `node ${id}: its certificate or CA expires in ${count(days, 'day')}`;
-  const report = days < PROBLEM_DAYS && seconds < noticeSeconds / 4 ? problem : notice;
+  const report = days < PROBLEM_DAYS ? problem : notice;
   return [...found, report('certificate_expires', what, RENEW)];
 }

@@ -4674,7 +4674,7 @@ export interface ShardUsage {
   readonly bytes: number;
   /** Whether `load` was measured. False if `keys.sampling` is off, or if the node hasn't led the shard for a full step yet (see `load`). */
   readonly isMeasured: boolean;
-  /** Key operations per second during the last step. A step is one sixth of `balance.windowMs`. */
+  /** Key operations per second during the last step. A step is ten seconds. */
   readonly load: number;
   /** The split points that would halve the load and the data. Unset if the shard has too little load or data to split. */
   readonly byLoad?: SplitPoint | undefined;

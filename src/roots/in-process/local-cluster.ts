@@ -34,8 +34,8 @@ const DEFAULT_SETTINGS = {
   log: { sync: false },
   raft: { diskStallMs: 60_000 }, // all nodes share one disk, so a different leader wouldn't help
   memory: { max: '256mb' },
-  shutdown: { waitForQuorum: false }, // tests stop a majority on purpose
-  disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 },
+  internal: { ballastBytes: 0, waitForQuorum: false }, // tests stop a majority on purpose
+  disk: { reserveRatio: 0, reserveBytes: 0 },
 };
 /** Settings that the cluster chooses for each node. */
 const OWN_SETTINGS = [

@@ -16,8 +16,8 @@ export interface TestClusterOptions {
    */
   readonly storage?: 'disk' | 'memory';
   /**
-   * Settings for every node. Some defaults differ from a server's: `log.sync` and `shutdown.waitForQuorum` are false,
-   * `memory.max` is 256mb, `raft.diskStallMs` is one minute, and no disk space is reserved.
+   * Settings for every node. Some defaults differ from a server's: `log.sync` is false, `memory.max` is 256mb,
+   * `raft.diskStallMs` is one minute, no disk space is reserved, and a node that stops doesn't wait for a quorum.
    */
   readonly settings?: Settings;
   /** Receives the log entries of all nodes, each with a `node` field. By default, they are discarded. */

@@ -3,5 +3,6 @@
  * takes longer than printing the help.
  */
 export * from '../names.js';
+export { REMOVED_SETTINGS, removedProblem } from '../removed.js';
 export { parseByteSize } from '../units.js';
 export { FLAG_DEFAULTS } from './defaults.js';

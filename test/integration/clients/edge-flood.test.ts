@@ -22,7 +22,7 @@ let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  nodes = await createNodes(sandbox, 3, ['--limits-inflight-bytes-max', String(4 * 1024 * 1024)]);
+  nodes = await createNodes(sandbox, 3, ['--internal-inflight-bytes-max', String(4 * 1024 * 1024)]);
   await startCluster(sandbox, nodes, SHARDS);
 });
 afterAll(() => sandbox.close());

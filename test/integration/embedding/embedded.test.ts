@@ -38,7 +38,12 @@ afterEach(async () => {
 async function start({ settings, ...options }: Partial<StartNodeOptions> = {}): Promise<EmbeddedNode> {
   const node = await startNode({
     dataDir: path.join(directory, 'data'),
-    settings: { shards: 2, disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 }, ...settings },
+    settings: {
+      shards: 2,
+      disk: { reserveRatio: 0, reserveBytes: 0 },
+      internal: { ballastBytes: 0 },
+      ...settings,
+    },
     client: { deadline: '60s' },
     deadline: '60s',
     log: (entry) => log.push(entry),

@@ -237,10 +237,13 @@ describe('administration', () => {
   });
 
   it('sends the load, and what has changed, in one stream', async () => {
-    const follow = ['load', 'config/get?name=moves.perNodeMax'];
+    const follow = ['load', 'config/get?name=shards.splitLoad'];
     const { body: events } = await api.call<Events>('live', { follow, history: true });
-    await other.call('configSet', { body: { name: 'moves.perNodeMax', value: '7' } });
-    await readUntil(events, ({ event, data }) => event === follow[1] && JSON.stringify(data).includes('"7"'));
+    await other.call('configSet', { body: { name: 'shards.splitLoad', value: '70000' } });
+    await readUntil(
+      events,
+      ({ event, data }) => event === follow[1] && JSON.stringify(data).includes('"70000"'),
+    );
     await events.return(undefined);
     await until(async () => {
       await api.call('putKey', { key: 'load', body: '' });

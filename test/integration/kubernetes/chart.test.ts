@@ -76,7 +76,7 @@ it.each([
   [{ auth: { users: [{ name: 'admin', passwordSecret: { name: 'a', key: 'b' } }] } }, "can't define admin"],
   [{ encryption: { existingSecret: 'a' }, settings: { 'encryption.keyCommand': 'b' } }, 'choose one source'],
   [{ settings: { single: true } }, 'manages the setting single'],
-  [{ settings: { 'shutdown.waitForQuorum': false } }, 'manages the setting shutdown.waitForQuorum'],
+  [{ settings: { 'shutdown.timeoutMs': 1000 } }, 'manages the setting shutdown.timeoutMs'],
   [{ podLabels: { 'app.kubernetes.io/component': 'node' } }, 'remove it from podLabels'],
   [{ resources: { limits: null } }, 'set resources.limits.memory'],
   [{ monitoring: { prometheusRule: { enabled: true } } }, 'also set monitoring.serviceMonitor.enabled'],

@@ -59,7 +59,7 @@ class Scenario {
       bootstrap: { shards: SHARDS },
       backup: { enabled: true, existingClaim: 'backups' },
       // Resource limits aren't simulated, and every pod would reserve a ballast file on the same disk.
-      settings: { 'memory.max': '256mb', 'disk.ballastBytes': 0 },
+      settings: { 'memory.max': '256mb', 'internal.ballastBytes': 0 },
       ...(isSecure ? { auth: { users: [user] } } : { insecure: true, persistence: { whenScaled: 'Delete' } }),
     };
   }

@@ -10,7 +10,7 @@ import type { Pod } from '../../support/kubernetes/pod.js';
 import { Release } from '../../support/kubernetes/release.js';
 import type { Job } from '../../support/kubernetes/resources.js';
 
-const VALUES = { settings: { 'memory.max': '256mb', 'disk.ballastBytes': 0 } };
+const VALUES = { settings: { 'memory.max': '256mb', 'internal.ballastBytes': 0 } };
 
 it(
   'E279 E280 the meta group is recovered in a held pod, and no second cluster is created when all volumes are lost',

@@ -23,7 +23,11 @@ async function start(isEncrypted: boolean) {
   const [keyFile, key] = [sandbox.path('keys'), newKey()];
   writeFileSync(keyFile, key);
   const flags = ['--encryption-key-file', keyFile];
-  const nodes = await createNodes(sandbox, 3, ['--disk-ballast-bytes', '0', ...(isEncrypted ? flags : [])]);
+  const nodes = await createNodes(sandbox, 3, [
+    '--internal-ballast-bytes',
+    '0',
+    ...(isEncrypted ? flags : []),
+  ]);
   await startCluster(sandbox, nodes, 1, ['--replicas', '2']);
   const cluster = new MarkerCluster(nodes);
   await cluster.send([['FUNCTION', 'LOAD', LIBRARY]]);

@@ -213,7 +213,7 @@ it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an err
       await change({ action: 'merge', group, source: merged[i] ?? 0, force: false });
     left = kept;
   }
-  replied(await admin.ask('config', { action: 'set', name: 'shards.retireAfterMs', value: '1000' }));
+  replied(await admin.ask('config', { action: 'set', name: 'internal.retireAfterMs', value: '1000' }));
   await until(async () => (await look()).shards.length === 2, 'the merged shards are retired');
   isOver = true;
   await finished;

@@ -2,9 +2,6 @@
  * Runs `quorate config` against three processes. Cluster settings change at run time on every node, and invalid values
  * are rejected with the accepted range. Also covers a budget smaller than one item.
  */
-import { once } from 'node:events';
-import http2 from 'node:http2';
-import net from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { connect } from '../../../src/roots/sdk.js';
@@ -44,7 +41,7 @@ describe('quorate config', () => {
 
   beforeAll(async () => {
     sandbox = new Sandbox();
-    nodes = await createNodes(sandbox, 3, ['--memory-max', '64mb', '--limits-grpc-message-bytes-max', '4mb']);
+    nodes = await createNodes(sandbox, 3, ['--memory-max', '64mb']);
     await startCluster(sandbox, nodes, 4);
     clients = await Promise.all(nodes.map((node) => RespClient.connect(node.resp)));
   });
@@ -91,6 +88,7 @@ describe('quorate config', () => {
     ['replicas', '10', 'expected a number from 1 to 9'],
     ['limits.requestTimeoutMs', '1', 'expected 100ms to 10m, or node'],
     ['limits.valueBytesMax', '20mb', 'raise limits.grpcMessageBytesMax first'],
+    ['health.logWriteMs', '1m', 'was removed'],
     ['raft.tickMs', '10', 'needs a restart: leases'],
     ['memory.min', '1mb', 'there is no cluster setting "memory.min": did you mean memory.max?'],
   ])('rejects %s = %s, shows the accepted values, and changes nothing', async (name, value, words) => {
@@ -130,11 +128,6 @@ describe('quorate config', () => {
     const [client] = clients as [RespClient];
     const set = async (name: string, value: string): Promise<void> =>
       expect(await config(0, 'set', `limits.${name}`, value)).toMatchObject({ code: 0 });
-    const session = http2.connect(`http://${node.grpc}`);
-    onTestFinished(() => session.destroy());
-    await once(session, 'remoteSettings');
-    expect(session.remoteSettings.maxConcurrentStreams).toBe(256);
-    await set('grpcStreamsMax', '16');
     await set('valueBytesMax', '1kb');
     const cache = await connect({ endpoints: [node.grpc], deadline: 30_000 });
     onTestFinished(() => cache.close());
@@ -154,7 +147,6 @@ describe('quorate config', () => {
     await expect(cache.set('big', medium)).rejects.toMatchObject({ code: 'TOO_LARGE' });
     expect(await put()).toBe(413);
 
-    await set('grpcMessageBytesMax', '16mb');
     await set('valueBytesMax', '5mb');
     await untilValueLimit(5 * 2 ** 20);
     expect(await put()).toBeLessThan(300);
@@ -164,11 +156,7 @@ describe('quorate config', () => {
 
     const lowest = {
       valueBytesMax: '1kb',
-      commandBytesMax: '1mb',
-      grpcMessageBytesMax: 'node',
       outputBytesMax: '16mb',
-      inflightBytesMax: '1mb',
-      grpcConnectionsMax: '16',
     };
     for (const [name, value] of Object.entries(lowest)) await set(name, value);
     expect((await cache.get('big')) === large).toBe(true);
@@ -177,30 +165,9 @@ describe('quorate config', () => {
       await sandbox.run('backup', 'create', `${sandbox.directory}/backup`, '--endpoint', node.grpc),
     ).toMatchObject({ code: 0 });
     expect(await client.call('DEL', 'big')).toBe(1);
-    await until(() => session.remoteSettings.maxConcurrentStreams === 16, 'the client has the stream limit');
-    const sockets = Array.from({ length: 20 }, () =>
-      net.connect(node.ports.grpc, '127.0.0.1').on('error', () => undefined),
-    );
-    await until(
-      async () =>
-        /connections_rejected_total.*"limit".* [1-9]/.test(
-          await (await fetch(`http://127.0.0.1:${node.ports.http}/metrics`)).text(),
-        ),
-      'a connection is rejected',
-    );
-    for (const socket of sockets) socket.destroy();
     for (const name of Object.keys(lowest).reverse())
       expect((await config(1, 'reset', `limits.${name}`)).code).toBe(0);
     await untilValueLimit(12 * 2 ** 20);
-  });
-
-  it('accepts a local CLI while a lowered connection limit is exceeded', async () => {
-    const sessions = Array.from({ length: 24 }, () => http2.connect(`http://${nodes[2]?.grpc}`));
-    onTestFinished(() => sessions.forEach((session) => session.destroy()));
-    await Promise.all(sessions.map((session) => once(session, 'remoteSettings')));
-    expect((await config(2, 'set', 'limits.grpcConnectionsMax', '16')).code).toBe(0);
-    for (let i = 0; i < 5; i++) expect((await rowOf(2, 'limits.grpcConnectionsMax')).value).toBe('16');
-    expect((await config(2, 'reset', 'limits.grpcConnectionsMax')).code).toBe(0);
   });
 
   it('a budget smaller than an item rejects that item, and accepts smaller ones', async () => {

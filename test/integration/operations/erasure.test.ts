@@ -7,7 +7,7 @@ import { allMarkers, marker, MarkerCluster, type Fate } from '../../support/mark
 it('no file contains a deleted value after erasure, and every live value is still there', async () => {
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
-  const nodes = await createNodes(sandbox, 3, ['--disk-ballast-bytes', '0']);
+  const nodes = await createNodes(sandbox, 3, ['--internal-ballast-bytes', '0']);
   await startCluster(sandbox, nodes, 1, ['--replicas', '2']);
   const cluster = new MarkerCluster(nodes);
   const foundIn = (place: string, fate: Fate): string[] => {

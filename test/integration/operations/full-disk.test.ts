@@ -20,7 +20,14 @@ const RUN_MS_MAX = 240_000;
 const DISK_MIB = 48;
 const VALUE = 'v'.repeat(64 * 1024);
 /** Use a small ballast and no reserve, so that the node doesn't reject writes before the disk is actually full. */
-const SETTINGS = ['--disk-reserve-bytes', '0', '--disk-reserve-ratio', '0', '--disk-ballast-bytes', '1MiB'];
+const SETTINGS = [
+  '--disk-reserve-bytes',
+  '0',
+  '--disk-reserve-ratio',
+  '0',
+  '--internal-ballast-bytes',
+  '1MiB',
+];
 
 const UNSHARE = ['unshare', '--user', '--map-root-user', '--mount'];
 const hasNamespaces = spawnSync(UNSHARE[0] ?? '', [...UNSHARE.slice(1), 'true']).status === 0;

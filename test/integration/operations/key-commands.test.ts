@@ -25,7 +25,11 @@ let cluster: TestCluster;
 let cache: CacheClient;
 
 beforeAll(async () => {
-  cluster = await stableTestCluster({ ...PATIENT, shards: 4, settings: { feed: { eventsMax: EVENTS_MAX } } });
+  cluster = await stableTestCluster({
+    ...PATIENT,
+    shards: 4,
+    settings: { internal: { feedEventsMax: EVENTS_MAX } },
+  });
   cache = await cluster.connect(PATIENT);
 });
 afterAll(async () => {

@@ -94,7 +94,7 @@ describe.skipIf(process.platform !== 'linux').each(SIMULATED_PLATFORMS)(
       console.log(await cache.increment('stock'));
       await cluster.close();
 
-      const settings = { disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 } };
+      const settings = { disk: { reserveRatio: 0, reserveBytes: 0 }, internal: { ballastBytes: 0 } };
       for (let run = 0; run < 2; run++) {
         const node = await startNode({ dataDir: 'embedded', settings, client: patient, ...patient });
         console.log(await node.client.increment('runs'));

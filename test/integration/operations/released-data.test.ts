@@ -101,7 +101,7 @@ async function expectRecordedState(sandbox: Sandbox, node: ServerNode, name: str
   await expectRecordedData(sandbox, node, name);
   const run = runOn(node);
   expect(await run('config', 'get', 'erase.withinMs')).toContain('= 86400000');
-  expect(await run('config', 'get', 'health.logWriteMs')).toContain('= 250');
+  expect(await run('config', 'get', 'shards.splitLoad')).toContain('= 25000');
   // A restore leaves out the overrides of node settings.
   expect(await run('config', 'get', 'limits.valueBytesMax')).toContain(
     name === 'backup.json' ? '= node' : '= 2mb',

@@ -13,8 +13,8 @@ class BalancedWorld extends PlainWorld {
   constructor(shards: number, seed: number, options: ConstructorParameters<typeof PlainWorld>[2] = {}) {
     super(shards, seed, options);
     this.until('coordinated', 10_000, () => (this.look() === null ? 'no coordinator' : null));
-    this.set('balance.windowMs', String(WINDOW_MS));
-    this.set('balance.loadMin', '100');
+    this.set('internal.loadWindowMs', String(WINDOW_MS));
+    this.set('internal.loadMin', '100');
   }
 
   get shards(): MetaShard[] {

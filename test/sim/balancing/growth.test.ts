@@ -42,7 +42,7 @@ class GrowingWorld extends PlainWorld {
     this.prng = new Prng(seed);
     this.sidecar = startSimProxy(this, { seeds: this.cluster.addresses });
     this.set('shards.splitBytes', String(SPLIT_BYTES));
-    this.set('balance.windowMs', '3000');
+    this.set('internal.loadWindowMs', '3000');
   }
 
   status(): ClusterResponse {

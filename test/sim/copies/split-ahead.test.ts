@@ -142,7 +142,7 @@ test('E385 shards split during an import from a pipe, and no key is lost', () =>
   const world = new FollowingWorld(1);
   return world.play(async (_source, target) => {
     await world.run('config set shards.splitBytes 1mb --yes');
-    await world.run('config set balance.windowMs 3000 --yes');
+    await world.run('config set internal.loadWindowMs 3000 --yes');
     const shardCount = async (): Promise<number> => (await world.run('shard list')).out.split('\n').length;
     const before = await shardCount();
     let added = 0;

@@ -6,7 +6,7 @@ import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 function damage(world: DoctorWorld, machine: Machine): void {
-  world.set('verify.rehashMs', '2s');
+  world.set('internal.rehashMs', '2s');
   world.ask(['SET', 'key', 'value']);
   world.run(1000);
   flipValueBit(must(machine.life?.kvs.at(-1), 'a table'), 'key');

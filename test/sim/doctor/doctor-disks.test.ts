@@ -100,9 +100,6 @@ test('finding log_slow: slow writes since startup are reported until the node re
   const [, second] = world.three;
   second.disk.slowSyncFactor = 1000;
   work(world, 5000);
-  world.set('health.logWriteMs', '1m');
-  await world.untilGone('log_slow');
-  world.set('health.logWriteMs', '100');
   expect((await world.find('log_slow')).severity).toBe('notice');
   second.disk.slowSyncFactor = 1;
   world.restart(second);

@@ -8,7 +8,7 @@ afterEach(() => void vi.unstubAllEnvs());
 
 async function smallWorld(memory: string): Promise<DoctorWorld> {
   const world = await DoctorWorld.settled(1, 1);
-  world.set('balance.windowMs', '6000');
+  world.set('internal.loadWindowMs', '6000');
   world.set('shards.splitBytes', '4mb');
   world.set('memory.max', memory);
   return world;

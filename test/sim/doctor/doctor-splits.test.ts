@@ -7,7 +7,7 @@ const SCRIPT = "return redis.call('INCR', KEYS[1]) + redis.call('INCR', 'bull:q:
 test('finding split_blocked: E229 a large shard whose scripts span slots splits only once their keys are placed', async () => {
   const world = await DoctorWorld.settled(1, 1);
   world.set('shards.autoPlace', 'off');
-  world.set('balance.windowMs', '3000');
+  world.set('internal.loadWindowMs', '3000');
   world.set('shards.splitBytes', '1mb');
   const runScript = (id: number): string => world.ask(['EVAL', SCRIPT, '1', 'bull:q:id', String(id)]).join();
   runScript(0);

@@ -51,7 +51,7 @@ test('a shard is split, its slots are moved, and the parts are merged again', as
   expect((await world.quorate('shard split 1')).err).toContain('shard 1 has no slots');
   expect(world.contents(keys)).toBe(before);
 
-  world.set('shards.retireAfterMs', '1s');
+  world.set('internal.retireAfterMs', '1s');
   world.settle(({ shards }) => shards.length === 3);
   const { out } = await world.quorate('events --kind slot_migration,shard_retired');
   expect(out).toMatch(/slots 10922-16383 moved from shard 1 to shard 2[^]*shard 1 was deleted/);

@@ -145,7 +145,7 @@ test('E76 a target with a full disk fails the move with its own error message, a
   expect(world.cluster.failure).toBeNull();
 });
 
-/** The longest allowed write pause (`moves.pauseMsMax`). */
+/** The longest allowed write pause. */
 const PAUSE_MS_MAX = 200;
 
 /** The target node of a leadership transfer, or 0 if the machine hasn't paused writes for one. */

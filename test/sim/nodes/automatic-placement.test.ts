@@ -277,7 +277,7 @@ test.each(['the balancer', 'an operator'])(
   async (who) => {
     const world = new BackupWorld(1, 5);
     world.ask(addJob('bull:q:'), ['MULTI'], ['INCR', 'account:1'], ['DECR', 'account:2'], ['EXEC']);
-    world.set('balance.windowMs', '3000');
+    world.set('internal.loadWindowMs', '3000');
     world.fill('k', 300, 4000);
     world.run(5000);
     expect(placed(world)).toEqual([]);
@@ -310,7 +310,7 @@ test("E336 an automatic split yields to a waiting request, and an operator's spl
   world.finish(id);
   world.stepUntil('placed', 5000, () => plansOf(world).includes('place done'));
 
-  world.set('balance.windowMs', '3000');
+  world.set('internal.loadWindowMs', '3000');
   world.set('shards.splitBytes', '1mb');
   world.stepUntil('splitting', 30_000, isCopying);
   expect(jobs('q:b:')).not.toContain('error');

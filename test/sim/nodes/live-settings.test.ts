@@ -1,4 +1,4 @@
-/** Limits, timeouts and thresholds that change while the cluster runs. */
+/** Limits and timeouts that change while the cluster runs. */
 import { expect, test } from 'vitest';
 
 import type { Machine } from '../world/cluster.js';
@@ -86,41 +86,28 @@ test('replicas stay equal and keep their data while limits change, through a cra
   expect(restored.contents(keys)).toBe(world.contents(keys));
 });
 
-test('the request timeout and the readiness threshold change', () => {
+test('the request timeout changes', () => {
   const world = new ReshardingWorld(1, 4);
   const [first, ...others] = world.three;
   const client = connect(world, first);
   set(world, 'limits.requestTimeoutMs', '20s');
-  set(world, 'health.leaderlessMs', '15s');
   for (const machine of others) world.cluster.crash(machine, 'kill');
   client.send('GET a');
   world.run(12_000);
-  expect([client.replies.length, world.cluster.status(first)?.ready]).toEqual([0, true]);
+  expect(client.replies).toHaveLength(0);
   world.run(30_000);
   expect([client.replies.length, world.cluster.status(first)?.ready]).toEqual([1, false]);
 });
 
-test('the thresholds for a stalled disk and a silent node change', () => {
+test('a node is dead once a log write has been stuck for two minutes', () => {
   const world = new ReshardingWorld(1, 5);
   const stalled = world.three.findLast((machine) => machine !== world.leaderOf(0)) as Machine;
-  set(world, 'raft.diskStallMs', '8s');
-  set(world, 'health.logStallMs', '10s');
   stalled.disk.slowSyncFactor = 1e9;
-  set(world, 'health.nodeSilentMs', '20s');
-  const seen = () => [
-    world.metric('log_write_stalled').includes(1),
-    world.cluster.status(stalled)?.whyDead !== '',
-  ];
-  world.run(3000);
-  expect(seen()).toEqual([false, false]);
-  world.run(8000);
-  expect(seen()).toEqual([true, true]);
-
-  world.cluster.crash(stalled, 'kill');
-  for (const isAlive of [true, false]) {
-    world.run(12_000);
-    expect(world.look()?.nodes.find(({ id }) => id === stalled.nodeId)?.isAlive).toBe(isAlive);
-  }
+  world.set('rebalance', 'manual');
+  world.run(110_000);
+  expect(world.cluster.status(stalled)?.whyDead).toBe('');
+  world.run(15_000);
+  expect(world.cluster.status(stalled)?.whyDead).not.toBe('');
 });
 
 test('a disk reserve that rejects all writes can be lowered again, even after a restart', () => {
@@ -137,35 +124,6 @@ test('a disk reserve that rejects all writes can be lowered again, even after a 
   expect(world.metric('disk_reserve_bytes')[0]).toBeGreaterThan(reserve);
 });
 
-test.each([
-  ['log.checkpointEntries', '16'],
-  ['log.checkpointBytes', '4kb'],
-  ['log.checkpointIntervalMs', '1s'],
-])('%s changes when running replicas write checkpoints', (name, value) => {
-  const world = new ReshardingWorld(1, 7, undefined, {
-    nodes: 1,
-    checkpointEntries: 100_000,
-  });
-  const written = (): number => {
-    for (let i = 0; i < 20; i++) world.ask(['SET', 'a', VALUE]);
-    world.run(6000);
-    return world.metric('snapshots_created_total')[0] ?? 0;
-  };
-  expect(written()).toBe(0);
-  set(world, name, value);
-  expect(written()).toBeGreaterThan(0);
-});
-
-test('the change feeds of running replicas grow and shrink', () => {
-  const world = new ReshardingWorld(1, 8, undefined, { nodes: 1, feed: { bytesMax: 0, eventsMax: 0 } });
-  set(world, 'feed.bytesMax', '1mb');
-  set(world, 'feed.eventsMax', '2500');
-  world.fillMany('k', 2600, 1);
-  expect(world.metric('feed_window_events')).toEqual([2500]);
-  set(world, 'feed.bytesMax', '64kb');
-  expect(world.metric('feed_window_events')).toEqual([2048]);
-});
-
 test('the rate of a snapshot and the log that is kept for it change while it is sent', async () => {
   const world = new ReshardingWorld(1, 9);
   const behind = world.three[2];
@@ -176,7 +134,7 @@ test('the rate of a snapshot and the log that is kept for it change while it is 
       await world.quorate('shard checkpoint all');
     }
   };
-  set(world, 'snapshot.bytesPerSecondMax', '64kb');
+  set(world, 'moves.bytesPerSecondMax', '64kb');
   set(world, 'log.bytesMax', '1gb');
   world.cluster.crash(behind, 'kill');
   world.run(6000);
@@ -190,58 +148,7 @@ test('the rate of a snapshot and the log that is kept for it change while it is 
   await write('c', 10);
   expect(total('snapshots_failed_total')).toBeGreaterThan(failed);
   expect(world.metric('snapshot_stream_bytes_total')[2]).toBeLessThan(4e6);
-  set(world, 'snapshot.bytesPerSecondMax', '64mb');
+  set(world, 'moves.bytesPerSecondMax', '64mb');
   world.run(3000);
   expect(world.metric('snapshot_stream_bytes_total')[2]).toBeGreaterThan(4e6);
-});
-
-test.each([
-  ['shutdown.timeoutMs', '1s'],
-  ['shutdown.waitForQuorum', 'false'],
-])('%s ends a shutdown that is waiting for a quorum', (name, value) => {
-  const world = new ReshardingWorld(1, 10);
-  const [, stopping, down] = world.three;
-  world.cluster.crash(down, 'kill');
-  world.run(3000);
-  world.cluster.stop(stopping, () => undefined);
-  world.run(5000);
-  expect(stopping.life === null).toBe(false);
-  set(world, name, value);
-  world.run(5000);
-  expect(stopping.life === null).toBe(true);
-});
-
-test('the limits on commands and unread replies change for open connections', () => {
-  const world = new ReshardingWorld(1, 11);
-  const [first] = world.three;
-  const [client, stalled] = [connect(world, first), connect(world, first)];
-  const value = VALUE.repeat(300);
-  set(world, 'limits.valueBytesMax', '1mb');
-  expect(client.ask(`MSET a ${value} b ${value}`)).toEqual(['OK']);
-  set(world, 'limits.commandBytesMax', '1mb');
-  expect(client.ask(`MSET a ${value} b ${value}`).join()).toContain('command is longer than 1048576');
-
-  stalled.stream.pause();
-  for (const [limit, cutOffs] of [
-    ['8mb', 0],
-    ['1kb', 1],
-  ] as const) {
-    set(world, 'limits.outputSoftBytesMax', limit);
-    stalled.send('GET a', 'GET b');
-    world.run(15_000);
-    expect(world.metric('connections_cut_off_total')[0]).toBe(cutOffs);
-  }
-});
-
-test.each([
-  ['node', 4],
-  ['1mb', 2],
-])('with limits.inflightBytesMax at %s, a node forwards %i large writes at a time', (limit, count) => {
-  const world = new ReshardingWorld(1, 12);
-  set(world, 'limits.inflightBytesMax', limit);
-  const follower = world.three.find((machine) => machine !== world.leaderOf(1)) as Machine;
-  for (const { disk } of world.three) disk.slowSyncFactor = 1e9;
-  for (let i = 0; i < 4; i++) connect(world, follower).send(`SET a ${VALUE.repeat(300)}`);
-  world.run(500);
-  expect(follower.life?.metrics.gaugeValues('forward_pending')).toEqual([count]);
 });

@@ -15,8 +15,8 @@ const DETECTED_MS_MAX = 30_000;
 function filled(seed: number): PlainWorld {
   const world = new PlainWorld(1, seed);
   world.run(2_000);
-  world.set('verify.compareMs', '1s');
-  world.set('verify.rehashMs', '3s');
+  world.set('internal.compareMs', '1s');
+  world.set('internal.rehashMs', '3s');
   world.ask(...Array.from({ length: 100 }, (_, i) => ['SET', `item-${i}`, `value-${i}`]));
   world.run(5_000);
   return world;
@@ -107,7 +107,7 @@ test('after bit flips on the leader and a follower, the replicas are rebuilt one
 
 test('a replica that applies an entry differently is detected by comparison alone', () => {
   const world = filled(5);
-  world.set('verify.rehashMs', 'off');
+  world.set('internal.rehashMs', 'off');
   // The simulator's own check of the hashes would end the run first.
   world.loop.afterEvent = () => undefined;
   const [follower] = followersOf(world);

@@ -23,7 +23,7 @@ function tracedCluster(shards = 1, create: CreateSimNode = nodeUnderTest(null)) 
   const world = new PlainWorld(shards, 66, {
     createNode: (ports, ...rest) => {
       const tracer = createTracer(
-        { sampleRatio: 1, requestsPerSecondMax: 100 },
+        { sampleRatio: 1 },
         {
           ...ports,
           exportSpans: (ended, node, done) => {

@@ -353,7 +353,7 @@ class Run {
     );
     if (this.swarm.kinds.some(isSlotMigration)) {
       this.set('shards.copyBytesPerSecondMax', this.swarm.copySpeed);
-      this.set('shards.retireAfterMs', RETIRE_AFTER);
+      this.set('internal.retireAfterMs', RETIRE_AFTER);
     }
     if (this.swarm.hasErasure === true) this.set('erase.withinMs', '3s');
     const { hasIndexes = false } = this.swarm;

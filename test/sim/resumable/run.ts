@@ -220,7 +220,7 @@ export function runResumable(seed: number): number {
     isTiny ? 16_384 : undefined,
   );
   const { prng, cluster, loop } = world;
-  world.set('shards.retireAfterMs', '0');
+  world.set('internal.retireAfterMs', '0');
   if (prng.chance(0.5)) world.set('rule:jobs*', 'redeliver=true');
   const links = new Set<ByteStream>();
   const { address, metrics } = startSimProxy(

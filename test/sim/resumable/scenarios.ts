@@ -152,7 +152,7 @@ function oldNodeFollowsKeys(seed: number): void {
 
 function receiptsStayBehind(seed: number): void {
   const world = new ResumableWorld(1, seed);
-  world.set('shards.retireAfterMs', '0');
+  world.set('internal.retireAfterMs', '0');
   const client = connect(world).begin();
   client.run(`INCR ${C}`);
   const target = world.split(1, MIDDLE_SLOT);
@@ -167,7 +167,7 @@ function receiptsStayBehind(seed: number): void {
 
 function abandonedReceiptsExpire(seed: number): void {
   const world = new ResumableWorld(1, seed);
-  world.set('shards.retireAfterMs', '0');
+  world.set('internal.retireAfterMs', '0');
   const target = world.split(1, MIDDLE_SLOT);
   connect(world).begin().run(`INCR ${C}`);
   world.beginSlotMigration(merging(1, target));

@@ -95,7 +95,7 @@ test('a merged shard without a majority is reported with an explanation, and is 
   expect(JSON.stringify(world.manage({ action: 'remove', node: others[0] ?? 0 }, true))).toContain(
     "shard 2 has no slots, but can't be moved or retired",
   );
-  world.set('shards.retireAfterMs', '300');
+  world.set('internal.retireAfterMs', '300');
   await world.follow({
     ...finding,
     commands: finding.commands.map((text) => text.replace(' --dry-run', '')),
@@ -107,6 +107,6 @@ test('a merged shard is retired although the wall clocks have stepped back', () 
   const world = new ReshardingWorld(2, 1);
   world.merge(1, 2);
   for (const { clock } of world.cluster.machines) clock.wallOffsetMs -= 86_400_000;
-  world.set('shards.retireAfterMs', '300');
+  world.set('internal.retireAfterMs', '300');
   world.until('retired', 30_000, () => (world.look()?.shards.length === 2 ? null : 'no'));
 });

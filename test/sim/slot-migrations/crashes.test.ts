@@ -24,7 +24,7 @@ class World extends PlainWorld {
   constructor(seed: number, checkpointEntries = 1000) {
     super(1, seed, { nodes: 4, checkpointEntries });
     this.until('founded', 10_000, () => (this.look() === null ? 'no coordinator' : null));
-    this.set('shards.retireAfterMs', '300');
+    this.set('internal.retireAfterMs', '300');
     this.set('shards.copyBytesPerSecondMax', '100kb');
     this.keys = this.fill('k', 100, 100);
     this.ask(

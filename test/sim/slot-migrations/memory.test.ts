@@ -28,7 +28,7 @@ function limitedWorld(seed: number, policy = 'none', nodes = 3): ReshardingWorld
 
 test('a split and a merge borrow memory and give it back, and no client notices', () => {
   const world = limitedWorld(1);
-  world.set('shards.retireAfterMs', '5s');
+  world.set('internal.retireAfterMs', '5s');
   const keys = world.fillMany('key:', 1500, 1000);
   const before = world.ask(['MGET', ...keys]);
   world.writeTo(0, 'a', world.restBetweenPlans);
@@ -93,7 +93,7 @@ test.each(['none', 'lru'])(
     const world = limitedWorld(1, policy, 1);
     for (const tag of ['{a}', '{b}']) world.fillMany(tag, 1500, 1000);
     world.run(5000);
-    world.set('balance.windowMs', '3000');
+    world.set('internal.loadWindowMs', '3000');
     world.set('shards.splitBytes', '2mb');
     world.set('shards.autoSplit', 'on');
     world.run(15_000);

@@ -19,7 +19,7 @@ const LARGE = 'x'.repeat(400_000);
 function setUp(seed: number, redelivers: boolean, largeCount = 1) {
   const world = new PlainWorld(2, seed, { nodes: 5, replicas: 5, network: { idleMs: 1000 } });
   world.run(2000);
-  world.set('shards.retireAfterMs', '0');
+  world.set('internal.retireAfterMs', '0');
   if (redelivers) world.set('rule:q*', 'redeliver=true');
   world.run(2000);
   const leaders = [0, SOURCE, TARGET].map((group) => world.leaderOf(group));

@@ -130,7 +130,7 @@ test.each(RUNS)(
       expect(await all(cache.scan({ prefix: 'k' }))).toEqual(LASTING);
     });
     expect(marks.counts.get('slot_migration_committed')).toBeGreaterThan(0);
-    world.set('shards.retireAfterMs', '1000');
+    world.set('internal.retireAfterMs', '1000');
     world.until('cleaned up', 60_000, () => whatIsLeftOver(world.checkers));
   },
 );

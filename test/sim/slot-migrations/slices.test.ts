@@ -15,7 +15,7 @@ class World extends ReshardingWorld {
   constructor(shards: number, nodes = 3) {
     super(shards, 1, undefined, { nodes });
     this.set('shards.copyBytesPerSecondMax', '16kb');
-    this.set('shards.retireAfterMs', '300');
+    this.set('internal.retireAfterMs', '300');
   }
 
   get migration(): SlotMigration {

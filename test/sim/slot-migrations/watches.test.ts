@@ -111,7 +111,7 @@ test(
   'E226 a watch gets resync only if a shard was retired before the watch had read all of its events',
   playing(
     async (cache, world) => {
-      world.set('shards.retireAfterMs', '3000');
+      world.set('internal.retireAfterMs', '3000');
       const from = await positionOf(cache, { key: MOVING });
       const open = cache.watch({ key: MOVING });
       await open.ready();

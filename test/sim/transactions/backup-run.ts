@@ -47,7 +47,7 @@ export async function runBackups(seed: number): Promise<number> {
     checkpointEntries: 200,
   });
   const { loop, cluster, network, checkers } = world;
-  world.set('shards.retireAfterMs', '1500ms');
+  world.set('internal.retireAfterMs', '1500ms');
   const workloads = new CrossShardClients(
     {
       loop,

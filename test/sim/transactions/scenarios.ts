@@ -104,7 +104,7 @@ function othersPass(seed: number): void {
 function primaryMerges(seed: number): void {
   const world = new TransactionWorld(seed, 5);
   const lost = world.separate().participantOnly;
-  world.set('shards.retireAfterMs', '100ms');
+  world.set('internal.retireAfterMs', '100ms');
   world.sendUntil(lost[0]!, INCREMENT, 'decided');
   for (const machine of lost) world.cluster.crash(machine, 'kill');
   world.run(3_000);
@@ -118,7 +118,7 @@ function primaryMerges(seed: number): void {
 
 function participantMerges(seed: number): void {
   const world = new TransactionWorld(seed);
-  world.set('shards.retireAfterMs', '100ms');
+  world.set('internal.retireAfterMs', '100ms');
   const coordinator = world.bystander;
   world.sendUntil(coordinator, INCREMENT, 'decided');
   world.cluster.crash(coordinator, 'kill');

@@ -18,7 +18,7 @@ import {
   type NodeId,
   type Prng,
 } from '../../../src/base/index.js';
-import type { Kv, KvOptions } from '../../../src/kv/index.js';
+import type { FeedLimits, Kv, KvOptions } from '../../../src/kv/index.js';
 import type { Node } from '../../../src/node/api.js';
 import type { NodeStatus } from '../../../src/membership/node-status.js';
 import type {
@@ -90,7 +90,7 @@ export interface ClusterOptions {
   /** With `changing`, about every other start of a node turns encryption on or rotates the master key. */
   readonly encryption?: 'on' | 'changing';
   /** The change feed window. Random for each node by default. */
-  readonly feed?: NodeSettings['feed'] | undefined;
+  readonly feed?: FeedLimits | undefined;
 }
 
 /** Records that rare paths were taken (marks.ts). */
@@ -548,6 +548,7 @@ export class SimCluster {
     const clocks = prng.stream(`clock ${name}`);
     const address = (i: number, port: number): string => `n${i + 1}:${port}`;
     const others = Array.from({ length: options.nodes }, (_, i) => i).filter((i) => i !== index);
+    const feed = options.feed ?? prng.stream(`feed ${name}`).pick(FEEDS);
     return {
       index,
       name,
@@ -568,16 +569,15 @@ export class SimCluster {
           logLevel: 'debug',
           // The whole cluster uses the same random choice.
           reads: options.reads ?? (prng.stream('reads').chance(0.5) ? 'lease' : 'quorum'),
-          log: {
+          log: { sync: options.sync ?? true },
+          feed: { bytesMax: feed.bytesMax },
+          limits: { requestTimeoutMs: options.requestTimeoutMs ?? 2_000 },
+          internal: {
             checkpointBytes: options.checkpointBytes,
             checkpointEntries: options.checkpointEntries,
-            sync: options.sync ?? true,
-          },
-          disk: { ballastBytes: 16 * 1024 },
-          feed: options.feed ?? prng.stream(`feed ${name}`).pick(FEEDS),
-          limits: {
-            requestTimeoutMs: options.requestTimeoutMs ?? 2_000,
+            feedEventsMax: feed.eventsMax,
             inflightBytesMax: options.inflightBytesMax,
+            ballastBytes: 16 * 1024,
           },
         }),
       masterKeys: options.encryption === 'on' ? [1] : [],

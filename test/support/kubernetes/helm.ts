@@ -33,7 +33,7 @@ export const OTHER_CHOICES = {
   nodes: 5,
   tls: { existingSecret: 'own-tls' },
   auth: { existingSecret: 'own-auth' },
-  settings: { logLevel: 'debug', 'memory.max': 1_073_741_824, 'raft.preVote': false },
+  settings: { logLevel: 'debug', 'memory.max': 1_073_741_824, 'log.sync': false },
   persistence: { storageClass: 'fast', whenScaled: 'Delete' },
   spread: { hosts: 'preferred', zones: 'required' },
   service: { type: 'LoadBalancer', annotations: { 'example.com/internal': 'true' } },

@@ -39,8 +39,8 @@ class Log {
     const watcher = (this.requests = new RequestLog(logger, clock));
     const deps = { clock, logger, watcher, timers: systemTimers, entropy: createSystemEntropy() };
     this.tracer = createTracer(
-      { sampleRatio: 1, requestsPerSecondMax: 10 },
-      { ...deps, metrics: new MetricsRegistry(), exportSpans: null },
+      { sampleRatio: 1 },
+      { ...deps, requestsPerSecondMax: 10, metrics: new MetricsRegistry(), exportSpans: null },
     );
   }
 

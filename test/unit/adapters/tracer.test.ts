@@ -23,7 +23,7 @@ const TRACE_ID = '0af7651916cd43dd8448eb211c80319c';
 const SPAN_ID = 'b7ad6b7169203331';
 const SAMPLED = `00-${TRACE_ID}-${SPAN_ID}-01`;
 
-function setUp(options: Partial<TracerOptions> = {}) {
+function setUp(options: Partial<TracerOptions & { requestsPerSecondMax: number }> = {}) {
   const time = new ManualTime();
   const metrics = new MetricsRegistry();
   const warnings: unknown[] = [];
@@ -36,8 +36,9 @@ function setUp(options: Partial<TracerOptions> = {}) {
     child: () => logger,
   };
   const exports: { spans: readonly EndedSpan[]; done: (problem: string | null) => void }[] = [];
-  const settings = { sampleRatio: 0, requestsPerSecondMax: 100_000, ...options };
+  const settings = { sampleRatio: options.sampleRatio ?? 0 };
   const tracer = createTracer(settings, {
+    requestsPerSecondMax: options.requestsPerSecondMax ?? 100_000,
     clock: time,
     timers: time,
     entropy: new SeededEntropy(new Prng(66)),
@@ -59,12 +60,10 @@ function setUp(options: Partial<TracerOptions> = {}) {
 }
 
 describe('sampling', () => {
-  it('uses a changed ratio or rate limit from the next request on', () => {
+  it('uses a changed ratio from the next request on', () => {
     const { send, settings } = setUp();
     settings.sampleRatio = 1;
     expect(send(10)).toBe(10);
-    settings.requestsPerSecondMax = 3;
-    expect(send(10)).toBe(3);
   });
 
   it('follows the ratio', () => {

@@ -18,7 +18,6 @@ export function createScriptStore(
 ): ScriptStore {
   const functions = new FunctionStore({
     nodeId: 1,
-    clockDriftRatio: 0.1,
     view,
     bus,
     clock: time,

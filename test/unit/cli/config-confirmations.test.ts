@@ -40,7 +40,7 @@ it('fewer copies need confirmation, and nothing changes without it', async () =>
 
 it('the same or more copies need no confirmation, nor does any change that removes nothing', async () => {
   const copies = new Copies();
-  const harmless = ['set replicas 3', 'set replicas 5', 'set moves.perNodeMax 1', 'reset replicas'];
+  const harmless = ['set replicas 3', 'set replicas 5', 'set shards.splitLoad 1', 'reset replicas'];
   for (const words of [...harmless, 'set memory.maxItems 3', 'reset memory.max']) {
     expect((await copies.run(words)).code).toBe(0);
   }

@@ -345,13 +345,12 @@ describe('the command', () => {
 });
 
 it.each([
-  ['health.replicationLagMs', '1000', 'replication_lag_seconds 2', 'replicas_behind'],
-  ['health.eventLoopDelayMs', '50', 'event_loop_delay_seconds{quantile="0.99"} 0.1', 'loop_slow'],
-  ['health.clockOffsetMs', '50', 'clock_offset_seconds 0.1', 'clock_skew'],
-  ['health.certificateLeftMs', '5000000000', 'tls_certificate_seconds_left 4000000', 'certificate_expires'],
-])('%s changes the threshold of its finding', (name, value, metric, kind) => {
-  const found = (settings: Facts['settings']): string =>
-    JSON.stringify(diagnose(makeFacts(`quorate_${metric}\n`, { settings })));
-  expect(found(new Map())).not.toContain(kind);
-  expect(found(new Map([[name, value]]))).toContain(kind);
+  ['replicas_behind', 'replication_lag_seconds', 30],
+  ['loop_slow', 'event_loop_delay_seconds{quantile="0.99"}', 0.2],
+  ['clock_skew', 'clock_offset_seconds', 0.25],
+])('%s is reported only above its threshold', (kind, metric, threshold) => {
+  const found = (value: number): string =>
+    JSON.stringify(diagnose(makeFacts(`quorate_${metric} ${value}\n`)));
+  expect(found(threshold)).not.toContain(kind);
+  expect(found(threshold * 1.1)).toContain(kind);
 });

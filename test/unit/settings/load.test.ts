@@ -269,7 +269,6 @@ describe('errors', () => {
 
   it('report settings that contradict each other', () => {
     expect(problems({ flags: { single: 'true', join: '127.0.0.1:1' } })).toMatch(/either --single or --join/);
-    expect(problems({ flags: { 'raft.heartbeatTicks': '6' } })).toMatch(/less than raft\.electionTicks/);
   });
 
   it('name misspelled variables with the closest match, and only warn about those that resemble no setting', () => {
@@ -291,23 +290,19 @@ describe('values', () => {
   });
 
   it('accept KiB, MiB and GiB only for sizes in bytes', () => {
-    expect(load({ flags: { 'log.checkpointBytes': '2MiB' } }).settings.log.checkpointBytes).toBe(
-      2 * 1024 * 1024,
-    );
+    expect(load({ flags: { 'log.bytesMax': '2MiB' } }).settings.log.bytesMax).toBe(2 * 1024 * 1024);
     expect(problems({ flags: { shards: '2KiB' } })).toMatch(/a whole number/);
   });
 
   it('accept sizes and times with units from flags, variables and the file', () => {
-    const wanted = { raft: { tickMs: 300 }, snapshot: { bytesPerSecondMax: 64 * 1024 ** 2 } };
+    const wanted = { raft: { tickMs: 300 }, feed: { bytesMax: 64 * 1024 ** 2 } };
     const [tick, rate] = ['300ms', '64MiB'];
-    const flags = { 'raft.tickMs': tick, 'snapshot.bytesPerSecondMax': rate } as const;
-    const environment = { QUORATE_RAFT_TICK_MS: tick, QUORATE_SNAPSHOT_BYTES_PER_SECOND_MAX: rate };
-    const yaml = `raft:\n  tickMs: ${tick}\nsnapshot:\n  bytesPerSecondMax: ${rate}\n`;
+    const flags = { 'raft.tickMs': tick, 'feed.bytesMax': rate } as const;
+    const environment = { QUORATE_RAFT_TICK_MS: tick, QUORATE_FEED_BYTES_MAX: rate };
+    const yaml = `raft:\n  tickMs: ${tick}\nfeed:\n  bytesMax: ${rate}\n`;
     for (const given of [{ flags }, { environment }, { yaml }])
       expect(load(given).settings).toMatchObject(wanted);
-    expect(load({ flags: { 'log.checkpointIntervalMs': '5m' } }).settings.log.checkpointIntervalMs).toBe(
-      300_000,
-    );
+    expect(load({ flags: { 'shutdown.timeoutMs': '5m' } }).settings.shutdown.timeoutMs).toBe(300_000);
     expect(problems({ yaml: 'raft:\n  tickMs: 3 parsecs\n' })).toBe(
       'raft.tickMs (quorate.yaml): expected a whole number of milliseconds, or a duration such as 300ms or 5s, got "3 parsecs"',
     );

@@ -39,7 +39,6 @@ describe('a flag that weakens security or durability', () => {
     { httpHosts: 'cache.example' },
     { logKeys: 'show' },
     { 'log.sync': 'false' },
-    { 'raft.clockDriftRatio': '0.001' },
     { rejoinIfRemoved: 'true' },
     { 'disk.reserveBytes': '0' },
     { 'shutdown.timeoutMs': '0' },

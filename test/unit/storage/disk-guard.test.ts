@@ -6,8 +6,8 @@ const MIB = 1024 * 1024;
 
 function makeGuard(world: StorageWorld, ballastBytes = MIB): { guard: DiskGuard; states: DiskState[] } {
   const states: DiskState[] = [];
-  const reserve = { reserveRatio: 0.05, reserveBytes: 10 * MIB, ballastBytes };
-  const guard = new DiskGuard({ ...world.ports, disk: reserve }, (state) => states.push(state));
+  const reserve = { reserveRatio: 0.05, reserveBytes: 10 * MIB };
+  const guard = new DiskGuard({ ...world.ports, disk: reserve, ballastBytes }, (state) => states.push(state));
   return { guard, states };
 }
 

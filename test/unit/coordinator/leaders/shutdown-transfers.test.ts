@@ -76,7 +76,6 @@ test('a stopping node gets no leadership back, even if it is the preferred leade
       new LeaderBalance({
         host: hosts.node(id).host,
         preferredLeader: () => 1,
-        pauseMsMax: () => 200,
         onPause: () => undefined,
         isPaused: () => false,
       }),

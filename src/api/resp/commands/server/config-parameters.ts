@@ -197,7 +197,7 @@ const QUERY_BUFFER_LIMIT: Parameter = {
   prepare: ({ limits }, text) =>
     parseSize(text) === limits.commandBytesMax
       ? (done) => done('')
-      : 'change it with quorate config set limits.commandBytesMax',
+      : 'change the node setting limits.commandBytesMax, which needs a restart',
 };
 
 /** Redis' debugging parameters, which CONFIG GET finds only by their exact names. */
