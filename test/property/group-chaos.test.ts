@@ -37,6 +37,10 @@ test('E105 a key that expired under one leader stays expired, regardless of the 
   expect(total.gone).toBeGreaterThan(10 * SEEDS);
 });
 
+test('E105 a key stays expired when its leader hands over right after a read has seen it expire', () => {
+  expect(play('handover').gone).toBeGreaterThan(10 * SEEDS);
+});
+
 test('E111 a quiesced group elects a new leader when its leader dies, and catches up returning replicas', () => {
   expect(play('sleep').sleeps).toBeGreaterThanOrEqual(4 * SEEDS);
 });

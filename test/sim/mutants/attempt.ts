@@ -54,6 +54,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
         chaos.heal();
       });
     }
+    case 'lease': {
+      const { LEASE_SCENARIOS } = await import('./lease-arena.js');
+      return throwing(LEASE_SCENARIOS[arena.scenario]);
+    }
     case 'group': {
       const { GroupChaos } = await import('../../support/loop/group-chaos.js');
       return throwing((seed) => new GroupChaos(seed, arena.profile).run());

@@ -6,7 +6,6 @@ import type { ArenaOptions, Mutant } from './mutant.js';
 const ALL: ArenaOptions = { kind: 'core', profile: 'all' };
 const MEMBERS: ArenaOptions = { kind: 'core', profile: 'members' };
 const LEASES: ArenaOptions = { kind: 'core', profile: 'leases' };
-const PAIRS: ArenaOptions = { kind: 'core', profile: 'pairs' };
 const PREVOTES: ArenaOptions = { kind: 'core', profile: 'prevotes' };
 const VOTES: ArenaOptions = { kind: 'core', profile: 'votes' };
 const SUSPECTS: ArenaOptions = { kind: 'core', profile: 'suspects' };
@@ -417,7 +416,7 @@ const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: 'lease-promise-of-a-term',
     rule: 'a replica that granted a lease votes for no other candidate, even after its term has changed',
-    arena: LEASES,
+    arena: { kind: 'lease', scenario: 'newTerm' },
     file: 'src/raft/election.ts',
     find: 'const isBound = !message.transfer && state.lease?.isPromised === true;',
     replace: 'const isBound = false;',
@@ -433,7 +432,7 @@ const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: 'lease-promise-of-a-sole-voter',
     rule: 'a replica that granted a lease does not campaign, even if it needs no other votes',
-    arena: PAIRS,
+    arena: { kind: 'lease', scenario: 'soleVoter' },
     file: 'src/raft/election.ts',
     find: 'if (!transfer && state.lease?.isPromised === true) return;\n',
     replace: 'if (!transfer && !state.isSoleVoter && state.lease?.isPromised === true) return;\n',

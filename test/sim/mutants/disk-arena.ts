@@ -15,6 +15,7 @@ export function runDiskArena(seed: number): void {
   });
   crashDuringStalledDrain(seed);
   crashDuringJournalWrites(seed);
+  loseBatchBetweenOthers(seed);
 }
 
 /** Random changes rarely lap the journal during one drain, because any large batch waits for that drain. */
@@ -46,6 +47,22 @@ function crashDuringJournalWrites(seed: number): void {
     model.crash('power');
     model.recover();
   }
+}
+
+/** In random changes, a later batch usually replaces what a lost one had, or doesn't fit the log without it. */
+function loseBatchBetweenOthers(seed: number): void {
+  const model = new LogModel(tinyWorld(seed), new Prng(seed));
+  model.create(1);
+  model.create(2);
+  model.commit();
+  model.isDamaged = true;
+  model.world.disk.falsifyNext('journal', 'lost');
+  for (const group of [1, 2, 2]) {
+    model.vote(group);
+    model.commit();
+  }
+  model.crash('kill');
+  model.recover();
 }
 
 export function damage(model: LogModel, prng: Prng): void {

@@ -53,7 +53,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     name: 'gone-without-time-entry',
     rule: "a read sees an item as expired only once the log has reached its expiry, because a later leader's clock may be behind",
-    arena: EXPIRY,
+    arena: { kind: 'group', profile: 'handover' },
     file: 'src/kv/state/shard-state.ts',
     find: '    if (expiryMs <= nowMs) this.needsTime = true;\n    return true;\n',
     replace: '    return expiryMs > nowMs;\n',

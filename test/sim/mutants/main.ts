@@ -1,13 +1,14 @@
 /**
  * `npm run sim:mutants` breaks one rule at a time in the source, and requires a simulator checker to detect it. The
- * unmodified source must then pass every seed that caught a mutant. Exits with 1 if a mutant survives or the unmodified
- * source fails, and with 2 for invalid options.
+ * seed that last caught a mutant is tried first (recorded-seeds.ts). The unmodified source must then pass every seed that
+ * caught a mutant. Exits with 1 if a mutant survives or the unmodified source fails, and with 2 for invalid options.
  */
 import { parseArgs } from 'node:util';
 import { hunt, type HuntResult } from './hunt.js';
 import { MUTANTS } from './list.js';
 import { editsOf, type ArenaOptions, type Mutant } from './mutant.js';
 import { MutantBuilder } from './mutant-builder.js';
+import { readRecordedSeeds, recordSeeds, SEEDS_FILE, seedsToTry } from './recorded-seeds.js';
 
 const SEEDS_MAX = 300;
 const SECONDS_MAX = 240;
@@ -19,6 +20,8 @@ const ARENA_WIDTH = 11;
 const HELP = `npm run sim:mutants -- [options]
 
 Breaks one rule of the source at a time, in a copy, and plays seeds until a checker sees it.
+It starts with the mutant's seed in ${SEEDS_FILE}.
+  --record        update that file with the seeds that caught the mutants
   --only NAME     this mutant alone; may be repeated
   --part I/N      every Nth mutant, starting with the Ith
   --seeds N       seeds to play for each (default ${SEEDS_MAX})
@@ -33,6 +36,7 @@ interface Options {
   readonly seeds: number;
   readonly seconds: number;
   readonly children: number;
+  readonly record: boolean;
   readonly list: boolean;
   readonly json: boolean;
   readonly help: boolean;
@@ -40,6 +44,7 @@ interface Options {
 
 interface Row extends HuntResult {
   readonly mutant: Mutant;
+  readonly recordedSeed: number | null;
 }
 
 async function main(): Promise<number> {
@@ -66,12 +71,23 @@ async function main(): Promise<number> {
   const seconds = (performance.now() - beginMs) / 1000;
   const survivors = rows.filter((row) => row.caught === null);
   const passed = survivors.length === 0 && control.failures.length === 0;
+  const outdated = rows.flatMap(({ mutant, caught, recordedSeed }) =>
+    caught === null || caught.seed === recordedSeed ? [] : [[mutant.name, caught.seed] as const],
+  );
+  // A seed on which the unmodified source fails too proves nothing about a mutant.
+  const isRecorded = options.record && control.failures.length === 0;
+  if (isRecorded) recordSeeds(outdated, MUTANTS);
   if (options.json) console.log(JSON.stringify(reportOf(rows, control, seconds), null, 2));
   else {
     for (const { mutant, lastUncaught } of survivors) {
       console.log(
         `survived: ${mutant.name} (${mutant.rule})${lastUncaught ? `; last end: ${lastUncaught}` : ''}`,
       );
+    }
+    if (isRecorded) console.log(`recorded ${outdated.length} new seeds in ${SEEDS_FILE}`);
+    else if (outdated.length > 0) {
+      const only = outdated.map(([name]) => `--only ${name}`).join(' ');
+      console.log(`${outdated.length} mutants needed a search; run: npm run sim:mutants -- --record ${only}`);
     }
     for (const failure of control.failures) console.log(`unbroken: ${failure}`);
     console.log(`unbroken copy: ${control.played} runs, ${control.failures.length} failed`);
@@ -85,14 +101,16 @@ async function main(): Promise<number> {
 async function huntAll(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   const waiting = [...options.mutants];
-  const seeds = Array.from({ length: options.seeds }, (_, i) => i + 1);
+  const recordedSeeds = readRecordedSeeds();
   const work = async (): Promise<void> => {
     const builder = new MutantBuilder();
     try {
       for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
         const program = await builder.build(editsOf(mutant));
+        const recordedSeed = recordedSeeds[mutant.name] ?? null;
+        const seeds = seedsToTry(recordedSeed, options.seeds);
         const result = await hunt(program, { arena: mutant.arena, seeds, secondsMax: options.seconds });
-        const row = { mutant, ...result };
+        const row = { mutant, recordedSeed, ...result };
         rows.push(row);
         if (!options.json) console.log(describeRow(row));
       }
@@ -104,7 +122,7 @@ async function huntAll(options: Options): Promise<Row[]> {
   return rows;
 }
 
-function describeRow({ mutant, caught, played, seconds, uncaught }: Row): string {
+function describeRow({ mutant, recordedSeed, caught, played, seconds, uncaught }: Row): string {
   const facts = [
     mutant.name.padEnd(NAME_WIDTH),
     mutant.arena.kind.padEnd(ARENA_WIDTH),
@@ -113,6 +131,9 @@ function describeRow({ mutant, caught, played, seconds, uncaught }: Row): string
     `${seconds.toFixed(1)} s`.padStart(8),
     `${played} runs`.padStart(9),
   ];
+  if (recordedSeed === null) facts.push('no seed is recorded');
+  else if (recordedSeed !== caught?.seed)
+    facts.push(`the recorded seed ${recordedSeed} no longer catches it`);
   // Runs in which a product assertion failed before a checker did.
   if (uncaught > 0) facts.push(`${uncaught} ended without a checker's word`);
   return facts.join('  ');
@@ -184,6 +205,7 @@ function parseOptions(): Options {
       seeds: { type: 'string' },
       seconds: { type: 'string' },
       children: { type: 'string' },
+      record: { type: 'boolean' },
       list: { type: 'boolean' },
       json: { type: 'boolean' },
       help: { type: 'boolean' },
@@ -202,6 +224,7 @@ function parseOptions(): Options {
     seeds: whole('--seeds', values.seeds, SEEDS_MAX),
     seconds: whole('--seconds', values.seconds, SECONDS_MAX),
     children: whole('--children', values.children, CHILDREN),
+    record: values.record ?? false,
     list: values.list ?? false,
     json: values.json ?? false,
     help: values.help ?? false,

@@ -8,6 +8,7 @@
  * - `node`: Complete nodes under faults (`run.ts`), verified by the run's checkers and the history check.
  * - `core`: Only the consensus core, under a random schedule (`test/support/raft/chaos.ts`). It runs thousands of
  *   elections and crashes in the time of one `node` run, so it suits bugs that need a rare order of events.
+ * - `lease`: Only the consensus core, in scripted scenarios around a leader's lease (`lease-arena.ts`).
  * - `group`: One group on real hosts, with clients (`test/support/loop/group-chaos.ts`). It covers reply pipelining,
  *   reads, expiry and waking quiesced replicas, and constantly forces unfavorable orders of events.
  * - `upgrade`: Complete nodes of two builds that upgrade to the newer cluster version (`upgrade-cluster.ts`).
@@ -29,6 +30,7 @@ import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { RESUMABLE_SCENARIOS } from '../resumable/scenarios.js';
+import type { LEASE_SCENARIOS } from './lease-arena.js';
 import type { WitnessScenario } from './witness-arena.js';
 
 export type ArenaOptions =
@@ -39,6 +41,7 @@ export type ArenaOptions =
       readonly swarm?: Partial<Swarm>;
     }
   | { readonly kind: 'core'; readonly profile: ChaosProfile }
+  | { readonly kind: 'lease'; readonly scenario: keyof typeof LEASE_SCENARIOS }
   | { readonly kind: 'group'; readonly profile: GroupProfile }
   | { readonly kind: 'upgrade' }
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }

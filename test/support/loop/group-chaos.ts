@@ -8,9 +8,10 @@
  *  conflicts   leaders are partitioned with writes in flight, so that their entries are overwritten
  *  expiry      short TTLs, few writes, and leadership that moves between nodes with skewed clocks: a key that expired
  *              under one leader must stay expired under the next, even if its clock is behind
+ *  handover    the same case, scripted: the leader hands over as soon as a read has seen that a key expired
  *  sleep       almost no load, and nodes that crash and restart while the group is quiesced
  */
-import { Consistency, encodeUtf8, Prng } from '../../../src/base/index.js';
+import { Consistency, encodeUtf8, must, Prng } from '../../../src/base/index.js';
 import { CommandFlag } from '../../../src/group/index.js';
 import type { MembershipChange } from '../../../src/raft/index.js';
 import { checkHistory } from '../../../chaos/history/check-history.js';
@@ -18,7 +19,7 @@ import { History, type OpenOperation } from '../../../chaos/history/history-reco
 import { getCommand, RecordingSink, setCommand } from './commands.js';
 import { ELECTION_MS, TestHosts, type TestNode } from './hosts.js';
 
-export type GroupProfile = 'conflicts' | 'expiry' | 'sleep';
+export type GroupProfile = 'conflicts' | 'expiry' | 'handover' | 'sleep';
 
 /** A group violated the guarantee named by `rule`. */
 export class GroupViolation extends Error {
@@ -184,6 +185,7 @@ export class GroupChaos {
     this.hosts.start();
     this.hosts.leader(GROUP);
     if (this.profile === 'sleep') this.playQuiet();
+    else if (this.profile === 'handover') this.playHandovers();
     else this.playBusy();
     this.check();
   }
@@ -262,6 +264,32 @@ export class GroupChaos {
       // The preceding read must not see the write, even if it has to wait for the log's time.
       connection.get(key);
       connection.set(key, prng.between(5, TTL_MS_MAX));
+    }
+  }
+
+  /** Leadership goes around the nodes, so some leaders have a clock that is behind the previous one's. */
+  private playHandovers(): void {
+    const { hosts, prng } = this;
+    const ask = (node: TestNode, send: (connection: Connection) => void): void => {
+      const connection = must(this.connections[node.id - 1], 'connection');
+      send(connection);
+      this.demand(() => connection.isIdle, 'a leader answers without faults');
+    };
+    for (let round = 0; round < 4 * NODES; round++) {
+      const leader = hosts.leader(GROUP);
+      const next = hosts.node((leader.id % NODES) + 1);
+      const key = `handover-${round}`;
+      const ttlMs = prng.between(5, TTL_MS_MAX);
+      ask(leader, (connection) => connection.set(key, ttlMs));
+      hosts.world.run(ttlMs);
+      ask(leader, (connection) => connection.get(key));
+      this.counts.transfers++;
+      leader.replica(GROUP).raft.transferLeader(next.id);
+      leader.host.markDirty(leader.replica(GROUP));
+      this.demand(() => next.replica(GROUP).serves, 'leadership can be transferred');
+      ask(next, (connection) => connection.get(key));
+      // Wait until every clock has passed the log's time.
+      hosts.world.run(CLOCK_OFFSET_MS_MAX);
     }
   }
 

@@ -1,9 +1,12 @@
 /** The mutant list matches the current source, and only a checker's report counts as a catch. */
-import { readFileSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { InvariantError } from '../../../src/base/index.js';
 import { MUTANTS } from '../../sim/mutants/list.js';
 import { editsOf, plant } from '../../sim/mutants/mutant.js';
+import { readRecordedSeeds, recordSeeds, seedsToTry } from '../../sim/mutants/recorded-seeds.js';
 import { checkNodeRun, checkThrown } from '../../sim/mutants/verdict.js';
 import { RaftViolation } from '../../support/raft/violation.js';
 import { unknownNames } from '../../support/unknown-names.js';
@@ -40,6 +43,30 @@ describe('the list', () => {
       }
     });
   }
+});
+
+describe('the recorded seeds', () => {
+  it('cover exactly the mutants in the list', () => {
+    expect(Object.keys(readRecordedSeeds()), 'run: npm run sim:mutants -- --record --only NAME').toEqual(
+      MUTANTS.map(({ name }) => name).sort(),
+    );
+  });
+
+  it('are tried first, and take no seed away from the search', () => {
+    expect(seedsToTry(3, 4)).toEqual([3, 1, 2, 4]);
+    expect(seedsToTry(9, 2)).toEqual([9, 1, 2]);
+    expect(seedsToTry(null, 2)).toEqual([1, 2]);
+  });
+
+  it('change only for mutants that were caught or removed', () => {
+    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-mutants-'));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const file = path.join(directory, 'seeds.json');
+    writeFileSync(file, JSON.stringify({ kept: 1, shifted: 2, removed: 3 }));
+    const mutants = ['kept', 'shifted', 'added', 'survivor'].map((name) => ({ name }));
+    recordSeeds(Object.entries({ shifted: 7, added: 8 }), mutants, file);
+    expect(readRecordedSeeds(file)).toEqual({ added: 8, kept: 1, shifted: 7 });
+  });
 });
 
 it('a replacement that uses a renamed variable or member is reported', () => {
