@@ -32,6 +32,10 @@ export const YIELDED_TO_PLACEMENT = 'a request was waiting for its keys to be pl
 /** The cap that the users who may write all keys share, and the cap of any other user. Databases don't count. */
 export const SHARED_PLACEMENTS_MAX = 64;
 export const USER_PLACEMENTS_MAX = 16;
+/** With more automatic placements, users get common prefixes before they reach their caps, which leaves room for others. */
+const CROWDED_PLACEMENTS = 96;
+/** A newer placement for size is probably still in use. If it were dropped, its next request would displace another one. */
+const DROPPED_AFTER_MS = 600_000;
 /** A group with less data goes to the shard with the fewest placements, wherever its keys are now. */
 const SIGNIFICANT_BYTES_MIN = 1024 ** 2;
 /** No placement fills a shard beyond this size, at which it slows down writes. */
@@ -42,8 +46,15 @@ const TOO_MANY = 'there are too many automatic placements';
 export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number): KeyPlacements | string {
   if (areTogether(link, table)) return table;
   let next: KeyPlacements | string | undefined = withParts(table, link, nowMs);
-  while (next instanceof KeyPlacements && isOverCap(next, link))
-    next = withoutOldestForSize(next, link) ?? withCommonPrefix(next, link, nowMs);
+  while (
+    next instanceof KeyPlacements &&
+    (isOverCap(next, link) || automaticCount(next) > CROWDED_PLACEMENTS)
+  ) {
+    const smaller: KeyPlacements | undefined =
+      withoutOldestForSize(next, link, nowMs - DROPPED_AFTER_MS) ?? withCommonPrefix(next, link, nowMs);
+    if (smaller === undefined && !isOverCap(next, link)) break;
+    next = smaller ?? withoutOldestForSize(next, link, Infinity);
+  }
   if (next !== undefined) return next;
   if (link.isForSize) return TOO_MANY;
   const all = withParts(table, { ...link, parts: [ALL_KEYS, ...link.parts] }, nowMs);
@@ -64,14 +75,22 @@ function ownPlacements({ list }: KeyPlacements, { owner }: LinkedKeys): KeyPlace
 function isOverCap(table: KeyPlacements, link: LinkedKeys): boolean {
   return (
     ownPlacements(table, link).length > (link.owner === 0 ? SHARED_PLACEMENTS_MAX : USER_PLACEMENTS_MAX) ||
-    table.list.filter(({ automatic }) => automatic !== undefined).length > AUTOMATIC_PLACEMENTS_MAX
+    automaticCount(table) > AUTOMATIC_PLACEMENTS_MAX
   );
 }
 
-/** Removes the oldest placement that was made for size. Such keys are often temporary, and are renamed once. */
-function withoutOldestForSize(table: KeyPlacements, link: LinkedKeys): KeyPlacements | undefined {
+function automaticCount({ list }: KeyPlacements): number {
+  return list.filter(({ automatic }) => automatic !== undefined).length;
+}
+
+/** Removes the oldest placement that was made for size by `untilMs`. Such keys are often temporary, and are renamed once. */
+function withoutOldestForSize(
+  table: KeyPlacements,
+  link: LinkedKeys,
+  untilMs: number,
+): KeyPlacements | undefined {
   const oldest = ownPlacements(table, link)
-    .filter(({ automatic }) => automatic?.isForSize === true)
+    .filter(({ automatic }) => automatic?.isForSize === true && automatic.sinceMs <= untilMs)
     .sort((a, b) => (a.automatic?.sinceMs ?? 0) - (b.automatic?.sinceMs ?? 0))
     .find((each) => areTogether(link, table.without(each)));
   return oldest && table.without(oldest);
@@ -81,7 +100,10 @@ function withoutOldestForSize(table: KeyPlacements, link: LinkedKeys): KeyPlacem
 function withCommonPrefix(table: KeyPlacements, link: LinkedKeys, nowMs: number): KeyPlacements | undefined {
   const prefixes = ownPlacements(table, link).flatMap(widerPrefixesOf).sort(byLength);
   for (const prefix of new Set(prefixes.filter((each, at) => each === prefixes[at + 1]))) {
-    const next = join(table, [{ prefix }], { ...link, isForSize: false, needsFirstSlot: false }, nowMs);
+    const isForSize = table.list.every(
+      (each) => !coversKeys({ prefix }, each) || each.automatic?.isForSize !== false,
+    );
+    const next = join(table, [{ prefix }], { ...link, isForSize, needsFirstSlot: false }, nowMs);
     if (typeof next !== 'string' && next.list.length < table.list.length) return next;
   }
   return undefined;

@@ -112,10 +112,32 @@ test('E338 a user who takes all that it can leaves room for others, and the tabl
   expect(withLink(full, linkOf('t:a:*', { ...TENANT, ownedPrefixes: ['t:'] }), 0)).toMatch(/too many/);
 });
 
-test('placements that were made for size make room first', () => {
-  const links = range(SHARED_PLACEMENTS_MAX, (i) => linkOf(`big:${i}`, { isForSize: true }));
-  const groups = groupsOf(placed([...links, linkOf('q:*')]));
-  expect(groups.filter((group) => !group.startsWith('key big:'))).toEqual(['prefix q:']);
+test.each([
+  ['are ten minutes old', 'big:', 600_000],
+  ['have no common prefix', 'big', 0],
+])('placements that were made for size are dropped if they %s', (_, prefix, ageMs) => {
+  const links = range(SHARED_PLACEMENTS_MAX, (i) => linkOf(`${prefix}${i}`, { isForSize: true }));
+  const groups = groupsOf(placed([linkOf('q:*')], placed(links), ageMs));
+  expect(groups.filter((group) => !group.startsWith('key big'))).toEqual(['prefix q:']);
+});
+
+test('E338 users who each stay within their cap leave room for the next ones', () => {
+  const queuesOf = (owner: number) =>
+    range(USER_PLACEMENTS_MAX, (i) => linkOf(`t${owner}:q${i}:*`, { owner, ownedPrefixes: [`t${owner}:`] }));
+  const links = [...range(30, (i) => queuesOf(i + 1)).flat(), linkOf('bull:a:*'), linkOf('rq:*')];
+  const table = placed(links);
+  expect(links.filter((link) => !areTogether(link, table))).toEqual([]);
+  expect(table.ofDatabase(0)).toBeUndefined();
+});
+
+test("large requests that take turns don't keep displacing each other's placements", () => {
+  const links = range(USER_PLACEMENTS_MAX, (i) =>
+    linkOf(`t:a:${i}:jobs t:a:${i}:waiting`, { ...TENANT, isForSize: true }),
+  );
+  const table = placed([...links, ...links]);
+  expect(links.filter((link) => !areTogether(link, table))).toEqual([]);
+  // Only then do large requests keep the wider prefixes from expiring.
+  expect(table.list.filter(({ automatic }) => automatic?.isForSize !== true)).toEqual([]);
 });
 
 test('a job that renames a new large key every hour never runs out of placements', () => {
