@@ -136,6 +136,9 @@ const INT32_MAX = 2 ** 31 - 1;
 const OTHER_DATABASE_ELSEWHERE =
   'CROSSSLOT in the other database this key belongs to another shard; nothing was applied. ' +
   'Run the command outside the script';
+const SCRIPT_ACROSS_SHARDS =
+  'CROSSSLOT a script that runs across shards cannot use MOVE or COPY ... DB; nothing was applied. ' +
+  'Run the command outside the script';
 const SAME_OBJECT = 'ERR source and destination objects are the same';
 
 /**
@@ -172,6 +175,8 @@ function copyFound(
   isMove: boolean,
 ): boolean | null {
   const { args, state } = c;
+  if (c.script !== null && c.outer !== null && database !== state.database)
+    rejectOverLimit(SCRIPT_ACROSS_SHARDS);
   const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
   if (!state.ownsSlot(targetSlot)) {
     const hint = new PlacementHint().addDatabase(state.database).addDatabase(database);

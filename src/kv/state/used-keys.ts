@@ -45,7 +45,10 @@ function namedLength(bytes: Uint8Array, start: number, end: number): number {
 function tagLength(bytes: Uint8Array, start: number, length: number): number {
   const second = bytes[start + 1] as number;
   if (bytes[start] === OPEN_BRACE && second >= 0x30 && second <= 0x39) return 0;
-  for (let at = 1; at < length; at++) if (bytes[start + at] === CLOSE_BRACE) return at + 1;
+  let open = 0;
+  while (open < length && bytes[start + open] !== OPEN_BRACE) open++;
+  for (let at = open + 1; at < length; at++)
+    if (bytes[start + at] === CLOSE_BRACE) return at === open + 1 ? 0 : at + 1;
   return 0;
 }
 

@@ -212,6 +212,25 @@ test('E393 MOVE and COPY leave and enter a placed database, but not from a scrip
   expect(placed(world)).toEqual(['database 0']);
 });
 
+test('E393 a script with keys in several shards gets CROSSSLOT for MOVE and COPY ... DB, and places nothing', () => {
+  const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
+  world.ask(...SPREAD_KEYS.map((key) => ['SET', key, '1']));
+  for (const call of ["'MOVE', KEYS[1], 1", "'COPY', KEYS[1], KEYS[2], 'DB', 1"]) {
+    const script = `redis.call('INCR', KEYS[3]) return redis.pcall(${call})`;
+    expect(world.ask(['EVAL', script, '4', ...SPREAD_KEYS]).join()).toContain('CROSSSLOT');
+  }
+  const copy = "return redis.call('COPY', KEYS[1], KEYS[2], 'DB', 0, 'REPLACE')";
+  expect(world.number('EVAL', copy, '4', ...SPREAD_KEYS)).toBe(1);
+  expect([world.number('INCR', 'a:{c}'), placed(world)]).toEqual([2, []]);
+});
+
+test('only a real hash tag ends a prefix', () => {
+  const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
+  for (const prefix of ['a}b:', 'c{}d:', 'e}{f}:']) world.number(...addJob(prefix, 'a', 'b', 'c'));
+  world.number('EVAL', INCREMENT, '1', 'e}{a}:', 'e}{b}:');
+  expect(placed(world)).toEqual(['a}b:', 'c{}d:', 'e}{a}', 'e}{b}'].map((prefix) => `prefix ${prefix}`));
+});
+
 test('E396 SWAPDB swaps in all shards or in none if its node crashes', () => {
   const world = new BackupWorld(4, 3);
   const machine = world.machineOf(2);
