@@ -12,6 +12,7 @@ import {
   nodeSettingsSchema,
   OPERATOR_SETTING_NAMES,
   REMEMBERED,
+  REMEMBERED_IF_STRICTER,
   RESTART_REASONS,
   SETTINGS,
   describeSettings,
@@ -67,13 +68,16 @@ quorate server --print-config                 # the same, including flags, with 
 \`\`\`
 `;
 
+const listOf = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ');
+
 const REMEMBERED_TEXT = `### Remembered flags
 
 A node remembers only the flags that identify, size or protect it, and every other flag applies only to the start that has
 it. If dropping a flag could be harmful too (an address that other machines can reach, a listener's own TLS options, or lease
 reads), the node refuses to start until you pass the flag again or choose another value.
 
-These settings are remembered, in the data directory: ${REMEMBERED.map((name) => `\`${name}\``).join(', ')}.
+These settings are remembered, in the data directory: ${listOf(REMEMBERED)}.
+These are remembered only with a value that is stricter than the default (\`off\`, or a higher number): ${listOf(REMEMBERED_IF_STRICTER)}.
 To change one, pass a new value, such as \`--label ""\`. Environment variables and the settings file are never remembered.
 `;
 

@@ -12,7 +12,7 @@ export * from './names.js';
 export * from './cluster-settings.js';
 export { applyOverrides, copySettings, isOverrideName, overrideConflict } from './overrides.js';
 export { RESTART_REASONS } from './restart-reasons.js';
-export { REMEMBERED } from './stored-flags.js';
+export { REMEMBERED, REMEMBERED_IF_STRICTER } from './stored-flags.js';
 export * from './rules/index.js';
 export {
   isMetricsPrefix,

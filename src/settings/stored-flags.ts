@@ -5,6 +5,8 @@
 import { isLoopback, splitAddress } from './addresses.js';
 import { describeRespListener, readRespListeners } from './listeners.js';
 import { flagOf, type SettingName } from './names.js';
+import { nodeSettingsSchema } from './schema.js';
+import { settingOf } from './values.js';
 
 /** These identify, size or protect a node. No value of theirs is less safe than the default, except as checked below. */
 export const REMEMBERED: readonly SettingName[] = [
@@ -30,7 +32,23 @@ export const REMEMBERED: readonly SettingName[] = [
   'tls.clientAuth',
   'auth.adminPasswordFile',
   'audit.directory',
+  // Other nodes' leases rely on this node's election timeout.
+  'raft.tickMs',
+  'raft.electionTicks',
 ];
+
+/** These protect a node with a value that is stricter than the default (`off`, or a higher number), and weaken it otherwise. */
+export const REMEMBERED_IF_STRICTER: readonly SettingName[] = [
+  'httpApi',
+  'audit.filesKept',
+  'disk.reserveRatio',
+  'disk.reserveBytes',
+];
+
+export function isRemembered(name: SettingName, value: unknown): boolean {
+  if (!REMEMBERED_IF_STRICTER.includes(name)) return REMEMBERED.includes(name);
+  return value === 'off' || Number(value) > Number(settingOf(nodeSettingsSchema.parse({}), name));
+}
 
 /**
  * Returns a problem if the node can neither keep a missing flag nor drop it safely, or else null. Keeping an outside
@@ -39,7 +57,7 @@ export const REMEMBERED: readonly SettingName[] = [
  */
 export function missingFlagProblem(name: SettingName, value: unknown): string | null {
   const ask = (text: string, effect: string, example: string): string =>
-    `${name}: the last start had --${flagOf(name)} ${text}, which ${effect}; ` +
+    `${name}: an earlier start had --${flagOf(name)} ${text}, which ${effect}; ` +
     `pass it again, or choose another value, such as --${flagOf(name)} ${example}`;
   const ownTls = 'gives a listener its own TLS options';
   const check = (address: string, text = address, hasOwnTls = false): string | null => {

@@ -117,7 +117,7 @@ describe('storing', () => {
     const flags = { shards: '2', 'raft.tickMs': '20', resp: '127.0.0.1:7379' } as const;
     const pinned = golden['settings.json'] ?? '';
     expect(load({ flags }).toStore).toBe(pinned);
-    expect(load({ stored: pinned }).settings).toEqual(load({ flags: { shards: '2' } }).settings);
+    expect(load({ stored: pinned }).settings).toEqual(load({ flags }).settings);
   });
 
   it('reads back what it stored', () => {

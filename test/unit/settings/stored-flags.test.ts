@@ -41,6 +41,7 @@ describe('a flag that weakens security or durability', () => {
     { 'log.sync': 'false' },
     { rejoinIfRemoved: 'true' },
     { 'disk.reserveBytes': '0' },
+    { 'disk.reserveRatio': '0' },
     { 'shutdown.timeoutMs': '0' },
     { 'audit.filesKept': '1' },
     { 'tracing.endpoint': 'http://collector:4318' },
@@ -84,6 +85,21 @@ it('a node remembers the flags that identify, size or protect it, over several r
     'audit.directory': '/audit',
   });
   expect(started({}, started({}, first))).toMatchObject({ settings: first.settings, warnings: [] });
+});
+
+it.each<Flags>([
+  { httpApi: 'off' },
+  { 'audit.filesKept': '100' },
+  { 'disk.reserveBytes': '10gb' },
+  { 'disk.reserveRatio': '0.2' },
+])('a forgotten flag leaves its protection on: %o', (strict) => {
+  const first = started(strict);
+  expect(started({}, started({}, first))).toMatchObject({ settings: first.settings, warnings: [] });
+});
+
+it("a forgotten flag doesn't shorten the promises that other nodes' leases rely on", () => {
+  const first = started({ reads: 'lease', 'raft.tickMs': '200', 'raft.electionTicks': '20' });
+  expect(started({ reads: 'lease' }, first).settings.raft).toEqual(first.settings.raft);
 });
 
 describe.each<[SettingName, string, string]>([
