@@ -78,12 +78,16 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
     return USAGE_ERROR;
   }
 
-  const save = (): void => {
-    if (!isOtherRun) writeProgress(file, progress);
+  /** Another command may have recorded results in the meantime, or have replaced the run. */
+  const record = (part: string, result: Result): void => {
+    const recorded = readProgress(file);
+    const isRecorded = recorded?.seed === progress.seed && recorded.turn === progress.turn;
+    Object.assign(progress.results, isRecorded ? recorded.results : {}, { [part]: result });
+    if (isRecorded) writeProgress(file, progress);
   };
   say(`${progress === open ? 'continuing the' : 'starting a'} run with ${describeRun(schedule, progress)}`);
   if (isOtherRun) say(`it won't be recorded, because the recorded run has ${describeRun(schedule, open)}`);
-  save();
+  else if (progress !== open) writeProgress(file, progress);
   if (!host.install()) return 1;
 
   const parts = isNamed
@@ -91,24 +95,22 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
     : partsIn(schedule, progress).filter((part) => !hasPassed(progress, part));
   for (const part of parts) {
     const commit = host.commit();
-    progress.results[part] = { outcome: 'started', commit, seconds: 0 };
-    save();
+    record(part, { outcome: 'started', commit, seconds: 0 });
     say(`starting ${part}`);
     const startedMs = host.nowMs();
     const hasSucceeded = await host.run(steps[part] ?? [], progress.seed);
     const seconds = Math.round((host.nowMs() - startedMs) / 1000);
-    progress.results[part] = {
+    record(part, {
       outcome: outcomeOf(hasSucceeded, seconds),
       // If the checkout changed in the meantime, the part has tested neither commit.
       commit: host.commit() === commit ? commit : `${commit.replace(/-dirty$/, '')}-dirty`,
       seconds,
-    };
-    save();
+    });
     say(describePart(progress, part));
   }
 
   for (const line of summary(schedule, progress, isNamed ? parts : undefined)) say(line);
-  if (parts.every((part) => hasPassed(progress, part))) return 0;
+  if (isNamed ? parts.every((part) => hasPassed(progress, part)) : isFinished(schedule, progress)) return 0;
   if (!isOtherRun) say(`after a fix, ${command} runs only the parts that haven't passed`);
   say(`to repeat a part in any checkout, run: QUORATE_TEST_SEED=${progress.seed} .ci/nightly PART`);
   return 1;

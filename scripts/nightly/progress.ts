@@ -32,8 +32,9 @@ export function readProgress(file: string): Progress | null {
 /** Replaces the file atomically, so that the run can be killed at any moment. */
 export function writeProgress(file: string, progress: Progress): void {
   mkdirSync(path.dirname(file), { recursive: true });
-  writeFileSync(`${file}.new`, `${JSON.stringify(progress, null, 2)}\n`, { flush: true });
-  renameSync(`${file}.new`, file);
+  const temporary = `${file}.${process.pid}`;
+  writeFileSync(temporary, `${JSON.stringify(progress, null, 2)}\n`, { flush: true });
+  renameSync(temporary, file);
 }
 
 export function hasPassed({ results }: Progress, part: string): boolean {

@@ -21,7 +21,7 @@ class FakeHost implements Host {
   timeMs = 0;
   head = 'c1';
   hasTools = true;
-  during: (part: string) => boolean = () => true;
+  during: (part: string) => boolean | Promise<boolean> = () => true;
   ran = '';
   seeds = new Set<number>();
   output = '';
@@ -137,6 +137,31 @@ it('another seed or turn never changes an unfinished run', async () => {
   expect(await host.nightly({ parts: ['b'], seed: 8 })).toEqual([0, 'b']);
   expect(await host.nightly({ seed: 7 })).toEqual([0, 'bx']);
   expect([...host.seeds]).toEqual([7, 8]);
+});
+
+describe('a second command that runs during the last part', () => {
+  /** Its parts fail. Returns the first command's exit code. */
+  async function overlap(host: FakeHost, second: Partial<Request>): Promise<number> {
+    host.during = async (part) => {
+      if (part !== 'x') return true;
+      host.during = () => false;
+      await host.nightly(second);
+      return true;
+    };
+    return (await host.nightly())[0];
+  }
+
+  it('fails the run if it repeats a part and that part fails', async () => {
+    const host = new FakeHost();
+    expect(await overlap(host, { parts: ['a'] })).toBe(1);
+    expect(await host.nightly()).toEqual([1, 'a']);
+  });
+
+  it('keeps the run that it has started with --fresh', async () => {
+    const host = new FakeHost();
+    await overlap(host, { fresh: true });
+    expect(await host.nightly({ status: true })).toEqual([1, '']);
+  });
 });
 
 it('a dirty tree, or one that changes during a part, is not reported as a commit', async () => {
