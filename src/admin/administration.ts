@@ -52,7 +52,13 @@ import type {
 } from '../ports/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
 import { backupStatusOf, restoreOf } from './backup/stored-state.js';
-import { surveyReplicas, type ClusterView, type MemberLiveness, type Replied } from '../membership/index.js';
+import {
+  META_CALL_MS,
+  surveyReplicas,
+  type ClusterView,
+  type MemberLiveness,
+  type Replied,
+} from '../membership/index.js';
 import { NOT_COORDINATOR } from './coordination.js';
 import {
   handleSlotMigration,
@@ -86,7 +92,7 @@ export class Administration {
   cluster(request: ControlMethods['cluster']['request'], reply: Replied<'cluster'>): void {
     const state = this.deps.coordination.state();
     const here = state === null ? null : (done: Replied<'cluster'>): void => done(null, this.describe(state));
-    const call = { group: META_GROUP, method: 'cluster', request, deadlineMs: CALL_MS, here } as const;
+    const call = { group: META_GROUP, method: 'cluster', request, deadlineMs: META_CALL_MS, here } as const;
     this.deps.calls.askLeader(call, reply);
   }
 

@@ -46,6 +46,7 @@ import { restoreOf } from './backup/stored-state.js';
 import {
   askStatuses,
   leadingMetaReplica,
+  META_CALL_MS,
   noLeaderOf,
   proposeToMeta,
   type ClusterView,
@@ -111,7 +112,7 @@ export class PlacementChanges {
       leadingMetaReplica(host, view) === null
         ? null
         : (done: Replied<'place'>) => this.handleLocally(request, done);
-    const deadlineMs = request.action === 'list' ? SHARD_TIMEOUT_MS : CALL_MS;
+    const deadlineMs = request.action === 'list' ? META_CALL_MS : CALL_MS;
     calls.askLeader({ group: META_GROUP, method: 'place', request, deadlineMs, here }, reply);
   }
 

@@ -17,6 +17,7 @@ export type { CallHandlers, MemberContext, MemberCore } from './member-context.j
 export {
   leadingMetaReplica,
   logLostHistory,
+  META_CALL_MS,
   proposeToMeta,
   type MetaClient,
   type MetaResult,

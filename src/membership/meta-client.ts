@@ -42,7 +42,11 @@ import type { ControlClient, ControlFailure, ControlMethods, Instance, Logger } 
 import type { ClusterView } from './cluster-view.js';
 import { asRepeatable, callNode, type Replied, type NodeCalls } from './node-calls.js';
 
-const CALL_MS = 3000;
+/**
+ * Timeout for a call that the meta group's leader answers at once. It is well below a client's usual deadline, so that a
+ * read that went to a hung leader can be repeated at the next one.
+ */
+export const META_CALL_MS = 3000;
 
 export interface MetaResult {
   /** The id of the node or plan that the change affected, or 0 for other changes. */
@@ -169,8 +173,9 @@ export class MetaClient {
     const address = fallback === null ? '' : this.chooseAddress(fallback);
     if (address !== '') {
       const hello = { from: self, clusterId: view.state.clusterId };
-      calls.askAt(address, hello, method, request, CALL_MS, replied);
-    } else calls.askLeader({ group: META_GROUP, method, request, deadlineMs: CALL_MS, here: null }, replied);
+      calls.askAt(address, hello, method, request, META_CALL_MS, replied);
+    } else
+      calls.askLeader({ group: META_GROUP, method, request, deadlineMs: META_CALL_MS, here: null }, replied);
   }
 
   /** Returns '' to call the known leader. The same leader is never called twice in a row. */

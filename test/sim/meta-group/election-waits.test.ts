@@ -38,6 +38,14 @@ class ElectionWorld extends PlainWorld {
     return killed;
   }
 
+  /** Returns the meta group's leader, after making sure that it isn't the node that gets the calls. */
+  leaderOnOtherNode(): Machine {
+    if (this.leaderOf(META_GROUP) === this.running[0])
+      this.call(['transfer', { group: META_GROUP, node: 0, forwarded: false }]);
+    this.run(500);
+    return this.leaderOf(META_GROUP);
+  }
+
   /** Returns 'done' or the failure, and how long the call took. */
   call([method, request]: Call, deadlineMs = 10_000): { outcome: string; tookMs: number } {
     const { client } = this.network.control(this.loop.owner());
@@ -54,6 +62,18 @@ class ElectionWorld extends PlainWorld {
 test.for(CALLS)("E344 the call %s waits for the meta group's new leader", (call) => {
   const world = new ElectionWorld();
   world.cluster.crash(world.leaderOf(META_GROUP), 'kill');
+  expect(world.call(call).outcome).toBe('done');
+});
+
+test.for<Call>([
+  ['cluster', { forwarded: false }],
+  ['config', { action: 'list', name: '', value: '' }],
+  ['upgrade', { action: 'status' }],
+  ['place', { action: 'list', prefix: '' }],
+  ['users', { action: 'list', ...USER }],
+])('E344 the read %s reaches the new leader if the old one hangs', (call) => {
+  const world = new ElectionWorld();
+  world.cluster.pause(world.leaderOnOtherNode());
   expect(world.call(call).outcome).toBe('done');
 });
 
@@ -107,11 +127,7 @@ test("the call that diagnoses a cluster doesn't wait for an election", () => {
 test('E129 CONFIG SET reports an unknown outcome if the leader fails after it has received the change', () => {
   const replies = [1, 2, 3, 4, 5, 6].map((killedAfterMs) => {
     const world = new ElectionWorld();
-    const first = world.running[0] as Machine;
-    if (world.leaderOf(META_GROUP) === first)
-      world.call(['transfer', { group: META_GROUP, node: 0, forwarded: false }]);
-    world.run(500);
-    const leader = world.leaderOf(META_GROUP);
+    const leader = world.leaderOnOtherNode();
     world.loop.schedule(world.loop.owner(), killedAfterMs, () => world.cluster.crash(leader, 'kill'));
     return /OUTCOMEUNKNOWN|OK|ERR/.exec(
       world.ask(['CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru']).join(),
