@@ -169,17 +169,16 @@ export function drawRequest(prng: Prng, keys: KeySet): HostileRequest {
       commands: multi(...damage, ['MSET', ...manyKeys().flatMap((key) => [key, '1'])], script(ENDLESS)),
       expected: OVER_BUDGET,
     }),
-    () => ({
-      name: 'transaction over budget that flushes and swaps',
-      commands: multi(
-        ...damage,
-        prng.pick([['FLUSHDB'], ['SWAPDB', String(keys.database), String(keys.spareDatabase)]]),
-        ...damage,
-        script(ENDLESS),
-      ),
-      // A command on all keys can't share a transaction with a script across shards.
-      expected: second.startsWith('{') ? ANY_ERROR : /^(ERR|CROSSSLOT) /,
-    }),
+    () => {
+      const wipe = prng.pick([['FLUSHDB'], ['SWAPDB', String(keys.database), String(keys.spareDatabase)]]);
+      // In a transaction, SWAPDB needs a cluster with one shard, and FLUSHDB needs the script's keys in one shard.
+      const mayCrossShards = wipe[0] === 'SWAPDB' || !second.startsWith('{');
+      return {
+        name: 'transaction over budget that flushes and swaps',
+        commands: multi(...damage, wipe, ...damage, script(ENDLESS)),
+        expected: mayCrossShards ? /^(ERR|CROSSSLOT) / : ANY_ERROR,
+      };
+    },
   ])();
 }
 
