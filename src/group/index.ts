@@ -8,7 +8,7 @@ export {
 } from './change-subscriptions.js';
 export { createGroupMetrics, type GroupMetrics } from './group-metrics.js';
 export { LargeRequestSlot, type HostServices } from './host-services.js';
-export type { Halt, Machine, MachineStats, MachineMemory } from './machine.js';
+export type { Halt, Machine } from './machine.js';
 export { Replica, type ReplicaHost, type ReplicaOptions } from './replica.js';
 export * from './commands.js';
 export { SnapshotReceiver, snapshotMessage, type SnapshotOffer } from './snapshots/snapshot-receiver.js';

@@ -1,7 +1,7 @@
 /** The host's metrics: counters for dropped messages, and gauges that are read from the replicas on each scrape. */
 import { FENCED_HELP, type Counter, type GroupId, type MetricsRegistry } from '../base/index.js';
-import type { MachineStats, Replica } from '../group/index.js';
-import type { ChangeFeed } from '../kv/index.js';
+import type { Replica } from '../group/index.js';
+import type { ChangeFeed, KvStats } from '../kv/index.js';
 import type { Clock } from '../ports/index.js';
 import type { LogStore } from '../storage/index.js';
 import type { ClockOffsets } from './clocks.js';
@@ -86,7 +86,7 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     () => [...replicas.values()].filter((replica) => replica.isOutOfMemory).length,
   );
   perShard('log_bytes', "Size of the group's log entries in bytes", (r) => store.logBytes(r.group));
-  const shards = (name: string, help: string, value: (figures: MachineStats) => number): void => {
+  const shards = (name: string, help: string, value: (figures: KvStats) => number): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()].flatMap((r) => {
         const figures = r.machine.figures?.();

@@ -76,16 +76,21 @@ export interface KvOptions {
 /** `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
 export type ReadStatus = 'done' | 'needs_time' | 'paused';
 
-/**
- * Counts for metrics. `items` covers both tiers. `bytes` and `coldBytes` are the size of the keys and values in each
- * tier.
- */
-export type KvStats = Readonly<
-  Record<
-    'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates' | 'receipts',
-    number
-  >
->;
+/** Counts for metrics. */
+export interface KvStats {
+  /** Items in both tiers. */
+  readonly items: number;
+  /** Bytes of keys and values in memory. */
+  readonly bytes: number;
+  /** How many of the `items` are on disk, and the total size of their keys and values. */
+  readonly coldItems: number;
+  readonly coldBytes: number;
+  readonly sessions: number;
+  /** The number of duplicate writes that sessions have detected since the process started. */
+  readonly sessionDuplicates: number;
+  /** The stored replies of resumable connections. */
+  readonly receipts: number;
+}
 
 export interface Kv extends StateMachine, ValueLengths {
   readonly isApplying: boolean;

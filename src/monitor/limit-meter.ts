@@ -13,7 +13,8 @@ import {
   type Slot,
 } from '../base/index.js';
 import { chargeBytesMax, SPREAD_BYTES_RATIO, STEPS_PER_WINDOW, tooLargeBytes } from '../coordinator/index.js';
-import type { MachineMemory, Replica } from '../group/index.js';
+import type { Replica } from '../group/index.js';
+import type { Kv } from '../kv/index.js';
 import type { Host } from '../host/index.js';
 import { SHARD_BYTES_MAX } from '../store/index.js';
 import type { ClusterView } from '../membership/index.js';
@@ -195,7 +196,7 @@ export class LimitMeter {
   }
 
   /** Evictable keys make room for new writes, so they never cause a write to be rejected. */
-  private unevictableBytes({ machine }: Replica, { charge }: MachineMemory): number {
+  private unevictableBytes({ machine }: Replica, { charge }: Kv): number {
     const { evictableBytes, orphanedBytes } = partsOfCharge(
       machine,
       clusterSettingsOf(this.deps.view.state).evictionPolicy,
@@ -209,6 +210,6 @@ function nameOfSlot(slot: Slot): string {
   return `slot ${slot}`;
 }
 
-function memoryOf({ machine, halt }: Replica): MachineMemory | undefined {
+function memoryOf({ machine, halt }: Replica): Kv | undefined {
   return halt === null ? machine.memory : undefined;
 }

@@ -25,9 +25,9 @@ import {
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
-import { NO_REPLY, CommandFlag, type Replica, type Machine, type MachineMemory } from '../group/index.js';
+import { NO_REPLY, CommandFlag, type Replica, type Machine } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { encodeSetBudget, type Rule } from '../kv/index.js';
+import { encodeSetBudget, type Rule, type Kv } from '../kv/index.js';
 import type { EvictionPolicy } from '../store/index.js';
 import {
   isRetired,
@@ -405,7 +405,7 @@ export function partsOfCharge(
   machine: Machine,
   policy: EvictionPolicy,
 ): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
-  const { charge, itemCount, rules, queueBytes } = machine.memory as MachineMemory;
+  const { charge, itemCount, rules, queueBytes } = machine.memory as Kv;
   const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
   if (charge === 0 || itemCount + coldItems === 0) return { orphanedBytes: 0, evictableBytes: 0 };
   const ownRatio = Math.min(1, items / (itemCount + coldItems));

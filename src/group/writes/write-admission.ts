@@ -42,12 +42,12 @@ import {
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import { growth, growthOf, limitGrowth, mayMoveValues } from '../../kv/index.js';
+import { growth, growthOf, limitGrowth, mayMoveValues, type Kv } from '../../kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../store/index.js';
 import { Tag } from '../../protocol/index.js';
 import type { CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
-import type { Machine, MachineMemory } from '../machine.js';
+import type { Machine } from '../machine.js';
 import type { ReplicaContext } from '../replica-context.js';
 import {
   pickBatch,
@@ -148,7 +148,7 @@ export class WriteAdmission implements CommandSink {
     this.reservations = new MemoryReservations(replica.machine);
   }
 
-  private get memory(): MachineMemory | undefined {
+  private get memory(): Kv | undefined {
     return this.replica.machine.memory;
   }
 
@@ -229,7 +229,7 @@ export class WriteAdmission implements CommandSink {
     return admitted;
   }
 
-  private mustSlowDown(item: WaitingBatch, memory: MachineMemory): boolean {
+  private mustSlowDown(item: WaitingBatch, memory: Kv): boolean {
     const excessBytes = memory.charge - UNCHECKED_BYTES_MAX;
     if (excessBytes <= 0 || !this.isBudgetTemporary) return false;
     const delayMs = (SLOWDOWN_MS_MAX * excessBytes) / (SHARD_BYTES_MAX - UNCHECKED_BYTES_MAX);
@@ -324,7 +324,7 @@ export class WriteAdmission implements CommandSink {
     const { batch } = item;
     const { reservations } = this;
     const reservation = reservations.create();
-    const left = growthLeft(item, this.memory as MachineMemory);
+    const left = growthLeft(item, this.memory as Kv);
     this.reserveVictims(left, reservation);
 
     const first = item.next;
@@ -341,9 +341,7 @@ export class WriteAdmission implements CommandSink {
     while (item.next < batch.count) {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
-      const verdict = growthIn(this.memory as MachineMemory, batch.data, start, end)
-        ? this.decide(item)
-        : 'admitted';
+      const verdict = growthIn(this.memory as Kv, batch.data, start, end) ? this.decide(item) : 'admitted';
       if (verdict === 'waits') break;
       // A script (whose growth is only an estimate) may free memory, so it must be able to run when memory is full.
       if (verdict === 'admitted' || growth.isEstimate) {
@@ -383,7 +381,7 @@ export class WriteAdmission implements CommandSink {
   /** Decides whether to admit the command last passed to `growthOf`, whose result is in the shared `growth` object. */
   private decide({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
     const { reservations, isSettled } = this;
-    const { budget, evictor } = this.memory as MachineMemory;
+    const { budget, evictor } = this.memory as Kv;
     if (isTooLarge(budget)) {
       if (!this.isBudgetTemporary) return 'TOO_LARGE';
       return this.mayPassWhileFull() ? 'admitted' : 'MEMORY_SHARE_EXCEEDED';
@@ -433,7 +431,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private get mayBudgetGrow(): boolean {
-    const { budget, hasPlacedKeys } = this.memory as MachineMemory;
+    const { budget, hasPlacedKeys } = this.memory as Kv;
     const isExpected = this.hasNodeSpareMemory || this.isLoading || hasPlacedKeys || this.isBudgetTemporary;
     return isExpected && budget.version > this.finalBudgetVersion;
   }
@@ -444,7 +442,7 @@ export class WriteAdmission implements CommandSink {
    * the overwrite would then need the freed memory. The reservation keeps other writes from taking that memory.
    */
   private mayPassWhileFull(): boolean {
-    const memory = this.memory as MachineMemory;
+    const memory = this.memory as Kv;
     if (memory.mayWriteToDisk()) return true;
     const { reservations } = this;
     if (!this.isSettled || reservations.isPinnedExcess(0)) return false;
@@ -469,7 +467,7 @@ export class WriteAdmission implements CommandSink {
   private reserveVictims(wanted: Growth, reservation: MemoryReservation): void {
     const { reservations, victims } = this;
     if (victims.length > 0) victims.length = 0;
-    const { evictor } = this.memory as MachineMemory;
+    const { evictor } = this.memory as Kv;
     const bytes = reservations.excessBytes(wanted.bytes);
     const items = reservations.excessItems(wanted.items);
     if ((bytes === 0 && items === 0) || evictor === null || !this.isSettled) return;
@@ -485,7 +483,7 @@ export class WriteAdmission implements CommandSink {
   private complete(batch: WriteBatch, reservation: MemoryReservation, stampMs: number): WriteBatch {
     if (this.victims.length === 0) return withReservation(batch, stampMs, reservation);
     this.out.reset();
-    (this.memory as MachineMemory).encodeEviction(this.victims, this.out);
+    (this.memory as Kv).encodeEviction(this.victims, this.out);
     return withLeadingCommand(batch, this.out, this, stampMs, reservation);
   }
 }
@@ -502,7 +500,7 @@ const EMPTY_BATCH: WriteBatch = {
 };
 
 /** Like `growthOf`, but caps the growth at what the prefix rules for the command's key allow. */
-function growthIn(memory: MachineMemory, bytes: Uint8Array, start: number, end: number): boolean {
+function growthIn(memory: Kv, bytes: Uint8Array, start: number, end: number): boolean {
   if (!growthOf(bytes, start, end, memory)) return false;
   if (memory.rules.hasLimits) limitGrowth(memory.rules);
   return true;
@@ -515,7 +513,7 @@ function isTooLarge(budget: Budget): boolean {
 }
 
 /** Returns the total growth of the batch's waiting commands. */
-function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory): BatchGrowth {
+function growthLeft({ batch, next, offset }: WaitingBatch, memory: Kv): BatchGrowth {
   const sum = { bytes: 0, items: 0, moves: 0, hasTooLarge: false };
   for (let i = next, from = offset; i < batch.count; i++) {
     const end = from + 4 + readU32(batch.data, from);
@@ -651,8 +649,8 @@ class MemoryReservations {
     return this.memory.charge + this.bytes - this.freedBytes + more;
   }
 
-  private get memory(): MachineMemory {
-    return this.machine.memory as MachineMemory;
+  private get memory(): Kv {
+    return this.machine.memory as Kv;
   }
 }
 
