@@ -81,7 +81,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     firstBatch: entropy.u32(),
     coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
     slicedReplyBytesMax: slicedReplyBytesMaxOf(dataBytesMaxOf(settings)),
-    inflightBytesMax: () => Math.min(settings.internal.inflightBytesMax, plan.inflightBytesMax),
+    inflightBytesMax: Math.min(settings.internal.inflightBytesMax, plan.inflightBytesMax),
   });
   const forwardServer = new ForwardServer({ ...deps, relays, metrics, mapVersion: () => deps.map().version });
   const bus = new WaiterBus(deps.bus, nodeId, timers);

@@ -59,10 +59,8 @@ export interface CallConnection {
 }
 
 export class ServerCall implements MessageReceiver {
-  /** Null if requests have the connection's limit, which can change during a stream. */
-  private requestBytesMax: number | null = 0;
-  /** It never decreases, because a response may have been built before the limit was lowered. */
-  private responseBytesMax: number;
+  /** The maximum size of a request message. */
+  messageBytesMax = 0;
   queuedBytes = 0;
   private readonly input: MessageInput;
   private handler: MessageStreamHandler | null = null;
@@ -82,7 +80,6 @@ export class ServerCall implements MessageReceiver {
     private readonly headers: IncomingHttpHeaders,
     headerBytes: number,
   ) {
-    this.responseBytesMax = connection.options.limits.grpcMessageBytesMax;
     const reader = new RequestReader(stream);
     this.input = new MessageInput(this, reader, connection.options.input);
     const unused = (): void => undefined;
@@ -132,15 +129,13 @@ export class ServerCall implements MessageReceiver {
     this.connection.options.onTooLarge?.();
   }
 
-  /** The maximum size of a request message. */
-  get messageBytesMax(): number {
-    return this.requestBytesMax ?? this.connection.options.limits.grpcMessageBytesMax;
-  }
-
   /** Starts reading the request, whose messages are limited to `messageBytesMax` bytes. */
-  listen(handler: MessageStreamHandler, messageBytesMax: number | null = null): void {
+  listen(
+    handler: MessageStreamHandler,
+    messageBytesMax = this.connection.options.limits.grpcMessageBytesMax,
+  ): void {
     this.handler = handler;
-    this.requestBytesMax = messageBytesMax;
+    this.messageBytesMax = messageBytesMax;
     this.wantsInput = true;
     this.input.resume();
   }
@@ -167,11 +162,7 @@ export class ServerCall implements MessageReceiver {
   /** Queues a message. Returns false if the caller should wait for `onDrain`. */
   write(message: Uint8Array, onWritten?: WriteListener): boolean {
     const { length } = message;
-    const messageBytesMax = Math.max(
-      this.responseBytesMax,
-      this.connection.options.limits.grpcMessageBytesMax,
-    );
-    this.responseBytesMax = messageBytesMax;
+    const messageBytesMax = this.connection.options.limits.grpcMessageBytesMax;
     if (length - this.connection.keptBytes > messageBytesMax)
       this.finish(status.RESOURCE_EXHAUSTED, `the response is larger than ${messageBytesMax} bytes`);
     if (this.isOver) {

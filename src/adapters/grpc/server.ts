@@ -99,7 +99,6 @@ export interface ServerOptions {
 
 export class GrpcServer {
   private readonly server: Server;
-  private readonly http2: Http2Server;
   private readonly injector: ConnectionInjector;
   private readonly connections = new Map<ServerHttp2Session, Connection>();
   private readonly anonymous = new AnonymousBudget();
@@ -130,8 +129,10 @@ export class GrpcServer {
     this.injector = this.server.createConnectionInjector(ServerCredentials.createInsecure());
 
     const { http2, handleStream } = detachStreamHandler(this.server);
-    this.http2 = http2;
-    http2.updateSettings({ maxHeaderListSize: GRPC_METADATA_BYTES_MAX });
+    http2.updateSettings({
+      maxHeaderListSize: GRPC_METADATA_BYTES_MAX,
+      maxConcurrentStreams: options.limits.grpcStreamsMax,
+    });
     http2.on('session', (session) => (this.newSession = session));
     http2.on('stream', (stream, headers) => {
       stream.on('error', ignore); // 'close' follows
@@ -156,7 +157,6 @@ export class GrpcServer {
   /** Serves a socket that starts with the HTTP/2 preface. A connection has small limits until its first login. */
   serve(socket: Socket, caller: Caller, hasLogin: boolean): void {
     if (this.isClosing) return void socket.destroy();
-    this.http2.updateSettings({ maxConcurrentStreams: this.options.limits.grpcStreamsMax });
     // Mark the socket as HTTP/2. Otherwise, Node.js would reject a TLS client that doesn't use ALPN.
     this.injector.injectConnection(Object.assign(socket, { alpnProtocol: 'h2' }));
     const session = must(this.newSession, 'the session of a connection');
@@ -188,7 +188,6 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   keptBytes = 0;
   private queuedBytes = 0;
   private account: MemoryAccount | undefined;
-  /** The limit that the client was last sent. */
   /**
    * The highest `outputBytesMax` so far. Responses may have been admitted under it, so a lower limit closes the
    * connection only if the client stops reading.

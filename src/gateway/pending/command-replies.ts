@@ -33,7 +33,7 @@ export interface CommandRepliesDeps {
   /** Counts the commands that were rejected because the table was full. */
   readonly overloaded: () => Counter;
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
-  readonly pendingBytesMax: () => number;
+  readonly pendingBytesMax: number;
   /** Removes the command from the table, its route and the node's session. */
   readonly release: (pendingIndex: number) => void;
 }
@@ -49,7 +49,7 @@ export class CommandReplies {
 
   get hasRoom(): boolean {
     const { table, pendingBytesMax } = this.deps;
-    const hasRoom = table.bytes < pendingBytesMax() && !table.nearlyFull;
+    const hasRoom = table.bytes < pendingBytesMax && !table.nearlyFull;
     if (!hasRoom) this.hadRoom = false;
     return hasRoom;
   }
@@ -61,7 +61,7 @@ export class CommandReplies {
   /** If `hasRoom` was false and enough capacity is free again, calls the `onRoom` listeners. */
   announceRoom(): void {
     const { table, pendingBytesMax } = this.deps;
-    if (this.hadRoom || table.bytes > pendingBytesMax() * RESUME_RATIO) return;
+    if (this.hadRoom || table.bytes > pendingBytesMax * RESUME_RATIO) return;
     this.hadRoom = true;
     for (const listener of this.roomListeners) listener();
   }

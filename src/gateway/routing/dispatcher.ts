@@ -142,7 +142,7 @@ export interface DispatcherDeps {
   /** Random for every start. See `TransactionId.coordinator`. */
   readonly coordinatorId: number;
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
-  readonly inflightBytesMax: () => number;
+  readonly inflightBytesMax: number;
   /** Why client writes are currently rejected (the disk is nearly full), or null. */
   readonly writeRejection: () => ErrorReason | null;
   /**

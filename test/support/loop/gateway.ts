@@ -238,7 +238,7 @@ export class GatewayNode {
       metrics,
       firstBatch: 0,
       coordinatorId: id,
-      inflightBytesMax: () => inflightBytesMax,
+      inflightBytesMax,
       writeRejection: () => this.rejection,
       readOnlyReason: () => null,
       isRestoring: () => this.isRestoring,
