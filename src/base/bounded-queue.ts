@@ -31,16 +31,6 @@ export class BoundedQueue<T> {
     return item;
   }
 
-  peek(): T | undefined {
-    return this.count === 0 ? undefined : this.items[this.head];
-  }
-
-  clear(): void {
-    this.items = new Array<T | undefined>(16);
-    this.head = 0;
-    this.count = 0;
-  }
-
   private grow(): void {
     const grown = new Array<T | undefined>(this.items.length * 2);
     for (let i = 0; i < this.count; i++) grown[i] = this.items[(this.head + i) % this.items.length];

@@ -4,18 +4,10 @@
  */
 import { LONE_SURROGATE, QuorateError } from '../base/index.js';
 
-export function invalidArgument(
-  name: string,
-  given: unknown,
-  accepted: string,
-  cause?: unknown,
-): QuorateError {
-  return new QuorateError(
-    'INVALID_ARGUMENT',
-    `${name}: expected ${accepted}, got ${describe(given)}`,
-    { argument: name },
-    cause === undefined ? undefined : { cause },
-  );
+export function invalidArgument(name: string, given: unknown, accepted: string): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', `${name}: expected ${accepted}, got ${describe(given)}`, {
+    argument: name,
+  });
 }
 
 const SHOWN_MAX = 40;

@@ -189,10 +189,6 @@ export class LockQueue {
     return this.waiting.length + this.inFlight.size + this.rejected.length > 0;
   }
 
-  get waitingCount(): number {
-    return this.waiting.length;
-  }
-
   private get transactions(): ShardTransactions {
     return this.replica.machine.transactions as ShardTransactions;
   }

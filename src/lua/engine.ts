@@ -31,15 +31,11 @@ const RUN_STEPS = 50;
  * compiled script was cached.
  */
 export class CompiledScript {
-  /**
-   * @param memoryBytes An upper estimate of the memory that it retains.
-   * @param compileSteps The work that compiling it took. `runScript` doesn't charge for that.
-   */
+  /** @param memoryBytes An upper estimate of the memory that it retains. */
   constructor(
     readonly digest: string,
     readonly chunk: Chunk,
     readonly memoryBytes: number,
-    readonly compileSteps: number,
   ) {}
 }
 
@@ -54,9 +50,9 @@ export function compileScript(text: Uint8Array, digest: string): CompiledScript 
     const lineEnd = source.indexOf('\n');
     source = lineEnd < 0 ? '' : source.slice(lineEnd);
   }
-  const { result, steps, memoryBytes } = compile(source, chunkName, 0);
+  const { result, memoryBytes } = compile(source, chunkName, 0);
   if (typeof result !== 'string')
-    return new CompiledScript(digest, result, memoryBytes + text.length - source.length, steps);
+    return new CompiledScript(digest, result, memoryBytes + text.length - source.length);
   return `ERR Error compiling ${isLibrary ? 'function' : 'script (new function)'}: ${chunkName}${result.replace(/[\r\n]/g, ' ')}`;
 }
 

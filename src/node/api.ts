@@ -2,9 +2,7 @@
 import type { GroupId, VersionRange } from '../base/index.js';
 import type { ChangeSubscriptions } from '../group/index.js';
 import type { createKv } from '../kv/index.js';
-import type { NodePorts } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
-import type { NodeSettings } from '../settings/index.js';
 import type { NodeStatus } from '../membership/index.js';
 
 export interface Node {
@@ -38,5 +36,3 @@ export interface CreateNodeOptions {
   readonly createKv?: typeof createKv;
   readonly versions?: VersionRange;
 }
-
-export type CreateNode = (ports: NodePorts, settings: NodeSettings, options?: CreateNodeOptions) => Node;

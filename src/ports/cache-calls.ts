@@ -36,7 +36,6 @@ export type WriteListener = (isWritten: boolean) => void;
 
 /** A stream of messages to one client. */
 export interface MessageStream {
-  readonly remoteAddress: string;
   /**
    * The request's tracing span, or null if the request isn't traced. The field is undefined unless all of the stream's
    * operations belong to one request, as they do in the HTTP API.

@@ -516,17 +516,10 @@ export function beginTransaction(w: ByteWriter, watchCount: number, headerFlags 
 }
 
 /** `version` 0 means that the key is absent. */
-export function putWatchedKey(
-  w: ByteWriter,
-  database: number,
-  version: number,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-): void {
+export function putWatchedKey(w: ByteWriter, database: number, version: number, key: Uint8Array): void {
   w.u8(database);
   w.u64(version);
-  putKey(w, key, start, end);
+  putKey(w, key, 0, key.length);
 }
 
 /**

@@ -276,8 +276,6 @@ export function putTable(w: ByteWriter, count: number): void {
 
 /** Tag and count of an array or a table. */
 export const ARRAY_HEAD_BYTES = 5;
-/** Tag and length of a script's reply. */
-export const REPLY_HEAD_BYTES = 5;
 
 /** Begins the reply of a script, to be appended by the caller; returns the position for `endReply`. */
 export function beginReply(w: ByteWriter): number {

@@ -341,4 +341,3 @@ export const nodeSettingsSchema = z.strictObject({
 });
 
 export type NodeSettings = z.output<typeof nodeSettingsSchema>;
-export type NodeSettingsInput = z.input<typeof nodeSettingsSchema>;

@@ -151,10 +151,6 @@ class StreamCall implements MessageStream, MessageStreamHandler {
 
   // Called by the handler.
 
-  get remoteAddress(): string {
-    return this.call.connection.caller.address;
-  }
-
   get traceParent(): string {
     return this.call.header('traceparent');
   }

@@ -5,7 +5,6 @@
  */
 import {
   constants,
-  type Http2Server,
   type IncomingHttpHeaders,
   type ServerHttp2Session,
   type ServerHttp2Stream,

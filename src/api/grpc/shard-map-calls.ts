@@ -54,10 +54,6 @@ export class ShardMapCalls {
     deps.directory.onChange(() => this.onChange());
   }
 
-  get watcherCount(): number {
-    return this.watchers.size;
-  }
-
   /** Returns the current map in encoded form. The bytes must not be modified. */
   current(): Uint8Array {
     return (this.encoded ??= encodeDirectory(this.deps.directory));

@@ -81,7 +81,7 @@ export class CacheStream {
   private readonly timers: Timers;
 
   constructor(
-    { deps, session, request, span = null }: Caller,
+    { deps, session, span = null }: Caller,
     method: StreamMethod,
     message: Uint8Array | null,
     listener: StreamListener,
@@ -89,7 +89,6 @@ export class CacheStream {
     this.timers = deps.timers;
     this.timers.soon(() => {
       const stream: MessageStream = {
-        remoteAddress: request.caller.address,
         span,
         correlationId: session.correlationId,
         write: (bytes, onWritten) => {

@@ -195,10 +195,6 @@ export class SlicedBody {
     private readonly bytesMax: number,
   ) {}
 
-  get isFull(): boolean {
-    return this.bytes > this.bytesMax;
-  }
-
   add(json: string): void {
     const piece = UTF8.encode(json);
     this.pieces.push(piece);

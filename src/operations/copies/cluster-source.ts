@@ -140,7 +140,7 @@ export class ClusterSource implements Source {
   private async *acknowledgedPagesOf(slots: SlotRange): AsyncGenerator<KeyPage> {
     for (const database of DATABASES) {
       await untilPopsAreAcknowledged(this.deps, database);
-      yield* pagesOf(this.deps.bulk, slots, [database]);
+      for await (const keys of this.deps.bulk.keysOf(slots, database)) yield { database, keys };
     }
   }
 
@@ -171,14 +171,4 @@ export class ClusterSource implements Source {
     const { completeAtMs, copies, positions } = this;
     return completeAtMs === null || copies !== null ? null : { position: [...positions], completeAtMs };
   }
-}
-
-export async function* pagesOf(
-  bulk: BulkClient,
-  slots: SlotRange,
-  databases = DATABASES,
-  prefix?: Uint8Array,
-): AsyncGenerator<KeyPage> {
-  for (const database of databases)
-    for await (const keys of bulk.keysOf(slots, database, prefix)) yield { database, keys };
 }

@@ -84,10 +84,6 @@ class ServerCall implements MessageStream, StreamHandler {
     this.caller = new FakeCaller(stream.remoteAddress);
   }
 
-  get remoteAddress(): string {
-    return this.stream.remoteAddress;
-  }
-
   onData(bytes: Uint8Array): void {
     this.frames.push(bytes);
     this.deliver();

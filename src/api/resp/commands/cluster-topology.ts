@@ -12,7 +12,6 @@ import type { ClusterDirectory } from '../../../topology/index.js';
 import { respAddressOf } from '../listener-routing.js';
 
 export interface ListedNode {
-  readonly nodeId: NodeId;
   /** 40 hex digits that never change. */
   readonly id: string;
   readonly isSelf: boolean;
@@ -53,7 +52,6 @@ export function clusterTopologyOf(
     const address = state === 'removed' ? null : respAddressOf(directory, id, routing);
     if (address === null) continue;
     nodes.set(id, {
-      nodeId: id,
       id: clusterNodeId(directory.clusterId(), id),
       isSelf: id === directory.nodeId,
       ...address,

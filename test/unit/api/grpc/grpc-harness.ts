@@ -54,7 +54,6 @@ const MARK_BYTES = 64 * 1024;
 
 /** The client's side of a stream. Accepts writes immediately unless `takes` is false. */
 export class FakeMessageStream implements MessageStream {
-  readonly remoteAddress = '127.0.0.1:50000';
   readonly writes: Uint8Array[] = [];
   takes = true;
   paused = false;
