@@ -10,7 +10,6 @@ export {
   KeyUse,
   Permissions,
   type Action,
-  type Grant,
 } from '../kv/acl/index.js';
 export { TokenBucket, type Client, type Login, type Principal } from './principal.js';
 export {

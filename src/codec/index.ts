@@ -19,7 +19,6 @@ export {
   encodeRelayed,
   encodeUndelivered,
   type AddressRecord,
-  type BusFrameVisitor,
   type MemoryReport,
   type MemoryRow,
 } from './peer/forward-frame.js';

@@ -2,7 +2,7 @@
 export { needsMemory, type SlotMigrationMemory } from './copy-memory.js';
 export { MemoryAllocator, PRESSURE_MS, type MemoryAllocatorDeps } from './memory-allocator.js';
 export { chargeBytesMax, hasSpareMemory, type NodeLimits } from './memory-shares.js';
-export { compareAddresses, initialVersion, planGenesis, type GenesisOptions } from './genesis.js';
+export { compareAddresses, initialVersion, planGenesis } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {
   decideSkip,
@@ -14,8 +14,7 @@ export {
   type ReportOf,
 } from './planning/recovery-requests.js';
 export { flappingNodes } from './planning/absent-nodes.js';
-export { nextStep, SuspectRepair } from './planning/suspect-repair.js';
-export type { SlotMigrationProgress } from './slot-migrations/attempt.js';
+export { SuspectRepair } from './planning/suspect-repair.js';
 export { Coordinator } from './coordinator.js';
 export {
   commandToAbort,

@@ -1,7 +1,7 @@
 /** One shard's state machine: commands, state, transactions, sessions and rules. */
 export type { Kv, KvOptions, KvStats, ReadStatus } from './api.js';
 export type { ResultSource, StreamOpener } from './result-source.js';
-export { createKv, DEFAULT_FEED } from './kv.js';
+export { createKv } from './kv.js';
 export {
   encodeAddLinks,
   encodeEvict,
@@ -89,12 +89,7 @@ export {
   UNDO_PIECE_BYTES,
   UndoPieces,
 } from './requests/pops.js';
-export {
-  NODE_SESSION_WINDOW,
-  SESSION_LIFETIME_MS_MAX,
-  SESSION_SHARE_BYTES,
-  SESSION_WINDOW,
-} from './sessions.js';
+export { NODE_SESSION_WINDOW, SESSION_SHARE_BYTES, SESSION_WINDOW } from './sessions.js';
 export type { Retention, RetentionCheck } from './state/retained-values.js';
 export type { SessionPops } from './state/unacknowledged-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';

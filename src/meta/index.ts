@@ -29,14 +29,7 @@ export {
 export * from './holds.js';
 export * from './machine.js';
 export * from './settings-and-shares.js';
-export {
-  encodeAdmit,
-  encodeForget,
-  encodeRegister,
-  knowsStart,
-  rejectionToForget,
-  type NodeStart,
-} from './node-commands.js';
+export { encodeAdmit, encodeForget, encodeRegister, knowsStart, rejectionToForget } from './node-commands.js';
 export * from './node-states.js';
 export type { MetaOutcome } from './outcome.js';
 export {
@@ -45,13 +38,10 @@ export {
   encodePrefer,
   encodePlanAction,
   groupOn,
-  type Advance,
   type NewPlan,
-  type Preference,
   type PlanAction,
 } from './plan-commands.js';
 export {
-  isAbortable,
   isMoveFinished,
   isPlanFinished,
   type SlotMigration,
@@ -61,7 +51,6 @@ export {
   type NewMove,
   type Plan,
   type PlanKind,
-  type PlanState,
   type ReplicaPlacement,
   type WantedSlotMigration,
 } from './plans.js';
@@ -72,7 +61,7 @@ export {
   type SkippedRequest,
   type StoredTable,
 } from './state.js';
-export { joinRejection, upgradeTarget } from './node-states.js';
+export { upgradeTarget } from './node-states.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';
 export * from './ownership.js';
 export {
@@ -85,8 +74,6 @@ export {
   movesKeys,
   SHARDS_MAX,
   whySlotMigrationsWait,
-  type SlotMigrationKind,
-  type SlotMigrationProblem,
   type SlotMigrationStep,
   type NewSlotMigration,
 } from './slot-migrations.js';

@@ -2,5 +2,5 @@
  * `quorate proxy`, which gives unchanged Redis clients resumable connections (docs/decisions/0144-proxy.md). It does
  * all I/O through ports, so it also runs in the simulator.
  */
-export { PROXY_DEFAULTS, type ProxyOptions, type ProxyPorts } from './options.js';
+export { PROXY_DEFAULTS, type ProxyOptions } from './options.js';
 export { RespProxy } from './proxy.js';

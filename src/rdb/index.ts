@@ -2,8 +2,8 @@
 export { Crc64, writeCrc64 } from './crc64.js';
 export { decompressLzfInPieces } from './lzf.js';
 export { isElement, ValueState, WHOLE_STRING } from './rdb-layout.js';
-export { dumpLibraries, putLibraries, readDumpedLibraries } from './rdb-libraries.js';
-export { RdbReader, type RdbEntry } from './rdb-reader.js';
+export { dumpLibraries, readDumpedLibraries } from './rdb-libraries.js';
+export { RdbReader } from './rdb-reader.js';
 export { MalformedRdb, putLength, readLength, readString, StringEncoding } from './rdb-strings.js';
 export {
   dialectOfPayload,

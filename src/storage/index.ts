@@ -4,7 +4,7 @@ export { openCheckpoints, SNAPSHOTS_FAILED_HELP } from './checkpoints/checkpoint
 export { BufferedColdStore } from './buffered-cold-store.js';
 export { DataDirectory } from './data-directory.js';
 export { StorageError } from './errors.js';
-export { checkFormat, FORMAT_NUMBER } from './format-file.js';
+export { checkFormat } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
 export { openLogStore } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';

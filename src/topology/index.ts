@@ -8,18 +8,10 @@ export {
   type PreferredLeader,
   type Relocation,
   type RelocationPlan,
-  type RelocationReason,
 } from './placement.js';
 export { Reachability, type ReachabilityReport } from './reachability.js';
 export type { ClusterDirectory } from './cluster-directory.js';
 export { LeaderHints } from './leader-hints.js';
 export { buildRing, firstOnRing, type Ring, type RingNode } from './ring.js';
-export {
-  EMPTY_SHARD_MAP,
-  ShardMap,
-  slotRanges,
-  type NodeEntry,
-  type NodeState,
-  type ShardEntry,
-} from './shard-map.js';
+export { EMPTY_SHARD_MAP, ShardMap, slotRanges, type NodeEntry, type ShardEntry } from './shard-map.js';
 export { EVEN_RATIO, LoadSpread, UNEVEN_RATIO, type LeaderMove, type LoadedShard } from './load-spread.js';
