@@ -10,7 +10,7 @@ COPY scripts/dependencies scripts/dependencies
 COPY src src
 COPY console console
 COPY chaos chaos
-RUN node scripts/build.mjs && npm run sbom
+RUN node scripts/build.mjs && npx tsx scripts/dependencies/write-sbom.ts
 # Keep only the packages that aren't bundled. peerDependenciesMeta marks the S3 package as optional, so delete it to
 # keep that package from being pruned.
 RUN npm pkg delete devDependencies peerDependenciesMeta && npm prune

@@ -1,12 +1,12 @@
 /**
- * `npm run kill:checkpoints [-- ROUNDS]` kills a node with kill -9 while it writes a checkpoint, 100 times by default.
+ * `npm run chaos -- checkpoints [ROUNDS]` kills a node with kill -9 while it writes a checkpoint, 100 times by default.
  */
 import { killDuringCheckpoints } from './processes/checkpoint-kills.js';
 import { Sandbox } from './processes/process-cluster.js';
 
 const rounds = Number(process.argv[2] ?? 100);
 if (!Number.isInteger(rounds) || rounds < 1) {
-  process.stderr.write('npm run kill:checkpoints [-- ROUNDS]: expected a number of kills, 1 or more\n');
+  process.stderr.write('npm run chaos -- checkpoints [ROUNDS]: expected a number of kills, 1 or more\n');
   process.exit(2);
 }
 const sandbox = new Sandbox();

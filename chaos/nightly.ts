@@ -1,5 +1,5 @@
 /**
- * `npm run chaos:nightly -- --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
+ * `npm run chaos -- long --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
  * `secure` uses TLS, users and encryption at rest, and `feed` also reads the change feeds, which requires an edited build. The command passes
  * only if the run passes and every kind of fault occurred often enough to be meaningful.
  */
@@ -30,7 +30,7 @@ const { run, seed, minutes, report } = parseArgs({
 }).values;
 const own = RUNS.get(run);
 if (own === undefined) {
-  process.stderr.write(`chaos:nightly: --run must be one of ${[...RUNS.keys()].join(', ')}\n`);
+  process.stderr.write(`chaos long: --run must be one of ${[...RUNS.keys()].join(', ')}\n`);
   process.exit(2);
 }
 

@@ -4,7 +4,7 @@
  * that users import as `quorate/NAME`. `dist/console` is the web console, `dist/chaos` is the `quorate chaos` harness,
  * and `dist/reflection` has the libraries for gRPC reflection. packages/build.mjs adds the files that only the npm packages need.
  *
- * To keep the build fast, types aren't checked here; `npm run typecheck` and `npm test` check them. With `--if-needed`,
+ * To keep the build fast, types aren't checked here; `npm run check -- types` and `npm test` check them. With `--if-needed`,
  * the build runs only if a source file is newer than the last build.
  *
  * The output is compiled into a temporary directory and then renamed, so a failed build leaves the previous one intact,
@@ -32,7 +32,7 @@ import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
 import { bundleServer } from './packages/bundle-server.mjs';
 import { EXTERNAL_PACKAGES, licensesOf, REQUIRE, root } from './packages/bundling.mjs';
 
-/** `npm run coverage` builds the program from instrumented modules. Other runs don't accept that build as up to date. */
+/** `npm run check -- coverage` builds the program from instrumented modules. Other runs don't accept that build as up to date. */
 const isInstrumented = process.env.QUORATE_TEST_COVERAGE !== undefined;
 const stamps = ['.built', '.built-instrumented'].map((name) => path.join(root, 'dist', name));
 const stamp = stamps[isInstrumented ? 1 : 0];

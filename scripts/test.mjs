@@ -112,7 +112,7 @@ async function runForeground() {
 }
 
 async function runBackground() {
-  // The static checks add nothing to `npm run coverage`.
+  // The static checks add nothing to `npm run check -- coverage`.
   if (process.env.QUORATE_TEST_COVERAGE === undefined) {
     for (const [name, command] of isShort ? checks.slice(0, 1) : checks)
       await runStep(name, command, LOW_PRIORITY);

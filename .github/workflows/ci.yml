@@ -40,7 +40,7 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - run: npm run smoke
+      - run: npm run e2e -- smoke
       - run: npm test
         if: ${{ !cancelled() }}
 
@@ -88,7 +88,7 @@ jobs:
       - uses: denoland/setup-deno@v2
         with:
           deno-version: 2.8.0
-      - run: npm run smoke -- --client bun deno
+      - run: npm run e2e -- smoke --client bun deno
 
   image:
     name: Image and compose file

@@ -1,5 +1,5 @@
 /**
- * `npm run chaos:bugs` verifies that chaos runs detect bugs. Each build with a planted bug (planted-bugs.ts) runs under
+ * `npm run chaos -- bugs` verifies that chaos runs detect bugs. Each build with a planted bug (planted-bugs.ts) runs under
  * faults, and a checker for the broken rule must fail the run. The unmodified build must pass under the same faults.
  */
 import { parseArgs } from 'node:util';
@@ -15,7 +15,7 @@ import { BUGS, PLANTED_BUGS, type BugName } from './planted-bugs.js';
 /** The runs in which a bug must be found. A time limit wouldn't do, because a broken cluster takes minutes to give up on. */
 const RUNS_MAX = 4;
 const NO_BUG = 'none';
-const HELP = `npm run chaos:bugs -- [options]
+const HELP = `npm run chaos -- bugs [options]
   --only BUG     one of ${BUGS.join(', ')}, or ${NO_BUG} for the unmodified build; may be repeated (default: all, then the unmodified build)
   --seconds N    how long each run injects faults (default 30); the unmodified build runs longer
   --seed N       seed of each bug's first run (default 1); each bug gets up to ${RUNS_MAX} runs
@@ -91,7 +91,7 @@ if (values.help) {
 } else {
   const unknown = values.only?.find((name) => name !== NO_BUG && !BUGS.some((bug) => bug === name));
   if (unknown !== undefined) {
-    process.stderr.write(`chaos:bugs: unknown bug "${unknown}"; valid values are ${BUGS.join(', ')}\n`);
+    process.stderr.write(`chaos bugs: unknown bug "${unknown}"; valid values are ${BUGS.join(', ')}\n`);
     process.exit(2);
   }
   const chosen = BUGS.filter((name) => values.only?.includes(name) ?? true);

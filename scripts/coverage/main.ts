@@ -1,5 +1,5 @@
 /**
- * `npm run coverage`: runs the tests, and reports the line coverage of src/ (docs/internals/testing.md#coverage).
+ * `npm run check -- coverage`: runs the tests, and reports the line coverage of src/ (docs/internals/testing.md#coverage).
  *
  * Istanbul instruments each source file before it is bundled, so all bundles number the statements alike. V8's own coverage
  * would lose the servers, which the tests kill, and wouldn't see the code that a bundler drops.
@@ -107,7 +107,7 @@ function runTests(paths: readonly string[]): boolean {
   return isWarm && hasPassed && isRestored;
 }
 
-const command = new Command('npm run coverage --')
+const command = new Command('npm run check -- coverage')
   .description('run the tests, and report the line coverage of src/')
   .argument('[paths...]', 'run only these test files or directories')
   .option('--add', 'add to the previous results; source files that have changed start from zero', false)

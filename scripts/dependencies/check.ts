@@ -1,5 +1,5 @@
 /**
- * `npm run check:dependencies`: checks the licenses of all packages, and looks for known vulnerabilities in the shipped
+ * `npm run check -- dependencies`: checks the licenses of all packages, and looks for known vulnerabilities in the shipped
  * ones.
  */
 import { spawnSync } from 'node:child_process';
@@ -9,7 +9,7 @@ import { checkAudit } from './audit.js';
 import { licenseProblems } from './licenses.js';
 import { packagesOf, readLockFile } from './locked-packages.js';
 
-const { requireAudit } = new Command('npm run check:dependencies --')
+const { requireAudit } = new Command('npm run check -- dependencies')
   .description('check the licenses of all packages, and check the shipped packages for known vulnerabilities')
   .option('--require-audit', 'fail if the registry does not support audits', false)
   .parse()

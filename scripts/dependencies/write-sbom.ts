@@ -1,4 +1,4 @@
-/** `npm run sbom`: writes the bill of materials, which the package and the image contain. */
+/** `npm run build -- sbom`: writes the bill of materials, which the package and the image contain. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 
 import { billOfMaterials } from './bill-of-materials.js';

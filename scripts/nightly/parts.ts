@@ -27,8 +27,8 @@ const simulate = (platform: string): string =>
   `QUORATE_TEST_SKIPS=allow QUORATE_TEST_LENGTH=short ${VITEST} --project io --project integration`;
 
 const fuzzLua = (minutes: number): Step => [
-  `npm run fuzz:lua -- --seed $seed --mode differential --minutes ${minutes}`,
-  `npm run fuzz:lua -- --seed $seed --mode hostile --minutes ${minutes}`,
+  `npm run fuzz -- lua --seed $seed --mode differential --minutes ${minutes}`,
+  `npm run fuzz -- lua --seed $seed --mode hostile --minutes ${minutes}`,
 ];
 
 const EVERY_RUN: Parts = {
@@ -45,8 +45,8 @@ const EVERY_RUN: Parts = {
   'tests-packaging': [longTests('packaging'), 'npm run release'],
   runtimes: ['QUORATE_TEST_LENGTH=long .ci/runtimes'],
   platforms: [simulate('darwin'), simulate('win32')],
-  'mutants-1': ['npm run sim:mutants -- --part 1/2'],
-  'mutants-2': ['npm run sim:mutants -- --part 2/2'],
+  'mutants-1': ['npm run sim -- mutants --part 1/2'],
+  'mutants-2': ['npm run sim -- mutants --part 2/2'],
   sim: [
     [
       'npm run sim -- --seed $seed --minutes 10',
@@ -63,54 +63,54 @@ const EVERY_RUN: Parts = {
   ],
   differential: [
     [
-      'npm run differential -- --seed $seed --shards 1 --minutes 3',
-      'npm run differential -- --seed $seed --shards 8 --minutes 3',
+      'npm run fuzz -- differential --seed $seed --shards 1 --minutes 3',
+      'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3',
     ],
-    'npm run differential -- --seed $seed --shards 8 --minutes 3 --auto-place',
-    'npm run differential -- --seed $seed --shards 8 --minutes 2 --newer',
+    'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3 --auto-place',
+    'npm run fuzz -- differential --seed $seed --shards 8 --minutes 2 --newer',
   ],
   lua: [fuzzLua(5)],
-  failover: ['npm run failover'],
+  failover: ['npm run e2e -- failover'],
   growth: ['npm run growth -- --seed $seed'],
 };
 
 /** Keep the turns about equally long, so that every default run meets the timing goal. */
 const TURNS: readonly Parts[] = [
   {
-    'chaos-feed': ['npm run chaos:nightly -- --seed $((seed + 2)) --run feed'],
+    'chaos-feed': ['npm run chaos -- long --seed $((seed + 2)) --run feed'],
     'long-unit': [longTests('unit')],
   },
   {
     'chaos-migrations': [
       'npm run chaos -- --seed $seed --minutes 10 --report data/chaos-migrations --faults split,merge,move-slots,kill,partition,coordinator --workload register,counter,transaction,cas,set,ttl,steady,large,queue,proxy,bank,append,backup',
     ],
-    coverage: ['QUORATE_TEST_SIM_NODE=$(from_conda_forge nodejs=26)/node npm run coverage'],
+    coverage: ['QUORATE_TEST_SIM_NODE=$(from_conda_forge nodejs=26)/node npm run check -- coverage'],
   },
   {
-    'chaos-tier': ['npm run chaos:nightly -- --seed $seed --run tier'],
+    'chaos-tier': ['npm run chaos -- long --seed $seed --run tier'],
     'long-lua': [fuzzLua(20)],
   },
   {
     'chaos-transactions': [
       'npm run chaos -- --seed $seed --minutes 10 --report data/chaos-transactions --workload register,bank,append,backup',
     ],
-    'queues-python': ['npm run queues -- --library celery,rq --system quorate --jobs 10000'],
-    'queues-partition': ['npm run queues -- --fault partition --jobs 20000 --faults 4'],
+    'queues-python': ['npm run e2e -- queues --library celery,rq --system quorate --jobs 10000'],
+    'queues-partition': ['npm run e2e -- queues --fault partition --jobs 20000 --faults 4'],
   },
   {
-    'chaos-secure': ['npm run chaos:nightly -- --seed $((seed + 1)) --run secure'],
+    'chaos-secure': ['npm run chaos -- long --seed $((seed + 1)) --run secure'],
     'bench-programs': [
       'npm run bench -- guard --base $GUARD_BASE --programs single,processes,cluster --rounds 11 --seconds 2',
     ],
   },
   {
     'long-random-runs': [longTests('random-runs')],
-    'differential-large': ['npm run differential:large'],
-    'queues-bull': ['npm run queues -- --library bullmq,bull --system quorate'],
+    'differential-large': ['npm run fuzz -- differential-large'],
+    'queues-bull': ['npm run e2e -- queues --library bullmq,bull --system quorate'],
   },
   {
-    'chaos-bugs': ['npm run chaos:bugs'],
-    'queues-others': ['npm run queues -- --library bee-queue,sidekiq --system quorate'],
+    'chaos-bugs': ['npm run chaos -- bugs'],
+    'queues-others': ['npm run e2e -- queues --library bee-queue,sidekiq --system quorate'],
   },
   {
     'long-sim': [longTests('sim')],

@@ -1,5 +1,5 @@
 /**
- * `npm run build:packages`: builds the files that only the npm packages need, from dist/src. `npm pack` runs it, but `npm run build`
+ * `npm run build -- packages`: builds the files that only the npm packages need, from dist/src. `npm pack` runs it, but `npm run build`
  * does not.
  *
  *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries bundled

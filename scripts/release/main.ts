@@ -54,7 +54,14 @@ function checkPrerequisites(): void {
   if (problems.length > 0) fail(problems.join('; '));
   if (spawnSync('helm', ['version']).status !== 0)
     fail('packaging the chart needs `helm`; install it, and add it to PATH');
-  run('npm', ['run', '--silent', 'check:dependencies', '--', ...(requireAudit ? ['--require-audit'] : [])]);
+  run('npm', [
+    'run',
+    '--silent',
+    'check',
+    '--',
+    'dependencies',
+    ...(requireAudit ? ['--require-audit'] : []),
+  ]);
 }
 
 function buildArtifacts(): void {

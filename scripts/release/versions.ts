@@ -40,6 +40,6 @@ export function freezeProblems(version: string, directory = 'test/releases'): st
   const archive = `${directory}/${version}.tar.gz`;
   if (existsSync(archive)) return [];
   return [
-    `${archive} is missing; run \`npm run freeze\` and commit the file before you tag or publish a release`,
+    `${archive} is missing; run \`npm run release -- freeze\` and commit the file before you tag or publish a release`,
   ];
 }

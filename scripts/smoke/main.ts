@@ -1,5 +1,5 @@
 /**
- * `npm run smoke`: checks that Quorate works on the Node.js version that runs this script. It runs a real three-node
+ * `npm run e2e -- smoke`: checks that Quorate works on the Node.js version that runs this script. It runs a real three-node
  * cluster with TLS, the client package, the Redis protocol, a Lua script, a backup and a restart.
  *
  * It fails if any process prints a warning from its runtime, such as a deprecation or an unknown V8 flag.
@@ -40,7 +40,7 @@ const SERVER_FLAGS =
 const SCRIPT =
   "return cjson.encode({redis.call('INCRBY', KEYS[1], ARGV[1]), string.format('%.2f', math.pi)})";
 
-const command = new Command('npm run smoke --')
+const command = new Command('npm run e2e -- smoke')
   .description('run a real cluster and the client package on this version of Node.js')
   .addOption(
     new Option('--client <RUNTIME...>', 'where the client package runs; bun and deno must be on PATH')

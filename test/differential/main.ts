@@ -1,5 +1,5 @@
 /**
- * `npm run differential`: sends random commands to Redis and Quorate until the time limit, and prints each kind of
+ * `npm run fuzz -- differential`: sends random commands to Redis and Quorate until the time limit, and prints each kind of
  * difference once.
  */
 import { parseArgs } from 'node:util';

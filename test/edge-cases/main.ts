@@ -1,5 +1,5 @@
 /**
- * `npm run edge-cases`: runs the tests whose titles start with an edge case number, and prints the number, state and
+ * `npm run check -- edge-cases`: runs the tests whose titles start with an edge case number, and prints the number, state and
  * tests of each row in docs/internals/edge-cases.md. Exits with 0 only if all required tests ran and passed and the
  * page matches the tests, and with 2 for invalid options.
  */
@@ -14,7 +14,7 @@ import { filesOf, check, numbersOfTest, numbersOfTitle, type FoundTest, type Ver
 import { shortFile, type RunRecord } from './reporter.js';
 import { readTable, withFiles } from './table.js';
 
-const HELP = `npm run edge-cases [-- OPTIONS]
+const HELP = `npm run check -- edge-cases [OPTIONS]
 
 Runs the tests of the edge cases in docs/internals/edge-cases.md and prints the state of each edge case.
 

@@ -1,4 +1,4 @@
-/** `npm run failover`: counts what Redis clients duplicate and lose when their node fails (docs/internals/testing.md#the-failover-run). */
+/** `npm run e2e -- failover`: counts what Redis clients duplicate and lose when their node fails (docs/internals/testing.md#the-failover-run). */
 import { parseArgs } from 'node:util';
 
 import { parseInteger, UsageError } from '../../chaos/options.js';
@@ -8,7 +8,7 @@ import { runMain } from '../support/processes/run-main.js';
 import { whyClientIsMissing } from './clients.js';
 import { runFailovers, EXPOSED_CALLS } from './run.js';
 
-const HELP = `npm run failover -- [options]
+const HELP = `npm run e2e -- failover [options]
   --calls N   calls that ioredis and redis-py each make (default: 200000)
   --faults N  kills, pauses and partitions in all (default: 30)
   --no-proxy  connect through a load balancer instead of quorate proxy

@@ -3,7 +3,7 @@
  * addresses of the 16-shard cluster, and `inject('layouts')` adds a single-shard cluster. Each test uses its own key
  * prefix.
  *
- * `REDIS_URL=redis://127.0.0.1:6379 npm run test:libraries` runs the tests against a Redis server instead, which shows
+ * `REDIS_URL=redis://127.0.0.1:6379 npm run e2e -- libraries` runs the tests against a Redis server instead, which shows
  * whether their expectations match Redis.
  */
 import type { TestProject } from 'vitest/node';

@@ -2,4 +2,4 @@
 import { it } from 'vitest';
 
 it('programs that use Redis', (context) =>
-  context.skip('their packages are not installed (npm run test:libraries installs them)'));
+  context.skip('their packages are not installed (npm run e2e -- libraries installs them)'));

@@ -1,4 +1,4 @@
-/** Hostile Lua programs can't break the interpreter. `npm run fuzz:lua` runs more of them, also with larger budgets. */
+/** Hostile Lua programs can't break the interpreter. `npm run fuzz -- lua` runs more of them, also with larger budgets. */
 import { expect, it } from 'vitest';
 
 import { LARGE_STEPS, limitsOf } from '../fuzz/lua/hostile-programs.js';

@@ -1,4 +1,4 @@
-/** `npm run freeze`: writes the release archive for the version in package.json, which freezes its formats. */
+/** `npm run release -- freeze`: writes the release archive for the version in package.json, which freezes its formats. */
 import { existsSync } from 'node:fs';
 
 import { Sandbox } from '../../chaos/processes/process-cluster.js';

@@ -8,6 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { readCommandLine } from '../../chaos/options.js';
 import { SUITES } from '../../scripts/bench/suite-list.js';
+import { GROUPS } from '../../scripts/groups.mjs';
 import { partsOf, SCHEDULE, type Parts } from '../../scripts/nightly/parts.js';
 import { skipWithout } from '../support/platforms/features.js';
 import { filesExcludedFrom, NIGHTLY_ONLY, TEST_PARTS, testFiles } from '../support/runner/test-parts.js';
@@ -17,13 +18,13 @@ const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
 /** The file that documents each command's options. */
 const HELP_FILES: Readonly<Record<string, string>> = {
   sim: 'test/sim/main.ts',
-  'sim:mutants': 'test/sim/mutants/main.ts',
-  differential: 'test/differential/main.ts',
-  'fuzz:lua': 'test/fuzz/lua/main.ts',
+  'sim mutants': 'test/sim/mutants/main.ts',
+  'fuzz differential': 'test/differential/main.ts',
+  'fuzz lua': 'test/fuzz/lua/main.ts',
   chaos: 'chaos/options.ts',
-  'chaos:nightly': 'chaos/nightly.ts',
-  failover: 'test/failover/main.ts',
-  queues: 'test/libraries/queues/experiment/main.ts',
+  'chaos long': 'chaos/nightly.ts',
+  'e2e failover': 'test/failover/main.ts',
+  'e2e queues': 'test/libraries/queues/experiment/main.ts',
   growth: 'test/growth/main.ts',
 };
 
@@ -95,14 +96,18 @@ it.each(commands.filter((command) => command.startsWith('npm run ')))(
   async (command) => {
     const [, , script = '', , ...words] = command.replaceAll('$seed', '1').split(' ');
     expect((JSON.parse(read('package.json')) as { scripts: object }).scripts).toHaveProperty([script]);
+    const member = script in GROUPS && words[0]?.startsWith('-') === false ? words.shift() : undefined;
+    if (script in GROUPS) expect(GROUPS[script]).toHaveProperty([member ?? '']);
     if (words.length === 0) return;
-    const suite = script === 'bench' ? await SUITES.find(({ name }) => name === words[0])?.load() : undefined;
-    const help = suite?.HELP ?? read(HELP_FILES[script] ?? `the help of ${script}`);
+    const name = member === undefined ? script : `${script} ${member}`;
+    const suite =
+      script === 'bench' ? await SUITES.find((each) => each.name === words[0])?.load() : undefined;
+    const help = suite?.HELP ?? read(HELP_FILES[name] ?? `the help of ${name}`);
     const flags = words.filter((word) => word.startsWith('--'));
     expect(
       flags.filter((flag) => !new RegExp(`${flag}\\b|'?${flag.slice(2)}'?: \\{ type`).test(help)),
     ).toEqual([]);
-    if (script === 'chaos') expect(readCommandLine(words, () => 0)).not.toBeNull();
+    if (name === 'chaos') expect(readCommandLine(words, () => 0)).not.toBeNull();
   },
 );
 

@@ -1,6 +1,6 @@
 /**
  * Checks that the edge case page matches the test titles, by reading the test sources without running them. This is a
- * cheap version of `npm run edge-cases -- --list`, which immediately catches an edge case that lost its test.
+ * cheap version of `npm run check -- edge-cases --list`, which immediately catches an edge case that lost its test.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';

@@ -1,7 +1,7 @@
 /**
  * Takes the screenshots in docs/console. It runs a real cluster under load: healthy at first, then with a dead node and a drain.
  *
- *   npm run docs:screenshots -- [--seconds 110] [--out docs/console]
+ *   npm run docs -- screenshots [--seconds 110] [--out docs/console]
  */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

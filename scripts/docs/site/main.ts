@@ -1,4 +1,4 @@
-/** `npm run docs:site`: builds a static site with search from the Markdown pages. */
+/** `npm run docs -- site`: builds a static site with search from the Markdown pages. */
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 
 import { linksOf, listPages } from '../pages.js';
 
-const HELP = `npm run docs:site -- [options]
+const HELP = `npm run docs -- site [options]
 
 Installs VitePress and builds the documentation as a static site in build/docs-site.
 

@@ -1,4 +1,4 @@
-/** `npm run differential:large`: compares every command on large collections with Redis, on three nodes. */
+/** `npm run fuzz -- differential-large`: compares every command on large collections with Redis, on three nodes. */
 import { parseArgs } from 'node:util';
 
 import { createNodes, Sandbox, startCluster } from '../../../chaos/processes/process-cluster.js';

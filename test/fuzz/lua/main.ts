@@ -1,4 +1,4 @@
-/** `npm run fuzz:lua`: runs random Lua programs through the script engine (`docs/internals/testing.md`). */
+/** `npm run fuzz -- lua`: runs random Lua programs through the script engine (`docs/internals/testing.md`). */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -26,13 +26,13 @@ shrunk and printed. With the same --seed and --programs, the hostile mode must p
 digest on every version of Node.js.
 
 Examples:
-  npm run fuzz:lua -- --mode differential --minutes 20
-  npm run fuzz:lua -- --mode hostile --seed 1 --programs 5000
-  npm run fuzz:lua -- --mode hostile --seed 4711 --print
+  npm run fuzz -- lua --mode differential --minutes 20
+  npm run fuzz -- lua --mode hostile --seed 1 --programs 5000
+  npm run fuzz -- lua --mode hostile --seed 4711 --print
 
 Exit codes: 0 nothing found, 1 a failure, 2 usage, or Redis is missing.`;
 
-const options = new Command('npm run fuzz:lua --')
+const options = new Command('npm run fuzz -- lua')
   .description('run random Lua programs through the script engine')
   .addOption(
     new Option('--mode <NAME>', 'see below').choices(['differential', 'hostile']).makeOptionMandatory(),
@@ -68,7 +68,7 @@ const preamble = isDifferential ? prelude(options.wording) : '';
 async function report(mode: Mode, seed: number, failure: string): Promise<void> {
   console.log(`FAILED seed ${seed}: ${failure}`);
   const wording = options.wording ? ' --wording' : '';
-  console.log(`repeat: npm run fuzz:lua -- --mode ${options.mode}${wording} --seed ${seed} --programs 1`);
+  console.log(`repeat: npm run fuzz -- lua --mode ${options.mode}${wording} --seed ${seed} --programs 1`);
   const endMs = performance.now() + SHRINK_MS_MAX;
   let lastFailure = failure;
   const source = await shrink(mode.generate(seed), async (candidate) => {

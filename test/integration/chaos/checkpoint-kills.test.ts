@@ -1,4 +1,4 @@
-/** A node that is killed during a checkpoint loses nothing. `npm run kill:checkpoints` repeats this a hundred times. */
+/** A node that is killed during a checkpoint loses nothing. `npm run chaos -- checkpoints` repeats this a hundred times. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { killDuringCheckpoints } from '../../../chaos/processes/checkpoint-kills.js';

@@ -1,4 +1,4 @@
-/** A short run of `npm run failover`. .ci/nightly runs it at full size. */
+/** A short run of `npm run e2e -- failover`. .ci/nightly runs it at full size. */
 import { expect, it, onTestFinished } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';

@@ -1,4 +1,4 @@
-/** A short run of `npm run queues`. .ci/nightly runs the full-size experiment and the other libraries. */
+/** A short run of `npm run e2e -- queues`. .ci/nightly runs the full-size experiment and the other libraries. */
 import { it } from 'vitest';
 
 import { runExperiment } from '../../libraries/queues/experiment/experiment.js';

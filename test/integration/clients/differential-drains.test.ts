@@ -1,4 +1,4 @@
-/** Drains collections from a Redis server and from a node with tiny limits. `npm run differential` runs more seeds. */
+/** Drains collections from a Redis server and from a node with tiny limits. `npm run fuzz -- differential` runs more seeds. */
 import { afterEach, it } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';

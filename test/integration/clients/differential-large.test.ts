@@ -1,4 +1,4 @@
-/** A short version of `npm run differential:large`, with small collections on one node. */
+/** A short version of `npm run fuzz -- differential-large`, with small collections on one node. */
 import { expect, it, onTestFinished } from 'vitest';
 
 import { createNodes, Sandbox, untilReady } from '../../../chaos/processes/process-cluster.js';

@@ -1,6 +1,6 @@
 /**
  * Sends concurrent and pipelined scripts that use time and randomness to a Redis server and to Quorate. The replies of
- * both must have the same properties. `npm run differential` runs more seeds.
+ * both must have the same properties. `npm run fuzz -- differential` runs more seeds.
  */
 import { afterEach, expect, it } from 'vitest';
 

@@ -1,4 +1,4 @@
-/** Random Lua programs get the same replies from Redis and from Quorate. `npm run fuzz:lua` runs more of them. */
+/** Random Lua programs get the same replies from Redis and from Quorate. `npm run fuzz -- lua` runs more of them. */
 import { afterEach, expect, it } from 'vitest';
 
 import { hasRedis } from '../../differential/servers.js';

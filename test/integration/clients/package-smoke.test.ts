@@ -1,5 +1,5 @@
 /**
- * The files that the package `quorate` ships are enough to run a server. `npm run smoke` covers the client package, and the
+ * The files that the package `quorate` ships are enough to run a server. `npm run e2e -- smoke` covers the client package, and the
  * nightly run tests both packages as users get them (sdk-package.test.ts).
  */
 import { execFileSync } from 'node:child_process';

@@ -80,7 +80,7 @@ function runFile(project: string, file: string, text: string, ...before: string[
 }
 
 async function runJest(context: TestContext, project: string, file: string, text: string): Promise<void> {
-  if (!existsSync(JEST)) context.skip('Jest is not installed (npm run test:libraries installs it)');
+  if (!existsSync(JEST)) context.skip('Jest is not installed (npm run e2e -- libraries installs it)');
   const { code, err } = await runFile(
     project,
     file,

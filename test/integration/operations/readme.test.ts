@@ -178,7 +178,7 @@ describe('the recipes of docs/guides/sdk.md', () => {
 
   it.for(recipes)('%s', async ([, program], context) => {
     if (missingFor(program) !== undefined)
-      context.skip('its packages are not installed (npm run test:libraries installs them)');
+      context.skip('its packages are not installed (npm run e2e -- libraries installs them)');
     if (!existsSync(sandbox.path('data/dev/dev.json'))) await startDevCluster();
     await runRecipe(program);
   });

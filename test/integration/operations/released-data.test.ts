@@ -42,7 +42,7 @@ function extracted(locate: (sandbox: Sandbox) => string | Promise<string>): Sand
   return sandbox;
 }
 
-/** Does what `npm run freeze` does, but writes the archive into the sandbox. */
+/** Does what `npm run release -- freeze` does, but writes the archive into the sandbox. */
 async function freezeThisBuild(sandbox: Sandbox): Promise<string> {
   const recording = new Sandbox();
   try {

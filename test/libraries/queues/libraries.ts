@@ -26,7 +26,7 @@ function fromNpm(name: string): QueueLibrary {
     interpreter: process.execPath,
     driver: 'driver.mjs',
     whyMissing: () =>
-      isInstalled() ? null : `${name} is not installed (npm run test:libraries installs it)`,
+      isInstalled() ? null : `${name} is not installed (npm run e2e -- libraries installs it)`,
   };
 }
 

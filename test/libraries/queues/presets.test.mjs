@@ -1,4 +1,4 @@
-/** BullMQ on 16 shards after `quorate place bullmq --prefix preset:` (../cluster.ts). `npm run queues` uses all six presets. */
+/** BullMQ on 16 shards after `quorate place bullmq --prefix preset:` (../cluster.ts). `npm run e2e -- queues` uses all six presets. */
 import { once } from 'node:events';
 import { Queue, Worker } from 'bullmq';
 import { expect, inject, it, onTestFinished } from 'vitest';

@@ -1,5 +1,5 @@
 /**
- * `npm run sim:mutants` breaks one rule at a time in the source, and requires a simulator checker to detect it. The
+ * `npm run sim -- mutants` breaks one rule at a time in the source, and requires a simulator checker to detect it. The
  * seed that last caught a mutant is tried first (recorded-seeds.ts). The unmodified source must then pass every seed that
  * caught a mutant. Exits with 1 if a mutant survives or the unmodified source fails, and with 2 for invalid options.
  */
@@ -17,7 +17,7 @@ const CHILDREN = 2;
 const NAME_WIDTH = 30;
 const ARENA_WIDTH = 11;
 
-const HELP = `npm run sim:mutants -- [options]
+const HELP = `npm run sim -- mutants [options]
 
 Breaks one rule of the source at a time, in a copy, and plays seeds until a checker sees it.
 It starts with the mutant's seed in ${SEEDS_FILE}.
@@ -52,7 +52,7 @@ async function main(): Promise<number> {
   try {
     options = parseOptions();
   } catch (error) {
-    console.error(`sim:mutants: ${(error as Error).message}`);
+    console.error(`mutants: ${(error as Error).message}`);
     return 2;
   }
   if (options.help) {
@@ -87,7 +87,7 @@ async function main(): Promise<number> {
     if (isRecorded) console.log(`recorded ${outdated.length} new seeds in ${SEEDS_FILE}`);
     else if (outdated.length > 0) {
       const only = outdated.map(([name]) => `--only ${name}`).join(' ');
-      console.log(`${outdated.length} mutants needed a search; run: npm run sim:mutants -- --record ${only}`);
+      console.log(`${outdated.length} mutants needed a search; run: npm run sim -- mutants --record ${only}`);
     }
     for (const failure of control.failures) console.log(`unbroken: ${failure}`);
     console.log(`unbroken copy: ${control.played} runs, ${control.failures.length} failed`);

@@ -23,7 +23,7 @@ const DIRECTORY_PREFIX = path.resolve('dist', '.building-tests-');
 /** A setup file imports this module, and must get the same instance as the tests. Vite's ids use forward slashes. */
 const TABLE_MEMORY = path.resolve('test/support/table-memory.ts').replaceAll(path.sep, '/');
 
-/** Gives each module the `import.meta` of its source file. In `npm run coverage`, loads src/ with probes. */
+/** Gives each module the `import.meta` of its source file. In `npm run check -- coverage`, loads src/ with probes. */
 const loadSources: EsbuildPlugin = {
   name: 'load-sources',
   setup(bundler) {

@@ -1,6 +1,6 @@
 /**
- * The tests in `test/libraries`, which run libraries that use Redis. The libraries are installed separately by `npm run
- * test:libraries`, so most contributors don't need them.
+ * The tests in `test/libraries`, which run libraries that use Redis. The libraries are installed separately by
+ * `npm run e2e -- libraries`, so most contributors don't need them.
  */
 import { existsSync } from 'node:fs';
 

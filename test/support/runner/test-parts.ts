@@ -2,7 +2,7 @@
  * Which test files a run includes, set by QUORATE_TEST_PART:
  *   (unset)  all files
  *   ci       `.ci/run`: all files except those in NIGHTLY_ONLY
- *   coverage `npm run coverage`: all files except those in NOT_MEASURED
+ *   coverage `npm run check -- coverage`: all files except those in NOT_MEASURED
  *   NAME     one part of `.ci/nightly`. Each file belongs to exactly one part.
  */
 import { readdirSync } from 'node:fs';
@@ -33,7 +33,7 @@ export const TEST_PARTS = {
 
 /** The files that `.ci/run` leaves to the nightly run. Each comment names the tests that cover the subject in CI. */
 export const NIGHTLY_ONLY: readonly string[] = [
-  // Packaging: clients/package-smoke, and `npm run smoke`.
+  // Packaging: clients/package-smoke, and `npm run e2e -- smoke`.
   'clients/sdk-package',
   'operations/platforms',
   // Deployment: kubernetes/chart.
@@ -71,7 +71,7 @@ function partOf(file: string): string | undefined {
   )?.[0];
 }
 
-/** The slow files that `npm run coverage` leaves out. It doesn't depend on which tier runs the other files. */
+/** The slow files that `npm run check -- coverage` leaves out. It doesn't depend on which tier runs the other files. */
 const NOT_MEASURED: readonly string[] = [
   'clients/sdk-package',
   'operations/platforms',

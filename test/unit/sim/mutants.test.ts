@@ -47,7 +47,7 @@ describe('the list', () => {
 
 describe('the recorded seeds', () => {
   it('cover exactly the mutants in the list', () => {
-    expect(Object.keys(readRecordedSeeds()), 'run: npm run sim:mutants -- --record --only NAME').toEqual(
+    expect(Object.keys(readRecordedSeeds()), 'run: npm run sim -- mutants --record --only NAME').toEqual(
       MUTANTS.map(({ name }) => name).sort(),
     );
   });

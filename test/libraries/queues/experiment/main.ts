@@ -1,4 +1,4 @@
-/** `npm run queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/guides/queues.md). */
+/** `npm run e2e -- queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/guides/queues.md). */
 import { parseArgs } from 'node:util';
 
 import { listOf, UsageError, parseInteger } from '../../../../chaos/options.js';
@@ -9,7 +9,7 @@ import { runExperiment, SYSTEMS } from './experiment.js';
 import { FAULTS } from './system.js';
 
 const LIBRARIES = Object.keys(QUEUE_LIBRARIES) as LibraryName[];
-const HELP = `npm run queues -- [options]
+const HELP = `npm run e2e -- queues [options]
   --library LIST  ${LIBRARIES.join(',')} (default: bullmq)
   --system LIST   ${SYSTEMS.join(',')} (default: both)
   --fault LIST    kill (kill -9 and restart), partition (cut off from the other servers for 4 s),

@@ -1,0 +1,5 @@
+/** The types of groups.mjs, for its tests. */
+export const GROUPS: Record<
+  string,
+  Record<string, { about: string; steps: (string | string[])[]; hasHelp?: true }>
+>;
