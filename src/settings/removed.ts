@@ -1,6 +1,6 @@
 /**
- * Former settings, and what to tell someone who still uses one. A stored value of such a name is ignored, so old data
- * directories, backups and exports still load.
+ * Former settings, and what to tell someone who still uses one. A stored value of such a name is ignored, so that
+ * removing a setting never makes a data directory, a backup or an export unreadable.
  */
 const CHECKPOINTS = 'checkpoints are scheduled automatically, and `quorate shard checkpoint` writes one now';
 const CHECKS = 'replicas always check each other, and `quorate shard verify` checks them now';

@@ -11,7 +11,13 @@ import { SUITES } from '../../scripts/bench/suite-list.js';
 import { GROUPS } from '../../scripts/groups.mjs';
 import { partsOf, SCHEDULE, type Parts } from '../../scripts/nightly/parts.js';
 import { skipWithout } from '../support/platforms/features.js';
-import { filesExcludedFrom, NIGHTLY_ONLY, TEST_PARTS, testFiles } from '../support/runner/test-parts.js';
+import {
+  COVERED_IN_CI_BY,
+  filesExcludedFrom,
+  filesNamed,
+  TEST_PARTS,
+  testFiles,
+} from '../support/runner/test-parts.js';
 import { TEST_SEED } from '../support/runner/test-seed.js';
 
 const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
@@ -79,11 +85,14 @@ it('each nightly part has its own name, and the docs state the length of the rot
 
 it('the lists of test files name only files that exist, and CI keeps a test of each part', () => {
   const files = testFiles();
-  expect(NIGHTLY_ONLY.filter((file) => !files.includes(file))).toEqual([]);
+  const leftOut = filesExcludedFrom('ci');
+  expect(leftOut.filter((file) => !files.includes(file))).toEqual([]);
+  const covering = filesNamed(Object.values(COVERED_IN_CI_BY));
+  expect(covering.filter((file) => !files.includes(file) || leftOut.includes(file))).toEqual([]);
   expect(filesExcludedFrom('coverage').filter((file) => !files.includes(file))).toEqual([]);
   for (const [part, prefixes] of Object.entries(TEST_PARTS)) {
     expect(prefixes.filter((prefix) => !files.some((file) => file.startsWith(`test/${prefix}`)))).toEqual([]);
-    const excluded = new Set([...filesExcludedFrom(part), ...filesExcludedFrom('ci')]);
+    const excluded = new Set([...filesExcludedFrom(part), ...leftOut]);
     expect(
       files.some((file) => !excluded.has(file)),
       part,

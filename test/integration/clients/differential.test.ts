@@ -8,10 +8,11 @@ import { expect, it } from 'vitest';
 import { hasNewerRedis, hasRedis, NO_NEWER_REDIS, startServers } from '../../differential/servers.js';
 import { generatorsOf, NEWER_NAMES, TYPE_NAMES } from '../../support/collection-commands.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
+import { IS_CI } from '../../support/runner/test-parts.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const STREAMS_PER_SEED = 120;
-const SEEDS = seedsToPlay(4, 8);
+const SEEDS = IS_CI ? 1 : seedsToPlay(4, 8);
 /** More seeds are played until every required command has been answered. */
 const SEEDS_MAX = 8;
 

@@ -14,7 +14,6 @@ import {
   type Finished,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
-import { IS_CI } from '../../support/runner/test-parts.js';
 
 const REJECTED = 78;
 const END_MS = 60_000;
@@ -77,19 +76,17 @@ it('E121 a second copy of a running node exits with 78 at every start, and the n
   expect(await isReady(third)).toBe(true);
 });
 
-// In CI, sim/disks/copied-directory covers this case.
-if (!IS_CI)
-  it('E121 a copy taken while the node was running exits with 78 at every start, and the node keeps running', async () => {
-    const live = copyAs('live');
-    const startOfThird = third.running;
-    for (let start = 1; start <= 2; start++) {
-      const { code, out } = await endOf(live, ELSEWHERE);
-      expect(code).toBe(REJECTED);
-      expect(out).toContain('OLD_DATA_DIRECTORY');
-    }
-    expect(await isReady(third)).toBe(true);
-    expect([third.running === startOfThird, startOfThird?.isEnded]).toEqual([true, false]);
-  });
+it('E121 a copy taken while the node was running exits with 78 at every start, and the node keeps running', async () => {
+  const live = copyAs('live');
+  const startOfThird = third.running;
+  for (let start = 1; start <= 2; start++) {
+    const { code, out } = await endOf(live, ELSEWHERE);
+    expect(code).toBe(REJECTED);
+    expect(out).toContain('OLD_DATA_DIRECTORY');
+  }
+  expect(await isReady(third)).toBe(true);
+  expect([third.running === startOfThird, startOfThird?.isEnded]).toEqual([true, false]);
+});
 
 it('E121 a node restored from an old backup exits with 78, even after all nodes have restarted', async () => {
   await third.kill('SIGTERM');

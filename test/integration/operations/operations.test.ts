@@ -16,7 +16,6 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { runInProcess } from '../../support/processes/run-in-process.js';
-import { IS_CI } from '../../support/runner/test-parts.js';
 
 const RUN_MS_MAX = 240_000;
 const KEYS = 50;
@@ -86,40 +85,37 @@ it(
   RUN_MS_MAX,
 );
 
-// In CI, sim/moves/movement drains and removes a node, sim/orchestrators/lost-volume reuses a drained node's address, and
-// operations/readme removes a real node while it runs.
-if (!IS_CI)
-  it(
-    'a node with a bad disk is drained and removed while it runs, and comes back as a new one with an empty directory',
-    async () => {
-      const [first, bad, , fourth, fifth] = nodes as [
-        ServerNode,
-        ServerNode,
-        ServerNode,
-        ServerNode,
-        ServerNode,
-      ];
-      const ask = (...words: string[]): ReturnType<typeof runInProcess> =>
-        runInProcess(...words, '--endpoint', first.grpc, '--yes');
-      expect((await ask('shard', 'verify', 'all')).code).toBe(0);
-      const id = String((await statusOf(bad.grpc))?.nodeId);
-      // There are only as many nodes as replicas, so another node must be added first. The error explains this.
-      const rejected = await ask('node', 'drain', id);
-      expect([rejected.code, rejected.err]).toEqual([3, expect.stringContaining('start another node first')]);
-      fifth.start();
-      await untilReady(fifth, 'the other node is ready');
-      for (const action of ['drain', 'remove']) expect((await ask('node', action, id)).code).toBe(0);
-      expect((await bad.running?.ended)?.code).toBe(0);
+it(
+  'a node with a bad disk is drained and removed while it runs, and comes back as a new one with an empty directory',
+  async () => {
+    const [first, bad, , fourth, fifth] = nodes as [
+      ServerNode,
+      ServerNode,
+      ServerNode,
+      ServerNode,
+      ServerNode,
+    ];
+    const ask = (...words: string[]): ReturnType<typeof runInProcess> =>
+      runInProcess(...words, '--endpoint', first.grpc, '--yes');
+    expect((await ask('shard', 'verify', 'all')).code).toBe(0);
+    const id = String((await statusOf(bad.grpc))?.nodeId);
+    // There are only as many nodes as replicas, so another node must be added first. The error explains this.
+    const rejected = await ask('node', 'drain', id);
+    expect([rejected.code, rejected.err]).toEqual([3, expect.stringContaining('start another node first')]);
+    fifth.start();
+    await untilReady(fifth, 'the other node is ready');
+    for (const action of ['drain', 'remove']) expect((await ask('node', action, id)).code).toBe(0);
+    expect((await bad.running?.ended)?.code).toBe(0);
 
-      rmSync(bad.directory, { recursive: true });
-      const renewed = new ServerNode(sandbox, bad.number, bad.ports, [first.ports, fourth.ports]);
-      renewed.start();
-      await untilReady(renewed, 'it is back');
-      expect((await statusOf(renewed.grpc))?.nodeId).toBeGreaterThan(Number(id));
-      await until(async () => (await diagnose(first.grpc)).healthy, 'all is well');
-      const client = await RespClient.connect(renewed.resp);
-      for (let i = 0; i < KEYS; i++) expect(await client.call('GET', `key:${i}`)).toBe(`value ${i}`);
-      client.close();
-    },
-    RUN_MS_MAX,
-  );
+    rmSync(bad.directory, { recursive: true });
+    const renewed = new ServerNode(sandbox, bad.number, bad.ports, [first.ports, fourth.ports]);
+    renewed.start();
+    await untilReady(renewed, 'it is back');
+    expect((await statusOf(renewed.grpc))?.nodeId).toBeGreaterThan(Number(id));
+    await until(async () => (await diagnose(first.grpc)).healthy, 'all is well');
+    const client = await RespClient.connect(renewed.resp);
+    for (let i = 0; i < KEYS; i++) expect(await client.call('GET', `key:${i}`)).toBe(`value ${i}`);
+    client.close();
+  },
+  RUN_MS_MAX,
+);

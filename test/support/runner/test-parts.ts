@@ -1,8 +1,8 @@
 /**
  * Which test files a run includes, set by QUORATE_TEST_PART:
  *   (unset)  all files
- *   ci       `.ci/run`: all files except those in NIGHTLY_ONLY
- *   coverage `npm run check -- coverage`: all files except those in NOT_MEASURED
+ *   ci       `.ci/run`: all files except the keys of COVERED_IN_CI_BY
+ *   coverage `npm run check -- coverage`: all files except the keys of SLOW_TOOLS
  *   NAME     one part of `.ci/nightly`. Each file belongs to exactly one part.
  */
 import { readdirSync } from 'node:fs';
@@ -31,29 +31,64 @@ export const TEST_PARTS = {
   unit: [''],
 } satisfies Record<string, string[]>;
 
-/** The files that `.ci/run` leaves to the nightly run. Each comment names the tests that cover the subject in CI. */
-export const NIGHTLY_ONLY: readonly string[] = [
-  // Packaging: clients/package-smoke, and `npm run e2e -- smoke`.
-  'clients/sdk-package',
-  'operations/platforms',
-  // Deployment: kubernetes/chart.
-  'kubernetes/chart-api-server',
-  'kubernetes/lifecycle',
-  'kubernetes/recovery',
-  'operations/compose',
-  'operations/systemd',
-  // Browser: http/console-smoke.
-  'http/console',
-  'chaos/timeline',
-  // Draining and removing nodes: sim/moves, operations/operations and operations/readme.
-  'operations/administration',
-  // Rolling restarts: sim/nodes/rolling-restart, and operations/upgrade.
-  'operations/rolling-restart',
-  // New addresses: sim/nodes/changed-addresses, and nodes/newcomers.
-  'nodes/changed-addresses',
-].map((name) => `test/integration/${name}.test.ts`);
+/** The slow packaging, deployment and browser tests, each with the test that covers its subject in CI. */
+const SLOW_TOOLS = {
+  'integration/chaos/timeline': 'integration/http/console-smoke',
+  'integration/clients/sdk-package': 'integration/clients/package-smoke',
+  'integration/http/console': 'integration/http/console-smoke',
+  'integration/kubernetes/chart-api-server': 'integration/kubernetes/chart',
+  'integration/kubernetes/lifecycle': 'sim/orchestrators/scale-down',
+  'integration/kubernetes/recovery': 'sim/orchestrators/lost-volume',
+  'integration/operations/compose': 'sim/orchestrators/init',
+  'integration/operations/platforms': 'structure/portability',
+  'integration/operations/systemd': 'integration/clients/package-smoke',
+};
 
-/** For leaving a single test out of `.ci/run`. Like the files above, it still runs in `npm test -- --all`. */
+/** The tests on real processes that `.ci/run` leaves to the nightly run, each with a cheaper test of its subject. */
+export const COVERED_IN_CI_BY: Readonly<Record<string, string>> = {
+  ...SLOW_TOOLS,
+  'integration/backups/recipe': 'sim/backups/restore',
+  'integration/chaos/chaos': 'sim/random-runs/smoke',
+  'integration/chaos/command': 'sim/random-runs/smoke',
+  'integration/chaos/failover': 'sim/proxy/proxy',
+  'integration/chaos/feeds': 'sim/random-runs/feed',
+  'integration/chaos/fuzz': 'sim/nodes/control-fuzz',
+  'integration/chaos/queues': 'sim/nodes/pops',
+  'integration/clients/blocking-calls': 'sim/sdk/blocking',
+  'integration/clients/differential-large': 'integration/clients/differential',
+  'integration/clients/edge-flood': 'sim/nodes/large-requests',
+  'integration/clients/messages': 'sim/nodes/messages',
+  'integration/clients/redis-cluster-failover': 'sim/nodes/rerouting',
+  'integration/clients/sdk': 'sim/sdk/outages',
+  'integration/clients/sessions': 'sim/random-runs/sessions',
+  'integration/examples/shop': 'sim/sdk/loading',
+  'integration/nodes/apply-failures': 'sim/nodes/apply-failures',
+  'integration/nodes/changed-addresses': 'sim/nodes/changed-addresses',
+  'integration/nodes/encryption': 'sim/disks/encryption',
+  'integration/nodes/host-names': 'sim/nodes/changed-addresses',
+  'integration/nodes/identity': 'sim/disks/copied-directory',
+  'integration/nodes/newcomers': 'sim/nodes/changed-addresses',
+  'integration/nodes/split-and-merge': 'sim/slot-migrations/sdk-clients',
+  'integration/nodes/storage-in-memory': 'sim/disks/storage-in-memory',
+  'integration/operations/administration': 'sim/moves/movement',
+  'integration/operations/cluster-config': 'sim/nodes/live-settings',
+  'integration/operations/dev': 'integration/operations/readme',
+  'integration/operations/lost-majority': 'sim/meta-group/lost-majority',
+  'integration/operations/migration': 'sim/copies/import',
+  'integration/operations/operations': 'sim/moves/movement',
+  'integration/operations/readiness': 'sim/nodes/readiness',
+  'integration/operations/rolling-restart': 'sim/nodes/rolling-restart',
+  'integration/operations/rules': 'sim/random-runs/rules',
+  'integration/operations/shard-verify': 'sim/nodes/shard-verify',
+  'integration/operations/upgrade': 'sim/random-runs/upgrade',
+};
+
+/** Returns the files of tests that are named as above: relative to `test/`, and without an extension. */
+export function filesNamed(names: readonly string[]): string[] {
+  return names.map((name) => `test/${name}.test.${name.startsWith('libraries/') ? 'mjs' : 'ts'}`);
+}
+
+/** For running a test in a cheaper form in `.ci/run`. The nightly run and `npm test -- --all` have the usual form. */
 export const IS_CI = process.env['QUORATE_TEST_PART'] === 'ci';
 
 /** Returns the test files below a directory, except those of installed packages and of the rule-breaking examples. */
@@ -71,26 +106,10 @@ function partOf(file: string): string | undefined {
   )?.[0];
 }
 
-/** The slow files that `npm run check -- coverage` leaves out. It doesn't depend on which tier runs the other files. */
-const NOT_MEASURED: readonly string[] = [
-  'clients/sdk-package',
-  'operations/platforms',
-  'kubernetes/chart-api-server',
-  'kubernetes/lifecycle',
-  'kubernetes/recovery',
-  'operations/compose',
-  'operations/systemd',
-  'http/console',
-  'chaos/timeline',
-  'operations/administration',
-  'operations/rolling-restart',
-  'nodes/changed-addresses',
-].map((name) => `test/integration/${name}.test.ts`);
-
 export function filesExcludedFrom(part: string | undefined): readonly string[] {
   if (part === undefined) return [];
-  if (part === 'ci') return NIGHTLY_ONLY;
-  if (part === 'coverage') return NOT_MEASURED;
+  if (part === 'ci') return filesNamed(Object.keys(COVERED_IN_CI_BY));
+  if (part === 'coverage') return filesNamed(Object.keys(SLOW_TOOLS));
   if (!(part in TEST_PARTS))
     throw new Error(
       `QUORATE_TEST_PART must be ci, coverage, ${Object.keys(TEST_PARTS).join(', ')}; got "${part}"`,
