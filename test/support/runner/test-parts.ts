@@ -81,6 +81,8 @@ export const COVERED_IN_CI_BY: Readonly<Record<string, string>> = {
   'integration/operations/rules': 'sim/random-runs/rules',
   'integration/operations/shard-verify': 'sim/nodes/shard-verify',
   'integration/operations/upgrade': 'sim/random-runs/upgrade',
+  'libraries/lost-leader': 'sim/nodes/rerouting',
+  'libraries/sentinel/failover': 'sim/nodes/sentinel',
 };
 
 /** Returns the files of tests that are named as above: relative to `test/`, and without an extension. */
