@@ -3,7 +3,8 @@
  * them.
  *
  * Invariant: the user of every open login exists, is enabled, and still accepts the credential that the client
- * presented. The only exception is a token that has expired since the last `poll`.
+ * presented, or the password that the client set in its place. The only exceptions are a token that has expired since
+ * the last `poll`, and a login between `beginOwnChange` and its end.
  */
 import {
   ByteWriter,
@@ -36,6 +37,8 @@ import {
 const REMEMBER_MS = 10 * 60_000;
 const SHARING_MAX = 10_000;
 const NO_PROOF: Proof = { kind: 'none', value: '' };
+const REMOVED: Proof = { kind: 'removed', value: '' };
+const CHANGING: Proof = { kind: 'changing', value: '' };
 
 export interface Credentials {
   /** The user name. If the secret is a token, `default` stands for whichever user owns the token. */
@@ -250,6 +253,24 @@ export class AccessControl {
     return login.proof.kind === 'recovery' || this.problemOf(login) === '' ? this.open(login) : NO_LOGIN;
   }
 
+  /**
+   * Keeps a login open while its client changes its own user. Call the returned function when the change has ended. If
+   * the change was made and the login's password is gone, the login depends on the user's newest password from then on.
+   * That grants nothing, because a client that may change users can choose that password.
+   */
+  beginOwnChange(login: Login): (isMade: boolean) => void {
+    const { principal, proof } = login;
+    if (!['none', 'password', 'removed'].includes(proof.kind)) return () => undefined;
+    login.proof = CHANGING;
+    return (isMade) => {
+      login.proof = proof;
+      const value = principal.user.passwordHashes.at(-1);
+      if (isMade && this.problemOf(login) !== '')
+        login.proof = value === undefined ? REMOVED : { kind: 'password', value };
+      this.endInvalidLogins(principal);
+    };
+  }
+
   logOut(login: Login): void {
     login.principal.logins.delete(login);
   }
@@ -344,8 +365,11 @@ export class AccessControl {
       this.nextExpiryMs = Math.min(this.nextExpiryMs, token.expiresMs);
       return '';
     }
+    if (kind === 'changing') return '';
     if (user.acceptsAnyPassword && (this.options.isInsecure || isLocal(client))) return '';
-    return user.passwordHashes.includes(value) ? '' : 'has a different password now';
+    const { passwordHashes } = user;
+    const isCurrent = kind === 'removed' ? passwordHashes.length === 0 : passwordHashes.includes(value);
+    return isCurrent ? '' : 'has a different password now';
   }
 }
 

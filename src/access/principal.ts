@@ -22,7 +22,11 @@ export interface Client {
 
 /** The credential that a client presented. A login stays valid as long as the user still accepts this credential. */
 export interface Proof {
-  readonly kind: 'none' | 'password' | 'token' | 'certificate' | 'recovery';
+  /**
+   * `changing` means that the client is changing its own user, and `removed` that it has removed all of that user's
+   * passwords (see `AccessControl.beginOwnChange`).
+   */
+  readonly kind: 'none' | 'password' | 'changing' | 'removed' | 'token' | 'certificate' | 'recovery';
   /** The stored hash, or the certificate's subject. */
   readonly value: string;
 }
@@ -30,7 +34,7 @@ export interface Proof {
 export interface Login {
   readonly principal: Principal;
   readonly client: Client;
-  readonly proof: Proof;
+  proof: Proof;
 }
 
 export class Principal {

@@ -51,7 +51,6 @@ export function withRule(
     throw new RuleError('Restricting a user to some databases is not supported');
   const added = storedForm(ALIASES.get(keyword) ?? word, isRedisName);
   if (!isCommandRule(added)) return withPattern(rules, added);
-  if (added.startsWith('+') && rules.findLast(isCommandRule) === '+@all') return rules;
   const kept = rules.filter((rule) => !isReplacedBy(rule, added));
   return added === '-@all' ? kept : appended(kept, added);
 }

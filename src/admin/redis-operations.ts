@@ -72,6 +72,7 @@ export class RedisOperations implements NodeOperations, NodeService {
   private readonly survey: DatabaseSurvey;
   private readonly startedAtMs: MonoMs;
   private tableBytesMax = 0;
+  private peakAtMs: WallMs;
   private peakCheckAtMs: MonoMs = 0;
   /** The total number of checkpoints written as of the last poll, and when that number last changed. */
   private checkpointsWritten = 0;
@@ -84,7 +85,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       ledHere: () => databasesOf(this.shards().filter(isLeader), deps.clock.wallMs()),
     });
     this.startedAtMs = deps.clock.monoMs();
-    this.lastCheckpointAtMs = deps.clock.wallMs();
+    this.lastCheckpointAtMs = this.peakAtMs = deps.clock.wallMs();
   }
 
   poll(nowMs: MonoMs): void {
@@ -184,7 +185,13 @@ export class RedisOperations implements NodeOperations, NodeService {
     this.deps.elections.run(
       META_GROUP,
       (attempted) => this.deps.users.change(change, attempted),
-      (failure) => done(failure && new QuorateError(failure.code, failure.message)),
+      // The error's details name the invalid rule.
+      (failure) =>
+        done(
+          failure === null || QuorateError.is(failure)
+            ? failure
+            : new QuorateError(failure.code, failure.message),
+        ),
     );
 
   readonly slowCommands: NodeOperations['slowCommands'] = (limit, done) =>
@@ -241,6 +248,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       bytesMax: memory.ownLimits.bytesMax,
       tableBytes,
       tableBytesMax: this.tableBytesMax,
+      peakAtMs: this.peakAtMs,
       dataBytes: replicas.reduce((sum, { machine }) => sum + (machine.memory?.bytes ?? 0), 0),
       policy: REDIS_POLICIES[memory.clusterSettings.evictionPolicy],
     };
@@ -249,7 +257,7 @@ export class RedisOperations implements NodeOperations, NodeService {
   private measureTables(): number {
     let bytes = 0;
     for (const { machine } of this.deps.host.all()) bytes += machine.memory?.memoryBytes ?? 0;
-    this.tableBytesMax = Math.max(this.tableBytesMax, bytes);
+    if (bytes > this.tableBytesMax) [this.tableBytesMax, this.peakAtMs] = [bytes, this.deps.clock.wallMs()];
     return bytes;
   }
 }

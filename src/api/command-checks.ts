@@ -27,7 +27,7 @@ export function countKeys(command: Command, args: Arguments): number {
 
 // Error texts. They are sent as one byte per character (Latin-1), not as UTF-8.
 
-const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';
+const OTHER_KEYS = 'NOPERM No permissions to access all keys that this command may touch';
 /** The error for `Verdict.tooMuchWork`. */
 export const ACL_TOO_MUCH_WORK =
   "ERR checking this command against the user's ACL patterns takes too much work; send fewer or shorter keys or channels";
@@ -45,14 +45,18 @@ export function unknownCommandText(args: Arguments): string {
 }
 
 /** The error for a verdict of `Command.check` that denies a command, key or channel. */
-export function noPermissionText(command: Command, verdict: number): string {
+export function noPermissionText(user: string, command: Command, verdict: number): string {
   if (verdict === Verdict.otherKeysDenied) return OTHER_KEYS;
   if (verdict === Verdict.sortByDenied || verdict === Verdict.sortGetDenied)
     return `ERR ${verdict === Verdict.sortByDenied ? 'BY' : 'GET'} option of SORT denied due to insufficient ACL permissions.`;
   const reason = command.reasonOf(verdict);
   return reason === 'command'
-    ? `NOPERM this user has no permissions to run the '${command.name}' command`
-    : `NOPERM this user has no permissions to access one of the ${reason}s used as arguments`;
+    ? `NOPERM ${commandDeniedText(user, command.name)}`
+    : `NOPERM No permissions to access a ${reason}`;
+}
+
+export function commandDeniedText(user: string, command: string): string {
+  return `User ${user} has no permissions to run the '${command}' command`;
 }
 
 // Audit and deletion records.

@@ -58,6 +58,7 @@ export class ScriptStore implements BusListener {
   private bytes = 0;
   /** The callbacks that wait for each script that was requested from the other nodes. */
   private readonly searches = new Map<string, (() => void)[]>();
+  private evictedCount = 0;
   /** Why the last script was rejected. */
   error = '';
 
@@ -76,8 +77,8 @@ export class ScriptStore implements BusListener {
   }
 
   /** For INFO. */
-  get figures(): { readonly count: number; readonly bytes: number } {
-    return { count: this.scripts.size, bytes: this.bytes };
+  get figures(): { readonly count: number; readonly bytes: number; readonly evicted: number } {
+    return { count: this.scripts.size, bytes: this.bytes, evicted: this.evictedCount };
   }
 
   /** Finds the script with this digest (case-insensitive), and marks it as used. */
@@ -216,6 +217,7 @@ export class ScriptStore implements BusListener {
       scripts.delete(oldest.name);
       this.byHash.delete(hashBytes(oldest.text));
       this.bytes -= oldest.text.length;
+      this.evictedCount++;
     }
   }
 

@@ -108,7 +108,10 @@ export class OperationGuard {
     if (verdict === Verdict.tooMuchWork) return TOO_MUCH_WORK;
     const key = verdict > 0 ? args.bytes.subarray(args.start(verdict), args.end(verdict)) : EMPTY_BYTES;
     this.recordDenial(request, command, key);
-    return { reason: 'PERMISSION_DENIED', message: noPermissionText(command, verdict) };
+    return {
+      reason: 'PERMISSION_DENIED',
+      message: noPermissionText(this.login.principal.name, command, verdict),
+    };
   }
 
   /**

@@ -151,8 +151,12 @@ export interface ClientConnection {
   readonly connectedMs: MonoMs;
   /** When bytes were last read from the client. */
   readonly activeMs: MonoMs;
-  /** The last command's name. As in Redis, it is NULL before the first command. */
+  /** The last command's name, such as `get` or `config|get`. As in Redis, it is NULL before the first command. */
   readonly lastCommand: string;
+  /** The totals since the client connected. A command counts once it has been run, queued or sent to a shard. */
+  readonly receivedBytes: number;
+  readonly sentBytes: number;
+  readonly commandCount: number;
   /** The number of pending commands. */
   readonly pendingCount: number;
   /** The bytes that have been read but don't form a complete command yet. */

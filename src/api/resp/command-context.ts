@@ -8,11 +8,12 @@
  * - `startScan`
  */
 import type { AccessControl, Credentials } from '../../access/index.js';
-import type { ByteWriter, ErrorReason, InputBudget, MonoMs, Slot } from '../../base/index.js';
+import type { ByteWriter, ErrorReason, InputBudget, MonoMs, QuorateError, Slot } from '../../base/index.js';
 import {
   failureText,
   Outcome,
   outcomeOf,
+  textOf,
   writeArray,
   writeError,
   writeErrorBytes,
@@ -50,6 +51,8 @@ export interface ConnectionLogin {
    * called before this returns.
    */
   logIn(credentials: Credentials, done: (error: string) => void): void;
+  /** Creates or changes a user. The connection stays open if that removes its own password. */
+  setUser(name: string, rules: readonly string[], done: (error: QuorateError | null) => void): void;
   /** Reverts to the user of a new connection. */
   reset(): void;
 }
@@ -257,6 +260,12 @@ export function helpSubcommand(command: string, lines: readonly string[]): Subco
       c.endReply(Outcome.ok);
     },
   };
+}
+
+/** The error for a subcommand whose arity has no maximum, but that got too many arguments. */
+export function replyTooManyArguments(c: CommandContext): void {
+  const help = `Try ${textOf(c.args, 0).toUpperCase()} HELP.`;
+  c.replyError(`ERR unknown subcommand or wrong number of arguments for '${textOf(c.args, 1)}'. ${help}`);
 }
 
 /** How a command uses shards. */

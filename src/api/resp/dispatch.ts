@@ -71,14 +71,14 @@ export function contextErrorOf(
     return NOT_IN_TRANSACTION;
   if (client.transaction.changesFunctions && callsFunction(command)) return CALL_AFTER_CHANGE;
   if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
-  return client.subscriptions === null ? '' : subscriberRejectionOf(spec, client);
+  return client.subscriptions === null ? '' : subscriberRejectionOf(spec, command, client);
 }
 
 /**
  * A RESP2 subscriber can't distinguish replies from messages, so it may only run commands whose replies look like
  * messages.
  */
-function subscriberRejectionOf({ name, node }: CommandSpec, client: ClientState): string {
+function subscriberRejectionOf({ node }: CommandSpec, { name }: Command, client: ClientState): string {
   if (node?.runsWhenSubscribed === true || !client.isSubscriber) return '';
   return (
     `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET ` +

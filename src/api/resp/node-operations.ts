@@ -21,6 +21,7 @@ export interface MemoryFacts {
   /** The tables' current size, and their peak size since the node started. */
   readonly tableBytes: number;
   readonly tableBytesMax: number;
+  readonly peakAtMs: WallMs;
   /** The part of `tableBytes` that holds keys and values. */
   readonly dataBytes: number;
   /** The Redis name of the eviction policy. */

@@ -400,6 +400,7 @@ class Server implements RespServer, ConnectionDeps {
       rejectedConnections: this.connectionsRejected,
       expiredKeys,
       evictedKeys,
+      evictedScripts: this.scripts.figures.evicted,
     };
   }
 

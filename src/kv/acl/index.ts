@@ -71,7 +71,8 @@ export class Grant {
   }
 
   get allowsEverything(): boolean {
-    const hasAllCommands = this.commandRules.join() === '+@all';
+    const hasAllCommands =
+      this.commandRules.includes('+@all') && this.commandRules.every((rule) => rule.startsWith('+'));
     return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.hasAllChannels;
   }
 

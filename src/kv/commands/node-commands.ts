@@ -86,8 +86,8 @@ client|no-evict 3 admin,noscript,loading,stale connection - -
 client|no-touch 3 noscript,loading,stale connection - -
 client|pause -3 admin,noscript,loading,stale connection - -
 client|reply 3 noscript,loading,stale connection - -
-client|setname 3 noscript,loading,stale connection - -
-client|setinfo 4 noscript,loading,stale connection - -
+client|setname 3 noscript,loading,stale connection request_policy:all_nodes,response_policy:all_succeeded -
+client|setinfo 4 noscript,loading,stale connection request_policy:all_nodes,response_policy:all_succeeded -
 client|tracking -3 noscript,loading,stale connection - -
 client|trackinginfo 2 noscript,loading,stale connection - -
 client|unblock -3 admin,noscript,loading,stale connection - -
@@ -110,7 +110,7 @@ session|nodes 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connect
 session|release 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 acl -2 - - - -
 acl|cat -2 noscript,loading,stale - - -
-acl|deluser -3 admin,noscript,loading,stale - - -
+acl|deluser -3 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
 acl|dryrun -4 admin,noscript,loading,stale - - -
 acl|genpass -2 noscript,loading,stale - - -
 acl|getuser 3 admin,noscript,loading,stale - - -
@@ -118,8 +118,8 @@ acl|help 2 loading,stale - - -
 acl|list 2 admin,noscript,loading,stale - - -
 acl|load 2 admin,noscript,loading,stale - - -
 acl|log -2 admin,noscript,loading,stale - - -
-acl|save 2 admin,noscript,loading,stale - - -
-acl|setuser -3 admin,noscript,loading,stale - - -
+acl|save 2 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
+acl|setuser -3 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
 acl|users 2 admin,noscript,loading,stale - - -
 acl|whoami 2 noscript,loading,stale - - -
 bgrewriteaof 1 admin,noscript,no_async_loading - - -
@@ -135,8 +135,8 @@ command|list -2 loading,stale connection nondeterministic_output_order -
 config -2 - - - -
 config|get -3 admin,noscript,loading,stale - - -
 config|help 2 loading,stale - - -
-config|resetstat 2 admin,noscript,loading,stale - - -
-config|rewrite 2 admin,noscript,loading,stale - - -
+config|resetstat 2 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
+config|rewrite 2 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
 config|set -4 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
 info -1 loading,stale dangerous nondeterministic_output,request_policy:all_shards,response_policy:special -
 lastsave 1 loading,stale,fast admin,dangerous nondeterministic_output -
@@ -147,7 +147,7 @@ latency|help 2 loading,stale - - -
 latency|histogram -2 admin,noscript,loading,stale - nondeterministic_output,request_policy:all_nodes,response_policy:special -
 latency|history 3 admin,noscript,loading,stale - nondeterministic_output,request_policy:all_nodes,response_policy:special -
 latency|latest 2 admin,noscript,loading,stale - nondeterministic_output,request_policy:all_nodes,response_policy:special -
-latency|reset -2 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -
+latency|reset -2 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:agg_sum -
 lolwut -1 readonly,fast - - -
 memory -2 - - - -
 memory|doctor 2 - - nondeterministic_output,request_policy:all_shards,response_policy:special -

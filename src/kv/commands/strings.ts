@@ -686,7 +686,8 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     id: 11,
     name: 'msetnx',
     keys: [keysFrom(1, 'OW insert', 2)],
-    tips: ['request_policy:multi_shard', 'response_policy:agg_min'],
+    // A client that split it by shard could set some of the keys although another one exists.
+    tips: [],
     summary: 'Set several keys unless any of them exists',
     run: (c) => setAll(c, 1, c.args.count, 'nx', NO_EXPIRY),
   },

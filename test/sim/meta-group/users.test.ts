@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { authorizationOf } from '../../../src/adapters/index.js';
 import { META_GROUP } from '../../../src/base/index.js';
 import type { ControlMethod, ControlMethods, UsersRequest } from '../../../src/ports/index.js';
+import { sendRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { SCRYPT_MS } from '../../support/access.js';
@@ -51,6 +52,17 @@ test('concurrent changes from several nodes are all kept, and each takes effect 
     world.run(200);
     expect(world.everywhere(`u${i}`)).toEqual(['UNAUTHENTICATED']);
   }
+});
+
+test("a Redis client gets Redis' error for an invalid rule, and stays connected when it sets the password", () => {
+  const world = new UsersWorld(1, 5, { nodes: 1 });
+  const commands = ['ACL SETUSER app +nosuch', 'CONFIG SET requirepass a-long-password', 'PING'];
+  const replies = sendRedis(
+    world,
+    world.cluster.machines[0] as Machine,
+    commands.map((command) => command.split(' ')),
+  )();
+  expect(replies).toEqual([expect.stringContaining("Error in ACL SETUSER modifier '+nosuch'"), 'OK', 'PONG']);
 });
 
 test('a change whose coordinator loses power is kept if it was acknowledged, and all nodes agree on it', () => {

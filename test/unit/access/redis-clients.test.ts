@@ -3,11 +3,12 @@ import { describe, expect, it } from 'vitest';
 
 import { ACTIONS, DATA_COMMANDS } from '../../../src/access/index.js';
 import { passwordHasher } from '../../../src/adapters/index.js';
+import { QuorateError } from '../../../src/base/index.js';
 import { commandNamed } from '../../../src/kv/index.js';
 import { multibulk, RespHarness, type FakeStream } from '../api/resp/resp-harness.js';
 
 const OK = '+OK\r\n';
-const NO_KEY = '-NOPERM this user has no permissions to access one of the keys used as arguments\r\n';
+const NO_KEY = '-NOPERM No permissions to access a key\r\n';
 const NOAUTH = '-NOAUTH Authentication required.\r\n';
 const WRONGPASS = '-WRONGPASS invalid username-password pair or user is disabled.\r\n';
 const DATA = DATA_COMMANDS.join(' ');
@@ -99,6 +100,42 @@ describe('logins', () => {
     },
   );
 
+  it.each([
+    ['default', 'CONFIG SET requirepass own'],
+    ['app', 'ACL SETUSER app resetpass >own'],
+    ['app', 'ACL SETUSER app resetpass'],
+  ])('%s stays connected after its own %s, until someone else changes the password', (user, change) => {
+    const server = new Server();
+    server.say(server.admin, 'ACL SETUSER root on nopass +@all', 'AUTH root any');
+    const connect = (): FakeStream => (user === 'app' ? server.app('+@all') : server.connect());
+    const [client, other] = [connect(), connect()];
+    expect(server.say(client, change, 'PING')).toBe(`${OK}+PONG\r\n`);
+    server.say(server.admin, `ACL SETUSER ${user} -get`);
+    expect([client.ended, other.ended]).toEqual([false, true]);
+    server.say(server.admin, `ACL SETUSER ${user} resetpass >new`);
+    expect(client.ended).toBe(true);
+  });
+
+  it('a change of its own user that fails does not save a connection whose password was removed', () => {
+    const server = new Server();
+    const client = server.app('+@all');
+    const { changeUsers } = server.node;
+    let fail = (): void => undefined;
+    server.node.changeUsers = (_, done) => (fail = () => done(new QuorateError('UNAVAILABLE', 'no')));
+    server.say(client, 'ACL SETUSER app >own');
+    server.node.changeUsers = changeUsers;
+    server.say(server.admin, 'ACL SETUSER app resetpass >new');
+    fail();
+    server.settle();
+    expect(client.ended).toBe(true);
+  });
+
+  it('a connection that disables its own user is closed after the reply', () => {
+    const server = new Server();
+    const client = server.app('+@all');
+    expect([server.say(client, 'ACL SETUSER app off', 'PING'), client.ended]).toEqual([OK, true]);
+  });
+
   it("a user is migrated from Redis by its password's SHA-256", () => {
     const server = new Server();
     server.say(server.admin, `ACL SETUSER old on #${passwordHasher.sha256(Buffer.from('pass'))}`);
@@ -172,6 +209,20 @@ describe('rights', () => {
     expect(server.access.principal('app')?.permissions.allows(commandNamed('get'))).toBe(false);
     server.say(server.admin, 'ACL SETUSER app -@read');
     expect(server.say(client, 'GET a')).toMatch(/^-NOPERM/);
+  });
+
+  it("a denial has Redis' text", () => {
+    const server = new Server();
+    expect(server.say(server.app('+publish'), 'CONFIG GET hz', 'PUBLISH c m')).toBe(
+      "-NOPERM User app has no permissions to run the 'config|get' command\r\n" +
+        '-NOPERM No permissions to access a channel\r\n',
+    );
+  });
+
+  it('a redundant rule leaves a user unrestricted', () => {
+    const server = new Server();
+    server.app('~* &* +@all +get');
+    expect(server.access.principal('app')?.isChecked).toBe(false);
   });
 
   it('one selector has to allow the command together with its keys', () => {
@@ -301,12 +352,13 @@ describe('ACL', () => {
     server.say(server.app('+@read -keys %r~a:* &c requests=5'), 'GET b', 'GET b');
     const ask = (command: string): string => server.say(server.admin, command);
     expect(ask('ACL LIST')).toContain(
-      'user app on #(redacted) %R~a:* resetchannels &c -@all +@read -keys requests=5\r\n',
+      'user app on sanitize-payload #(redacted) %R~a:* resetchannels &c -@all +@read -keys requests=5\r\n',
     );
-    expect(ask('ACL LIST')).toContain('user default on nopass ~* &* +@all\r\n');
+    expect(ask('ACL LIST')).toContain('user default on nopass sanitize-payload ~* &* +@all\r\n');
     expect(ask('ACL GETUSER app')).toContain('commands\r\n$18\r\n-@all +@read -keys\r\n');
     expect(ask('ACL LOG')).toMatch(/^\*1\r\n[^]*count\r\n:2\r\n[^]*key\r\n[^]*\nb\r\n/);
-    expect(ask('ACL DRYRUN app GET b')).toContain("no permissions to access the 'b' key");
+    expect(ask('ACL DRYRUN app GET b')).toContain("User app has no permissions to access the 'b' key");
+    expect(ask('ACL DRYRUN app CONFIG nosuch')).toBe("-ERR Command 'CONFIG' not found\r\n");
     expect(ask('ACL DRYRUN app GET a:1')).toBe(OK);
     expect(ask('ACL CAT scripting')).toContain('script|load');
     expect(ask('ACL GENPASS 5')).toMatch(/^\$2\r\n/);
@@ -318,12 +370,12 @@ describe('ACL', () => {
     ['%W~a ~b %R~a %R~b', '~a ~b resetchannels -@all'],
     ['%R~* ~a %W~* &a &*', '~* &* -@all'],
     ['+config|get +select|1 +config -select', 'resetchannels -@all +config -select'],
-    ['+@all +get -@hash +hget', 'resetchannels +@all -@hash +hget'],
+    ['+@all +get -@hash +hget', 'resetchannels +@all +get -@hash +hget'],
     ['(+get &c ~a)', 'resetchannels -@all (~a resetchannels &c -@all +get)'],
   ])('lists %s as %s, which defines the same user', (rules, listed) => {
     const server = new Server();
     const list = server.say(server.admin, `ACL SETUSER a ${rules}`, `ACL SETUSER b ${listed}`, 'ACL LIST');
-    for (const name of ['a', 'b']) expect(list).toContain(`user ${name} off ${listed}\r\n`);
+    for (const name of ['a', 'b']) expect(list).toContain(`user ${name} off sanitize-payload ${listed}\r\n`);
   });
 
   it('the log keeps acllog-max-len entries, and INFO counts all denials', () => {

@@ -20,6 +20,7 @@ import { nodeOfClient } from '../client-state.js';
 import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from '../cluster-clients.js';
 import {
   helpSubcommand,
+  replyTooManyArguments,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
@@ -119,12 +120,14 @@ function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number
 function readFilter(c: CommandContext, at: number): ClientFilter | string {
   const { args } = c;
   const value = textOf(args, at + 1, ADDRESS_BYTES_MAX);
-  const isPositive = parseInteger(args.bytes, args.start(at + 1), args.end(at + 1)) > 0;
-  if (isWord(args, at, 'id')) return isPositive ? { kind: FilterKind.ids, value } : BAD_ID;
+  const number = parseInteger(args.bytes, args.start(at + 1), args.end(at + 1));
+  if (isWord(args, at, 'id')) return number > 0 ? { kind: FilterKind.ids, value } : BAD_ID;
   if (isWord(args, at, 'addr')) return { kind: FilterKind.address, value };
   if (isWord(args, at, 'laddr')) return { kind: FilterKind.localAddress, value };
-  if (isWord(args, at, 'maxage'))
-    return isPositive ? { kind: FilterKind.minAgeSeconds, value } : SYNTAX_ERROR;
+  if (isWord(args, at, 'maxage')) {
+    if (Number.isNaN(number)) return 'ERR maxage is not an integer or out of range';
+    return number > 0 ? { kind: FilterKind.minAgeSeconds, value } : 'ERR maxage should be greater than 0';
+  }
   if (isWord(args, at, 'user')) {
     const isUser = c.server.access.principal(value) !== undefined;
     return isUser ? { kind: FilterKind.user, value } : `ERR No such user '${value}'`;
@@ -155,10 +158,8 @@ function runSetInfo(c: CommandContext): void {
   if (!isName && !isWord(args, 2, 'lib-ver')) {
     return c.replyErrorBytes(`ERR Unrecognized option '${quoted(args, 2)}'`);
   }
-  if (!isPrintable(args, 3)) {
-    const what = isName ? 'lib-name' : 'lib-ver';
-    return c.replyError(`ERR ${what} cannot contain spaces, newlines or special characters.`);
-  }
+  if (!isPrintable(args, 3))
+    return c.replyError(`ERR ${textOf(args, 2)} cannot contain spaces, newlines or special characters.`);
   if (isName) client.libraryName = textOf(args, 3);
   else client.libraryVersion = textOf(args, 3);
   c.replyOk();
@@ -171,7 +172,7 @@ function runNoTouch(c: CommandContext): void {
   c.replyOk();
 }
 
-/** NO-EVICT has no effect, because clients are never evicted. */
+/** NO-EVICT has no effect, because the limit on the clients' memory has no exceptions. */
 function runSwitch(c: CommandContext): void {
   if (isWord(c.args, 2, 'on') || isWord(c.args, 2, 'off')) return c.replyOk();
   c.replyError(SYNTAX_ERROR);
@@ -206,7 +207,7 @@ function runList(c: CommandContext): void {
   } else if (args.count > 3 && isWord(args, 2, 'id')) {
     const ids: number[] = [];
     for (let at = 3; at < args.count; at++) ids.push(parseInteger(args.bytes, args.start(at), args.end(at)));
-    if (ids.some((id) => !(id > 0))) return c.replyError('ERR Invalid client ID');
+    if (ids.some(Number.isNaN)) return c.replyError('ERR Invalid client ID');
     filters.push({ kind: FilterKind.ids, value: ids.join(' ') });
   } else if (args.count > 2) return c.replyError(SYNTAX_ERROR);
   const { version } = c.client;
@@ -219,12 +220,13 @@ function runPause(c: CommandContext): void {
   const { args } = c;
   const timeoutMs = parseInteger(args.bytes, args.start(2), args.end(2));
   const isWrite = args.count > 3 && isWord(args, 3, 'write');
-  if (args.count > 4) return c.replyError(SYNTAX_ERROR);
+  if (args.count > 4) return replyTooManyArguments(c);
   if (args.count === 4 && !isWrite && !isWord(args, 3, 'all')) {
     return c.replyError('ERR CLIENT PAUSE mode must be WRITE or ALL');
   }
   if (Number.isNaN(timeoutMs)) return c.replyError('ERR timeout is not an integer or out of range');
   if (timeoutMs < 0) return c.replyError('ERR timeout is negative');
+  if (c.server.clock.wallMs() + timeoutMs >= 2 ** 63) return c.replyError('ERR timeout is out of range');
   const action = isWrite ? ClientsAction.pauseWrites : ClientsAction.pauseAll;
   replyForClients(c, { action, durationMs: timeoutMs }, (w) => writeSimple(w, 'OK'));
 }
@@ -235,7 +237,7 @@ function runUnpause(c: CommandContext): void {
 
 function runUnblock(c: CommandContext): void {
   const { args } = c;
-  if (args.count > 4) return c.replyError(SYNTAX_ERROR);
+  if (args.count > 4) return replyTooManyArguments(c);
   if (args.count === 4 && !isWord(args, 3, 'timeout') && !isWord(args, 3, 'error')) {
     return c.replyError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
   }

@@ -54,7 +54,7 @@ export function matcherOf(
 }
 
 /**
- * Formats one line in the style of Redis 7.2, without the newline. Redis' per-client buffers don't exist here, so their
+ * Formats one line in Redis' format, without the newline. Redis' per-client buffers don't exist here, so their
  * sizes are 0.
  */
 export function describeClient(connection: ClientConnection, lastCommand: string, nowMs: MonoMs): string {
@@ -75,6 +75,7 @@ export function describeClient(connection: ClientConnection, lastCommand: string
     ['psub', names?.pattern.size ?? 0],
     ['ssub', names?.shardChannel.size ?? 0],
     ['multi', client.transaction.queuedCount],
+    ['watch', client.transaction.watched?.count ?? 0],
     ['qbuf', inputBytes],
     ['qbuf-free', 0],
     ['argv-mem', 0],
@@ -92,6 +93,10 @@ export function describeClient(connection: ClientConnection, lastCommand: string
     ['resp', client.version],
     ['lib-name', client.libraryName],
     ['lib-ver', client.libraryVersion],
+    ['io-thread', 0],
+    ['tot-net-in', connection.receivedBytes],
+    ['tot-net-out', connection.sentBytes],
+    ['tot-cmds', connection.commandCount],
   ];
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }

@@ -1,7 +1,7 @@
 /**
  * One connection's login, and the permission and quota checks for its commands.
  *
- * As in Redis, a connection is closed when its login ends, and client libraries then reconnect and log in again. A
+ * A connection is closed when its login ends, and client libraries then reconnect and log in again. As in Redis, a
  * connection is also closed if it is subscribed to messages that its user may no longer receive.
  */
 import {
@@ -14,7 +14,7 @@ import {
   type Permissions,
   type Principal,
 } from '../../../access/index.js';
-import { MatchBudget, type MonoMs } from '../../../base/index.js';
+import { MatchBudget, type MonoMs, type QuorateError } from '../../../base/index.js';
 import { commandNamed, Verdict, type Command } from '../../../kv/index.js';
 import { textOf, type Arguments } from '../../../protocol/index.js';
 import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
@@ -33,7 +33,7 @@ const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disa
  */
 const EXEMPT_FROM_QUOTAS: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
 
-export type ClientAccessDeps = Pick<CommandServer, 'access' | 'client' | 'clock'>;
+export type ClientAccessDeps = Pick<CommandServer, 'access' | 'client' | 'clock' | 'node'>;
 
 export interface AccessOwner {
   readonly id: number;
@@ -87,6 +87,15 @@ export class ClientAccess implements Client, ConnectionLogin {
     });
   }
 
+  setUser(name: string, rules: readonly string[], done: (error: QuorateError | null) => void): void {
+    const { access, node } = this.deps;
+    const end = this.login?.principal.name === name ? access.beginOwnChange(this.login) : null;
+    node.changeUsers({ action: 'setUser', name, rules }, (error) => {
+      end?.(error === null);
+      done(error);
+    });
+  }
+
   close(): void {
     this.logOut();
     this.audit.close();
@@ -118,7 +127,7 @@ export class ClientAccess implements Client, ConnectionLogin {
       'NOPERM',
     );
     this.logDenial(command.reasonOf(verdict), verdict > 0 ? textOf(args, verdict) : command.name, user);
-    return noPermissionText(command, verdict);
+    return noPermissionText(user, command, verdict);
   }
 
   /** Call this once, just before an allowed command runs or is queued. Returns the error if a quota is exhausted. */

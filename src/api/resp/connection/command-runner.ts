@@ -166,6 +166,9 @@ export class CommandRunner
   hasInputEnded = false;
   /** The size of the buffer that the next command is waiting for, or 0. */
   awaitedBufferBytes = 0;
+  /** These two are for CLIENT LIST (see `ClientConnection`). */
+  lastResolved: Command | null = null;
+  commandCount = 0;
   private waitingFor: WaitReason = 'nothing';
   /** Whether the previous command was SWAPDB. */
   private followsSwap = false;
@@ -310,7 +313,7 @@ export class CommandRunner
     if (resumable !== null && !this.beginNumbered(resumable, spec)) return;
     if (this.followsSwap && !this.hasSwapFinished()) return;
     if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownErrorOf(args, client));
-    const command = spec.command.resolve(args);
+    const command = (this.lastResolved = spec.command.resolve(args));
     const monitorError = monitorErrorOf(spec, client);
     if (monitorError !== '') return this.reject(monitorError);
     const error = validateCommand(command, args, this);
@@ -355,6 +358,7 @@ export class CommandRunner
       !server.monitors.isActive;
     if (mayBlock) this.submitBlocking(command);
     else dispatch(this, spec, command);
+    this.commandCount++;
     this.buffer = null;
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply but did not end it');
@@ -550,6 +554,7 @@ export class CommandRunner
         limitErrorOf(command, args, server.valueBytesMax)) ||
       transaction.add(commandIndex, args, server.limits.commandBytesMax);
     if (rejection !== '') return this.reject(rejection);
+    this.commandCount++;
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
     transaction.isPausedAsWrite ||= isPausedAsWrite(this, spec, command);

@@ -74,6 +74,7 @@ export class Connection
   readonly id: number;
   readonly connectedMs: MonoMs;
   receivedBytes = 0;
+  sentBytes = 0;
 
   private phase: Phase = 'open';
   private closesWhenIdle = false;
@@ -137,7 +138,11 @@ export class Connection
   }
 
   get lastCommand(): string {
-    return this.runner.lastCommand;
+    return this.runner.lastResolved?.name ?? 'NULL';
+  }
+
+  get commandCount(): number {
+    return this.runner.commandCount;
   }
 
   get inputBytes(): number {
@@ -501,6 +506,7 @@ export class Connection
   private write(bytes: Uint8Array): boolean {
     const { output, count, pops } = this.runner.replies;
     this.deps.metrics.bytesOut.inc(bytes.length);
+    this.sentBytes += bytes.length;
     this.deps.metrics.writes++;
     this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
     this.flow.write(bytes);

@@ -23,6 +23,7 @@ export interface Totals extends TrafficTotals {
   readonly rejectedConnections: number;
   readonly expiredKeys: number;
   readonly evictedKeys: number;
+  readonly evictedScripts: number;
 }
 
 export class ServerStatistics {

@@ -218,6 +218,7 @@ export class FakeNode implements NodeOperations {
         bytesMax: 0,
         tableBytes: 3_000_000,
         tableBytesMax: 4_000_000,
+        peakAtMs: 1_699_998_000_000,
         dataBytes: 1_500_000,
         policy: 'noeviction',
       },

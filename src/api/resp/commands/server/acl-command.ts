@@ -27,20 +27,25 @@ import {
   writeInt,
   writeMap,
   writeNull,
+  writeSet,
   writeSimple,
   wrongArityText,
 } from '../../../../protocol/index.js';
-import { CATEGORIES, COMMANDS, findCommandIndex, Verdict } from '../../../../kv/index.js';
-import { ACL_TOO_MUCH_WORK } from '../../../command-checks.js';
+import { CATEGORIES, Verdict } from '../../../../kv/index.js';
+import { ACL_TOO_MUCH_WORK, commandDeniedText } from '../../../command-checks.js';
 import {
   helpSubcommand,
+  replyTooManyArguments,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
+import { commandIn } from './command-command.js';
 
 const WORD_BYTES_MAX = 4096;
 const PASSWORD_BITS_MAX = 4096;
+/** Every user has this flag, because RESTORE always checks its payload. */
+const SANITIZES = 'sanitize-payload';
 const NO_FILE =
   'ERR This Redis instance is not configured to use an ACL file. Users are stored in the cluster; change them with ACL SETUSER';
 
@@ -57,12 +62,6 @@ function replyTexts(c: CommandContext, texts: readonly string[]): void {
 function replyText(c: CommandContext, text: string): void {
   writeBulkBytes(c.beginReply(), text);
   c.endReply(Outcome.ok);
-}
-
-function replyTooManyArguments(c: CommandContext): void {
-  c.replyError(
-    `ERR unknown subcommand or wrong number of arguments for '${quoted(c.args, 1)}'. Try ACL HELP.`,
-  );
 }
 
 /**
@@ -89,11 +88,11 @@ function runSetUser(c: CommandContext): void {
     return c.replyError(
       `ERR Error in ACL SETUSER: a rule must be valid UTF-8 of at most ${WORD_BYTES_MAX} bytes`,
     );
-  const change = { action: 'setUser', name: textOf(c.args, 2), rules } as const;
-  if (change.name.includes(' ') || change.name.includes('\0'))
+  const name = textOf(c.args, 2);
+  if (name.includes(' ') || name.includes('\0'))
     return c.replyError("ERR Usernames can't contain spaces or null characters");
   const reply = c.replyOnceDone();
-  c.server.node.changeUsers(change, (error) =>
+  c.login.setUser(name, rules, (error) =>
     reply((w) => {
       if (error !== null) return writeFailure(w, error);
       writeSimple(w, 'OK');
@@ -138,7 +137,9 @@ function runGetUser(c: CommandContext): void {
   }
   writeMap(w, version, 6);
   writeBulkText(w, 'flags');
-  writeTexts(w, [user.isEnabled ? 'on' : 'off', ...(user.acceptsAnyPassword ? ['nopass'] : [])]);
+  const flags = [user.isEnabled ? 'on' : 'off', ...(user.acceptsAnyPassword ? ['nopass'] : []), SANITIZES];
+  writeSet(w, version, flags.length);
+  for (const flag of flags) writeBulkText(w, flag);
   writeBulkText(w, 'passwords');
   writeTexts(
     w,
@@ -181,17 +182,15 @@ function runDryRun(c: CommandContext): void {
   const principal = c.server.access.principal(textOf(args, 2));
   if (principal === undefined) return c.replyErrorBytes(`ERR User '${quoted(args, 2)}' not found`);
   const tried = argumentsFrom(args, 3);
-  const command = COMMANDS[findCommandIndex(tried)]?.resolve(tried);
+  const command = commandIn(tried);
   if (command === undefined) return c.replyErrorBytes(`ERR Command '${quoted(args, 3)}' not found`);
   if (!command.fitsArity(tried.count)) return c.replyError(wrongArityText(command.name));
   const verdict = command.check(principal.permissions, tried);
   if (verdict === Verdict.allowed) return c.replyOk();
   if (verdict === Verdict.tooMuchWork) return c.replyError(ACL_TOO_MUCH_WORK);
-  const what =
-    verdict === Verdict.commandDenied
-      ? `run the '${command.name}' command`
-      : `access the '${verdict > 0 ? textOf(tried, verdict) : '*'}' ${command.reasonOf(verdict)}`;
-  replyText(c, `This user has no permissions to ${what}`);
+  if (verdict === Verdict.commandDenied) return replyText(c, commandDeniedText(principal.name, command.name));
+  const what = `'${verdict > 0 ? textOf(tried, verdict) : '*'}' ${command.reasonOf(verdict)}`;
+  replyText(c, `User ${principal.name} has no permissions to access the ${what}`);
 }
 
 function numberOr({ args }: CommandContext, otherwise: number): number {
@@ -259,10 +258,11 @@ function runLog(c: CommandContext): void {
 }
 
 function runList(c: CommandContext): void {
-  replyTexts(
-    c,
-    usersOf(c.server.access.table).map((user) => ['user', user.name, ...describeUser(user)].join(' ')),
-  );
+  const lines = usersOf(c.server.access.table).map((user) => {
+    const rules = describeUser(user).toSpliced(user.acceptsAnyPassword ? 2 : 1, 0, SANITIZES);
+    return ['user', user.name, ...rules].join(' ');
+  });
+  replyTexts(c, lines);
 }
 
 const HELP = [

@@ -244,14 +244,21 @@ function writeDocs(w: ByteWriter, version: RespVersion, commands: readonly Descr
 
 // Keys.
 
+/** The command or subcommand that the arguments name, or undefined if there is none. */
+export function commandIn(args: Arguments): Command | undefined {
+  const command = COMMANDS[findCommandIndex(args)]?.resolve(args);
+  return command !== undefined && command.subcommands.length > 0 && args.count > 1 ? undefined : command;
+}
+
 function runGetKeys(c: CommandContext, withFlags: boolean): void {
   const args = argumentsFrom(c.args, ASKED_AT);
-  const command = COMMANDS[findCommandIndex(args)]?.resolve(args);
+  const command = commandIn(args);
   if (command === undefined) return c.replyError('ERR Invalid command specified');
-  if (command.keySpecs.length === 0) return c.replyError('ERR The command has no key arguments');
+  if (command.keys.length === 0) return c.replyError('ERR The command has no key arguments');
   if (!command.fitsArity(args.count))
     return c.replyError('ERR Invalid number of arguments specified for command');
-  const found = command.keySpecs.flatMap((spec) =>
+  const specs = command.keys.every((spec) => hasItsCount(args, spec)) ? command.keys : [];
+  const found = specs.flatMap((spec) =>
     keysOf(args, spec).map((at) => ({ at, flags: command.keyFlags?.(args) ?? spec.flags })),
   );
   if (found.length === 0 && !command.flags.includes('no_mandatory_keys'))
@@ -266,16 +273,17 @@ function runGetKeys(c: CommandContext, withFlags: boolean): void {
   c.endReply(Outcome.ok);
 }
 
-/**
- * Returns the argument indexes that a key specification selects. The list is empty if the command has a `numkeys`
- * argument that doesn't match the number of keys found.
- */
+/** Returns the argument indexes that a key specification selects. */
 function keysOf(args: Arguments, spec: KeySpec): number[] {
   const found: number[] = [];
   for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
     found.push(at);
+  return found;
+}
+
+/** False if the specification has a `numkeys` argument that doesn't match the number of keys. */
+function hasItsCount(args: Arguments, spec: KeySpec): boolean {
   const { firstAt, isCounted } = spec;
-  return !isCounted || parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) === found.length
-    ? found
-    : [];
+  if (!isCounted) return true;
+  return parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) === keysOf(args, spec).length;
 }

@@ -14,9 +14,11 @@ import {
   writeMap,
   writeSimple,
 } from '../../../../protocol/index.js';
+import { commandDeniedText } from '../../../command-checks.js';
 import {
   helpSubcommand,
   type CommandContext,
+  type ConnectionLogin,
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
@@ -74,9 +76,7 @@ function runSet(c: CommandContext): void {
     if (args.end(i + 1) - args.start(i + 1) > VALUE_BYTES_MAX)
       return c.replyErrorBytes(failedText(name, 'the value is too long'));
     if (name === 'requirepass' && c.client.user?.permissions.allows(ACTIONS.changeAccess) !== true) {
-      return c.replyError(
-        `NOPERM this user has no permissions to run the '${ACTIONS.changeAccess.name}' command`,
-      );
+      return c.replyError(`NOPERM ${commandDeniedText(c.client.userName, ACTIONS.changeAccess.name)}`);
     }
     const problem = values.has(name) ? 'duplicate parameter' : problemOfName(c, name, value);
     if (problem === null) {
@@ -93,7 +93,7 @@ function runSet(c: CommandContext): void {
     if (typeof change === 'string') return c.replyErrorBytes(failedText(name, change));
     if (change !== undefined) changes.push([name, change]);
   }
-  makeChanges(changes, c.replyOnceDone());
+  makeChanges(changes, c.login, c.replyOnceDone());
 }
 
 function parameterOf(name: string): Parameter | undefined {
@@ -114,6 +114,7 @@ function problemOfName(c: CommandContext, name: string, value: string): string |
 /** Applies the changes one by one, and replies. */
 function makeChanges(
   changes: readonly (readonly [string, Change])[],
+  login: ConnectionLogin,
   reply: ReturnType<CommandContext['replyOnceDone']>,
 ): void {
   const [first, ...others] = changes;
@@ -126,7 +127,7 @@ function makeChanges(
   }
   const [name, change] = first;
   change((problem, reason) => {
-    if (problem === '') return makeChanges(others, reply);
+    if (problem === '') return makeChanges(others, login, reply);
     reply((w) => {
       const isUnknown = reason === 'OUTCOME_UNKNOWN';
       writeError(
@@ -135,7 +136,7 @@ function makeChanges(
       );
       return Outcome.error;
     });
-  });
+  }, login);
 }
 
 function failedText(name: string, problem: string): string {

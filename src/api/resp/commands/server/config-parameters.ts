@@ -8,10 +8,11 @@
  * All other parameters are immutable, and accept only their current value.
  */
 import { DEFAULT_USER } from '../../../../access/index.js';
+import { IDEMPOTENCE_DEFAULT } from '../../../../base/index.js';
 import { readKeyspaceEvents } from '../../../../settings/index.js';
-import type { CommandContext, CommandServer } from '../../command-context.js';
+import type { CommandContext, CommandServer, ConnectionLogin } from '../../command-context.js';
 import type { ConfigRow, OperationDone } from '../../node-operations.js';
-import { listenerOf } from './info-command.js';
+import { listenerOf, PERCENTILES } from './info-command.js';
 
 const INT32_MAX = 2 ** 31 - 1;
 const SLOW_LOG_ENTRIES_MAX = 100_000;
@@ -44,7 +45,7 @@ export const POLICIES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Applies a change. `done` may be called before this returns. */
-export type Change = (done: OperationDone) => void;
+export type Change = (done: OperationDone, login: ConnectionLogin) => void;
 
 export interface Parameter {
   readonly name: string;
@@ -109,9 +110,7 @@ const MAX_MEMORY_POLICY: Parameter = {
   read: null,
   prepare: ({ node }, text) => {
     const policy = POLICIES.get(text.toLowerCase());
-    if (policy === undefined) {
-      return `argument(s) must be one of the following: ${[...POLICIES.keys()].join(', ')}`;
-    }
+    if (policy === undefined) return notOneOfText(POLICIES.keys());
     return (done) => node.changeClusterSetting('eviction.policy', policy, done);
   },
 };
@@ -121,7 +120,7 @@ const NOTIFY_KEYSPACE_EVENTS: Parameter = {
   read: null,
   prepare: ({ node }, text) => {
     if (readKeyspaceEvents(text) === null) {
-      return "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
+      return "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.";
     }
     return (done) => node.changeClusterSetting('notify.keyspaceEvents', text, done);
   },
@@ -131,13 +130,11 @@ const NOTIFY_KEYSPACE_EVENTS: Parameter = {
 const REQUIREPASS: Parameter = {
   name: 'requirepass',
   read: () => '',
-  prepare: ({ node, access }, text) => {
+  prepare: ({ access }, text) => {
     const digest = access.passwords.sha256(Uint8Array.from(text, (character) => character.charCodeAt(0)));
     const rules = text === '' ? ['nopass'] : ['resetpass', `#${digest}`];
-    return (done) =>
-      node.changeUsers({ action: 'setUser', name: DEFAULT_USER, rules }, (error) =>
-        done(error?.message ?? '', error?.code),
-      );
+    return (done, login) =>
+      login.setUser(DEFAULT_USER, rules, (error) => done(error?.message ?? '', error?.code));
   },
 };
 
@@ -149,33 +146,56 @@ const WITHOUT_EFFECT = `
   lazyfree-lazy-expire=no lazyfree-lazy-server-del=no lazyfree-lazy-user-del=no lazyfree-lazy-user-flush=no
   lfu-decay-time=1 lfu-log-factor=10 list-compress-depth=0 list-max-listpack-size=-2 list-max-ziplist-size=-2
   lua-time-limit=5000 maxmemory-eviction-tenacity=10 maxmemory-samples=5 rdbcompression=yes
-  sanitize-dump-payload=no set-max-intset-entries=512 set-max-listpack-entries=128 set-max-listpack-value=64
+  set-max-intset-entries=512 set-max-listpack-entries=128 set-max-listpack-value=64
   stop-writes-on-bgsave-error=yes stream-node-max-bytes=4096 stream-node-max-entries=100 tcp-keepalive=300
   zset-max-listpack-entries=128 zset-max-listpack-value=64 zset-max-ziplist-entries=128
   zset-max-ziplist-value=64
-  auto-aof-rewrite-percentage=100 loglevel=notice repl-backlog-size=1048576
+  active-defrag-cycle-max=25 active-defrag-cycle-min=1 active-defrag-ignore-bytes=104857600
+  active-defrag-max-scan-fields=1000 active-defrag-threshold-lower=10 active-defrag-threshold-upper=100
+  aof-rewrite-incremental-fsync=yes aof-use-rdb-preamble=yes auto-aof-rewrite-min-size=67108864
+  auto-aof-rewrite-percentage=100 jemalloc-bg-thread=yes max-new-connections-per-cycle=10
+  max-new-tls-connections-per-cycle=1 no-appendfsync-on-rewrite=no rdb-save-incremental-fsync=yes
+  repl-backlog-size=1048576 repl-backlog-ttl=3600 repl-diskless-sync=yes repl-diskless-sync-delay=5 repl-timeout=60
+  replica-lazy-flush=no
 `
   .trim()
   .split(/\s+/);
 
-/** `problemOf` returns why a value is invalid, or ''. */
+/** `problemOf` returns why a value is invalid, or ''. By default, a value must be of the same kind as the default. */
 function withoutEffect(
   entry: string,
   problemOf?: (text: string, server: CommandServer) => string,
 ): Parameter {
-  const [name = '', value = ''] = entry.split('=');
+  const [name, value] = rowOf(entry);
+  problemOf ??= value === 'yes' || value === 'no' ? problemOfSwitch : problemOfNumber;
   // An old name shares its value with the new one.
   const key = name.replace('ziplist', 'listpack').replace('lua-time-limit', 'busy-reply-threshold');
   return {
     name,
     read: ({ settings }) => settings.withoutEffect.get(key) ?? value,
     prepare: (server, text) =>
-      problemOf?.(text, server) ||
+      problemOf(text, server) ||
       ((done) => {
         server.settings.withoutEffect.set(key, text);
         done('');
       }),
   };
+}
+
+function problemOfSwitch(text: string): string {
+  return /^(yes|no)$/i.test(text) ? '' : "argument must be 'yes' or 'no'";
+}
+
+function problemOfNumber(text: string): string {
+  return /^-?\d+$/.test(text) || parseSize(text) !== null ? '' : NOT_AN_INTEGER;
+}
+
+function oneOf(...words: string[]): (text: string) => string {
+  return (text) => (words.includes(text.toLowerCase()) ? '' : notOneOfText(words));
+}
+
+function notOneOfText(words: Iterable<string>): string {
+  return `argument(s) must be one of the following: ${[...words].join(', ')}`;
 }
 
 /** A node with a disk already saves every write, which satisfies any schedule. */
@@ -206,6 +226,16 @@ export const HIDDEN_ROWS: readonly ConfigRow[] = [
   ['rdb-key-save-delay', '0'],
 ];
 
+/** The parameters whose values are true of every node. */
+const CONSTANT_ROWS = `
+  acl-pubsub-default=resetchannels aclfile= daemonize=no enable-debug-command=no enable-module-command=no
+  enable-protected-configs=no io-threads=1 locale-collate= logfile= masterauth= masteruser= pidfile=
+  replica-read-only=yes replicaof= slave-read-only=yes slaveof= supervised=no syslog-enabled=no unixsocket=
+`
+  .trim()
+  .split(/\s+/)
+  .map(rowOf);
+
 /** The rows of CONFIG GET that `PARAMETERS` can't read. They are immutable, unless `PARAMETERS` has their name. */
 export function fixedRows(c: CommandContext): readonly ConfigRow[] {
   const { host, port } = listenerOf(c);
@@ -215,14 +245,10 @@ export function fixedRows(c: CommandContext): readonly ConfigRow[] {
     ['port', port],
     ['cluster-enabled', c.routing.mode === 'moved' ? 'yes' : 'no'],
     ['cluster-require-full-coverage', 'no'],
-    ['acl-pubsub-default', 'resetchannels'],
-    ['aclfile', ''],
-    ['daemonize', 'no'],
-    ['enable-debug-command', 'no'],
-    ['enable-module-command', 'no'],
-    ['io-threads', '1'],
-    ['replicaof', ''],
-    ['slaveof', ''],
+    ['latency-tracking-info-percentiles', PERCENTILES.join(' ')],
+    ['stream-idmp-duration', String(IDEMPOTENCE_DEFAULT)],
+    ['stream-idmp-maxsize', String(IDEMPOTENCE_DEFAULT)],
+    ...CONSTANT_ROWS,
     ...HIDDEN_ROWS,
   ];
 }
@@ -278,8 +304,15 @@ export const PARAMETERS: readonly Parameter[] = [
   SAVE,
   MAX_MEMORY_CLIENTS,
   QUERY_BUFFER_LIMIT,
+  withoutEffect('loglevel=notice', oneOf('debug', 'verbose', 'notice', 'warning', 'nothing')),
+  withoutEffect('sanitize-dump-payload=no', oneOf('no', 'yes', 'clients')),
   ...WITHOUT_EFFECT.map((entry) => withoutEffect(entry)),
 ];
+
+function rowOf(entry: string): ConfigRow {
+  const [name = '', value = ''] = entry.split('=');
+  return [name, value];
+}
 
 function parseSize(text: string): number | null {
   const found = /^(\d{1,15})([a-z]*)$/.exec(text.toLowerCase());

@@ -5,7 +5,7 @@
 import type { ByteWriter } from '../../../../base/index.js';
 import { Outcome, textOf, writeVerbatim } from '../../../../protocol/index.js';
 import { REDIS_VERSION } from '../../../../kv/index.js';
-import type { CommandContext, NodeCommand } from '../../command-context.js';
+import type { CommandContext, CommandServer, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';
 import { clientTypeOf } from '../client-list.js';
@@ -22,7 +22,7 @@ const SECONDS_A_DAY = 86_400;
 const LRU_CLOCK_SECONDS = 2 ** 24;
 const KIB = 1024;
 const SIZE_UNITS = ['K', 'M', 'G', 'T'];
-const PERCENTILES = [50, 99, 99.9];
+export const PERCENTILES = [50, 99, 99.9];
 /** Redis' run IDs and replication IDs have 40 hexadecimal digits. */
 const ID_DIGITS = 40;
 const NO_ID = '0'.repeat(ID_DIGITS);
@@ -51,9 +51,11 @@ const INFO_SECTIONS: readonly InfoSectionSpec[] = [
   { name: 'Clients', isShownByDefault: true, rows: clientRows },
   { name: 'Memory', isShownByDefault: true, rows: memoryRows },
   { name: 'Persistence', isShownByDefault: true, rows: persistenceRows },
+  { name: 'Threads', isShownByDefault: true, rows: threadRows },
   { name: 'Stats', isShownByDefault: true, rows: statsRows },
   { name: 'Replication', isShownByDefault: true, rows: replicationRows },
   { name: 'CPU', isShownByDefault: true, rows: cpuRows },
+  { name: 'Hotkeys', isShownByDefault: true, rows: () => [] },
   { name: 'Modules', isShownByDefault: true, rows: () => [] },
   { name: 'Commandstats', isShownByDefault: false, rows: commandRows },
   { name: 'Errorstats', isShownByDefault: true, rows: errorRows },
@@ -136,13 +138,17 @@ function clientRows({ c }: InfoSource): readonly InfoRow[] {
   ];
 }
 
+export function clientBytesOf(server: CommandServer): number {
+  let bytes = 0;
+  for (const { inputBytes, unsentBytes } of server.clients()) bytes += inputBytes + unsentBytes;
+  return bytes;
+}
+
 function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
   const { processStats: figures, memory } = facts;
   const { tableBytes, tableBytesMax, dataBytes } = memory;
   const scripts = c.server.scripts.figures;
   const fragmentation = figures.residentBytes / Math.max(1, figures.allocatedBytes);
-  let clientBytes = 0;
-  for (const { inputBytes, unsentBytes } of c.server.clients()) clientBytes += inputBytes + unsentBytes;
   return [
     ['used_memory', tableBytes],
     ['used_memory_human', describeBytes(tableBytes)],
@@ -150,6 +156,7 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['used_memory_rss_human', describeBytes(figures.residentBytes)],
     ['used_memory_peak', tableBytesMax],
     ['used_memory_peak_human', describeBytes(tableBytesMax)],
+    ['used_memory_peak_time', Math.floor(memory.peakAtMs / 1000)],
     ['used_memory_peak_perc', percent(tableBytes, tableBytesMax)],
     ['used_memory_overhead', tableBytes - dataBytes],
     ['used_memory_startup', 0],
@@ -158,6 +165,7 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['allocator_allocated', figures.allocatedBytes],
     ['allocator_active', figures.allocatedBytes],
     ['allocator_resident', figures.residentBytes],
+    ['allocator_muzzy', 0],
     ['total_system_memory', figures.machineMemoryBytes],
     ['total_system_memory_human', describeBytes(figures.machineMemoryBytes)],
     // Only a running script has a Lua heap.
@@ -184,9 +192,9 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['mem_fragmentation_bytes', figures.residentBytes - figures.allocatedBytes],
     ['mem_not_counted_for_evict', 0],
     ['mem_replication_backlog', 0],
-    ...zeros('mem_total_replication_buffers', 'mem_cluster_links'),
+    ...zeros('mem_total_replication_buffers', 'mem_replica_full_sync_buffer', 'mem_cluster_links'),
     ['mem_clients_slaves', 0],
-    ['mem_clients_normal', clientBytes],
+    ['mem_clients_normal', clientBytesOf(c.server)],
     ['mem_aof_buffer', 0],
     ['mem_allocator', 'v8'],
     ['active_defrag_running', 0],
@@ -227,6 +235,11 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
   ];
 }
 
+/** All clients share one thread. */
+function threadRows({ c, totals: { reads, writes } }: InfoSource): readonly InfoRow[] {
+  return [['io_thread_0', `clients=${c.server.clientCount},reads=${reads},writes=${writes}`]];
+}
+
 function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
   const { rates, errors } = c.server.statistics;
   const { subscriptions } = c.server.messages;
@@ -249,11 +262,14 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
     ['sync_partial_ok', 0],
     ['sync_partial_err', 0],
     ['expired_keys', totals.expiredKeys],
+    // A command only hides an expired key, so all of them are removed in the background.
+    ['expired_keys_active', totals.expiredKeys],
     ['evicted_keys', totals.evictedKeys],
     ['expired_stale_perc', '0.00'],
     ...zeros('expired_time_cap_reached_count', 'expire_cycle_cpu_milliseconds'),
     ...zeros('total_eviction_exceeded_time', 'current_eviction_exceeded_time'),
     ['evicted_clients', totals.evictedClients],
+    ['evicted_scripts', totals.evictedScripts],
     ['keyspace_hits', totals.hits],
     ['keyspace_misses', totals.misses],
     ['pubsub_channels', countOf(subscriptions.names('channel'))],
@@ -278,7 +294,10 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
     ['total_reads_processed', totals.reads],
     ['total_writes_processed', totals.writes],
     ...zeros('io_threaded_reads_processed', 'io_threaded_writes_processed'),
+    ...zeros('io_threaded_total_prefetch_batches', 'io_threaded_total_prefetch_entries'),
     ...zeros('dump_payload_sanitizations', 'reply_buffer_shrinks', 'reply_buffer_expands'),
+    // An oversized command gets an error instead.
+    ['client_query_buffer_limit_disconnections', 0],
     ['client_output_buffer_limit_disconnections', totals.slowClients],
     ['acl_access_denied_auth', totals.deniedLogins],
     ['acl_access_denied_cmd', totals.deniedCommands],

@@ -6,7 +6,6 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
-import type { NodeFacts } from '../../node-operations.js';
 import {
   Outcome,
   writeBulkText,
@@ -15,7 +14,7 @@ import {
   writeMap,
   writeVerbatim,
 } from '../../../../protocol/index.js';
-import { describeBytes } from './info-command.js';
+import { clientBytesOf, describeBytes } from './info-command.js';
 
 /** MEMORY DOCTOR warns if this node's data uses more than this fraction of `maxmemory`. */
 const NEARLY_FULL = 0.9;
@@ -26,7 +25,8 @@ interface Row {
   readonly isWhole: boolean;
 }
 
-function rowsOf({ memory, processStats: figures, databases }: NodeFacts): Row[] {
+function rowsOf({ server }: CommandContext): Row[] {
+  const { memory, processStats: figures, databases } = server.node.facts();
   const { tableBytes, tableBytesMax, dataBytes } = memory;
   const keys = databases.reduce((sum, database) => sum + database.keys, 0);
   const whole = (name: string, value: number): Row => ({ name, value, isWhole: true });
@@ -36,10 +36,12 @@ function rowsOf({ memory, processStats: figures, databases }: NodeFacts): Row[] 
     whole('total.allocated', tableBytes),
     whole('startup.allocated', 0),
     whole('replication.backlog', 0),
+    whole('replica.fullsync.buffer', 0),
     whole('clients.slaves', 0),
-    whole('clients.normal', 0),
+    whole('clients.normal', clientBytesOf(server)),
     whole('cluster.links', 0),
     whole('aof.buffer', 0),
+    whole('lua.caches', server.scripts.figures.bytes),
     whole('overhead.total', tableBytes - dataBytes),
     whole('keys.count', keys),
     whole('keys.bytes-per-key', keys === 0 ? 0 : Math.floor(tableBytes / keys)),
@@ -49,13 +51,14 @@ function rowsOf({ memory, processStats: figures, databases }: NodeFacts): Row[] 
     whole('allocator.allocated', figures.allocatedBytes),
     whole('allocator.active', figures.allocatedBytes),
     whole('allocator.resident', figures.residentBytes),
+    whole('allocator.muzzy', 0),
     fractional('fragmentation', figures.residentBytes / Math.max(1, figures.allocatedBytes)),
     whole('fragmentation.bytes', figures.residentBytes - figures.allocatedBytes),
   ];
 }
 
 function runStats(c: CommandContext): void {
-  const rows = rowsOf(c.server.node.facts());
+  const rows = rowsOf(c);
   const { version } = c.client;
   const w = c.beginReply();
   writeMap(w, version, rows.length);

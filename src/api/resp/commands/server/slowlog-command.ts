@@ -4,7 +4,6 @@ import {
   isWord,
   Outcome,
   parseInteger,
-  textOf,
   writeArray,
   writeBulkBytes,
   writeBulkText,
@@ -14,6 +13,7 @@ import {
 import type { SlowCommandInfo } from '../../../../ports/index.js';
 import {
   helpSubcommand,
+  replyTooManyArguments,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
@@ -29,11 +29,7 @@ type Entry = Omit<SlowCommand, 'protocol' | 'user'>;
 function runGet(c: CommandContext): void {
   const { args } = c;
   const isClusterWide = args.count === 4 && isWord(args, 3, 'cluster');
-  if (args.count > 3 && !isClusterWide) {
-    const asked = textOf(args, 1);
-    const text = `ERR unknown subcommand or wrong number of arguments for '${asked}'. Try SLOWLOG HELP.`;
-    return c.replyErrorBytes(text);
-  }
+  if (args.count > 3 && !isClusterWide) return replyTooManyArguments(c);
   const count = args.count < 3 ? COUNT_DEFAULT : parseInteger(args.bytes, args.start(2), args.end(2));
   if (!(count >= -1)) return c.replyError('ERR count should be greater than or equal to -1');
   const limit = count === -1 ? Infinity : count;

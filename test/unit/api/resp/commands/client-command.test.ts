@@ -23,13 +23,21 @@ describe('CLIENT LIST and INFO', () => {
       .split('\n');
     expect(lines).toEqual([
       'id=1 addr=127.0.0.1:50000 laddr=127.0.0.1:6379 fd=-1 name=me age=3 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 ' +
-        'multi=-1 qbuf=26 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=26 events=r ' +
-        'cmd=client|list user=default redir=-1 resp=2 lib-name= lib-ver=',
+        'multi=-1 watch=0 qbuf=26 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=26 events=r ' +
+        'cmd=client|list user=default redir=-1 resp=2 lib-name= lib-ver= io-thread=0 tot-net-in=45 tot-net-out=5 tot-cmds=1',
       'id=2 addr=127.0.0.1:50001 laddr=127.0.0.1:6379 fd=-1 name= age=3 idle=3 flags=N db=0 sub=0 psub=0 ssub=0 ' +
-        'multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r ' +
-        'cmd=NULL user=default redir=-1 resp=2 lib-name= lib-ver=',
+        'multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r ' +
+        'cmd=NULL user=default redir=-1 resp=2 lib-name= lib-ver= io-thread=0 tot-net-in=0 tot-net-out=0 tot-cmds=0',
     ]);
     expect(bulkText(harness.ask(client, 'CLIENT INFO\r\n'))).toMatch(/^id=1 .* cmd=client\|info .*\n$/);
+  });
+
+  it("show another client's last subcommand and its watched keys", () => {
+    const { harness, clients, client } = connected(2);
+    harness.ask(clients[1] as FakeStream, 'WATCH a b\r\nCONFIG GET hz\r\n');
+    expect(harness.ask(client, 'CLIENT LIST ID 2 0\r\n')).toMatch(
+      / watch=2 .* cmd=config\|get .* tot-cmds=2\n/,
+    );
   });
 
   it('show the library that the client reported', () => {
@@ -37,9 +45,9 @@ describe('CLIENT LIST and INFO', () => {
     expect(harness.ask(client, 'CLIENT SETINFO LIB-NAME ioredis\r\nCLIENT SETINFO lib-ver 5.1\r\n')).toBe(
       '+OK\r\n+OK\r\n',
     );
-    expect(harness.ask(client, 'CLIENT INFO\r\n')).toContain(' resp=2 lib-name=ioredis lib-ver=5.1\n');
+    expect(harness.ask(client, 'CLIENT INFO\r\n')).toContain(' resp=2 lib-name=ioredis lib-ver=5.1 ');
     expect(harness.ask(client, 'CLIENT SETINFO LIB-NAME "a b"\r\nCLIENT SETINFO x y\r\n')).toBe(
-      "-ERR lib-name cannot contain spaces, newlines or special characters.\r\n-ERR Unrecognized option 'x'\r\n",
+      "-ERR LIB-NAME cannot contain spaces, newlines or special characters.\r\n-ERR Unrecognized option 'x'\r\n",
     );
   });
 

@@ -203,6 +203,7 @@ it('a node with too many scripts evicts the least recently used one', () => {
     ask('SCRIPT', 'EXISTS', byDigest);
   }
   expect(ask('SCRIPT', 'EXISTS', byDigest, byText, unused)).toBe('*3\r\n:1\r\n:1\r\n:0\r\n');
+  expect(ask('INFO', 'stats')).toContain('evicted_scripts:3\r\n');
 });
 
 describe('in a transaction', () => {

@@ -23,9 +23,11 @@ describe('INFO', () => {
       'Clients',
       'Memory',
       'Persistence',
+      'Threads',
       'Stats',
       'Replication',
       'CPU',
+      'Hotkeys',
       'Modules',
     ];
     const rest = ['Errorstats', 'Cluster', 'Keyspace', 'Raft'];
@@ -47,6 +49,7 @@ describe('INFO', () => {
       watching_clients: '1',
       total_watched_keys: '2',
       total_reads_processed: '3',
+      io_thread_0: 'clients=3,reads=3,writes=2',
       multiplexing_api: 'libuv',
       used_memory_lua: '0',
       expired_stale_perc: '0.00',
@@ -83,6 +86,7 @@ describe('INFO', () => {
     expect(rowsOf(harness, 'memory')).toMatchObject({
       used_memory: '3000000',
       used_memory_human: '2.86M',
+      used_memory_peak_time: '1699998000',
       used_memory_peak_perc: '75.00%',
       used_memory_dataset_perc: '50.00%',
       maxmemory_human: '0B',

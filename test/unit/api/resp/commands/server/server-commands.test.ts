@@ -66,10 +66,17 @@ describe('CONFIG SET', () => {
     ['maxmemory 10 maxmemory 20', "failed 'maxmemory' - duplicate parameter"],
     [
       'notify-keyspace-events foo',
-      "failed 'notify-keyspace-events' - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+      "failed 'notify-keyspace-events' - Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.",
     ],
     ['timeout x', "failed 'timeout' - argument couldn't be parsed into an integer"],
     ['timeout -1', "failed 'timeout' - argument must be between 0 and 2147483647 inclusive"],
+    ['hz x', "failed 'hz' - argument couldn't be parsed into an integer"],
+    ['activedefrag 1', "failed 'activedefrag' - argument must be 'yes' or 'no'"],
+    [
+      'sanitize-dump-payload x',
+      "failed 'sanitize-dump-payload' - argument(s) must be one of the following: no, yes, clients",
+    ],
+    ['replica-read-only no', "failed 'replica-read-only' - can't set immutable config"],
     ['daemonize yes', "failed 'daemonize' - can't set immutable config"],
     ['save 60', "failed 'save' - Invalid save parameters"],
     [
