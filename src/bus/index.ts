@@ -9,5 +9,5 @@ export {
 } from './cluster-bus.js';
 export { createBus } from './create-bus.js';
 export type { KeyChanges, KeyChangeListener } from './key-changes.js';
-export type { WriteFields } from './requests.js';
+export { LINKED_REPLY_MS_MAX, type WriteFields } from './requests.js';
 export type { ShardMessages } from './shard-messages.js';

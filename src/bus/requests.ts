@@ -11,6 +11,11 @@ import { ByteReader, ByteWriter, EMPTY_BYTES, type NodeId } from '../base/index.
 import type { CancelTimer, Timers } from '../ports/index.js';
 
 export const REPLY_TOPIC = 11;
+/**
+ * A timeout that outlasts the detection of a dead link. A node that is still silent and linked after it is running, so
+ * its share of the answer is unknown rather than empty.
+ */
+export const LINKED_REPLY_MS_MAX = 6_000;
 /** A write buffer that has grown beyond this size isn't reused. */
 const BUFFER_BYTES_KEPT_MAX = 1024 * 1024;
 

@@ -13,7 +13,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { BusTopic, type MessageBus } from '../../bus/index.js';
+import { BusTopic, LINKED_REPLY_MS_MAX, type MessageBus } from '../../bus/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { ClientConnection } from './client-state.js';
 import { describeClient, matcherOf, type ClientFilter } from './commands/client-list.js';
@@ -34,7 +34,6 @@ export const ClientsAction = {
 /** If nodes return different statuses, the highest number wins. */
 export const ClientsStatus = { ok: 0, pending: 1, overloaded: 2, tooLarge: 3 } as const;
 
-const REPLY_MS_MAX = 2_000;
 /** The memory limit for the lines that all unfinished CLIENT LIST commands have collected. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 /** The cost of testing one filter on a connection, in units of work (pubsub/sliced-work.ts). */
@@ -107,10 +106,13 @@ export class ClusterClients {
     const all: Collected = { pieces: new Map(), status: ClientsStatus.ok, count: 0, bytes: 0 };
     const askOthers = (next: () => void): void =>
       bus.request(others, BusTopic.clientsRequest, (w) => writeRequest(w, request), {
-        timeoutMs: REPLY_MS_MAX,
+        timeoutMs: LINKED_REPLY_MS_MAX,
         onReply: (r, from) => this.add(all, from, r.u8(), r.u32(), r.bytes(r.remaining)),
         done: (silent) => {
-          for (const node of silent) this.add(all, node, ClientsStatus.pending);
+          // A list leaves out the nodes that are down, whenever their links broke.
+          for (const node of silent)
+            if (request.action !== ClientsAction.list || bus.isUp(node))
+              this.add(all, node, ClientsStatus.pending);
           next();
         },
       });

@@ -64,8 +64,9 @@ function errorOf(action: number, status: number): string {
     return "OUTCOMEUNKNOWN a node did not confirm the command, so it may not have affected that node's clients";
   if (status === ClientsStatus.tooLarge)
     return `ERR the client list is larger than ${LISTING_BYTES_MAX} bytes; filter it with TYPE or ID`;
-  // A node that doesn't respond is omitted, like a node that is down.
-  return status === ClientsStatus.overloaded ? 'TRYAGAIN too many CLIENT LIST commands are in progress' : '';
+  return status === ClientsStatus.overloaded
+    ? 'TRYAGAIN too many CLIENT LIST commands are in progress'
+    : "TRYAGAIN a node didn't list its clients in time";
 }
 
 // CLIENT KILL disconnects clients by address, or by filters that must all match.

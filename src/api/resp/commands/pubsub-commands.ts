@@ -9,6 +9,7 @@ import {
   patternAt,
   putArray,
   putBytes,
+  putErrorText,
   putInt,
   quoted,
   writeArray,
@@ -35,6 +36,8 @@ import {
 const CHANNEL_TOO_LONG = `ERR channel is longer than ${MAPPED_NAME_BYTES_MAX} bytes`;
 const LISTING_TOO_LARGE = `ERR the list of matching names is larger than ${LISTING_BYTES_MAX} bytes`;
 const OVERLOADED = 'TRYAGAIN too much Pub/Sub work is queued on this node';
+const UNANSWERED = "TRYAGAIN a node with subscribers didn't answer in time";
+const LISTING_ERRORS = { tooLarge: LISTING_TOO_LARGE, overloaded: OVERLOADED, unanswered: UNANSWERED };
 
 /** Returns the arguments starting at `first`, with one character per byte. */
 function namesOf(args: Arguments, first: number): string[] {
@@ -195,7 +198,7 @@ function replyWithListing(
   c.server.messages.listNames(c.routing.scope, kind, glob, (listing) =>
     reply((w) => {
       if (typeof listing === 'string') {
-        writeError(w, listing === 'tooLarge' ? LISTING_TOO_LARGE : OVERLOADED);
+        writeError(w, LISTING_ERRORS[listing]);
         return Outcome.error;
       }
       write(w, listing);
@@ -211,6 +214,10 @@ function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
   c.replyLater((respond) =>
     server.messages.countSubscribers(c.routing.scope, kind, names, (counts) => {
       const w = new ByteWriter(256);
+      if (counts === null) {
+        putErrorText(w, UNANSWERED);
+        return respond(w.view());
+      }
       putArray(w, names.length * 2);
       for (const name of names) {
         putBytes(w, bytesOfName(name));

@@ -22,7 +22,7 @@ import {
   type NodeId,
 } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import { BusTopic, Interest, type Interests, type MessageBus, type WriteFields } from '../../../bus/index.js';
+import { BusTopic, Interest, LINKED_REPLY_MS_MAX, type Interests, type MessageBus, type WriteFields } from '../../../bus/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../client-state.js';
 import type { Scope } from '../listener-routing.js';
@@ -44,8 +44,8 @@ const REPLY_MS_MAX = 2_000;
 const FACTS_MS_MAX = 500;
 /** For each kind, a node adds this much about the names that it wasn't asked for. */
 const OTHER_FACTS_BYTES = 2048;
-/** The size limit of one node's list of subscriptions. */
-const REPLY_BYTES_MAX = 4 * 1024 * 1024;
+/** The size limit of one node's list of subscriptions. A longer reply has been cut short. */
+const REPLY_BYTES_MAX = LISTING_BYTES_MAX;
 /** The fixed cost of listing one name, in units of work (sliced-work.ts). */
 const NAME_UNITS = 128;
 /** The bytes that each name adds to a listing's size, on top of its own length. */
@@ -63,7 +63,7 @@ const IDLE_SWEEPS = 20;
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
 
 /** The names that were found, or why the listing failed. */
-export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded';
+export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded' | 'unanswered';
 
 type Reply = (write: WriteFields) => void;
 
@@ -171,12 +171,12 @@ export class ClusterMessages {
     this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) + bytes);
   }
 
-  /** Counts the subscribers of these names, and passes the counts to `done`. */
+  /** Counts the subscribers of these names. `done` gets null if a reachable node didn't answer. */
   countSubscribers(
     scope: Scope,
     kind: SubscriptionKind,
     names: readonly string[],
-    done: (counts: ReadonlyMap<string, number>) => void,
+    done: (counts: ReadonlyMap<string, number> | null) => void,
   ): void {
     const counts = new Map<string, number>();
     for (const name of names) counts.set(name, this.subscriptions.subscriberCount(kind, name));
@@ -186,7 +186,7 @@ export class ClusterMessages {
         counts.set(name, (counts.get(name) ?? 0) + r.u32());
       }
     };
-    this.query(scope, kind, counts.keys(), take, () => done(counts));
+    this.query(scope, kind, counts.keys(), take, (isComplete) => done(isComplete ? counts : null));
   }
 
   /**
@@ -227,7 +227,9 @@ export class ClusterMessages {
   listNames(scope: Scope, kind: SubscriptionKind, glob: Glob | null, done: (listing: Listing) => void): void {
     const replies: Uint8Array[] = [];
     const take = (r: ByteReader): void => void replies.push(r.bytes(r.remaining));
-    this.query(scope, kind, null, take, () => {
+    this.query(scope, kind, null, take, (isComplete) => {
+      if (!isComplete) return done('unanswered');
+      if (replies.some(({ length }) => length > REPLY_BYTES_MAX)) return done('tooLarge');
       if (this.listings.isFull) return done('overloaded');
       const bytes = replies.reduce((sum, { length }) => sum + length, 0);
       this.listings.add(this.collect(this.allNames(kind, replies), glob, done), bytes);
@@ -263,17 +265,20 @@ export class ClusterMessages {
     kind: SubscriptionKind,
     names: Iterable<string> | null,
     onReply: (r: ByteReader) => void,
-    done: () => void,
+    done: (isComplete: boolean) => void,
   ): void {
     const nodes = this.interests.nodesWanting(Interest.messages);
-    if (scope === 'node' || nodes.length === 0) return done();
+    if (scope === 'node' || nodes.length === 0) return done(true);
     const write = (w: ByteWriter): void => {
       w.u8(KINDS.indexOf(kind));
       w.u8(names === null ? 0 : 1);
       for (const name of names ?? []) putName(w, name);
     };
-    const options = { timeoutMs: REPLY_MS_MAX, endsOnLoss: true, onReply, done };
-    this.bus.request(nodes, BusTopic.subscriptionsQuery, write, options);
+    this.bus.request(nodes, BusTopic.subscriptionsQuery, write, {
+      timeoutMs: LINKED_REPLY_MS_MAX,
+      onReply,
+      done: (silent) => done(!silent.some((node) => this.bus.isUp(node))),
+    });
   }
 
   /** Removes the subscriptions of a client that has disconnected or sent RESET. */

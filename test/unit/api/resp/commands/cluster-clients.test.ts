@@ -53,17 +53,22 @@ describe('CLIENT on a forward listener', () => {
     expect(news()).toBe(':1\r\n');
   });
 
-  it('does not claim success for a node that does not answer, and lists the others', () => {
+  it('does not claim success for a node that does not answer, and omits it from a list only if it is down', () => {
     const { w, clients } = connected();
     const askUnheard = (command: string): string => {
       const news = newsOf(clients[0]);
       w.node(1).send(clients[0], `${command}\r\n`);
       w.buses.drop();
-      w.advance(2_000);
+      w.advance(6_000);
       return news();
     };
     expect(askUnheard('CLIENT KILL TYPE normal')).toMatch(/^-OUTCOMEUNKNOWN /);
-    expect(namesIn(askUnheard('CLIENT LIST'))).toEqual(['c1']);
+    expect(askUnheard('CLIENT LIST')).toMatch(/^-TRYAGAIN /);
+    const news = newsOf(clients[0]);
+    w.node(1).send(clients[0], 'CLIENT LIST\r\n');
+    w.buses.cut(3);
+    w.settle();
+    expect(namesIn(news())).toEqual(['c1', 'c2']);
   });
 
   it('lists very many clients over several turns', () => {

@@ -236,6 +236,25 @@ describe('in a transaction', () => {
   });
 });
 
+it.each([
+  ['NUMSUB c', '*2\r\n$1\r\nc\r\n:0\r\n'],
+  ['CHANNELS', '*0\r\n'],
+  ['NUMPAT', ':0\r\n'],
+])('PUBSUB %s leaves out a node that is down, but not one that is only silent', (query, nobody) => {
+  const w = new HarnessCluster(2);
+  w.ask(2, w.connect(2), 'SUBSCRIBE c\r\nPSUBSCRIBE p*\r\n');
+  const client = w.connect(1);
+  const news = newsOf(client);
+  w.node(1).send(client, `PUBSUB ${query}\r\n`);
+  w.buses.drop();
+  w.advance(6_000);
+  expect(news()).toMatch(/^-TRYAGAIN /);
+  w.node(1).send(client, `PUBSUB ${query}\r\n`);
+  w.buses.cut(2);
+  w.settle();
+  expect(news()).toBe(nobody);
+});
+
 it('PUBSUB on a moved listener covers one node, since cluster clients add up the answers', () => {
   const w = new HarnessCluster(2);
   w.ask(1, w.connect(1), 'SUBSCRIBE a\r\n');
