@@ -74,10 +74,6 @@ const PAGE_STEPS_MAX = 1_000_000;
 const PART_STEPS = 200_000;
 /** The cost of reading a key from an index. */
 const INDEXED_KEY_STEPS = 50;
-/** The search for a random key skips at most this many expired items. */
-const EXPIRED_PASSED_MAX = 10_000;
-/** The search for a random key takes at most this many work steps. This matters for items on disk. */
-const RANDOM_KEY_STEPS_MAX = 3_000_000;
 
 const ANY_KEY = Uint8Array.of(0x2a); // *
 const ANY_TYPE = -1;
@@ -434,29 +430,39 @@ function* runKeys(c: CommandContext): Pausable<void> {
 
 /**
  * Returns the first live key at or after a hash, wrapping around. For a random hash, a key's chance of being picked is
- * proportional to the gap between its hash and the previous key's hash. The result is nil if the shard is empty, or if
- * too many expired items come first.
+ * proportional to the gap between its hash and the previous key's hash. The result is nil only if the shard has no live
+ * key, so the search may have to pass any number of expired and orphaned ones.
  */
-function putKeyAfter(c: CommandContext, atHash: number): void {
+function* putKeyAfter(c: CommandContext, atHash: number): Pausable<void> {
   const { state, out } = c;
-  const { found, database } = state;
+  const { found, work, database } = state;
   const mark = out.length;
   c.checkWholeShard();
-  const stepsBefore = state.work.stepsLeft;
-  let passed = 0;
-  const canContinue = (): boolean =>
-    passed <= EXPIRED_PASSED_MAX && stepsBefore - state.work.stepsLeft <= RANDOM_KEY_STEPS_MAX;
+  state.earnForScans();
+  let fromHash = atHash;
+  let endHash = END_OF_HASHES;
+  let nextHash = END_OF_HASHES;
+  let partEnd = 0;
   const visit = (): boolean => {
-    if (state.isOrphaned(database, found) || !state.isLive(c.nowMs)) {
-      passed++;
-      return canContinue();
+    if (found.hash >= endHash) return false;
+    if (found.hash > fromHash && work.stepsLeft < partEnd) {
+      nextHash = found.hash;
+      return false;
     }
+    if (state.isOrphaned(database, found) || !state.isLive(c.nowMs)) return true;
     putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
     return false;
   };
-  state.scan(database, atHash, visit);
-  if (out.length === mark && canContinue()) state.scan(database, 0, () => found.hash < atHash && visit());
-  if (out.length === mark) putNil(out);
+  for (;;) {
+    partEnd = work.stepsLeft - PART_STEPS;
+    nextHash = END_OF_HASHES;
+    state.scan(database, fromHash, visit);
+    if (out.length > mark) return;
+    if (nextHash !== END_OF_HASHES) fromHash = nextHash;
+    else if (endHash === END_OF_HASHES) [fromHash, endHash] = [0, atHash];
+    else return putNil(out);
+    if (c.shouldPause()) yield;
+  }
 }
 
 /** SYNC and ASYNC mean the same: the reply comes after every shard has deleted its keys. */

@@ -164,19 +164,17 @@ describe('randomKey', () => {
     expect(new KvDriver().read(cmd.randomKey(5))).toBeNull();
   });
 
-  test('skips expired keys, asks for a later applied time as other reads do, and gives up after 10,000', () => {
-    const d = filled(10_000, 100);
+  test('skips any number of expired keys, and asks for a later applied time as other reads do', () => {
+    const d = filled(12_000, 100);
     const behind = hashOf('lives') + 1;
     d.run(cmd.set('lives', 'v'));
     expect(d.read(cmd.randomKey(behind), d.nowMs + 100)).toBe('needs_time');
     d.nowMs += 100;
     d.apply();
     expect(d.read(cmd.randomKey(behind))).toBe('$lives');
-    d.run(cmd.set('one more', 'v', { px: 1 }));
+    d.run(cmd.set('lives', 'v', { px: 1 }));
     d.nowMs += 1;
     d.apply();
     expect(d.read(cmd.randomKey(behind))).toBeNull();
-    d.reap(20_000);
-    expect(d.read(cmd.randomKey(behind))).toBe('$lives');
   });
 });
