@@ -72,12 +72,16 @@ export class ListenerRouting {
 
   /**
    * The shards that commands on the whole keyspace cover (DBSIZE, FLUSHALL, SCAN, KEYS, RANDOMKEY). Empty while the shard
-   * map is unknown, and on a `moved` listener of a node that leads no shard.
+   * map is unknown, and on a `moved` listener of a node that leads no shard. Every node covers a shard whose leader it
+   * doesn't know. Otherwise a FLUSHALL that is sent to all nodes during an election would succeed and leave keys behind.
    */
   keyspaceShards(): readonly ShardRange[] {
     const shards = this.gateway.shards();
     if (this.mode === 'forward') return shards;
-    return shards.filter(({ shard }) => this.directory.leaderOf(shard) === this.directory.nodeId);
+    return shards.filter(({ shard }) => {
+      const leader = this.directory.leaderOf(shard);
+      return leader === 0 || leader === this.directory.nodeId;
+    });
   }
 
   /**

@@ -136,6 +136,14 @@ describe('a moved listener', () => {
     expect(ask(moved, 'DBSIZE')).toBe(':0\r\n');
   });
 
+  it('also covers a shard without a leader, which no other node would', () => {
+    for (const shard of [1, 2]) ask(forward, 'SET', keyOf(shard), 'v');
+    harness.directory.leaders.delete(1);
+    expect(ask(moved, 'KEYS', '*')).toBe(`*1\r\n${bulk(keyOf(1))}`);
+    expect(ask(moved, 'FLUSHALL')).toBe('+OK\r\n');
+    expect(ask(forward, 'KEYS', '*')).toBe(`*1\r\n${bulk(keyOf(2))}`);
+  });
+
   it('reports cluster mode, unlike a forwarding listener', () => {
     expect(ask(moved, 'HELLO')).toContain('$4\r\nmode\r\n$7\r\ncluster\r\n');
     expect(ask(moved, 'INFO')).toMatch(/redis_mode:cluster\r\n[^]*# Cluster\r\ncluster_enabled:1\r\n/);
