@@ -13,7 +13,7 @@
  * - At most one round of checks or tries is in flight, and the client has no other pending request.
  * - A try that may take elements is always awaited, even past the timeout. So is a read of several ready streams,
  *   which could otherwise time out on every attempt.
- * - An outage never causes an error. The client keeps waiting, and gets nil at its timeout.
+ * - An outage never causes an error. The client keeps waiting, past its timeout if its keys haven't been seen empty.
  */
 import {
   assert,
@@ -63,8 +63,8 @@ import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
 
 /** The maximum number of keys in one blocking command. */
 export const BLOCKED_KEYS_MAX = 4096;
-/** A command gets at least this long to find out whether it has to block, however short its timeout is. */
-const FIRST_REPLY_MS = 1000;
+/** A check or try gets at least this long, however short the command's timeout is. */
+const ROUND_MS_MIN = 1000;
 /** While a waiter isn't parked, for example during an outage, the client polls with a check at this interval. */
 const POLL_MS = 250;
 /** The limit on polling by all of a node's blocked clients. The interval is stretched to stay within it. */
@@ -476,9 +476,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.wait.claimMs !== undefined;
   }
 
+  /** Programs take nil to mean that the queue is empty, so a command can't time out before it has seen that. */
   private get timeoutAtMs(): MonoMs {
-    if (this.round?.readsSeveral === true) return Infinity;
-    return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_REPLY_MS);
+    return this.hasSeenNothing && this.round?.readsSeveral !== true ? this.endMs : Infinity;
   }
 
   /** A single timer covers whichever comes first: the timeout, the next check or the waiter renewal. */
@@ -631,7 +631,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     index: number,
   ): void {
     const { dispatcher, limits } = this.deps;
-    const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + FIRST_REPLY_MS);
+    const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + ROUND_MS_MIN);
     const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
     const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);

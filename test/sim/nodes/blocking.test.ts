@@ -258,10 +258,11 @@ test('blocked clients on a paused node lose their turn to the next client', () =
   expect(world.reply(client, 1000)).toBe('[q job]');
 });
 
-test('without a quorum, clients get nil rather than an error at their timeouts, and the remaining clients are served later', () => {
+test('without a quorum, no client gets an error, and only one that has seen its key empty gets nil', () => {
   const world = new BlockingWorld(1, 6);
   const [leader, follower, third] = world.roles;
   world.call(leader, 'RPUSH busy 1');
+  world.call(leader, 'ZADD z 1 job');
   const busy = world.block(follower, 'BLPOP busy 0');
   expect(world.reply(busy)).toBe('[busy 1]');
   const before = [
@@ -274,10 +275,12 @@ test('without a quorum, clients get nil rather than an error at their timeouts, 
   busy.send('BLPOP busy 0');
   expect(world.reply(before[0], 1500)).toBe(NIL);
   expect(world.blockedAt(follower)).toBe(4);
-  expect(world.reply(during[0], 7000)).toBe(NIL);
+  const idle = world.block(follower, 'BLPOP empty 1');
   world.run(20_000);
+  expect([during[0].replies, idle.replies]).toEqual([[], []]);
   for (const machine of [leader, third]) world.cluster.start(machine);
   world.run(5000);
+  expect([during[0].replies, idle.replies]).toEqual([['[z job 1]'], [NIL]]);
   for (const key of ['m', 'q', 'busy']) world.call(leader, `RPUSH ${key} job`);
   expect([before[1], during[1], busy].map((client) => world.reply(client))).toEqual([
     'job',
