@@ -52,6 +52,7 @@ const TARGET_MOVED = 'the connection that gets its invalidations has moved';
 
 const ACK = bytesOf('*3\r\n$7\r\nSESSION\r\n$3\r\nACK\r\n');
 const RESEND_REQUEST = '>3\r\n+session\r\n+resend\r\n';
+const KILLED = '>2\r\n+session\r\n+killed\r\n';
 const BROKEN_REDIRECT = '>2\r\n$21\r\ntracking-redir-broken';
 const FLUSH_RESP3 = bytesOf('>2\r\n$10\r\ninvalidate\r\n_\r\n');
 const FLUSH_RESP2 = bytesOf('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n');
@@ -388,6 +389,8 @@ export class Upstream implements LinkListener, StateListener {
       this.sent = queue.received;
       this.window = WINDOW_MIN;
       this.deps.counters.resendRequests.inc();
+    } else if (bytes[start] === PUSH && hasText(bytes, start, KILLED)) {
+      this.abort('killed');
     } else if (this.isPush(bytes, start)) {
       const isTargetMoving =
         this.redirectTarget?.isClosed === false && hasText(bytes, start, BROKEN_REDIRECT);
@@ -710,7 +713,7 @@ export class Upstream implements LinkListener, StateListener {
   // Client IDs and client-side caching.
 
   onClientCommand(words: Words, reply: Uint8Array): void {
-    const { byClientId, ports } = this.deps;
+    const { byClientId } = this.deps;
     const subcommand = optionAt(words, 1);
     if (words[0] === 'hello') this.noteId(idInHello(reply));
     else if (subcommand === 'id') {
@@ -718,10 +721,6 @@ export class Upstream implements LinkListener, StateListener {
       this.isReferenced = true;
     } else if (subcommand === 'tracking')
       this.setRedirectTarget(byClientId.get(this.state.tracking?.redirect ?? '') ?? null);
-    else if (subcommand === 'kill' && contentOf(reply) === '1') {
-      const victim = byClientId.get(words[this.queue.firstDetails?.idAt ?? 0] ?? '')?.application;
-      ports.timers.soon(() => victim?.abort('killed'));
-    }
   }
 
   private noteId(id: string): void {

@@ -172,6 +172,8 @@ export interface ClientConnection {
   readonly hasEnded: boolean;
   /** The blocking command in progress. */
   readonly blocking: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
+  /** Closes the connection for CLIENT KILL. A resumable client is told not to resume. */
+  kill(): void;
   /** Closes the connection now. */
   destroy(): void;
 }

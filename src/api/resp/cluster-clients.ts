@@ -165,7 +165,7 @@ export class ClusterClients {
       const isMatch = !isGone && !(kills && isCaller) && matches(connection);
       if (isMatch) {
         count++;
-        if (kills) connection.destroy();
+        if (kills) connection.kill();
         else
           lines.utf8(
             `${describeClient(connection, isCaller ? 'client|list' : connection.lastCommand, nowMs)}\n`,

@@ -210,6 +210,14 @@ describe('the state that carries over', () => {
     client.untilClosed();
   });
 
+  it.each(['PING', 'BLPOP jobs 0', 'SUBSCRIBE c'])('does not undo a CLIENT KILL during %s', (command) => {
+    const { world, client } = start();
+    client.send(command);
+    world.run(100);
+    expect(Number(world.connect().ask('CLIENT KILL USER default')[0])).toBeGreaterThan(0);
+    client.untilClosed();
+  });
+
   it("includes a stream's position, and the time that a command has waited", () => {
     const { world, client } = start();
     client.ask('XADD s 1-1 f old');

@@ -12,6 +12,7 @@
  * - A closed connection holds no memory.
  */
 import {
+  encodeUtf8,
   isLarge,
   READ_GRACE_MS,
   SMALL_INPUT_BYTES,
@@ -64,6 +65,8 @@ const HELD_BYTES_MAX = 16 * 1024;
  */
 const PROBES = 5;
 export const PROBE_MS = 80;
+
+const KILLED = encodeUtf8('>2\r\n+session\r\n+killed\r\n');
 
 type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
@@ -283,6 +286,16 @@ export class Connection
     const { output } = this.runner.replies;
     this.deps.metrics.cutOff(reason);
     while (output.length > 0) if (!this.write(output.take())) return;
+    this.runner.close();
+    this.end();
+  }
+
+  kill(): void {
+    const { client, replies } = this.runner;
+    // A message can't follow half of a reply.
+    if (client.resumable === null || this.hasEnded || replies.hasLongReplies) return this.destroy();
+    while (replies.output.length > 0) if (!this.write(replies.output.take())) return;
+    if (!this.write(KILLED)) return;
     this.runner.close();
     this.end();
   }
