@@ -74,9 +74,11 @@ export class RedisOperations implements NodeOperations, NodeService {
   private tableBytesMax = 0;
   private peakAtMs: WallMs;
   private peakCheckAtMs: MonoMs = 0;
-  /** The total number of checkpoints written as of the last poll, and when that number last changed. */
+  /** The total number of checkpoints written as of the last poll. */
   private checkpointsWritten = 0;
-  private lastCheckpointAtMs: WallMs;
+  private lastSaveAtMs: WallMs;
+  private runningSaves = 0;
+  private hasSaveFailed = false;
 
   constructor(private readonly deps: RedisOperationsDeps) {
     this.survey = new DatabaseSurvey({
@@ -85,13 +87,15 @@ export class RedisOperations implements NodeOperations, NodeService {
       ledHere: () => databasesOf(this.shards().filter(isLeader), deps.clock.wallMs()),
     });
     this.startedAtMs = deps.clock.monoMs();
-    this.lastCheckpointAtMs = this.peakAtMs = deps.clock.wallMs();
+    this.lastSaveAtMs = this.peakAtMs = deps.clock.wallMs();
   }
 
   poll(nowMs: MonoMs): void {
     let written = 0;
     for (const { checkpoints } of this.deps.host.all()) written += checkpoints.written;
-    if (written !== this.checkpointsWritten) this.lastCheckpointAtMs = this.deps.clock.wallMs();
+    // Programs wait for LASTSAVE to change after BGSAVE, so one shard's checkpoint must not change it then.
+    if (written !== this.checkpointsWritten && this.runningSaves === 0 && !this.hasSaveFailed)
+      this.lastSaveAtMs = this.deps.clock.wallMs();
     this.checkpointsWritten = written;
     if (nowMs < this.peakCheckAtMs) return;
     this.peakCheckAtMs = nowMs + PEAK_CHECK_MS;
@@ -113,7 +117,8 @@ export class RedisOperations implements NodeOperations, NodeService {
         isLoading: this.deps.isLoading(),
         isWriting: replicas.some(({ checkpoints }) => checkpoints.isWriting),
         written: this.checkpointsWritten,
-        lastAtMs: this.lastCheckpointAtMs,
+        hasFailed: this.hasSaveFailed,
+        lastAtMs: this.lastSaveAtMs,
         newerEntries: replicas.reduce((sum, replica) => sum + entriesSinceCheckpoint(replica), 0),
       },
       isInMemory: this.deps.settings.storage === 'memory',
@@ -222,17 +227,18 @@ export class RedisOperations implements NodeOperations, NodeService {
   }
 
   writeCheckpoints(done: OperationDone): void {
-    const replicas = this.shards();
-    if (replicas.length === 0) return done('');
     const write = ({ group, checkpoints }: Replica, reply: OperationDone): void =>
       checkpoints.request((outcome) =>
         reply(
           outcome.kind === 'rejected' ? `shard ${group} didn't write a checkpoint: ${outcome.reason}` : '',
         ),
       );
-    gather(replicas, write, (problems) => {
+    this.runningSaves++;
+    gather(this.shards(), write, (problems) => {
+      this.runningSaves--;
       const problem = problems.findLast((text) => text !== '') ?? '';
-      if (problem === '') this.lastCheckpointAtMs = this.deps.clock.wallMs();
+      this.hasSaveFailed = problem !== '';
+      if (problem === '') this.lastSaveAtMs = this.deps.clock.wallMs();
       done(problem);
     });
   }

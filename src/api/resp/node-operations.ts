@@ -33,7 +33,9 @@ export interface CheckpointFacts {
   readonly isLoading: boolean;
   readonly isWriting: boolean;
   readonly written: number;
-  /** When the last checkpoint was written, or when the node started. */
+  /** Whether the last `writeCheckpoints` failed. */
+  readonly hasFailed: boolean;
+  /** When the last checkpoint was written, or when the node started. It stands still until `writeCheckpoints` has succeeded. */
   readonly lastAtMs: WallMs;
   /** The number of log entries after the latest checkpoints. */
   readonly newerEntries: number;

@@ -226,6 +226,7 @@ export class FakeNode implements NodeOperations {
         isLoading: false,
         isWriting: false,
         written: 2,
+        hasFailed: false,
         lastAtMs: 1_699_999_000_000,
         newerEntries: 12,
       },

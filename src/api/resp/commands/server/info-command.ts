@@ -208,7 +208,7 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
  * RDB saves.
  */
 function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
-  const { isLoading, isWriting, written, lastAtMs, newerEntries } = facts.checkpoints;
+  const { isLoading, isWriting, hasFailed, written, lastAtMs, newerEntries } = facts.checkpoints;
   return [
     ['loading', isLoading ? 1 : 0],
     ['async_loading', 0],
@@ -218,7 +218,7 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
     ['rdb_changes_since_last_save', newerEntries],
     ['rdb_bgsave_in_progress', isWriting ? 1 : 0],
     ['rdb_last_save_time', Math.floor(lastAtMs / 1000)],
-    ['rdb_last_bgsave_status', 'ok'],
+    ['rdb_last_bgsave_status', hasFailed ? 'err' : 'ok'],
     ['rdb_last_bgsave_time_sec', -1],
     ['rdb_current_bgsave_time_sec', -1],
     ['rdb_saves', written],

@@ -26,6 +26,7 @@ import { holdReplies } from '../../pubsub/hold-replies.js';
 
 const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
+const NO_DISK = 'ERR this node keeps nothing on disk (--storage memory); use quorate export';
 
 /** Replies with this node's wall clock time, as seconds and microseconds. No two calls get the same time. */
 function runTime(c: CommandContext): void {
@@ -112,12 +113,14 @@ function runBackgroundSave(c: CommandContext): void {
 }
 
 function startCheckpoints(c: CommandContext, text: string): void {
+  if (c.server.node.facts().isInMemory === true) return c.replyError(NO_DISK);
   c.server.node.writeCheckpoints(() => undefined);
   writeSimple(c.beginReply(), text);
   c.endReply(Outcome.ok);
 }
 
 function runSave(c: CommandContext): void {
+  if (c.server.node.facts().isInMemory === true) return c.replyError(NO_DISK);
   const reply = c.replyOnceDone();
   c.server.node.writeCheckpoints((problem) =>
     reply((w) => {

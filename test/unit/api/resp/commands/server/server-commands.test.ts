@@ -142,6 +142,14 @@ describe('CONFIG SET', () => {
 });
 
 describe('checkpoints', () => {
+  it.each(['SAVE', 'BGSAVE', 'BGREWRITEAOF'])('%s fails on a node without a disk', (command) => {
+    const harness = new RespHarness();
+    const facts = harness.node.facts();
+    harness.node.facts = () => ({ ...facts, isInMemory: true });
+    expect(harness.ask(harness.connect(), `${command}\r\n`)).toMatch(/^-ERR /);
+    expect(harness.node.checkpoints).toEqual([]);
+  });
+
   it('BGSAVE and BGREWRITEAOF start them, SAVE waits for them, and LASTSAVE reports the last one', () => {
     const harness = new RespHarness();
     const client = harness.connect();
