@@ -74,6 +74,15 @@ describe('logins', () => {
     expect(server.say(client, 'RESET', 'ACL WHOAMI')).toBe(`+RESET\r\n${NOAUTH}`);
   });
 
+  it('CONFIG GET shows an empty requirepass only if there is no password', () => {
+    const server = new Server();
+    expect(server.say(server.admin, 'CONFIG GET requirepass')).toBe(multibulk('requirepass', ''));
+    server.say(server.admin, 'CONFIG SET requirepass secret');
+    const client = server.connect();
+    server.say(client, 'AUTH secret');
+    expect(server.say(client, 'CONFIG GET requirepass')).toBe('*0\r\n');
+  });
+
   it('a client that does not log in can hold little memory, and not for long', () => {
     const server = new Server();
     expect(server.say(server.admin, 'CONFIG SET requirepass secret')).toBe(OK);

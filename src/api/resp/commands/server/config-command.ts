@@ -34,9 +34,10 @@ export function matchesGlob(pattern: string, text: string): boolean {
 }
 
 function allRows(c: CommandContext): readonly ConfigRow[] {
-  const own = PARAMETERS.flatMap(({ name, read }): ConfigRow[] =>
-    read === null ? [] : [[name, read(c.server)]],
-  );
+  const own = PARAMETERS.flatMap(({ name, read }): ConfigRow[] => {
+    const value = read?.(c.server) ?? null;
+    return value === null ? [] : [[name, value]];
+  });
   return [...fixedRows(c), ...own];
 }
 

@@ -49,8 +49,11 @@ export type Change = (done: OperationDone, login: ConnectionLogin) => void;
 
 export interface Parameter {
   readonly name: string;
-  /** Returns the current value. There is no such function if the value comes from `CommandServer.node` instead. */
-  readonly read: ((server: CommandServer) => string) | null;
+  /**
+   * Returns the current value, or null if it can't be shown. There is no such function if the value comes from
+   * `CommandServer.node` instead.
+   */
+  readonly read: ((server: CommandServer) => string | null) | null;
   /** Returns the change that sets this value, or a description of why the value is invalid. */
   readonly prepare: (server: CommandServer, value: string) => Change | string;
 }
@@ -126,10 +129,10 @@ const NOTIFY_KEYSPACE_EVENTS: Parameter = {
   },
 };
 
-/** The password of the `default` user. It is stored as a hash, so it can't be shown. */
+/** The password of the `default` user. It is stored as a hash, so it can't be shown. An empty value means that there is none. */
 const REQUIREPASS: Parameter = {
   name: 'requirepass',
-  read: () => '',
+  read: ({ access }) => (access.principal(DEFAULT_USER)?.user.passwordHashes.length ? null : ''),
   prepare: ({ access }, text) => {
     const digest = access.passwords.sha256(Uint8Array.from(text, (character) => character.charCodeAt(0)));
     const rules = text === '' ? ['nopass'] : ['resetpass', `#${digest}`];
