@@ -352,8 +352,12 @@ function putEncoding(c: CommandContext): void {
  * OBJECT FREQ therefore fails in a transaction or script that may write.
  */
 function putFrequency({ state, local, out }: CommandContext): void {
-  if (local?.state.countsUses !== true) putError(out, KvError.frequencyNotCounted);
-  else putInt(out, local.state.evictor?.frequencyOf(state.found.hash) ?? 0);
+  if (local?.state.countsUses !== true) return putError(out, KvError.frequencyNotCounted);
+  const frequency = local.state.evictor?.frequencyOf(state.found.hash);
+  putInt(
+    out,
+    frequency ?? reject("ERR access frequencies aren't tracked until the key's shard first evicts keys"),
+  );
 }
 
 /** Idle times differ between replicas too, so a request that may write knows only those that came with its script. */

@@ -43,7 +43,7 @@ export interface Evictor {
   takeAccessStats(countMax: number): Uint32Array;
   /** Receives access stats from the shard's leader. */
   onAccessStats(words: Uint32Array): void;
-  /** The key's recent access frequency, from 0 to 15, or null if the policy doesn't track it. */
+  /** The key's recent access frequency, from 0 to 15, or null if it isn't tracked, as before the first eviction. */
   frequencyOf(hash: number): number | null;
 }
 
@@ -173,8 +173,7 @@ class SamplingEvictor implements Evictor {
   }
 
   frequencyOf(hash: number): number | null {
-    if (this.policy !== 'lfu') return null;
-    return this.ranking === null ? 0 : this.ranking.hotness(hash);
+    return this.policy === 'lfu' ? (this.ranking?.hotness(hash) ?? null) : null;
   }
 
   private begin(): Ranking {

@@ -42,18 +42,19 @@ test('the lfu policy tracks access frequency, and querying it does not count as 
   d.kv.setEviction('lru', 1);
   expect(d.read(frequency)).toBe('-frequencyNotCounted');
   d.kv.setEviction('lfu', 1);
-  expect(d.read(frequency)).toBe(0n);
+  expect(d.read(frequency)).toMatch(/^-ERR /);
   d.kv.evictor?.choose(1, 1, []); // accesses are counted from here on
+  expect(d.read(frequency)).toBe(0n);
   for (let i = 0; i < 5; i++) d.read(cmd.get('k'));
   expect([d.read(frequency), d.read(frequency)]).toEqual([5n, 5n]);
 });
 
-test('with the policy lfu the number is 0 while the shard has no budget, and evicts nothing', () => {
+test('with the policy lfu there is no number while the shard has no budget, and evicts nothing', () => {
   const d = new KvDriver();
   d.run(cmd.set('k', 'v'));
   d.kv.setEviction('lfu', 1);
   expect(d.kv.evictor).toBeNull();
-  expect(d.read(call('object|freq', 'freq', 'k'))).toBe(0n);
+  expect(d.read(call('object|freq', 'freq', 'k'))).toMatch(/^-ERR /);
 });
 
 test('a write transaction never sees access frequencies, because they differ between replicas', () => {
