@@ -1,29 +1,38 @@
 /**
- * Counts each database's keys across the cluster, for INFO. Each node reports the shards that it leads.
- *
- * The numbers are only for people and graphs, so a node that doesn't respond promptly is left out.
+ * Counts each database's keys across the cluster, for INFO. Each node reports the shards that it has replicas of, so a
+ * node that is down or slow leaves no gap. Tools find the databases to copy or delete this way, so there is no result
+ * rather than one that lacks a shard.
  */
 import type { DatabaseFacts } from '../api/index.js';
-import type { ByteReader, ByteWriter } from '../base/index.js';
+import type { ByteReader, ByteWriter, GroupId, LogIndex } from '../base/index.js';
 import { BusTopic, type MessageBus } from '../bus/index.js';
 import type { Timers } from '../ports/index.js';
 
 const REPLY_MS_MAX = 200;
-/** Means that a shard and this node's map disagree about which keys the shard owns, because of a slot migration. */
-export const IN_FLUX = 0;
-/** The delay before a survey is repeated because it overlapped a slot migration's commit. */
+/** The delay before a survey is repeated, which helps if it overlapped a slot migration's commit. */
 const REPEAT_MS = 20;
 const REPEATS_MAX = 10;
 
-type Done = (databases: readonly DatabaseFacts[]) => void;
+/** One replica's keys. */
+export interface ShardCount {
+  readonly shard: GroupId;
+  readonly appliedIndex: LogIndex;
+  readonly databases: readonly DatabaseFacts[];
+}
+
+/** Gets null if no replica of some shard has reported its keys. */
+type Done = (databases: readonly DatabaseFacts[] | null) => void;
 
 export interface DatabaseSurveyDeps {
   readonly bus: MessageBus;
   readonly timers: Timers;
-  /** The databases of the shards that this node leads. */
-  readonly ledHere: () => readonly DatabaseFacts[];
-  /** The result of `RedisOperations.routingOf` for the shards that this node leads. */
-  readonly routingOfLed: () => number;
+  /** Counts can be summed only if all were taken at the same routing version, which changes when keys move. */
+  readonly map: () => {
+    readonly routingVersion: number;
+    readonly shards: readonly { readonly id: GroupId }[];
+  };
+  /** The counts of the replicas here that own the keys that the map assigns to their shards. */
+  readonly countHere: () => readonly ShardCount[];
 }
 
 export class DatabaseSurvey {
@@ -33,20 +42,17 @@ export class DatabaseSurvey {
   constructor(private readonly deps: DatabaseSurveyDeps) {
     deps.bus.handle(BusTopic.databasesQuery, (_, reply) =>
       reply((w) => {
-        w.u64(deps.routingOfLed());
-        for (const database of deps.ledHere()) writeDatabase(w, database);
+        w.u64(deps.map().routingVersion);
+        for (const count of deps.countHere()) writeCount(w, count);
       }),
     );
   }
 
-  /** Returns the result directly if there are no other nodes to query. Otherwise, `done` gets it later. */
+  /** Returns the result directly if all shards have a replica here. Otherwise, `done` gets it later. */
   ask(done: Done): readonly DatabaseFacts[] | null {
-    const { bus, ledHere, routingOfLed } = this.deps;
-    const isIdle = this.waiters.length === 0;
-    if (isIdle && bus.linked().length === 0 && routingOfLed() !== IN_FLUX) return sumOf(ledHere());
-    this.waiters.push(done);
-    if (isIdle) this.survey(0);
-    return null;
+    const local = totalOf(this.deps.map().shards, this.deps.countHere());
+    if (local === null && this.waiters.push(done) === 1) this.survey(0);
+    return local;
   }
 
   stop(): void {
@@ -55,25 +61,46 @@ export class DatabaseSurvey {
 
   private survey(repeats: number): void {
     if (this.waiters.length === 0) return;
-    const { bus, timers, ledHere, routingOfLed } = this.deps;
-    const routing = routingOfLed();
-    const found = [...ledHere()];
-    // If the nodes counted at different routing versions, some keys may be missing from `found` or counted twice.
-    let isMixed = routing === IN_FLUX;
+    const { bus, timers, map, countHere } = this.deps;
+    const { routingVersion, shards } = map();
+    const counts = [...countHere()];
     bus.request(bus.linked(), BusTopic.databasesQuery, () => undefined, {
       timeoutMs: REPLY_MS_MAX,
       onReply: (r) => {
-        if (r.u64() !== routing) isMixed = true;
-        while (r.remaining > 0) found.push(readDatabase(r));
+        if (r.u64() === routingVersion) while (r.remaining > 0) counts.push(readCount(r));
       },
-      done: () => {
-        if (isMixed && repeats < REPEATS_MAX)
+      done: (silent) => {
+        const databases = totalOf(shards, counts);
+        if (databases === null && silent.length === 0 && repeats < REPEATS_MAX)
           return void timers.after(REPEAT_MS, () => this.survey(repeats + 1));
-        const databases = sumOf(found);
         for (const done of this.waiters.splice(0)) done(databases);
       },
     });
   }
+}
+
+/** Sums the newest count of each shard. Returns null if a shard has none. */
+function totalOf(
+  shards: readonly { readonly id: GroupId }[],
+  counts: readonly ShardCount[],
+): DatabaseFacts[] | null {
+  const newest = new Map<GroupId, ShardCount>();
+  for (const count of counts)
+    if (count.appliedIndex > (newest.get(count.shard)?.appliedIndex ?? -1)) newest.set(count.shard, count);
+  if (!shards.every(({ id }) => newest.has(id))) return null;
+  return sumOf(shards.flatMap(({ id }) => newest.get(id)?.databases ?? []));
+}
+
+function writeCount(w: ByteWriter, { shard, appliedIndex, databases }: ShardCount): void {
+  w.u32(shard);
+  w.u64(appliedIndex);
+  w.u8(databases.length);
+  for (const database of databases) writeDatabase(w, database);
+}
+
+function readCount(r: ByteReader): ShardCount {
+  const [shard, appliedIndex] = [r.u32(), r.u64()];
+  return { shard, appliedIndex, databases: Array.from({ length: r.u8() }, () => readDatabase(r)) };
 }
 
 function writeDatabase(w: ByteWriter, { database, keys, expires, averageTtlMs }: DatabaseFacts): void {

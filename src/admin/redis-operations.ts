@@ -33,7 +33,7 @@ import type {
   Replied,
 } from '../membership/index.js';
 import type { Memory } from '../replicas/index.js';
-import { DatabaseSurvey, IN_FLUX, sumOf } from './database-survey.js';
+import { DatabaseSurvey, sumOf, type ShardCount } from './database-survey.js';
 import { hideKeys } from './access/call-permissions.js';
 import type { UserAdministration } from './access/user-administration.js';
 
@@ -83,8 +83,8 @@ export class RedisOperations implements NodeOperations, NodeService {
   constructor(private readonly deps: RedisOperationsDeps) {
     this.survey = new DatabaseSurvey({
       ...deps,
-      routingOfLed: () => this.routingOf(this.shards().filter(isLeader)),
-      ledHere: () => databasesOf(this.shards().filter(isLeader), deps.clock.wallMs()),
+      map: () => deps.view.map,
+      countHere: () => this.countHere(),
     });
     this.startedAtMs = deps.clock.monoMs();
     this.lastSaveAtMs = this.peakAtMs = deps.clock.wallMs();
@@ -159,31 +159,25 @@ export class RedisOperations implements NodeOperations, NodeService {
     ];
   }
 
-  /**
-   * Counts each database's keys. If all shards have a replica here, it counts locally. Otherwise it queries other
-   * nodes.
-   */
-  countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null {
-    const { host, view, clock } = this.deps;
-    const isAllHere = view.map.shards.every(({ id }) => host.replica(id) !== null);
-    const isKnown = isAllHere && this.routingOf(this.shards()) !== IN_FLUX;
-    return isKnown ? databasesOf(this.shards(), clock.wallMs()) : this.survey.ask(done);
-  }
+  readonly countKeys: NodeOperations['countKeys'] = (done) => this.survey.ask(done);
 
-  /**
-   * Key counts can be summed only if all were taken at the same routing version, which changes whenever keys move
-   * between shards. Returns that version plus one, because 0 is `IN_FLUX`. Returns `IN_FLUX` if any of these replicas
-   * disagrees with the shard map about which keys it owns.
-   */
-  private routingOf(replicas: readonly Replica[]): number {
-    const { map } = this.deps.view;
-    const followsMap = ({ group, machine }: Replica): boolean => {
+  /** Leaves out the replicas that may have lost data, or that disagree with the shard map about which keys they own. */
+  private countHere(): ShardCount[] {
+    const { view, clock } = this.deps;
+    const { map } = view;
+    const isCurrent = ({ group, machine, suspect }: Replica): boolean => {
       const ownership = machine.memory?.ownership;
       const slots = map.shard(group) ?? NO_SLOTS;
-      if (ownership === undefined || !areSameSlots(ownership, slots)) return false;
+      if (suspect !== null || ownership === undefined || !areSameSlots(ownership, slots)) return false;
       return !hasSlots(slots) || ownership.placements.hasSlotsOf(map.placements);
     };
-    return replicas.every(followsMap) ? map.routingVersion + 1 : IN_FLUX;
+    return this.shards()
+      .filter(isCurrent)
+      .map((replica) => ({
+        shard: replica.group,
+        appliedIndex: replica.appliedIndex,
+        databases: databasesOf([replica], clock.wallMs()),
+      }));
   }
 
   readonly changeUsers: NodeOperations['changeUsers'] = (change, done) =>

@@ -78,9 +78,9 @@ export interface NodeOperations {
   facts(): NodeFacts;
   /**
    * Counts each database's keys across the cluster. If the counts aren't available yet, returns null and calls `done`
-   * later.
+   * later, with null if some shard's keys couldn't be counted.
    */
-  countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null;
+  countKeys(done: (databases: readonly DatabaseFacts[] | null) => void): readonly DatabaseFacts[] | null;
   /** The node and cluster settings that CONFIG GET shows, under their Redis names. */
   config(): readonly ConfigRow[];
   /** Changes a cluster setting on all nodes. An empty value restores the default. */

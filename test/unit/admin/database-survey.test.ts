@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { DatabaseFacts } from '../../../src/api/index.js';
-import { DatabaseSurvey, sumOf } from '../../../src/admin/database-survey.js';
+import { DatabaseSurvey, sumOf, type ShardCount } from '../../../src/admin/database-survey.js';
 import { FakeBuses } from '../api/resp/fake-bus.js';
 import { ManualTime } from '../api/resp/resp-harness.js';
 
@@ -9,21 +9,27 @@ const golden = JSON.parse(
   readFileSync(new URL('../../golden/bus-databases-v1.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
-/** Node N leads shards with N keys in database 0; node 3 has keys in database 5, too. */
-function threeNodes(routings = [1, 1, 1]): { buses: FakeBuses; time: ManualTime; surveys: DatabaseSurvey[] } {
+/** Shard N has N keys in database 0, and shard 3 has keys in database 5, too. */
+function countOf(shard: number): ShardCount {
+  const first = { database: 0, keys: shard, expires: 1, averageTtlMs: 1000 * shard };
+  const other = { database: 5, keys: 7, expires: 0, averageTtlMs: 0 };
+  return { shard, appliedIndex: 9, databases: shard === 3 ? [first, other] : [first] };
+}
+
+/** By default, node N has the only replica of shard N. */
+function threeNodes(routings = [1, 1, 1], counts = [1, 2, 3].map((shard) => [countOf(shard)])) {
   const buses = new FakeBuses();
   const time = new ManualTime();
-  const surveys = [1, 2, 3].map((node) => {
-    const first = { database: 0, keys: node, expires: 1, averageTtlMs: 1000 * node };
-    const other = { database: 5, keys: 7, expires: 0, averageTtlMs: 0 };
-    const ledHere = (): DatabaseFacts[] => (node === 3 ? [first, other] : [first]);
-    return new DatabaseSurvey({
-      bus: buses.bus(node).withTimers(time),
-      timers: time,
-      ledHere,
-      routingOfLed: () => routings[node - 1] ?? 0,
-    });
-  });
+  const shards = [1, 2, 3].map((id) => ({ id }));
+  const surveys = counts.map(
+    (here, i) =>
+      new DatabaseSurvey({
+        bus: buses.bus(i + 1).withTimers(time),
+        timers: time,
+        countHere: () => here,
+        map: () => ({ shards, routingVersion: routings[i] ?? 0 }),
+      }),
+  );
   return { buses, time, surveys };
 }
 
@@ -34,7 +40,7 @@ const ALL = [
 
 it('adds up each node’s counts, and answers all callers that asked in the meantime', () => {
   const { buses, surveys } = threeNodes();
-  const replies: (readonly DatabaseFacts[])[] = [];
+  const replies: (readonly DatabaseFacts[] | null)[] = [];
   surveys[0]?.ask((found) => replies.push(found));
   surveys[0]?.ask((found) => replies.push(found));
   while (buses.deliver());
@@ -45,7 +51,7 @@ it('adds up each node’s counts, and answers all callers that asked in the mean
 it('asks again if nodes counted on different sides of a slot migration', () => {
   const routings = [1, 1, 9];
   const { buses, time, surveys } = threeNodes(routings);
-  const replies: (readonly DatabaseFacts[])[] = [];
+  const replies: (readonly DatabaseFacts[] | null)[] = [];
   surveys[0]?.ask((found) => replies.push(found));
   while (buses.deliver());
   expect(replies).toEqual([]);
@@ -55,18 +61,22 @@ it('asks again if nodes counted on different sides of a slot migration', () => {
   expect(replies).toEqual([ALL]);
 });
 
-it('does not wait long for a node that is silent', () => {
-  const { buses, time, surveys } = threeNodes();
-  const replies: (readonly DatabaseFacts[])[] = [];
+it.each([
+  ['has no result without its shard', [countOf(2)], null],
+  [
+    'uses the newest of the other replicas',
+    [{ ...countOf(1), appliedIndex: 8, databases: [] }, countOf(2), countOf(3)],
+    ALL,
+  ],
+])('does not wait long for a node that is silent, and %s', (_, second, expected) => {
+  const { buses, time, surveys } = threeNodes(undefined, [[countOf(1)], second, [countOf(3)]]);
+  const replies: (readonly DatabaseFacts[] | null)[] = [];
   surveys[0]?.ask((found) => replies.push(found));
   buses.cutOff.add(3);
   while (buses.deliver());
   expect(replies).toEqual([]);
   time.advance(200);
-  expect(replies).toEqual([[{ database: 0, keys: 3, expires: 2, averageTtlMs: 1500 }]]);
-  surveys[0]?.ask((found) => replies.push(found));
-  while (buses.deliver());
-  expect(replies).toHaveLength(2);
+  expect(replies).toEqual([expected]);
 });
 
 it('its messages are those of the golden file', () => {

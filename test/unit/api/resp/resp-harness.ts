@@ -242,7 +242,7 @@ export class FakeNode implements NodeOperations {
   knowsKeys = true;
   readonly counts: (() => void)[] = [];
 
-  countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null {
+  countKeys(done: (databases: readonly DatabaseFacts[] | null) => void): readonly DatabaseFacts[] | null {
     const { databases } = this.facts();
     if (this.knowsKeys) return databases;
     this.counts.push(() => done(databases));

@@ -3,7 +3,7 @@
  * Quorate.
  */
 import type { ByteWriter } from '../../../../base/index.js';
-import { Outcome, textOf, writeVerbatim } from '../../../../protocol/index.js';
+import { Outcome, textOf, writeError, writeVerbatim } from '../../../../protocol/index.js';
 import { REDIS_VERSION } from '../../../../kv/index.js';
 import type { CommandContext, CommandServer, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
@@ -398,6 +398,7 @@ function hexadecimalId(text: string): string {
 /** The argument that selects the default sections. */
 const DEFAULT = 'default';
 const KEYSPACE = 'keyspace';
+const UNCOUNTED = 'TRYAGAIN no replica of some shard reported its keys in time';
 /** The arguments that select every section. */
 const EVERYTHING: ReadonlySet<string> = new Set(['all', 'everything']);
 
@@ -409,8 +410,15 @@ function runInfo(c: CommandContext): void {
   const isWanted = (name: string, isShownByDefault: boolean): boolean =>
     isEverything || (isDefault && isShownByDefault) || wanted.has(name.toLowerCase());
   const { version } = c.client;
-  const write = (w: ByteWriter, databases: readonly DatabaseFacts[]): Outcome => {
-    writeVerbatim(w, version, describe(c, databases, isWanted));
+  const write = (w: ByteWriter, databases: readonly DatabaseFacts[] | null): Outcome => {
+    if (databases === null && wanted.has(KEYSPACE)) {
+      writeError(w, UNCOUNTED);
+      return Outcome.error;
+    }
+    // Clients send a plain INFO when they connect, so it works without the key counts.
+    const isShown: typeof isWanted = (name, isShownByDefault) =>
+      isWanted(name, isShownByDefault) && (databases !== null || name.toLowerCase() !== KEYSPACE);
+    writeVerbatim(w, version, describe(c, databases ?? [], isShown));
     return Outcome.ok;
   };
   // The key counts may have to be fetched from other nodes.

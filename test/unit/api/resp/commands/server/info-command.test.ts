@@ -175,3 +175,14 @@ describe('percentiles', () => {
     ]);
   });
 });
+
+it('without the key counts, INFO omits their section, and fails if it was asked for', () => {
+  const harness = new RespHarness();
+  harness.node.countKeys = (done) => {
+    harness.time.soon(() => done(null));
+    return null;
+  };
+  const all = harness.ask(harness.connect(), 'INFO\r\n');
+  expect([all.includes('# Server'), all.includes('# Keyspace')]).toEqual([true, false]);
+  expect(harness.ask(harness.connect(), 'INFO keyspace\r\n')).toMatch(/^-TRYAGAIN /);
+});
