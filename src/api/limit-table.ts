@@ -301,6 +301,15 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     errors: ['a script may publish at most'],
   },
   {
+    name: 'script_subscriptions',
+    what: "A node's subscriptions, if a script uses the result of `PUBLISH` to a channel that it doesn't join from strings, keys and arguments",
+    value: {
+      fixed: `${resp.SUBSCRIPTION_LIST_BYTES_MAX} bytes, or about 400 channels. For any channel, 4,096 patterns`,
+      why: 'They are copied through the log',
+    },
+    errors: ['too many subscriptions to count'],
+  },
+  {
     name: 'channel_bytes',
     what: "A channel's name",
     value: {

@@ -3,7 +3,7 @@
  * `EVAL script numkeys key… argument…`. FCALL has a function's name in place of the script.
  */
 import type { Permissions } from '../access/index.js';
-import type { ByteWriter } from '../base/index.js';
+import { EMPTY_BYTES, type ByteWriter } from '../base/index.js';
 import {
   beginScript,
   failureText,
@@ -104,4 +104,10 @@ export function encodeScript(
   beginScript(w, isRead, keyCount, args.count - FIRST_KEY - keyCount, script, withText, headerFlags);
   for (let at = FIRST_KEY; at < args.count; at++) putValue(w, args.bytes, args.start(at), args.end(at));
   if (!permissions.allowsEverything) putValue(w, permissions.encodedText);
+}
+
+/** Appends facts (kv/scripts/script-facts.ts) to the request that `encodeScript` has just written. */
+export function putFacts(w: ByteWriter, permissions: Permissions, facts: Uint8Array): void {
+  if (permissions.allowsEverything) putValue(w, EMPTY_BYTES);
+  putValue(w, facts);
 }

@@ -4,11 +4,18 @@
  */
 import { COMMANDS } from '../kv/index.js';
 
+/** A string, or an element of KEYS or ARGV, counted from 1. */
+export type ChannelPart = string | { readonly isKey: boolean; readonly index: number };
+
 export interface ScriptNeeds {
   /** Whether it uses the result of PUBLISH. `ifNamed` means only if one of its arguments names that command. */
   readonly subscribers: boolean | 'ifNamed';
   /** Its short strings, which may be channels or parts of them. Empty unless it may need subscriber counts. */
   readonly strings: readonly string[];
+  /** The channels that it builds from strings, keys and arguments alone. Empty unless it may need subscriber counts. */
+  readonly channels: readonly (readonly ChannelPart[])[];
+  /** Whether it may also publish to other channels, such as one that it reads from a key. */
+  readonly hasOtherChannels: boolean;
   readonly idleTimes: boolean;
   /** False if it certainly calls no read-only command. */
   readonly mayRead: boolean;
@@ -20,6 +27,13 @@ const CALL = /call\s{0,80}\(\s{0,80}(?:['"](\w{1,32})['"])?/gi;
 /** Every way to reach `redis.call`, with the command if it is a plain call. */
 const LIBRARY_USE =
   /\b(?:redis|server|_G|load|loadstring)\b(?:\.p?call\( ?['"](\w{1,32})['"] ?[,)]|(\.(?!p?call)\w))?/g;
+const CHANNELS_MAX = 8;
+/** Up to eight strings, variables and their elements, joined with `..`. */
+const TERM = /'[^'\\\n]{0,128}'|"[^"\\\n]{0,128}"|\w{1,64}(?:\[\d{1,4}\])?/g;
+const JOINED = `(?:${TERM.source})(?: {0,8}\\.\\. {0,8}(?:${TERM.source})){0,7}`;
+const PUBLISH = new RegExp(`['"]s?publish['"](?:\\s{0,80},\\s{0,80}(${JOINED})\\s{0,80},)?`, 'gi');
+const ASSIGNMENT = new RegExp(`\\b(\\w{1,64}) {0,8}=(?!=)(?: {0,8}(${JOINED}) {0,8}[;\\r\\n])?`, 'g');
+const PARTS_MAX = 16;
 const BEFORE_EXPRESSION = /(?:[-=(,{[<>+*/%^]|\.\.|\b(?:return|if|elseif|while|until|and|or|not))$/;
 const NOT_READS = new Set(
   COMMANDS.filter(({ flags, subcommands }) => !flags.includes('readonly') && subcommands.length === 0).map(
@@ -33,12 +47,38 @@ export function needsOf(text: string): ScriptNeeds {
     subscribers === false
       ? []
       : Array.from(text.matchAll(/'[^'\n]{0,128}'|"[^"\n]{0,128}"/g), ([all]) => all.slice(1, -1));
+  const channels = subscribers === false ? [] : channelsOf(text);
   return {
     subscribers,
+    channels: channels.filter((parts) => parts !== null),
+    hasOtherChannels: channels.length === 0 || channels.includes(null),
     strings: [...new Set(strings)].filter((each) => !NOT_READS.has(each.toLowerCase())).slice(0, STRINGS_MAX),
     idleTimes: /['"]idletime['"]/i.test(text),
     mayRead: mayRead(text),
   };
+}
+
+/** The channel of each PUBLISH, or null where it takes more than joining strings, keys and arguments. */
+function channelsOf(text: string): (ChannelPart[] | null)[] {
+  const values = new Map<string, string | undefined>();
+  for (const [, name = '', value] of text.matchAll(ASSIGNMENT))
+    values.set(name, values.has(name) ? undefined : value);
+  const partsOf = (expression: string | undefined): ChannelPart[] | null => {
+    const terms = [...(expression?.match(TERM) ?? [])];
+    const parts: ChannelPart[] = [];
+    for (let steps = 0; terms.length > 0 && steps < PARTS_MAX; steps++) {
+      const term = terms.shift() as string;
+      const [, list, index] = /^(keys|argv|args)\[(\d+)\]$/i.exec(term) ?? [];
+      const value = values.get(term);
+      if (/^['"]/.test(term)) parts.push(term.slice(1, -1));
+      else if (list !== undefined) parts.push({ isKey: /^k/i.test(list), index: Number(index) });
+      else if (value !== undefined) terms.unshift(...(value.match(TERM) ?? []));
+      else return null;
+    }
+    return terms.length === 0 && parts.length > 0 ? parts : null;
+  };
+  const expressions = [...new Set(Array.from(text.matchAll(PUBLISH), ([, expression]) => expression))];
+  return expressions.slice(0, CHANNELS_MAX + 1).map((each, i) => (i < CHANNELS_MAX ? partsOf(each) : null));
 }
 
 function mayRead(text: string): boolean {

@@ -39,6 +39,7 @@ export const BusTopic = {
   // api/resp/pubsub/cluster-messages.ts
   publish: 3,
   subscriptionsQuery: 5,
+  // api/resp/pubsub/subscriber-facts.ts
   subscriberFacts: 42,
   // shard-messages.ts
   shardMessages: 29,

@@ -28,9 +28,10 @@ export interface ScriptHost {
    * generator that finishes the work. Charges the budget for the command, but not for converting the arguments and the
    * result. Returning a generator costs budget steps, and every replica must count the same steps. So the decision to
    * return one must not depend on `shouldPause`, which can differ between replicas.
+   * @param isUsed False if the script discards any result but an error.
    * @throws BudgetExceededError
    */
-  call(args: Arguments): RemainingWork;
+  call(args: Arguments, isUsed: boolean): RemainingWork;
   /** Returns the seed for `math.random`, which is below 2^48. Called only if the script needs it. */
   randomSeed(): number;
   /**

@@ -48,6 +48,8 @@ import {
 import {
   COMMANDS,
   findCommandIndex,
+  Uncounted,
+  uncountedFact,
   validateCommand,
   validateData,
   type Command,
@@ -57,7 +59,14 @@ import {
 import { argumentBytesMaxOf, countKeys, unknownCommandText } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import { NO_LEASE } from '../function-store.js';
-import { callsFunction, encodeScript, runsAsRead, ScriptError, scriptOfCall } from '../script-calls.js';
+import {
+  callsFunction,
+  encodeScript,
+  putFacts,
+  runsAsRead,
+  ScriptError,
+  scriptOfCall,
+} from '../script-calls.js';
 import type { StoredScript } from '../stored-script.js';
 import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
@@ -219,7 +228,12 @@ export class CommandCall implements CallCounts, CommandCaller {
     }
     // A script always includes its text, so that a retry doesn't depend on which scripts the shard still stores.
     if (this.script === null) encodeCall(w, command, args, flags);
-    else encodeScript(w, this.script, args, guard.login.principal.permissions, !isWrite, true, flags);
+    else {
+      const { permissions } = guard.login.principal;
+      encodeScript(w, this.script, args, permissions, !isWrite, true, flags);
+      if (this.script.needs.subscribers !== false)
+        putFacts(w, permissions, uncountedFact(Uncounted.otherApi));
+    }
     putDatabase(w.buffer, 0, call.database);
     return null;
   }

@@ -91,3 +91,6 @@ export const KEYS_CURSORS_MAX = 8;
 export const IDLE_BUFFER_BYTES_MAX = 16 * 1024;
 /** The room in a large command's buffer for what its encoding may add, such as a script's text. */
 export const ENCODING_SLACK_BYTES = 256 * 1024;
+
+/** The size limit for a node's list of all subscriptions in a script's facts (pubsub/subscriber-facts.ts). */
+export const SUBSCRIPTION_LIST_BYTES_MAX = 16 * 1024;

@@ -4,8 +4,8 @@
  *
  *   (u8 kind | u64 number | u64 version | value name)…
  */
-import { ByteReader, equalBytes, Glob, type ByteWriter } from '../../base/index.js';
-import { malformed, putValue } from '../../protocol/index.js';
+import { ByteReader, ByteWriter, EMPTY_BYTES, equalBytes, Glob } from '../../base/index.js';
+import { malformed, putValue, rejectOverLimit } from '../../protocol/index.js';
 import type { StoredItem } from '../../store/index.js';
 import { stepsForBytes, type WorkBudget } from '../../compute/index.js';
 
@@ -19,11 +19,22 @@ export const Fact = {
   /** For these two, the number is the ID of a client that wants to know which keys the script reads, or writes. */
   readsTracked: 5,
   writesTracked: 6,
+  /** The subscriber counts are complete only for the `counted` channels. The number is an `Uncounted`. */
+  uncounted: 7,
+  counted: 8,
 } as const;
 export type Fact = (typeof Fact)[keyof typeof Fact];
 
+/** Why some subscribers weren't counted. */
+export const Uncounted = { tooMany: 0, unanswered: 1, otherApi: 2 } as const;
+const UNCOUNTED_ERRORS = [
+  "ERR there are too many subscriptions to count this channel's for a script, so nothing was applied. Pass the channel as an argument, or don't use the result of PUBLISH",
+  "TRYAGAIN a node didn't count its subscribers in time, so nothing was applied",
+  "ERR over gRPC and HTTP, a script can't use the result of PUBLISH, so nothing was applied. Call it as a statement",
+] as const;
+
 const FACTS_BYTES_MAX = 1024 * 1024;
-/** A match can't pause, so a longer channel is assumed to match no pattern. */
+/** A match can't pause, so a longer channel can't be matched with patterns. */
 const MATCHED_CHANNEL_BYTES_MAX = 1024;
 
 export function putFact(w: ByteWriter, kind: Fact, number: number, name: Uint8Array, version = 0): void {
@@ -31,6 +42,13 @@ export function putFact(w: ByteWriter, kind: Fact, number: number, name: Uint8Ar
   w.u64(number);
   w.u64(version);
   putValue(w, name);
+}
+
+/** The facts that say that no subscribers were counted, and why. */
+export function uncountedFact(why: number): Uint8Array {
+  const w = new ByteWriter(32);
+  putFact(w, Fact.uncounted, why, EMPTY_BYTES);
+  return w.view();
 }
 
 interface Entry {
@@ -55,12 +73,20 @@ export class ScriptFacts {
     this.searchSteps = this.entries.length + stepsForBytes(bytes.length);
   }
 
+  /**
+   * Scripts drop a waiter or a session that seems to have no subscriber, so an unknown count fails the request.
+   * @throws LimitError
+   */
   subscribersOf(channel: Uint8Array, isShardChannel: boolean): number {
+    const why = this.numberOf(Fact.uncounted);
+    if (why !== undefined && !this.ofKind(Fact.counted).some(({ name }) => equalBytes(name, channel)))
+      rejectOverLimit(UNCOUNTED_ERRORS[why] ?? UNCOUNTED_ERRORS[Uncounted.tooMany]);
     let count = 0;
     for (const { name, number } of this.ofKind(isShardChannel ? Fact.shardChannel : Fact.channel))
       if (equalBytes(name, channel)) count += number >>> 0;
-    if (isShardChannel || channel.length > MATCHED_CHANNEL_BYTES_MAX) return count;
+    if (isShardChannel) return count;
     for (const { name, number } of this.ofKind(Fact.pattern)) {
+      if (channel.length > MATCHED_CHANNEL_BYTES_MAX) rejectOverLimit(UNCOUNTED_ERRORS[Uncounted.tooMany]);
       const glob = new Glob(name);
       if (glob.matches(channel)) count += number >>> 0;
       this.work.charge(glob.steps);

@@ -137,6 +137,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   private readonly argumentsStart: number;
   private hint: PlacementHint | null = null;
   // The command that is running.
+  isResultUsed = false;
   private command: Command | null = null;
   private args: Arguments | null = null;
 
@@ -191,7 +192,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     return (this.hint ??= hintOf(this.inputBytes, this.argumentsStart, this.firstDatabase)).copy();
   }
 
-  call(args: Arguments): RemainingWork {
+  call(args: Arguments, isUsed: boolean): RemainingWork {
     const { context, result } = this;
     const { work, ownership } = context.state;
     work.charge(CALL_STEPS + ARGUMENT_STEPS * args.count);
@@ -212,6 +213,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     work.shortenSlice(
       this.node.observer?.(args, this.database, ownership.firstSlot, context.local === null) ?? 0,
     );
+    this.isResultUsed = isUsed;
     this.command = command;
     this.args = args;
     return runNested(context, args.end(args.count - 1) - args.start(0), result, runScriptCommand);
@@ -432,10 +434,8 @@ function publisher(toShardChannel: boolean): NodeCommand {
     if (batch === undefined || batch.length >= MESSAGE_BATCH_BYTES)
       (host.messages ??= []).push((batch = new ByteWriter(64)));
     putMessage(batch, toShardChannel, args);
-    putInt(
-      out,
-      host.facts?.subscribersOf(args.bytes.subarray(args.start(1), args.end(1)), toShardChannel) ?? 0,
-    );
+    const facts = host.isResultUsed ? host.facts : null;
+    putInt(out, facts?.subscribersOf(args.bytes.subarray(args.start(1), args.end(1)), toShardChannel) ?? 0);
   };
 }
 

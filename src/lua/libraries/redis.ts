@@ -28,6 +28,7 @@ import {
   type Task,
 } from '../values.js';
 import { defineLibrary } from '../library.js';
+import { machineOf } from '../vm/machine.js';
 
 export { readArguments } from '../codecs/result-reader.js';
 export { writeErrorReply } from '../codecs/resp-writer.js';
@@ -177,7 +178,7 @@ function commandCaller(name: string, raisesErrors: boolean): NativeFunction {
       return null;
     }
     const session = runtime.state(RedisSession);
-    const rest = (session.host as ScriptHost).call(command);
+    const rest = (session.host as ScriptHost).call(command, isUsed);
     if (rest !== undefined) return finishCall(runtime, command, rest);
     command.release();
     const { reader } = session;
@@ -193,7 +194,10 @@ function commandCaller(name: string, raisesErrors: boolean): NativeFunction {
       return yield* finishCall(
         runtime,
         command,
-        (runtime.state(RedisSession).host as ScriptHost).call(command),
+        (runtime.state(RedisSession).host as ScriptHost).call(
+          command,
+          machineOf(runtime).thread.frame?.resultCount !== 0,
+        ),
       );
     command.release();
     return raisesErrors ? fail(runtime, problem) : errorTable(runtime, problem);

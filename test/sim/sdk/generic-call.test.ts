@@ -103,6 +103,9 @@ test(
       ['b', 'y'],
       ['{a}2', 'z'],
     ]);
+    await expect(cache.eval("return redis.call('PUBLISH', 'news', 'uncounted')")).rejects.toThrow(
+      /result of PUBLISH/,
+    );
     expect(await cache.eval(swap, { keys: ['a', 'b'], args: ['first'] })).toEqual(['x', 'y']);
     expect(await cache.call('EVAL', swap, 2, 'a', '{a}2', 'second')).toEqual(['y', 'z']);
     const read = "return {redis.call('MGET', unpack(KEYS)), #redis.call('TIME')}";

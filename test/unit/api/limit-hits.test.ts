@@ -65,6 +65,8 @@ function ofScript(limit: string, source: string, limits?: KvOptions['limits']): 
   ];
 }
 
+const COUNTING = "return redis.call('PUBLISH', 'n' .. math.random(9), '')";
+
 const REDIS_CASES: readonly Case[] = [
   ofScript('work_steps', LOOP, {}),
   ofScript('work_memory', "return string.rep('x', 2^21)", { requestMemoryBytesMax: MIB }),
@@ -162,6 +164,11 @@ const REDIS_CASES: readonly Case[] = [
     'script_published_bytes',
     "local s = string.rep('x', 2^23) for i = 1, 9 do redis.call('PUBLISH', 'c', s) end",
   ),
+  [
+    'script_subscriptions',
+    script(COUNTING),
+    () => redis([['EVAL', COUNTING, '0']], redis([['subscribe', ...names(1000)]]) as RespHarness),
+  ],
   ofCommand('channel_bytes', ['subscribe', text(16_001)]),
   ofCommand('subscriptions', ['subscribe', ...names(130_000)]),
   ofCommand('tracked_prefixes', ['client', 'tracking', 'on', 'bcast', 'prefix', text(1025)]),

@@ -16,9 +16,10 @@ import {
   type Arguments,
 } from '../../../protocol/index.js';
 import { commandNamed, Fact, putFact } from '../../../kv/index.js';
-import { keyCountOf } from '../../script-calls.js';
-import type { ScriptNeeds } from '../../script-needs.js';
+import { keyCountOf, putFacts } from '../../script-calls.js';
+import type { ChannelPart, ScriptNeeds } from '../../script-needs.js';
 import type { CommandContext } from '../command-context.js';
+import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
 import { nameOfBytes } from '../pubsub/subscriptions.js';
 
 const FIRST_KEY = 3;
@@ -26,7 +27,7 @@ const PUBLISHING = ['publish', 'spublish'];
 /** The limits on the keys or channels that are looked up for one script. */
 const NAMES_MAX = 128;
 const NAME_BYTES_MAX = 512;
-/** The limit for one script. A transaction's later scripts share their facts once it has this much. */
+/** A transaction's later scripts share their facts once it has this much. */
 const FACTS_BYTES_MAX = 128 * 1024;
 const ENTRY_BYTES = 128;
 const IDLE_TIME_MS_MAX = 2000;
@@ -64,10 +65,11 @@ function collect(c: CommandContext, needs: ScriptNeeds, done: () => void): boole
     if (lengthOf(args, at) <= NAME_BYTES_MAX)
       putIdleTime(c, copyBytes(args.bytes, args.start(at), args.end(at)), w, expect());
   if (needsSubscribers(needs, args)) {
-    const add = (facts: Uint8Array): void => {
-      if (w.length + facts.length <= FACTS_BYTES_MAX) w.bytes(facts);
-    };
-    server.messages.collectFacts(likelyChannels(needs, args), add, expect());
+    const collected = expect();
+    server.messages.facts.collect(likelyChannels(needs, args), needs.hasOtherChannels, (facts) => {
+      w.bytes(facts);
+      collected();
+    });
   }
   if (--missing === 0) keep(c, w.take());
   return missing === 0;
@@ -85,13 +87,26 @@ function keep({ client: { transaction } }: CommandContext, facts: Uint8Array): v
   kept.bytes += ENTRY_BYTES + facts.length;
 }
 
-/** The script's keys, arguments and strings, and then each string joined to a key or argument. */
-function likelyChannels({ strings }: ScriptNeeds, args: Arguments): Set<string> {
+/**
+ * The channels that the script's text spells out. If it has others, also its keys, arguments and strings, and then each
+ * string joined to a key or argument.
+ */
+function likelyChannels({ strings, channels, hasOtherChannels }: ScriptNeeds, args: Arguments): Set<string> {
+  const textOfPart = (part: ChannelPart): string => {
+    if (typeof part === 'string') return part;
+    const at = FIRST_KEY - 1 + part.index + (part.isKey ? 0 : keyCountOf(args));
+    const isUsable = at >= FIRST_KEY && at < args.count && lengthOf(args, at) <= MAPPED_NAME_BYTES_MAX;
+    return isUsable ? nameOfBytes(args.bytes, args.start(at), args.end(at)) : '';
+  };
+  const spelled = channels
+    .map((parts) => parts.map(textOfPart).join(''))
+    .filter(({ length }) => length <= MAPPED_NAME_BYTES_MAX);
+  if (!hasOtherChannels) return new Set(spelled);
   const words: string[] = [];
   for (let at = FIRST_KEY; at < Math.min(args.count, NAMES_MAX); at++)
     if (lengthOf(args, at) <= NAME_BYTES_MAX)
       words.push(nameOfBytes(args.bytes, args.start(at), args.end(at)));
-  const names = new Set([...words, ...strings]);
+  const names = new Set([...spelled, ...words, ...strings]);
   for (const word of words)
     for (const text of strings) if (names.size < NAMES_MAX) names.add(text + word).add(word + text);
   return names;
@@ -132,7 +147,5 @@ export function appendFacts(c: CommandContext, needs: ScriptNeeds): void {
   if (c.queuedIndex === undefined) transaction.scriptFacts = null;
   if (tracking?.remembersReads === true && needs.mayRead) putFact(w, Fact.readsTracked, c.id, EMPTY_BYTES);
   if (tracking?.options.noLoop === true) putFact(w, Fact.writesTracked, c.id, EMPTY_BYTES);
-  if (w.length === 0) return;
-  if (client.user?.permissions.allowsEverything === true) putValue(server.scratch, EMPTY_BYTES);
-  putValue(server.scratch, w.view());
+  if (w.length > 0 && client.user !== null) putFacts(server.scratch, client.user.permissions, w.view());
 }

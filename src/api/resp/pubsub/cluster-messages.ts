@@ -7,8 +7,6 @@
  *   its reply            u32 how many clients got it
  *   subscriptionsQuery   u8 kind | u8 1 if names follow | (u32 length + name)…
  *   its reply            (u32 length + name | u32 subscribers)…
- *   subscriberFacts      (u32 length + name)…
- *   its reply            facts for a script (kv/scripts/script-facts.ts)
  *
  * The kinds are 0 for channels, 1 for patterns and 2 for shard channels. Only nodes with subscribers are contacted. A
  * node that becomes unreachable during a request counts as having none.
@@ -22,12 +20,20 @@ import {
   type NodeId,
 } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import { BusTopic, Interest, LINKED_REPLY_MS_MAX, type Interests, type MessageBus, type WriteFields } from '../../../bus/index.js';
+import {
+  BusTopic,
+  Interest,
+  LINKED_REPLY_MS_MAX,
+  type Interests,
+  type MessageBus,
+  type WriteFields,
+} from '../../../bus/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../client-state.js';
 import type { Scope } from '../listener-routing.js';
 import type { KeyspaceNotifications } from './keyspace-notifications.js';
 import { JobQueue, type Job } from './sliced-work.js';
+import { SubscriberFacts } from './subscriber-facts.js';
 import {
   bytesOfName,
   DELIVERED_LATER,
@@ -35,15 +41,10 @@ import {
   Subscriptions,
   type SubscriptionKind,
 } from './subscriptions.js';
-import { Fact, putFact } from '../../../kv/index.js';
 
 const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
 const SWEEP_MS = 500;
 const REPLY_MS_MAX = 2_000;
-/** A script is a write, so it doesn't wait long for a node that may have failed. */
-const FACTS_MS_MAX = 500;
-/** For each kind, a node adds this much about the names that it wasn't asked for. */
-const OTHER_FACTS_BYTES = 2048;
 /** The size limit of one node's list of subscriptions. A longer reply has been cut short. */
 const REPLY_BYTES_MAX = LISTING_BYTES_MAX;
 /** The fixed cost of listing one name, in units of work (sliced-work.ts). */
@@ -69,6 +70,7 @@ type Reply = (write: WriteFields) => void;
 
 export class ClusterMessages {
   readonly subscriptions: Subscriptions;
+  readonly facts: SubscriberFacts;
   /** Listings have their own queue, so that they don't delay messages. */
   private readonly listings: JobQueue;
   private readonly lost: Counter;
@@ -100,10 +102,7 @@ export class ClusterMessages {
     this.notifications = createNotifications(this.subscriptions);
     bus.handle(BusTopic.publish, (r, reply) => this.onPublish(r, reply));
     bus.handle(BusTopic.subscriptionsQuery, (r, reply) => this.onQuery(r, reply));
-    bus.handle(BusTopic.subscriberFacts, (r, reply) => {
-      const names = new Set(namesIn(r.view(r.remaining)));
-      reply((w) => this.putOwnFacts(w, names));
-    });
+    this.facts = new SubscriberFacts(bus, interests, this.subscriptions);
   }
 
   /**
@@ -187,40 +186,6 @@ export class ClusterMessages {
       }
     };
     this.query(scope, kind, counts.keys(), take, (isComplete) => done(isComplete ? counts : null));
-  }
-
-  /**
-   * Passes each node's subscriber counts to `add`, for a script that probably publishes to some of these names. Then calls
-   * `done`, possibly inside this call.
-   */
-  collectFacts(names: ReadonlySet<string>, add: (facts: Uint8Array) => void, done: () => void): void {
-    const own = new ByteWriter(64);
-    this.putOwnFacts(own, names);
-    add(own.view());
-    const nodes = this.interests.nodesWanting(Interest.messages);
-    if (nodes.length === 0) return done();
-    this.bus.request(nodes, BusTopic.subscriberFacts, (w) => names.forEach((name) => putName(w, name)), {
-      timeoutMs: FACTS_MS_MAX,
-      endsOnLoss: true,
-      onReply: (r) => add(r.view(r.remaining)),
-      done: () => done(),
-    });
-  }
-
-  private putOwnFacts(w: ByteWriter, names: ReadonlySet<string>): void {
-    const { subscriptions } = this;
-    for (const kind of KINDS) {
-      const put = (name: string): void => {
-        const count = subscriptions.subscriberCount(kind, name);
-        if (count > 0) putFact(w, Fact[kind], count, bytesOfName(name));
-      };
-      names.forEach(put);
-      const end = w.length + OTHER_FACTS_BYTES;
-      for (const name of subscriptions.names(kind)) {
-        if (w.length + name.length > end) break;
-        if (!names.has(name)) put(name);
-      }
-    }
   }
 
   /** Lists the names with subscribers, or only those that match `glob`. */

@@ -39,6 +39,36 @@ it('PUBLISH in a script counts the subscribers of all nodes, among many channels
   expect(call('EXEC')).toBe('*3\r\n:1\r\n:2\r\n:0\r\n');
 });
 
+it("a script gets a channel's true count, or fails and is rolled back", () => {
+  const { w, call } = connected();
+  const subscribe = (first: number, count: number) =>
+    w.ask(
+      2,
+      w.connect(2),
+      multibulk('SUBSCRIBE', ...Array.from({ length: count }, (_, i) => `room:${first + i}:in`)),
+    );
+  const stored = "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', redis.call('GET', KEYS[2]), 'm')";
+  const run = (script: string) => call('EVAL', script, '2', '{k}n', '{k}channel', '299');
+  call('SET', '{k}channel', 'room:299:in');
+  subscribe(0, 300);
+  expect(run(stored)).toBe(':1\r\n');
+  subscribe(300, 700);
+  expect(run(stored)).toMatch(/^-ERR there are too many subscriptions/);
+  expect(call('GET', '{k}n')).toBe('$1\r\n1\r\n');
+  w.ask(2, w.connect(2), 'PSUBSCRIBE other:* room:2*\r\n');
+  const spelled =
+    "local id = ARGV[1]\nlocal room = 'room:' .. id .. ':in'\nreturn redis.call('PUBLISH', room, 'm')";
+  expect(run(spelled)).toBe(':2\r\n');
+  for (const message of ["'m'", "('m'):rep(1e6)"])
+    expect(run(`redis.call('PUBLISH', ('x'):rep(2), ${message}) ${spelled}`)).toBe(':2\r\n');
+
+  const client = w.connect(1);
+  w.node(1).send(client, multibulk('EVAL', spelled, '0', '299'));
+  w.buses.drop();
+  w.advance(6_000);
+  expect(client.text).toMatch(/^-TRYAGAIN /);
+});
+
 it('INFO in a script has only the fixed sections, and says so if another one is named', () => {
   const { call } = connected();
   const info = (...words: string[]) => call('EVAL', "return redis.call('INFO', unpack(ARGV))", '0', ...words);
