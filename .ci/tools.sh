@@ -14,7 +14,7 @@ DEBIAN_FOR_NIGHTLY='docker-compose:docker-compose systemd:systemd-analyze'
 CONDA_FOR_CI='seaweedfs=4.18:weed kubernetes-helm=4.2.0:helm actionlint=1.7.12:actionlint grpcurl=1.9.3:grpcurl'
 CONDA_FOR_NIGHTLY='kubernetes-server=1.34.3:kube-apiserver etcd=3.4.16:etcd'
 # Debian's Redis has programs with the same names, so these aren't added to PATH (test/differential/servers.ts).
-NEWER_REDIS=redis-server=8.8.0
+REDIS=redis-server=8.8.0
 VALKEY=valkey-server=9.1.0
 LIBRARIES=test/libraries
 
@@ -91,10 +91,10 @@ install_tools() {
     command -v "${entry#*:}" >/dev/null && continue
     if programs=$(from_conda_forge "${entry%:*}"); then PATH="$PATH:$programs"; else is_complete=false; fi
   done
-  [ -n "${QUORATE_TEST_NEWER_REDIS:-}" ] ||
-    QUORATE_TEST_NEWER_REDIS=$(from_conda_forge "$NEWER_REDIS")/redis-server || is_complete=false
+  [ -n "${QUORATE_TEST_REDIS:-}" ] ||
+    QUORATE_TEST_REDIS=$(from_conda_forge "$REDIS")/redis-server || is_complete=false
   [ -n "${QUORATE_TEST_VALKEY:-}" ] || QUORATE_TEST_VALKEY=$(from_conda_forge "$VALKEY")/valkey-server || is_complete=false
   for installer in $installers; do wait "$installer" || is_complete=false; done
   $is_complete || { echo "ci: FAILED: not every tool could be installed; see the messages above" >&2; return 1; }
-  export PATH QUORATE_TEST_NEWER_REDIS QUORATE_TEST_VALKEY QUORATE_TEST_SKIPS=fail
+  export PATH QUORATE_TEST_REDIS QUORATE_TEST_VALKEY QUORATE_TEST_SKIPS=fail
 }

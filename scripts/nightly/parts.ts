@@ -67,7 +67,6 @@ const EVERY_RUN: Parts = {
       'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3',
     ],
     'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3 --auto-place',
-    'npm run fuzz -- differential --seed $seed --shards 8 --minutes 2 --newer',
   ],
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],

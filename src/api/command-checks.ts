@@ -41,7 +41,7 @@ export function unknownCommandText(args: Arguments): string {
   for (let i = 1; i < args.count && quoted.length < QUOTED_BYTES_MAX; i++) {
     quoted += `'${textOf(args, i, QUOTED_BYTES_MAX - quoted.length)}' `;
   }
-  return `ERR unknown command '${name}', with args beginning with: ${quoted}`;
+  return `ERR unknown command '${name}'${quoted === '' ? '' : `, with args beginning with: ${quoted}`}`;
 }
 
 /** The error for a verdict of `Command.check` that denies a command, key or channel. */

@@ -9,7 +9,7 @@
  *     "entry", id, field, value…
  *     "stream", last id, entries added, highest deleted id
  *     "group", name, last delivered id, entries read or -1
- *     "consumer", group, name, time last seen
+ *     "consumer", group, name, time last seen, and the time last active (-1 for never) if it differs
  *     "pending", group, consumer, id, time of delivery, deliveries
  *     "nacked", group, id, position in the order of release, deliveries     (among the pending entries)
  *     "idmp-id", producer, message name, id                                 (after all groups)

@@ -1,9 +1,28 @@
-/** C's `%e`, `%f` and `%g`, for finite numbers that aren't negative. */
+/** Redis' text for a double, and C's `%e`, `%f` and `%g` for finite numbers that aren't negative. */
 import { scale } from './portable-math.js';
 
 /** 10^0 to 10^22: all powers of ten that are exact in a double. */
 export const POWERS_OF_TEN = [1];
 while (POWERS_OF_TEN.length <= 22) POWERS_OF_TEN.push(10 * (POWERS_OF_TEN.at(-1) as number));
+
+/** Redis prints integers up to this size with all their digits. */
+const EXACT_INTEGER_MAX = 2 ** 62;
+
+/** Formats any double as Redis does: with the fewest digits that identify it, and an exponent only where Redis has one. */
+export function formatDouble(value: number): string {
+  if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';
+  if (Object.is(value, -0)) return '-0';
+  if (Number.isSafeInteger(value)) return String(value);
+  const size = Math.abs(value);
+  if (Number.isInteger(value) && size <= EXACT_INTEGER_MAX) return BigInt(value).toString();
+  if (size >= 1e-3 && size < 1e4) return String(value);
+  const scientific = value.toExponential();
+  const exponentAt = scientific.indexOf('e');
+  const digits = scientific.slice(value < 0 ? 1 : 0, exponentAt).replace('.', '');
+  const zeros = Number(scientific.slice(exponentAt + 1)) - digits.length + 1;
+  if (zeros < -6 || zeros > 7) return scientific;
+  return zeros < 0 ? String(value) : (value < 0 ? '-' : '') + digits + '0'.repeat(zeros);
+}
 
 export function formatScientific(x: number, precision: number): string {
   const [mantissa, exponent] = toScientific(x, precision);

@@ -10,6 +10,7 @@ import { CMSGPACK_LIBRARY } from './libraries/cmsgpack.js';
 import { COROUTINE_LIBRARY } from './libraries/coroutine.js';
 import { checkString, defineLibrary } from './library.js';
 import { MATH_LIBRARY } from './libraries/math.js';
+import { OS_LIBRARY } from './libraries/os.js';
 import { REDIS_LIBRARY } from './libraries/redis.js';
 import { STRING_LIBRARY } from './text/string-library.js';
 import { STRUCT_LIBRARY } from './libraries/struct.js';
@@ -25,6 +26,7 @@ const SHARED_GLOBALS = new Map<string, LuaValue>([
   ['cmsgpack', CMSGPACK_LIBRARY],
   ['coroutine', COROUTINE_LIBRARY],
   ['math', MATH_LIBRARY],
+  ['os', OS_LIBRARY],
   ['redis', REDIS_LIBRARY],
   ['server', REDIS_LIBRARY],
   ['string', STRING_LIBRARY],

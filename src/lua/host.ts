@@ -39,6 +39,6 @@ export interface ScriptHost {
    * error that the script can't catch.
    */
   onLimit(message: string): void;
-  /** Whether the script's user may run the command. Undefined if there is no such command. */
-  isAllowed(args: Arguments): boolean | undefined;
+  /** Whether the script's user may run the command. A word says why the command is invalid. */
+  isAllowed(args: Arguments): boolean | 'unknown' | 'arity';
 }

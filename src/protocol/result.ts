@@ -36,7 +36,7 @@ import {
   type NodeId,
 } from '../base/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger } from './arguments.js';
-import { formatGeneral } from '../compute/index.js';
+import { formatDouble } from '../compute/index.js';
 
 export const Tag = {
   ok: 0,
@@ -211,21 +211,6 @@ export function putDouble(w: ByteWriter, value: number): void {
   const text = formatDouble(value);
   w.u8(text.length);
   w.utf8(text);
-}
-
-/** A double that the command has formatted itself. */
-export function putDoubleText(w: ByteWriter, text: string): void {
-  w.u8(Tag.double);
-  w.u8(text.length);
-  w.utf8(text);
-}
-
-/** Formats a double like Redis 7.0, which uses C's `%.17g`. */
-export function formatDouble(value: number): string {
-  if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';
-  if (Object.is(value, -0)) return '-0';
-  if (Number.isSafeInteger(value)) return String(value);
-  return (value < 0 ? '-' : '') + formatGeneral(Math.abs(value), 17);
 }
 
 export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = source.length): void {

@@ -14,7 +14,8 @@
  *   block:     a listpack of  live count | deleted count | field count | shared field… | 0 | entry…
  *   entry:     flags | milliseconds | sequence | (value… or count | (field | value)…) | items in this entry
  *
- * An entry's ID is relative to its block's ID. Quorate keeps one time for each consumer, so the active time is dropped.
+ * An entry's ID is relative to its block's ID. An active time alone is no reason to write a version above 2, which Redis 7.0
+ * couldn't load. Whoever loads version 2 uses the time seen instead.
  */
 import {
   ByteReader,
@@ -29,16 +30,7 @@ import {
   wordOf,
   type Element,
 } from '../base/index.js';
-import {
-  LENGTH,
-  skipped,
-  take,
-  TICK,
-  TOO_LARGE,
-  WHOLE_STRING,
-  type Layout,
-  type ValueState,
-} from './rdb-layout.js';
+import { LENGTH, take, TICK, TOO_LARGE, WHOLE_STRING, type Layout, type ValueState } from './rdb-layout.js';
 import { corrupt, encodeListpack, listpackItems, stringOf, type PackedItem } from './rdb-packed.js';
 import {
   beginCount,
@@ -75,6 +67,7 @@ type Id = readonly [ms: bigint, sequence: bigint];
 const ZERO_ID: Id = [0n, 0n];
 const readId = (reader: ByteReader): Id => [readExactLength(reader), readExactLength(reader)];
 const readRawId = (reader: ByteReader): Id => [reader.i64(), reader.i64()];
+const readTime = (reader: ByteReader): number | bigint => readSigned(reader, 8);
 const printId = ([ms, sequence]: Id): Uint8Array =>
   encodeUtf8(`${BigInt.asUintN(64, ms)}-${BigInt.asUintN(64, sequence)}`);
 const orderOf = ([ms, sequence]: Id): bigint =>
@@ -175,7 +168,7 @@ function* groupLayout(value: ValueState, version: number, entriesUpTo: (id: Id) 
   const deliveries = new ByteWriter();
   for (let left = yield LENGTH; left > 0; left--) {
     deliveries.bytes(yield* take((reader) => reader.bytes(RAW_ID_BYTES)));
-    deliveries.i64(BigInt(yield* take((reader) => readSigned(reader, 8))));
+    deliveries.i64(BigInt(yield* take(readTime)));
     deliveries.i64(yield* take(readExactLength));
   }
   let unowned = deliveries.length / DELIVERY_BYTES;
@@ -191,8 +184,9 @@ function* groupLayout(value: ValueState, version: number, entriesUpTo: (id: Id) 
   for (let consumers = yield LENGTH; consumers > 0; consumers--) {
     yield WHOLE_STRING;
     const name = value.string;
-    yield [CONSUMER, group, name, stringOf(yield* take((reader) => readSigned(reader, 8)))];
-    if (version >= 3) yield skipped(8);
+    const seenMs = yield* take(readTime);
+    const activeMs = version >= 3 ? yield* take(readTime) : seenMs;
+    yield [CONSUMER, group, name, ...(activeMs === seenMs ? [seenMs] : [seenMs, activeMs]).map(stringOf)];
     yield* pendingLayout(name, yield LENGTH);
   }
   if (version >= 5) yield* pendingLayout(null, yield LENGTH);
@@ -275,7 +269,7 @@ export function* putStream(
     for (advance(); isAt(CONSUMER); advance()) {
       const head = new ByteWriter(32);
       putString(head, element[2] as Uint8Array);
-      putLittleEndian(head, integerOf(element[3]), 8);
+      for (const time of [element[3], element.at(-1)]) putLittleEndian(head, integerOf(time), 8);
       consumers.set(nameOf(element[2] as Uint8Array), {
         head: head.view(),
         ids: new ByteWriter(RAW_ID_BYTES),
@@ -302,7 +296,7 @@ export function* putStream(
     }
     putLength(w, consumers.size);
     for (const { head, ids } of consumers.values()) {
-      w.bytes(head);
+      w.bytes(head.subarray(0, -8));
       laterFields.push({ at: w.length, version: 3, bytes: head.subarray(-8) });
       putLength(w, ids.length / RAW_ID_BYTES);
       w.bytes(ids.view());

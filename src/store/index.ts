@@ -125,3 +125,4 @@ export { DIGEST_BLOCK_BYTES } from './table/hashing.js';
 export { Summary } from './table/tree.js';
 export { ForestHistory } from './table/forest-history.js';
 export { SMALL_BYTES_MAX } from './table/segment-store.js';
+export { BLOCK_ENTRIES_MAX } from './types/stream-blocks.js';

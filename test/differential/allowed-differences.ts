@@ -4,6 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 
+import { formatDouble } from '../../src/compute/index.js';
+import { withoutEmptyNackedCount } from '../support/clients/stream-replies.js';
 import { withoutHelpDescriptions } from '../support/clients/help-replies.js';
 import type { Command } from './raw-client.js';
 import { elementsOf } from './raw-client.js';
@@ -46,15 +48,13 @@ const COMPARISONS = {
     (redis.startsWith('-WRONGTYPE ') && INVALID_ARGUMENT.test(quorate)),
   'unless Redis checks the name first': ({ redis, quorate }: Exchange) =>
     /^-ERR Library '\w+' already exists/.test(redis) && INVALID_LIBRARY.test(quorate),
-  'unless the rank overflows': (exchange: Exchange) =>
-    / rank -9223372036854775808\b/i.test(exchange.command.join(' ')) && bothSucceed(exchange),
   'until Redis rejects NX or XX': ({ redis }: Exchange) => /^-ERR unknown argument: [NX]X\s/i.test(redis),
   'until ACKED trims more': ({ command, redis, quorate }: Exchange) =>
     command.includes('MAXLEN') &&
     command.includes('ACKED') &&
     Number(quorate.slice(1)) > Number(redis.slice(1)),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
-  'ignoring idle times and two errors': sameStreamRead,
+  'ignoring idle times': sameStreamRead,
   'unless the condition is invalid': ({ redis, quorate }: Exchange) =>
     (NOTHING.test(redis) || isError(redis)) && /^-(ERR syntax error|WRONGTYPE)/.test(quorate),
   'until floats differ': (exchange: Exchange) =>
@@ -110,6 +110,7 @@ const NOTHING = /^([$*]-1|_|:0|:-1)\r/;
 
 const INVALID_ARGUMENT = /^-ERR (syntax error|value is not an integer|invalid expire time)/;
 const INVALID_LIBRARY = /^-ERR (No functions registered|Error (compiling|registering) function)/;
+const HAS_DOUBLES = /^(b?z|geo)/;
 const QUOTED_BYTES_MAX = 128;
 
 /** The servers round times, and read their clocks once for many commands. */
@@ -128,10 +129,9 @@ export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
   private readonly rejections = new Map<string, Rejection>();
 
-  /** `shards` is the number of shards in Quorate. `isNewer` means that the other server is newer than Redis 7.0. */
+  /** `shards` is the number of shards in Quorate. */
   constructor(
     readonly shards: number,
-    private readonly isNewer = false,
     page = readFileSync('docs/reference/redis-compatibility.md', 'utf8'),
   ) {
     const [, section = ''] = page.split('\n## Differential testing\n');
@@ -184,8 +184,8 @@ export class AllowedDifferences {
     if (CALL.test(command[1] ?? ''))
       return this.compare({ ...exchange, command: command.slice(3 + Number(command[2])) }, [], true);
     if (quotesLess(exchange)) return Verdict.same;
-    if (this.isNewer && name.startsWith('z') && withShortestScores(redis) === withShortestScores(quorate))
-      return Verdict.same;
+    const shortest = HAS_DOUBLES.test(name) ? withShortestDoubles(redis) : redis;
+    if (shortest !== redis) return this.compare({ ...exchange, redis: shortest });
     const comparison = this.comparisons.get(`${name}|${subcommand}`) ?? this.comparisons.get(name);
     if (comparison === undefined || !COMPARISONS[comparison](exchange)) return Verdict.different;
     if (comparison === 'by their length, until they differ' && sameElements(exchange, 1)) return Verdict.same;
@@ -289,18 +289,11 @@ function sameSearch(exchange: Exchange): boolean {
 }
 
 function sameScan(exchange: Exchange): boolean {
-  // As with SCAN, Quorate rejects a cursor that starts with a sign or a space.
-  if (/^[ +-]/.test(exchange.command[2] ?? '')) return exchange.quorate.startsWith('-ERR invalid cursor');
   if (!bothSucceed(exchange)) return false;
   const name = exchange.command[0]?.toLowerCase();
   const [redis, quorate] = [exchange.redis, exchange.quorate].map((reply) => {
     const [cursor, page = ''] = elementsOf(reply);
-    // Redis prints the scores of a scan in two ways, depending on the encoding.
-    const elements = elementsOf(page).map((element, i) =>
-      name === 'zscan' && i % 2 === 1
-        ? `${Number(element.split('\r\n')[1]?.replace('inf', 'Infinity'))} `
-        : element,
-    );
+    const elements = elementsOf(withoutNegativeZero(page));
     return cursor === '$1\r\n0\r\n'
       ? sortedGroups(elements, name === 'sscan' || exchange.command.includes('NOVALUES') ? 1 : 2)
       : null;
@@ -317,10 +310,15 @@ function quotesLess({ command, redis, quorate }: Exchange): boolean {
   );
 }
 
-function withShortestScores(reply: string): string {
-  return withoutNegativeZero(reply).replace(
-    /(?:\$\d+\r\n|(,))(-?\d[\d.]*(?:e[+-]\d+)?)(?=\r\n)/g,
-    (_, type: string | undefined, number: string) => `${type ?? '$'}${Number(number)}`,
+/** For about one double in a thousand, Redis prints other last digits than necessary, or too many. */
+function withShortestDoubles(reply: string): string {
+  return reply.replace(
+    /(?:\$\d+\r\n|(,))(-?\d[\d.]{16,}(?:e[+-]\d+)?)(?=\r\n)/g,
+    (whole, type: string | undefined, number: string) => {
+      const text = formatDouble(Number(number));
+      if (Number.isNaN(Number(number)) || /^-?\d{1,19}$/.test(number)) return whole;
+      return type === undefined ? `$${text.length}\r\n${text}` : `,${text}`;
+    },
   );
 }
 
@@ -333,28 +331,16 @@ const withSaturatedCounts = (reply: string): string =>
   reply.replace(/\n:92233720368547\d{5}\r/g, '\n:9223372036854775807\r');
 
 function sameStreamRead({ redis, quorate }: Exchange): boolean {
-  const masked = (reply: string): string =>
-    withSaturatedCounts(reply)
-      .replace(/\r\n:\d+(?=\r\n:)/g, '')
-      .replace(/^-ERR Unbalanced .*/, '');
-  return (
-    masked(redis) === masked(quorate) ||
-    (isError(redis) && quorate.includes('with BLOCK option from scripts'))
-  );
-}
-
-/** Removes the fields that Redis 7.0 lacks, unless they show that a newer feature was used, and the sizes of their maps. */
-function withoutNewerFields(reply: string): string {
-  return reply
-    .replace(/\$\d+\r\n((inactive|active-time)\r\n:-?\d+|nacked-count\r\n:0)\r\n/g, '')
-    .replace(/\$\d+\r\n(idmp-\w+\r\n:100|[pi]ids-\w+\r\n:0)\r\n/g, '')
-    .replace(/([*%])\d+(?=\r\n\$\d\r\n(name|length)\r)/g, '$1');
+  const masked = (reply: string): string => withSaturatedCounts(reply).replace(/\r\n:\d+(?=\r\n:)/g, '');
+  return masked(redis) === masked(quorate);
 }
 
 function sameStreamFacts({ command, redis, quorate }: Exchange): boolean {
   const masked = (reply: string): string =>
-    withoutNewerFields(withSaturatedCounts(reply))
-      .replace(/(\n(?:radix-tree-keys|radix-tree-nodes|idle|seen-time)\r\n):\d+/g, '$1')
+    withoutEmptyNackedCount(withSaturatedCounts(reply))
+      .replace(/(\n(?:radix-tree-keys|radix-tree-nodes|idle|inactive|seen-time)\r\n):\d+/g, '$1')
+      // A payload of DUMP doesn't say that a consumer was never active.
+      .replace(/(\nactive-time\r\n):-?\d+/g, '$1')
       // The time of a pending entry comes before its number of deliveries.
       .replace(
         /^xpending$/i.test(command[0] ?? '') ? /(?<!^\*4)\r\n:\d+(?=\r\n:)/g : /\r\n:\d{13,}(?=\r\n:)/g,

@@ -45,14 +45,11 @@ const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {
     ['ZRANGE', key, '0', '-1', 'WITHSCORES'],
     ['EVAL', WHOLE_SCAN, '1', key, 'ZSCAN', '2'],
   ],
-  stream: (key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
+  stream: (key) => [
+    ['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0'],
+    ['XINFO', 'STREAM', FUTURE_KEY],
+  ],
 };
-
-const readsOfNewerStream = (key: string): Command[] => [
-  ...['g1', 'g2'].map((group) => ['XPENDING', key, group, '-', '+', '1000']),
-  ['XRANGE', key, '-', '+'],
-  ['XINFO', 'STREAM', FUTURE_KEY],
-];
 
 /**
  * The prefixes of the keys whose events are compared, and of all other keys. They have no hash tag, so the keys are
@@ -101,48 +98,34 @@ function drawOrderedHash(prng: Prng): Command[] {
  * between shards emits only one event per key. So with several shards, events are compared only in streams without
  * scripts or transactions.
  */
-export function collectionStreamsOf(
-  names: ReadonlySet<string>,
-  shards: number,
-  isNewer: boolean,
-): fc.Arbitrary<Stream>[] {
-  if (shards === 1) return streamsByType(names, isNewer, true, true);
-  const plain = streamsByType(names, isNewer, false, true);
-  return streamsByType(names, isNewer, true, false).map((nesting, i) =>
+export function collectionStreamsOf(names: ReadonlySet<string>, shards: number): fc.Arbitrary<Stream>[] {
+  if (shards === 1) return streamsByType(names, true, true);
+  const plain = streamsByType(names, false, true);
+  return streamsByType(names, true, false).map((nesting, i) =>
     fc.oneof(nesting, plain[i] as fc.Arbitrary<Stream>),
   );
 }
 
-/** Redis 7.0 creates a consumer only if it claims an entry. Newer versions and Quorate always do. */
-function withConsumer(claim: Command): Command[] {
-  return [['XGROUP', 'CREATECONSUMER', ...claim.slice(1, 4)], claim];
-}
-
 function streamsByType(
   names: ReadonlySet<string>,
-  isNewer: boolean,
   nests: boolean,
   comparesEvents: boolean,
 ): fc.Arbitrary<Stream>[] {
   return TYPE_NAMES.flatMap((type) => {
-    const generators = [...generatorsOf(type, isNewer)].filter(([name]) => names.has(name));
+    const generators = [...generatorsOf(type)].filter(([name]) => names.has(name));
     if (generators.length === 0) return [];
-    const claims = generators.filter(([name]) => !isNewer && name.endsWith('claim'));
-    const plain = generators.filter((each) => !claims.includes(each));
-    const one = drawn((prng) => (prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(plain)[1](prng)));
+    const one = drawn((prng) =>
+      prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(generators)[1](prng),
+    );
     const others = drawn((prng) => drawFill(prng, prng.pick(TYPE_NAMES.filter(isServed))));
     // Without refills, store and remove commands would soon leave the collections empty.
     const refill = drawn((prng) => (type === 'stream' ? [] : drawFill(prng, type)));
     const list = fc.oneof(
       { weight: 15, arbitrary: commandListsOf(one, nests, nests, (word) => word.startsWith(KEY_PREFIX)) },
       { weight: 1, arbitrary: refill },
-      ...claims.map(([, draw]) => ({ weight: 1, arbitrary: drawn(draw).map(withConsumer) })),
     );
     const lists = fc.noBias(fc.array(list, { maxLength: 4 * generators.length + 20, size: 'max' }));
-    // Since Redis 7.2, an empty read creates its consumer and emits an event, and lag is estimated differently.
-    const isNewerStream = isNewer && type === 'stream';
-    const hasEvents = comparesEvents && !isNewerStream;
-    const readsWhole = isNewerStream ? readsOfNewerStream : READS_WHOLE[type];
+    const readsWhole = READS_WHOLE[type];
     const last = keysOf(type).flatMap((key) => [...readsWhole(key), ['TTL', key]]);
     const [first = ''] = keysOf(type);
     last.push(['EVAL', DUMP_AND_RESTORE, '1', first], ...readsWhole(first).slice(0, 1));
@@ -157,9 +140,9 @@ function streamsByType(
     return fc.record({
       version: fc.constantFrom(2, 3),
       batches: commands.map((all) => [
-        { commands: withPrefix(all, hasEvents ? EVENTS_PREFIX : QUIET_PREFIX), ending: [] },
+        { commands: withPrefix(all, comparesEvents ? EVENTS_PREFIX : QUIET_PREFIX), ending: [] },
       ]),
-      comparesEvents: fc.constant(hasEvents),
+      comparesEvents: fc.constant(comparesEvents),
     });
   });
 

@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { runConcurrentScripts } from './concurrent-runs.js';
 import { runDrains, startTinyNode } from './drain-runs.js';
-import { hasNewerRedis, NO_NEWER_REDIS, startServers } from './servers.js';
+import { hasRedis, NO_REDIS, startServers } from './servers.js';
 
 const { values } = parseArgs({
   options: {
@@ -16,12 +16,11 @@ const { values } = parseArgs({
     seed: { type: 'string', default: String(Date.now() % 1_000_000) },
     shards: { type: 'string', default: '1' },
     'auto-place': { type: 'boolean', default: false },
-    newer: { type: 'boolean', default: false },
     only: { type: 'string', default: '' },
     without: { type: 'string', default: '' },
   },
 });
-if (values.newer && !hasNewerRedis()) throw new Error(NO_NEWER_REDIS);
+if (!hasRedis()) throw new Error(NO_REDIS);
 const endMs = performance.now() + Number(values.minutes) * 60_000;
 const sandbox = new Sandbox();
 /** A sandbox holds one cluster. */
@@ -33,13 +32,12 @@ let streams = 0;
 try {
   const { comparison, ports, streamsWithout } = await startServers(sandbox, Number(values.shards), {
     only: values.only,
-    isNewer: values.newer,
     autoPlace: values['auto-place'],
   });
   const tinyPort = await startTinyNode(tinySandbox, Number(values.shards));
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
     for (const [server, port] of Object.entries({ redis: ports.redis, quorate: tinyPort })) {
-      if (values.only !== '' || values.newer || left.has('drains')) break;
+      if (values.only !== '' || left.has('drains')) break;
       await runDrains(port, seed, port === tinyPort && seed === Number(values.seed)).catch(
         (error: unknown) => {
           console.log(`seed ${seed}, drains on ${server}: ${String(error)}`);
@@ -48,7 +46,7 @@ try {
         },
       );
     }
-    if (values.only === '' && !values.newer && !left.has('concurrent-scripts')) {
+    if (values.only === '' && !left.has('concurrent-scripts')) {
       for (const violation of await runConcurrentScripts(ports, seed)) {
         console.log(violation);
         differences++;

@@ -5,49 +5,31 @@ import fc from 'fast-check';
 import { freePorts } from '../../chaos/processes/own-ports.js';
 import { RespClient } from '../../chaos/clients/resp-client.js';
 import { createNodes, Running, untilReady, type Sandbox } from '../../chaos/processes/process-cluster.js';
-import { generatorsOf, NEWER_NAMES, TYPE_NAMES } from '../support/collection-commands.js';
+import { generatorsOf, TYPE_NAMES } from '../support/collection-commands.js';
 import { AllowedDifferences } from './allowed-differences.js';
 import { collectionStreamsOf } from './collection-streams.js';
 import { Comparison } from './comparison.js';
 import type { Command } from './raw-client.js';
-import { readSyntax, readVersions } from './redis-syntax.js';
+import { readSyntax } from './redis-syntax.js';
 import { streamsOf, type Stream } from './streams.js';
 
-/**
- * The Redis server and `redis-check-rdb` are the same binary, which acts according to its name. So Debian's
- * `redis-tools` is enough, and unlike `redis-server` it starts no service.
- */
-export const PROGRAM = 'redis-check-rdb';
-export const AS_SERVER = { argv0: 'redis-server' };
-const VERSION = 'v=7.0.';
+/** The Redis that Quorate is compared with. */
+export const PROGRAM = process.env['QUORATE_TEST_REDIS'] ?? 'redis-server';
+export const NO_REDIS =
+  "Redis 8.8 is not installed (set QUORATE_TEST_REDIS to the path of conda-forge's redis-server)";
 
-/** Whether the Redis version that Quorate is compatible with is installed. */
 export function hasRedis(): boolean {
-  const { stdout } = spawnSync(PROGRAM, ['--version'], { ...AS_SERVER, encoding: 'utf8' });
-  return stdout?.includes(VERSION) ?? false;
-}
-
-/** The reference for the commands and options that Redis 7.0 lacks. */
-export const NEWER_PROGRAM = process.env['QUORATE_TEST_NEWER_REDIS'] ?? 'redis-server';
-export const NO_NEWER_REDIS =
-  "Redis 8.8 is not installed (set QUORATE_TEST_NEWER_REDIS to the path of conda-forge's redis-server)";
-/** Older commands that are sent to the newer Redis too. They have new options, or show what new commands have done. */
-const ALSO_NEWER = ['bitop', 'set', 'get', 'pttl', 'multi', 'exec'];
-
-export function hasNewerRedis(): boolean {
-  return spawnSync(NEWER_PROGRAM, ['--version'], { encoding: 'utf8' }).stdout?.includes('v=8.8.') ?? false;
+  return spawnSync(PROGRAM, ['--version'], { encoding: 'utf8' }).stdout?.includes('v=8.8.') ?? false;
 }
 
 /** Starts an empty Redis server, and returns its port. */
-export async function startRedis(sandbox: Sandbox, isNewer = false): Promise<number> {
+export async function startRedis(sandbox: Sandbox): Promise<number> {
   const [port = 0] = await freePorts(1);
   const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.directory];
   // Blocking commands time out only on a server tick.
   words.push('--hz', '500');
   // Lua in Redis compares strings according to the locale.
-  const redis = new Running(
-    spawn(isNewer ? NEWER_PROGRAM : PROGRAM, words, { ...AS_SERVER, env: { ...process.env, LC_ALL: 'C' } }),
-  );
+  const redis = new Running(spawn(PROGRAM, words, { env: { ...process.env, LC_ALL: 'C' } }));
   sandbox.alsoKill(redis.pid);
   await redis.untilPrinted('Ready to accept connections');
   return port;
@@ -65,14 +47,13 @@ export interface Servers {
 /**
  * `only` is a comma-separated list of command names. If it is empty, all commands that both servers support are
  * compared. With `autoPlace`, one DBSIZE in a script moves all keys into one shard, so later commands don't cross shards.
- * With `isNewer`, the server is Redis 8.8, and what was added after 7.0 is compared.
  */
 export async function startServers(
   sandbox: Sandbox,
   shards: number,
-  { only = '', autoPlace = false, storage = 'disk', isNewer = false } = {},
+  { only = '', autoPlace = false, storage = 'disk' } = {},
 ): Promise<Servers> {
-  const port = await startRedis(sandbox, isNewer);
+  const port = await startRedis(sandbox);
   const [node] = await createNodes(sandbox, 1, [
     '--single',
     '--shards',
@@ -95,21 +76,15 @@ export async function startServers(
   }
 
   const syntax = await ask(`127.0.0.1:${port}`, readSyntax);
-  const versions = await ask(`127.0.0.1:${port}`, readVersions);
-  const isAdded = (name: string): boolean =>
-    parseFloat(versions.get(name)?.since ?? '') > 7 ||
-    NEWER_NAMES.includes(name) ||
-    ALSO_NEWER.includes(name);
   const served = await ask(
     node.resp,
     async (client) => new Set((await client.call('COMMAND', 'LIST')) as string[]),
   );
-  const allowed = new AllowedDifferences(shards, isNewer);
+  const allowed = new AllowedDifferences(shards);
   const names = [...syntax.keys()].filter(
     (name) =>
       served.has(name.split('|')[0] ?? '') &&
       allowed.isCompared(name) &&
-      (!isNewer || isAdded(name)) &&
       (only === '' || only.split(',').includes(name)),
   );
   return {
@@ -120,16 +95,15 @@ export async function startServers(
       const kept = names.filter((name) => !without.has(name.split('|')[0] ?? ''));
       const onCollections = new Set(TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]));
       // In a mix of all commands, string and key commands would rarely interact.
-      // The newer commands on collections count their arguments, so only their own generators make valid calls.
-      const mixes = [kept.filter((name) => !onCollections.has(name)), isNewer ? [] : kept]
+      const mixes = [kept.filter((name) => !onCollections.has(name)), kept]
         .filter((mix) => mix.length > 0)
         .map((mix) => ({
-          weight: mix === kept || isNewer ? 2 : 5,
+          weight: mix === kept ? 2 : 5,
           arbitrary: streamsOf(new Map(mix.map((name) => [name, syntax.get(name) as fc.Arbitrary<Command>]))),
         }));
       return fc.oneof(
         ...mixes,
-        ...collectionStreamsOf(new Set(kept), shards, isNewer).map((arbitrary) => ({ weight: 1, arbitrary })),
+        ...collectionStreamsOf(new Set(kept), shards).map((arbitrary) => ({ weight: 1, arbitrary })),
       );
     },
   };

@@ -144,9 +144,6 @@ function withFirmEnds(words: Command): Command {
 /** Replaces arguments that would make the reply depend on the time, or on behavior that Redis leaves undefined. */
 function withFirmReply(given: Command): Command {
   const [name = ''] = given;
-  // Redis 7.0 has no optional argument here, and so has another error.
-  if (/^z(rev)?rank$/i.test(name) && given.length > 3 && !given.includes('WITHSCORE'))
-    return withFirmReply(given.slice(0, 3));
   // Redis' PFCOUNT changes a value's bytes, so HyperLogLogs don't share the keys that GET reads.
   if (/^pf/i.test(name)) return given.map((word) => (KEYS.includes(word) ? `${word}:hll` : word));
   if (/^sort/i.test(name)) return withFirmOrder(given);
@@ -156,8 +153,8 @@ function withFirmReply(given: Command): Command {
     // Redis 8.8 may send two replies for a malformed digest, and accepts NX and XX only after a comparison.
     if (/^IFD/.test(words[i - 1] ?? '')) return word.length > 1 ? DIGEST_OF_EMPTY : '0'.repeat(16);
     if (/^[NX]X$/.test(word) && words.some((other) => /^IFD?(EQ|NE)$/.test(other))) return 'GET';
-    // Redis 7.0 reads an empty cursor as 0, and 8.8 rejects it.
-    if (i === 2 && word === '' && /^hscan$/i.test(name)) return '0';
+    // In a small list, Redis cuts this index to 32 bits, and so replaces an element instead of rejecting it.
+    if (i === 2 && /^lset$/i.test(name) && /^-?\d{19}$/.test(word)) return LATER;
     // That key may hold only a sorted set with equal scores.
     if (word === LEX_KEY) return 'a';
     return /^x/i.test(name) ? firmStreamWord(words, i) : word;
@@ -186,6 +183,6 @@ function firmStreamWord(words: Command, at: number): string {
   if (word === '*' && words[1] === FUTURE_KEY && words[2] === 'NOMKSTREAM') return word;
   // Quorate's counters are limited to 2^53 - 1.
   if (word === LATE && /^(ENTRIESADDED|ENTRIESREAD|RETRYCOUNT)$/.test(before)) return LATER;
-  // Redis trims whole nodes with `~`, and takes an id from its clock for `*`.
+  // With `~`, what Redis trims depends on earlier deletions. For `*`, it takes an ID from its clock.
   return word === '~' ? '=' : word === '*' ? '7-*' : word;
 }

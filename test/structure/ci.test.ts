@@ -167,7 +167,7 @@ describe('CI fails', () => {
       install_tools ci; printenv QUORATE_TEST_SKIPS`;
     const TMPDIR = temporaryDirectory();
     writeFileSync(path.join(TMPDIR, 'apt-get'), '', { mode: 0o755 });
-    const env = { ...ENVIRONMENT, TMPDIR, QUORATE_TEST_NEWER_REDIS: '' };
+    const env = { ...ENVIRONMENT, TMPDIR, QUORATE_TEST_REDIS: '' };
     const { status, stdout, stderr } = spawnSync('sh', ['-c', script], { encoding: 'utf8', env });
     expect(stderr.match(/attempt \d of 3 failed/g) ?? [], stderr).toHaveLength(attempts);
     expect([status, stdout]).toEqual(attempts === 0 ? [0, 'fail\n'] : [1, '']);

@@ -21,7 +21,13 @@ const SYNTAX = {
     HSET hash {element element}; HMSET hash {element element}; HSETNX hash element element; HDEL hash {element}
     HGET hash element; HMGET hash {element}; HEXISTS hash element; HSTRLEN hash element; HLEN hash; HGETALL hash; HKEYS hash
     HVALS hash; HINCRBY hash element index; HINCRBYFLOAT hash (element | FLOAT) (signed | 0.25 | -1.5e1 | inf)
-    HRANDFIELD hash [signed [WITHVALUES]]; HSCAN hash 0 [MATCH pattern] [COUNT count]`,
+    HRANDFIELD hash [signed [WITHVALUES]]; HSCAN hash 0 [MATCH pattern] [COUNT count]
+    HEXPIRE hash (0 | 1000000) [(NX | XX)] fields; HPEXPIRE hash (0 | 1000000000) fields [(NX | XX)]
+    HEXPIREAT hash seconds [(NX | XX | GT | LT)] fields; HPEXPIREAT hash (1 | milliseconds | milliseconds) [(GT | LT)] fields
+    HTTL hash fields; HPTTL hash fields; HEXPIRETIME hash fields; HPEXPIRETIME hash fields; HPERSIST hash fields
+    HGETEX hash [(lifetime | PERSIST | PXAT 1)] fields; HGETDEL hash fields
+    HSETEX hash ([(FNX | FXX)] [(lifetime | KEEPTTL)] | lifetime | FXX PX 0) FIELDS (1 | 2 element element) element element
+    HSCAN hash 0 [NOVALUES] [MATCH pattern] [COUNT count]`,
   set: `
     SADD set {element}; SREM set {element}; SCARD set; SISMEMBER set element; SMISMEMBER set {element}; SMEMBERS set
     SPOP set (0 | 100000 | 100000 | [count]); SRANDMEMBER set [signed]; SMOVE set set element
@@ -30,7 +36,8 @@ const SYNTAX = {
     SINTERSTORE set {set}; SDIFFSTORE set {set}; SINTERCARD (1 set | 2 set set) [LIMIT count]`,
   zset: `
     ZADD zset ([NX] | [XX] [(GT | LT)]) [CH] ({score element} | INCR score element); ZINCRBY zset score element
-    ZREM zset {element}; ZCARD zset; ZSCORE zset element; ZMSCORE zset {element}; ZRANK zset element; ZREVRANK zset element
+    ZREM zset {element}; ZCARD zset; ZSCORE zset element; ZMSCORE zset {element}; ZRANK zset element [WITHSCORE]
+    ZREVRANK zset element [WITHSCORE]
     ZCOUNT zset bound bound; ZLEXCOUNT lex item item; ZREVRANGE zset index index [WITHSCORES]
     ZRANGE (zset index index [WITHSCORES] | zset bound bound BYSCORE limit [WITHSCORES] | lex item item BYLEX limit) [REV]
     ZRANGESTORE zset (zset index index | zset bound bound BYSCORE limit | lex item item BYLEX limit) [REV]
@@ -47,7 +54,8 @@ const SYNTAX = {
     GEORADIUS geo point length unit (details | nearest STORE zset); GEORADIUS_RO geo point length unit details
     GEORADIUSBYMEMBER geo element length unit (details | STOREDIST distances)
     GEORADIUSBYMEMBER_RO geo element length unit details; SORT_RO source [BY (NOSORT | weights)] [DESC] limit
-    ZINTERCARD sources [LIMIT count]`,
+    ZINTERCARD sources [LIMIT count]
+    ZUNION counted WITHSCORES; ZINTER counted WITHSCORES; ZUNIONSTORE zset counted; ZINTERSTORE zset counted`,
   stream: `
     XADD stream [NOMKSTREAM] [trim] newid {element element}; XLEN stream; XDEL stream {id}; XTRIM stream trim
     XRANGE stream from to [COUNT count]; XREVRANGE stream to from [COUNT count]
@@ -60,36 +68,17 @@ const SYNTAX = {
     XGROUP CREATE stream group (id | $) [MKSTREAM] [ENTRIESREAD signed]; XGROUP DESTROY stream group
     XGROUP SETID stream group (id | $) [ENTRIESREAD signed]; XGROUP CREATECONSUMER stream group consumer
     XGROUP DELCONSUMER stream group consumer; XINFO STREAM stream [FULL [COUNT count]]; XINFO GROUPS stream
-    XINFO CONSUMERS stream group`,
-} as const;
-
-export type TypeName = keyof typeof SYNTAX;
-export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
-
-/**
- * What is compared with Redis 8.8: commands and options that 7.0 lacks. A line replaces the same command's line in
- * `SYNTAX`, and a bare name adds an older command to the mix.
- */
-const NEWER_SYNTAX: Readonly<Partial<Record<TypeName, string>>> = {
-  zset: `
-    ZRANK zset element [WITHSCORE]; ZREVRANK zset element [WITHSCORE]; ZUNION counted WITHSCORES; ZINTER counted WITHSCORES
-    ZUNIONSTORE zset counted; ZINTERSTORE zset counted`,
-  stream: `
+    XINFO CONSUMERS stream group
     XADD (stream [policy] [trim] newid | future NOMKSTREAM (IDMP consumer few | IDMPAUTO consumer) *) few few [few few]
-    XTRIM stream trim [policy]; XDELEX stream [policy] ids; XACKDEL stream group [policy] ids; XACK; XPENDING
+    XTRIM stream trim [policy]; XDELEX stream [policy] ids; XACKDEL stream group [policy] ids
     XNACK stream group (SILENT | FAIL | FATAL) ids [RETRYCOUNT few] [FORCE]; XREAD [COUNT count] STREAMS stream stream + (+ | id)
     XREADGROUP GROUP group consumer [COUNT count] [CLAIM 1000000] [NOACK] STREAMS (stream > | stream stream > id)
     XGROUP CREATE stream g2 id; XCFGSET future [IDMP-DURATION (100 | 1000)] [IDMP-MAXSIZE few]
     XIDMPRECORD future consumer few 9000000000000-0`,
-  hash: `
-    HEXPIRE hash (0 | 1000000) [(NX | XX)] fields; HPEXPIRE hash (0 | 1000000000) fields [(NX | XX)]
-    HEXPIREAT hash seconds [(NX | XX | GT | LT)] fields; HPEXPIREAT hash (1 | milliseconds | milliseconds) [(GT | LT)] fields
-    HTTL hash fields; HPTTL hash fields; HEXPIRETIME hash fields; HPEXPIRETIME hash fields; HPERSIST hash fields
-    HGETEX hash [(lifetime | PERSIST | PXAT 1)] fields; HGETDEL hash fields; HGETALL
-    HSETEX hash ([(FNX | FXX)] [(lifetime | KEEPTTL)] | lifetime | FXX PX 0) FIELDS (1 | 2 element element) element element
-    HSCAN hash 0 [NOVALUES] [MATCH pattern] [COUNT count]
-    HSET; HDEL; HGET; HLEN; HINCRBY`,
-};
+} as const;
+
+export type TypeName = keyof typeof SYNTAX;
+export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
 
 /** Commands that replace, copy or reject a collection. `key` is a key of the type under test. */
 const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [REPLACE] | TYPE key | EXISTS key key
@@ -236,23 +225,22 @@ function expand(prng: Prng, tokens: readonly string[]): string[] {
  * Returns a generator of random calls for each of a type's commands, by command name (`container|name` for a
  * subcommand).
  */
-export function generatorsOf(type: TypeName, isNewer = true): Map<string, (prng: Prng) => Words> {
-  const newer = linesOf(isNewer ? NEWER_SYNTAX[type] : '').filter(
-    (tokens) => tokens.join('|').toLowerCase() !== nameOf(tokens),
-  );
+export function generatorsOf(type: TypeName): Map<string, (prng: Prng) => Words> {
+  const lines = linesOf(SYNTAX[type]);
   return new Map(
-    [...linesOf(SYNTAX[type]), ...newer].map((tokens) => [nameOf(tokens), (prng) => expand(prng, tokens)]),
+    lines.map(nameOf).map((name) => {
+      const forms = lines.filter((tokens) => nameOf(tokens) === name);
+      return [name, (prng) => expand(prng, prng.pick(forms))];
+    }),
   );
 }
 
-const linesOf = (syntax = ''): string[][] => syntax.trim().split(/[;\n]/).map(tokensOf);
+const linesOf = (syntax: string): string[][] => syntax.trim().split(/[;\n]/).map(tokensOf);
 const nameOf = (tokens: readonly string[]): string =>
   tokens
     .slice(0, /^X(GROUP|INFO)$/.test(tokens[0] ?? '') ? 2 : 1)
     .join('|')
     .toLowerCase();
-
-export const NEWER_NAMES = Object.values(NEWER_SYNTAX).flatMap((syntax) => linesOf(syntax).map(nameOf));
 
 export function drawKeyCommand(prng: Prng, type: TypeName): Words {
   return expand(prng, tokensOf(ON_KEYS.replaceAll('key', type)));

@@ -29,8 +29,8 @@ it.each([
   [8, `${CALL}|KEYS|*`, '*0\r\n', PARTIAL, Verdict.ends],
   [1, `${CALL}|KEYS|*`, '*0\r\n', PARTIAL, Verdict.different],
   [8, `${CALL}|KEYS|*`, '*1\r\n$1\r\na\r\n', '*0\r\n', Verdict.different],
-  [1, 'BITCOUNT|a|0|x', '-WRONGTYPE x\r\n', '-ERR value is not an integer\r\n', Verdict.same],
-  [1, 'BITCOUNT|a|0|1', '-WRONGTYPE x\r\n', '-ERR internal error\r\n', Verdict.different],
+  [1, 'GETEX|a|EX|x', '-WRONGTYPE x\r\n', '-ERR value is not an integer\r\n', Verdict.same],
+  [1, 'GETEX|a|EX|1', '-WRONGTYPE x\r\n', '-ERR internal error\r\n', Verdict.different],
   [1, 'PTTL|a', ':1000000\r\n', ':996000\r\n', Verdict.same],
   [1, 'PTTL|a', ':1000000\r\n', ':990000\r\n', Verdict.different],
   [1, 'EXPIRETIME|a', ':4102444800\r\n', ':4102444810\r\n', Verdict.different],
@@ -45,7 +45,6 @@ it.each([
   [1, 'SRANDMEMBER|a', '$1\r\na\r\n', '$-1\r\n', Verdict.different],
   [1, 'SSCAN|a|0', `*2\r\n$1\r\n0\r\n${array('a b')}`, `*2\r\n$1\r\n0\r\n${array('a')}`, Verdict.different],
   [1, 'TTL|a', ':-1\r\n', ':-2\r\n', Verdict.different],
-  [1, 'LPOS|a|b|RANK|-9223372036854775808', ':1\r\n', '$-1\r\n', Verdict.same],
   [1, 'LPOS|a|b|RANK|-1', ':1\r\n', '$-1\r\n', Verdict.different],
   [
     1,
@@ -125,18 +124,13 @@ it.each([
   expect(new Set(declared)).toEqual(new Set([keys, '']));
 });
 
-it('allows only a newer Redis to print the same score with other digits', () => {
-  const verdict = (isNewer: boolean, quorate: string): Verdict =>
-    new AllowedDifferences(1, isNewer).compare({
-      command: ['ZSCORE'],
-      redis: ',0.1\r\n',
-      quorate,
-      elapsedMs: 0,
-    });
-  expect(verdict(true, ',0.10000000000000001\r\n')).toBe(Verdict.same);
-  expect(verdict(true, ',0.10000000000000002\r\n')).toBe(Verdict.different);
-  expect(verdict(true, '$3\r\n0.1\r\n')).toBe(Verdict.different);
-  expect(verdict(false, ',0.10000000000000001\r\n')).toBe(Verdict.different);
+it('allows only Redis to print a double with more digits than necessary', () => {
+  const verdict = (redis: string, quorate: string): Verdict =>
+    new AllowedDifferences(1).compare({ command: ['ZSCORE'], redis, quorate, elapsedMs: 0 });
+  expect(verdict(',99999999999999990000000\r\n', ',1e+23\r\n')).toBe(Verdict.same);
+  expect(verdict(',0.10000000000000002\r\n', ',0.1\r\n')).toBe(Verdict.different);
+  expect(verdict(',0.1\r\n', ',0.10000000000000001\r\n')).toBe(Verdict.different);
+  expect(verdict(',0.1\r\n', '$3\r\n0.1\r\n')).toBe(Verdict.different);
 });
 
 it.each([

@@ -42,7 +42,6 @@ import {
   putDatabase,
   putErrorText,
   putValue,
-  putWord,
   SHAPE_TRY,
   skipResult,
   slicedLike,
@@ -427,17 +426,29 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   private readinessCheckOf(part: Part): Uint8Array {
-    if (part.check.length > 0) return part.check;
+    return part.check.length > 0 ? part.check : (part.check = this.encodeCheck(part, false));
+  }
+
+  /** Until a consumer has blocked, its check also asks whether the command has to run to mark it as seen. */
+  private ownCheckOf(part: Part): Uint8Array {
+    const asksForConsumer = this.wait.groupAt !== undefined && !this.hasSeenNothing && !part.hasSeenNothing;
+    return asksForConsumer ? this.encodeCheck(part, true) : this.readinessCheckOf(part);
+  }
+
+  private encodeCheck(part: Part, namesConsumer: boolean): Uint8Array {
     const { condition, groupAt, claimMs } = this.wait;
+    const word = new ByteWriter(32);
+    word.utf8(`${claimMs ?? condition}${namesConsumer ? ' ' : ''}`);
+    if (namesConsumer) word.bytes(this.argument((groupAt as number) + 1));
     const w = new ByteWriter(64);
     beginReadiness(w);
     putDatabase(w.buffer, 0, this.database);
     for (const at of part.keys) {
       putValue(w, this.argument(at));
-      putWord(w, String(claimMs ?? condition));
+      putValue(w, word.view());
       putValue(w, groupAt === undefined ? (this.idOf(at) ?? EMPTY_BYTES) : this.argument(groupAt));
     }
-    return (part.check = w.view());
+    return w.view();
   }
 
   // Waiting.
@@ -546,7 +557,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.plan();
     this.isFollowingKeys = isFollowingKeys;
     const round = this.beginRound('check', this.parts.length, false);
-    this.parts.forEach((part, index) => this.submit(round, part.slot, this.readinessCheckOf(part), index));
+    this.parts.forEach((part, index) => this.submit(round, part.slot, this.ownCheckOf(part), index));
     this.setTimer();
   }
 

@@ -167,10 +167,19 @@ function longFloatAt(args: Arguments, at: number, errorText: string, c?: Command
   return Number.isNaN(value) || isOverflow || isUnderflow ? reject(errorText) : value;
 }
 
+/** A 64-bit integer whose sign selects a behavior, so that it can't be -2^63. */
+export function negatableAt(args: Arguments, at: number): number | bigint {
+  const value = int64At(args, at);
+  if (value === INT64_MIN)
+    reject(`ERR value is out of range, value must between -${INT64_MAX} and ${INT64_MAX}`);
+  return value;
+}
+
 /** The timeout of a blocking command, which is given in seconds. Returns milliseconds; 0 means no limit. */
 export function timeoutMsAt(args: Arguments, at: number): number {
   const timeoutMs = 1000 * floatAt(args, at, 'ERR timeout is not a float or out of range');
-  if (timeoutMs <= -1 || timeoutMs >= 2 ** 63) reject('ERR timeout is negative');
+  if (timeoutMs <= -1) reject('ERR timeout is negative');
+  if (timeoutMs >= 2 ** 63) reject('ERR timeout is out of range');
   return Math.max(0, Math.ceil(timeoutMs));
 }
 
@@ -350,9 +359,7 @@ export function* runRandomMembers<M extends Members>(
 ): Pausable<void> {
   const { args, out } = c;
   if (word === '' && args.count > 3) reject(SYNTAX_ERROR);
-  const exact = args.count === 2 ? 1 : int64At(args, 2);
-  if (exact === INT64_MIN)
-    reject(`ERR value is out of range, value must between -${INT64_MAX} and ${INT64_MAX}`);
+  const exact = args.count === 2 ? 1 : negatableAt(args, 2);
   const hasValues = args.count > 3;
   if (hasValues && (args.count > 4 || !isWord(args, 3, word))) reject(SYNTAX_ERROR);
   if (hasValues && (exact > INT64_MAX / 2n || exact < -INT64_MAX / 2n)) reject('ERR value is out of range');
@@ -375,7 +382,15 @@ export function* runRandomMembers<M extends Members>(
 
 // Scans.
 
-const CURSOR_DIGITS_MAX = 20;
+const CURSOR_BYTES_MAX = 32;
+
+/** The cursor of a scan. As in Redis, white space and a plus sign may come before its digits. */
+export function cursorAt(args: Arguments, at: number, cursorMax: number): number {
+  const text = lengthOf(args, at) <= CURSOR_BYTES_MAX ? textOf(args, at) : '';
+  return /^[ \t-\r]*\+?\d+$/.test(text) && Number(text) <= cursorMax
+    ? Number(text)
+    : reject('ERR invalid cursor');
+}
 /** A page ends once it exceeds this size. Members with the same hash stay on one page, because the cursor is a hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 
@@ -392,9 +407,7 @@ export function* runMemberScan<M extends Members>(
 ): Pausable<void> {
   const { args, out } = c;
   const { work } = c.state;
-  const cursor =
-    lengthOf(args, 2) <= CURSOR_DIGITS_MAX ? parseDigits(args.bytes, args.start(2), args.end(2)) : -1;
-  if (cursor < 0 || cursor > 2 ** 64) reject('ERR invalid cursor');
+  const cursor = cursorAt(args, 2, 2 ** 64);
   const members = c.open(1, type);
   let countMax = SCAN_COUNT_DEFAULT;
   let pattern: Uint8Array | null = null;

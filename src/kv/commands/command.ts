@@ -65,8 +65,6 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly targetDatabaseOf?: (args: Arguments) => number;
   /** The error for Redis Cluster clients, or '' if they may send these arguments. */
   readonly clusterModeError?: (args: Arguments) => string;
-  /** The error for a script, or '' if it may call the command with these arguments. */
-  readonly scriptError?: (args: Arguments) => string;
   /**
    * For a read without keys, such as KEYS: returns the index of the argument with the pattern that all keys in the
    * reply match, or 0 if there is no pattern.
@@ -338,7 +336,6 @@ function blankDefinition(): object {
     acrossShards: undefined,
     targetDatabaseOf: undefined,
     clusterModeError: undefined,
-    scriptError: undefined,
     patternAt: undefined,
     readsOtherKeys: undefined,
     metric: undefined,
@@ -418,8 +415,7 @@ export class Command implements Action {
     const waitsInEach = flags.includes('blocking') && this.keys.length === 1 && name !== 'xreadgroup';
     const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true || waitsInEach;
     this.needsOneShard = first !== undefined && this.onlyKeyAt === 0 && !isExempt;
-    const isRestricted =
-      flags.includes('noscript') || flags.includes('pubsub') || definition?.scriptError !== undefined;
+    const isRestricted = flags.includes('noscript') || flags.includes('pubsub');
     this.isPlain = definition !== null && first !== undefined && !isRestricted;
     this.id = definition?.id ?? 0;
     this.clusterVersion = definition?.clusterVersion ?? KNOWN_VERSIONS.min;

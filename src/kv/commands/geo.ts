@@ -3,7 +3,7 @@ import {
   integerAt,
   isWord,
   putArray,
-  putDoubleText,
+  putDouble,
   putInt,
   putNil,
   putNullArray,
@@ -98,7 +98,7 @@ function putPoint(c: CommandContext, { longitude, latitude }: Point): void {
   putArray(c.out, 2);
   for (const degrees of [longitude, latitude]) {
     beginNumber(c);
-    putDoubleText(c.out, degrees.toFixed(17).replace(/\.?0+$/, ''));
+    putDouble(c.out, degrees);
   }
 }
 

@@ -28,7 +28,6 @@ import {
   integerAt,
   isWord,
   lengthOf,
-  parseDigits,
   patternAt,
   putArray,
   putBytes,
@@ -51,6 +50,7 @@ import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { linkOfDatabases } from '../state/used-keys.js';
 import { baseTypeOf, typeCodeOf } from '../../store/index.js';
 import { stepsForLookup, type Pausable } from '../../compute/index.js';
+import { cursorAt } from './collections.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
@@ -62,7 +62,6 @@ import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
  */
 export const SCAN_COUNT_MAX = 10_000;
 export const SCAN_COUNT_DEFAULT = 10;
-const CURSOR_DIGITS_MAX = 16;
 /** Once a page has this many bytes of keys, it ends before the next key with a different hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** A page also ends after this many steps of pattern matching, which take a few milliseconds. */
@@ -370,10 +369,7 @@ export interface ScanOptions {
  * @throws ArgumentError
  */
 export function scanOptionsOf(args: Arguments): ScanOptions {
-  const digits = lengthOf(args, 1);
-  const cursor =
-    digits > 0 && digits <= CURSOR_DIGITS_MAX ? parseDigits(args.bytes, args.start(1), args.end(1)) : -1;
-  if (cursor < 0 || cursor > Number.MAX_SAFE_INTEGER) reject('ERR invalid cursor');
+  const cursor = cursorAt(args, 1, Number.MAX_SAFE_INTEGER);
   const options: ScanOptions = { cursor, count: SCAN_COUNT_DEFAULT, pattern: null, type: ANY_TYPE };
   for (let at = 2; at < args.count; at += 2) {
     if (at + 1 === args.count) reject(SYNTAX_ERROR);

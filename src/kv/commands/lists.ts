@@ -24,6 +24,7 @@ import {
   addsElements,
   INSPECTS,
   integerFrom,
+  negatableAt,
   isSameArgument,
   multiPopOf,
   MUST_BE_POSITIVE,
@@ -288,7 +289,7 @@ function* runLpos(c: CommandContext): Pausable<void> {
   let comparedMax = 0;
   for (let at = 3; at < args.count; at += 2) {
     if (at + 1 === args.count) reject(SYNTAX_ERROR);
-    if (isWord(args, at, 'rank')) rank = integerAt(args, at + 1) || reject(RANK_IS_ZERO);
+    if (isWord(args, at, 'rank')) rank = Number(negatableAt(args, at + 1)) || reject(RANK_IS_ZERO);
     else if (isWord(args, at, 'count')) count = integerFrom(args, at + 1, 0, "ERR COUNT can't be negative");
     else if (isWord(args, at, 'maxlen'))
       comparedMax = integerFrom(args, at + 1, 0, "ERR MAXLEN can't be negative");
@@ -322,7 +323,7 @@ const POP = { ...GROUP, ...POPS, arity: -2, complexity: 'O(log N + M) for M elem
 const BLOCKING_POP = {
   ...POP,
   arity: -3,
-  flags: ['write', 'noscript', 'blocking'],
+  flags: ['write', 'blocking'],
   keys: [key(1, 'RW access delete', -2)],
   since: '2.0.0',
   complexity: 'O(K + log N) for K keys',
@@ -339,7 +340,7 @@ const MOVE = {
   keys: [key(1, 'RW access delete'), key(2, 'RW insert')],
   complexity: LOGARITHMIC,
 } as const;
-const BLOCKING_MOVE = { ...MOVE, flags: ['write', 'denyoom', 'noscript', 'blocking'] } as const;
+const BLOCKING_MOVE = { ...MOVE, flags: ['write', 'denyoom', 'blocking'] } as const;
 const waitsForSource = waitsForOne('list', 1);
 
 export const LIST_COMMANDS: readonly CommandDefinition[] = [

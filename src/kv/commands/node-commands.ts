@@ -18,7 +18,7 @@ import {
 } from './command.js';
 
 /**
- * The values that Redis 7.0 reports. The columns are name, arity, flags, ACL categories not implied by the flags, tips,
+ * The values that Redis reports. The columns are name, arity, flags, ACL categories not implied by the flags, tips,
  * and key specification. A key specification is `flags:index:kind`. The kind says what the argument at that index is:
  * the only key (`one`), the first of the keys that fill the remaining arguments (`all`), or the number of keys that
  * follow (`count`).
@@ -27,8 +27,8 @@ const LINES = `
 object -2 - - - -
 xgroup -2 - - - -
 xinfo -2 - - - -
-wait 3 noscript connection request_policy:all_shards,response_policy:agg_min -
-waitaof 4 noscript connection - -
+wait 3 blocking connection request_policy:all_shards,response_policy:agg_min -
+waitaof 4 blocking connection - -
 discard 1 noscript,loading,stale,fast,allow_busy transaction - -
 exec 1 noscript,loading,stale,skip_slowlog transaction - -
 multi 1 noscript,loading,stale,fast,allow_busy transaction - -
@@ -127,8 +127,8 @@ bgsave -1 admin,noscript,no_async_loading - - -
 command -1 loading,stale connection nondeterministic_output_order -
 command|count 2 loading,stale connection - -
 command|docs -2 loading,stale connection nondeterministic_output_order -
-command|getkeys -4 loading,stale connection - -
-command|getkeysandflags -4 loading,stale connection - -
+command|getkeys -3 loading,stale connection - -
+command|getkeysandflags -3 loading,stale connection - -
 command|help 2 loading,stale connection - -
 command|info -2 loading,stale connection nondeterministic_output_order -
 command|list -2 loading,stale connection nondeterministic_output_order -

@@ -261,7 +261,6 @@ export const ALGEBRA_COMMANDS: readonly CommandDefinition[] = [
     ...STORED_SETS,
     id: 284,
     name: 'sinterstore',
-    keys: [key(1, 'RW update'), keysFrom(2, 'RO access')],
     summary: 'Store the result of SINTER',
     run: (c) => runSets(c, 'inter', true),
   },

@@ -3,7 +3,6 @@
  * non-blocking form, as it does in a transaction.
  */
 import {
-  formatDouble,
   integerAt,
   isWord,
   lengthOf,
@@ -23,7 +22,7 @@ import {
 } from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT, PACKED_BYTES_MAX, SORTED_SET, type SortedSet } from '../../store/index.js';
-import type { Pausable, RemainingWork } from '../../compute/index.js';
+import { formatDouble, type Pausable, type RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,
@@ -514,7 +513,7 @@ const POP = {
 const BLOCKING_POP = {
   ...POP,
   arity: -3,
-  flags: ['write', 'noscript', 'blocking', 'fast'],
+  flags: ['write', 'blocking', 'fast'],
   keys: [key(1, 'RW access delete', -2)],
   complexity: 'O(K + log N) for K keys',
   waitOf: waitsForOne('zset'),

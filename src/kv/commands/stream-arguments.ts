@@ -6,7 +6,6 @@ import {
   lengthOf,
   putArray,
   putInt,
-  quoted,
   reject,
   SYNTAX_ERROR,
   textOf,
@@ -146,6 +145,7 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
     else if (isWord(args, at, 'block')) {
       timeoutMs = integerAt(args, at + 1, 'ERR timeout is not an integer or out of range');
       if (timeoutMs < 0) reject('ERR timeout is negative');
+      if (timeoutMs >= 2 ** 63) reject('ERR timeout is out of range');
     } else if (!hasGroup) {
       const option = textOf(args, at).toUpperCase();
       reject(`ERR The ${option} option is only supported by XREADGROUP. You called XREAD instead.`);
@@ -159,7 +159,10 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
   const left = args.count - at - 1;
   if (left <= 0 || !isWord(args, at, 'streams')) reject(SYNTAX_ERROR);
   if (left % 2 !== 0)
-    reject("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
+    reject(
+      `ERR Unbalanced '${hasGroup ? 'xreadgroup' : 'xread'}' list of streams: for each stream key an ` +
+        `${hasGroup ? "ID or '>'" : "ID, '+', or '$'"} must be specified.`,
+    );
   if (hasGroup && groupAt === 0) reject('ERR Missing GROUP option for XREADGROUP');
   return { firstAt: at + 1, keyCount: left / 2, countMax, timeoutMs, groupAt, isNoAck, claimMs };
 }
@@ -193,15 +196,6 @@ export function waitOfXreadgroup(args: Arguments): Wait | null {
     groupAt,
     claimMs: claimMs ?? undefined,
   };
-}
-
-/** `CommandDefinition.scriptError` of XREAD and XREADGROUP. */
-export function blockInScriptError(args: Arguments): string {
-  for (let at = 1, length = 0; (length = optionLengthAt(args, at)) > 0; at += length) {
-    if (isWord(args, at, 'block'))
-      return `ERR ${quoted(args, 0)} command is not allowed with BLOCK option from scripts`;
-  }
-  return '';
 }
 
 // Replies.

@@ -44,7 +44,6 @@ import { key, type CommandDefinition } from './command.js';
 import {
   addToStream,
   beginCounted,
-  blockInScriptError,
   boundAt,
   checkIds,
   findStream,
@@ -68,6 +67,7 @@ import {
 const ACK_STEPS = 350;
 /** Maximum size of a group's or consumer's record, not counting its name. */
 const NAMED_RECORD_BYTES = 48;
+const SEEN_INTERVAL_MS = 1000;
 
 export function nameAt(args: Arguments, at: number): Uint8Array {
   return args.bytes.subarray(args.start(at), args.end(at));
@@ -104,6 +104,10 @@ export function putNoKeyOrGroup(
   );
 }
 
+export function putNoGroupToRead(c: CommandContext, keyAt: number, groupAt: number): void {
+  putNoKeyOrGroup(c, keyAt, groupAt, ' in XREADGROUP with GROUP option');
+}
+
 /** For XGROUP and XINFO. */
 export function putNoGroup({ args, out }: CommandContext): void {
   putErrorText(out, `NOGROUP No such consumer group '${quoted(args, 3)}' for key name '${quoted(args, 2)}'`);
@@ -132,10 +136,14 @@ export function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable
 }
 
 /**
- * Delivers one stream's entries to one consumer. As in Redis 7.0, the consumer is created or marked as seen only when
- * the command delivers or claims an entry, or reads the consumer's pending entries. As in newer versions, an attempt to
- * claim creates it too.
+ * Whether a read or claim that finds nothing has to store that it has seen the consumer. It does so at most once in
+ * `SEEN_INTERVAL_MS`, because each change gives the stream a new version, which watchers and caches react to.
  */
+export function isSeenDue(consumer: Consumer | null, nowMs: number): boolean {
+  return consumer === null || nowMs - consumer.seenMs >= SEEN_INTERVAL_MS;
+}
+
+/** Delivers one stream's entries to one consumer, which it creates or marks as seen even if there are none. */
 class Delivery {
   readonly stream: Stream;
   readonly group: Group;
@@ -155,23 +163,30 @@ class Delivery {
     this.chargeBefore = stream.charge;
   }
 
-  /** Returns the consumer, after creating it or marking it as seen. */
+  /** Returns the consumer, after creating it if necessary. `save` stores its times. */
   consumer(): Consumer {
     if (this.acting !== null) return this.acting;
     const { group, name, nowMs } = this;
     const { groups } = this.stream;
     const known = groups.findConsumer(group, name);
     if (known === null) this.event = EventName['xgroup-createconsumer'];
-    else groups.putConsumer(group, { ...known, seenMs: nowMs });
     return (this.acting = known ?? groups.addConsumer(group, name, nowMs));
   }
 
-  /** Leaves an existing consumer unchanged, so that polling for idle entries doesn't change the stream. */
-  ensureConsumer(): void {
-    if (this.stream.groups.findConsumer(this.group, this.name) === null) this.consumer();
+  /** For a read that finds nothing. It doesn't use up the overdraft, which is there for deliveries. */
+  poll(addedBytes: number): void {
+    this.acting = this.stream.groups.findConsumer(this.group, this.name);
+    if (this.acting === null && this.c.hasMemoryFor(addedBytes)) this.consumer();
   }
 
+  /** Like `deliverAgain`, but the consumer also counts as active. */
   assign(id: StreamId, deliveries: number, deliveredMs = this.nowMs): void {
+    this.consumer().activeMs = this.nowMs;
+    this.deliverAgain(id, deliveries, deliveredMs);
+  }
+
+  /** Makes the entry pending for the consumer. */
+  deliverAgain(id: StreamId, deliveries: number, deliveredMs = this.nowMs): void {
     this.stream.groups.putPending(this.group, {
       id,
       consumer: this.consumer().number,
@@ -181,6 +196,9 @@ class Delivery {
   }
 
   save(): void {
+    const { acting, stream, nowMs } = this;
+    if (acting !== null && (stream.isChanged || isSeenDue(acting, nowMs)))
+      stream.groups.putConsumer(this.group, { ...acting, seenMs: nowMs });
     saveDraining(this.c, this.stream, this.chargeBefore, this.event);
   }
 }
@@ -300,7 +318,7 @@ function* deliverNew(
   for (let index = from; index < to; index++) {
     if (claimMs === null) putEntry(c, stream, index);
     else putClaimed(c, stream, index, 0, 0);
-    stream.advance(group, stream.shownId);
+    stream.advance(group, index);
     if (!isNoAck) delivery.assign(group.lastId, 1);
     if (c.shouldPause()) yield;
   }
@@ -323,7 +341,7 @@ function* deliverAgain(
     const index = stream.find(id);
     if (index >= 0) {
       putEntry(c, stream, index);
-      delivery.assign(id, deliveries + 1);
+      delivery.deliverAgain(id, deliveries + 1);
     } else {
       putArray(c.out, 2);
       putId(c, id);
@@ -339,8 +357,7 @@ function* runXreadgroup(c: CommandContext): Pausable<void> {
   const { firstAt, keyCount, groupAt, claimMs } = options;
   const name = newNameAt(args, groupAt + 1);
   for (let at = firstAt; at < firstAt + keyCount; at++) {
-    if (findGroup(c, at, groupAt) === null)
-      return putNoKeyOrGroup(c, at, groupAt, ' in XREADGROUP with GROUP option');
+    if (findGroup(c, at, groupAt) === null) return putNoGroupToRead(c, at, groupAt);
     historyIdAt(args, at + keyCount);
     c.closeCollections();
     if (c.shouldPause()) yield;
@@ -359,7 +376,7 @@ function* runXreadgroup(c: CommandContext): Pausable<void> {
         ? deliverNew(c, delivery, options, idleCount)
         : deliverAgain(c, delivery, after, options.countMax);
       served++;
-    }
+    } else delivery.poll(chargeOfName(args, groupAt + 1));
     delivery.save();
     c.closeCollections();
     if (c.shouldPause()) yield;
@@ -482,7 +499,7 @@ function* runXclaim(c: CommandContext): Pausable<void> {
   const { stream, group, nowMs } = delivery;
   const { isForced, isJustId, deliveredMs, deliveries, lastId } = claimOptionsOf(args, endAt, nowMs);
   if (lastId.compare(group.lastId) > 0) stream.groups.putGroup({ ...group, lastId });
-  delivery.ensureConsumer();
+  delivery.consumer();
   const begunAt = beginCounted(c);
   let claimed = 0;
   for (let at = 5; at < endAt; at++) {
@@ -540,7 +557,7 @@ function* runXautoclaim(c: CommandContext): Pausable<void> {
   putArray(out, 3);
   putId(c, rank < end ? groups.pendingAt(group, rank).id : new StreamId());
   // A new consumer shifts the ranks of the group's pending entries. Assigning an entry doesn't.
-  delivery.ensureConsumer();
+  delivery.consumer();
   const [firstRank] = groups.pendingRanks(group, null, first);
   putArray(out, claimed);
   for (rank = firstRank; claimed > 0; rank++) {
@@ -590,6 +607,11 @@ function groupOptionsOf(
   return { createsStream, entriesRead: entriesRead < 0 ? null : entriesRead };
 }
 
+/** A group can't have read more entries than were added. */
+function possibleCount(stream: Stream, entriesRead: number | null): number | null {
+  return entriesRead === null ? null : Math.min(entriesRead, stream.entriesAdded);
+}
+
 /** Calls `run` if the stream and the group of a subcommand exist. */
 function withGroup(c: CommandContext, run: (stream: Stream, group: Group) => RemainingWork): RemainingWork {
   const stream = findStream(c, 2);
@@ -608,7 +630,7 @@ function runCreate(c: CommandContext): void {
   const name = newNameAt(args, 3);
   if (stream.groups.findGroup(name) !== null)
     return putErrorText(out, 'BUSYGROUP Consumer Group name already exists');
-  stream.groups.addGroup(name, lastId, entriesRead);
+  stream.groups.addGroup(name, lastId, possibleCount(stream, entriesRead));
   c.save(stream, EventName['xgroup-create']);
   putOk(out);
 }
@@ -619,7 +641,7 @@ function runSetId(c: CommandContext): RemainingWork {
   return withGroup(c, (stream, group) => {
     if (args.count > 7) rejectSubcommand(args, 'XGROUP');
     const lastId = isWord(args, 4, '$') ? stream.lastId : idOrExtremeAt(args, 4);
-    stream.groups.putGroup({ ...group, lastId, entriesRead });
+    stream.groups.putGroup({ ...group, lastId, entriesRead: possibleCount(stream, entriesRead) });
     c.save(stream, EventName['xgroup-setid']);
     putOk(c.out);
   });
@@ -715,7 +737,6 @@ export const STREAM_GROUP_COMMANDS: readonly CommandDefinition[] = [
     keys: [{ ...streamKeys(4), uses: KeyUse.read | KeyUse.write, isWritten: true }],
     complexity: 'O(log N) for each entry',
     summary: 'Deliver entries of streams to a consumer of a group, or wait for one',
-    scriptError: blockInScriptError,
     waitOf: waitOfXreadgroup,
     run: (c) => allOrNothing(c, runXreadgroup(c)),
   },

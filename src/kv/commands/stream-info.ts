@@ -14,7 +14,14 @@ import {
   reject,
   SYNTAX_ERROR,
 } from '../../protocol/index.js';
-import { isReleased, type Consumer, type Group, type Ranks, type Stream } from '../../store/index.js';
+import {
+  BLOCK_ENTRIES_MAX,
+  isReleased,
+  type Consumer,
+  type Group,
+  type Ranks,
+  type Stream,
+} from '../../store/index.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { putElement, RANDOM, READS } from './collections.js';
 import type { CommandContext } from './command-context.js';
@@ -40,7 +47,6 @@ import {
   putNoKeyOrGroup,
   rejectSubcommand,
 } from './stream-groups.js';
-import { TRIM_UNIT } from './streams.js';
 
 const FULL_COUNT_DEFAULT = 10;
 
@@ -176,7 +182,8 @@ function describeConsumers(c: CommandContext, { groups }: Stream): RemainingWork
     const consumer = groups.consumerAt(rank);
     beginNamed(c, 4, consumer.name);
     putFigure(c.out, 'pending', countOf(groups.pendingRanks(group, consumer)));
-    for (const label of ['idle', 'inactive']) putFigure(c.out, label, Math.max(0, nowMs - consumer.seenMs));
+    putFigure(c.out, 'idle', Math.max(0, nowMs - consumer.seenMs));
+    putFigure(c.out, 'inactive', consumer.activeMs < 0 ? -1 : Math.max(0, nowMs - consumer.activeMs));
   });
 }
 
@@ -226,14 +233,13 @@ function* putFullGroup(c: CommandContext, stream: Stream, group: Group, countMax
   yield* putRanks(c, groups.consumerRanks(group), (rank) => {
     const consumer = groups.consumerAt(rank);
     beginNamed(c, 5, consumer.name);
-    for (const label of ['seen-time', 'active-time']) putFigure(c.out, label, consumer.seenMs);
+    putFigure(c.out, 'seen-time', consumer.seenMs);
+    putFigure(c.out, 'active-time', consumer.activeMs);
     return putPendingList(c, stream, group, consumer, countMax);
   });
 }
 
-/** A stream that never used idempotent XADD keeps the reply of Valkey and older Redis, which all clients can parse. */
 function producerFiguresOf({ producers }: Stream): Record<string, number> {
-  if (!producers.isUsed) return {};
   const state = producers.readState();
   return {
     'idmp-duration': state.seconds,
@@ -257,8 +263,8 @@ function* describeStream(c: CommandContext, stream: Stream): Pausable<void> {
   putMap(out, (isFull ? 9 : 10) + producerFigures.length);
   putFigure(out, 'length', size);
   // There is no radix tree. These values approximate what Redis would report.
-  putFigure(out, 'radix-tree-keys', Math.ceil(size / TRIM_UNIT));
-  putFigure(out, 'radix-tree-nodes', Math.ceil(size / TRIM_UNIT) + 1);
+  putFigure(out, 'radix-tree-keys', Math.ceil(size / BLOCK_ENTRIES_MAX));
+  putFigure(out, 'radix-tree-nodes', Math.ceil(size / BLOCK_ENTRIES_MAX) + 1);
   putString(out, 'last-generated-id');
   putId(c, stream.lastId);
   putString(out, 'max-deleted-entry-id');

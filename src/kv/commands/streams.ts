@@ -21,7 +21,14 @@ import {
   type Arguments,
 } from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
-import { chargeOfRecord, NUMBER_BYTES_MAX, STREAM, StreamId, type Stream } from '../../store/index.js';
+import {
+  BLOCK_ENTRIES_MAX,
+  chargeOfRecord,
+  NUMBER_BYTES_MAX,
+  STREAM,
+  StreamId,
+  type Stream,
+} from '../../store/index.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { INSPECTS, putArgument, RANDOM, READS, REMOVES } from './collections.js';
 import type { CommandContext } from './command-context.js';
@@ -29,7 +36,6 @@ import { key, type CommandDefinition } from './command.js';
 import {
   addToStream,
   beginCounted,
-  blockInScriptError,
   boundAt,
   checkIds,
   findStream,
@@ -50,9 +56,8 @@ import { allOrNothing, nameAt } from './stream-groups.js';
 import { chargeOfMessage, checkName, digestOfFields, MESSAGE_STEPS } from './stream-idempotence.js';
 import { POLICIES, trimAcknowledged, trimWithReferences, type Policy } from './stream-references.js';
 
-/** Trimming with `~` removes multiples of this many entries: Redis' default for `stream-node-max-entries`. */
-export const TRIM_UNIT = 100;
-const TRIM_LIMIT_DEFAULT = 100 * TRIM_UNIT;
+/** The most entries that trimming with `~` removes without LIMIT. */
+const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES_MAX;
 /** Maximum cost of finding an entry and removing it from the middle of a page. */
 const DELETE_STEPS = 1200;
 /**
@@ -132,7 +137,7 @@ class AddOptions {
       this.strategy === 'minid' ? stream.indexOf(this.minId) : Math.max(0, size - this.lengthMax);
     if (!this.isApproximate) return excess;
     const allowed = Math.min(excess, this.limit < 0 ? TRIM_LIMIT_DEFAULT : this.limit || excess);
-    return allowed === size || this.consultsGroups ? allowed : allowed - (allowed % TRIM_UNIT);
+    return this.consultsGroups ? allowed : stream.countInWholeBlocks(allowed);
   }
 
   /** Parses the arguments of IDMP or IDMPAUTO, and returns the index of the last one. */
@@ -315,6 +320,8 @@ function runXsetid(c: CommandContext): void {
   }
   const stream = findStream(c, 1);
   if (stream === null) return putError(out, KvError.noSuchKey);
+  if (lastId.compare(stream.maxDeletedId) < 0)
+    return putErrorText(out, 'ERR The ID specified in XSETID is smaller than current max_deleted_entry_id');
   if (stream.hasEntriesAfter(lastId))
     return putErrorText(out, 'ERR The ID specified in XSETID is smaller than the target stream top item');
   if (entriesAdded !== null && entriesAdded < stream.size)
@@ -458,7 +465,6 @@ export const STREAM_COMMANDS: readonly CommandDefinition[] = [
     keys: [streamKeys(1)],
     complexity: 'O(log N + M) for each stream and its M entries',
     summary: 'Get the entries of streams after an ID, or wait for one',
-    scriptError: blockInScriptError,
     waitOf: waitOfXread,
     run: runXread,
   },

@@ -5,27 +5,29 @@
  *
  *   readiness (key condition operand)…
  *
- * The condition of XREADGROUP with CLAIM is the minimum idle time instead of the word `group`.
+ * The condition of XREADGROUP with CLAIM is the minimum idle time instead of the word `group`. In the first
+ * check of an XREADGROUP, a space and the consumer's name follow.
  *
  * The result is an array with one element for each key:
  *
  *   int     how many elements a waiter could take now
- *   nil     the key has the wrong type: a command that has just arrived fails, but a blocked one keeps waiting
+ *   nil     a command that has just arrived has to run, but a blocked one keeps waiting: the key has the wrong type, or
+ *           the consumer has to be created or marked as seen
  *   bytes   for the operand `$`, or `+` on an empty stream: the last ID, which the waiter uses instead from now on
- *   error   the reply for a blocked client whose stream or group was deleted
+ *   error   the reply for a blocked client whose stream or group was deleted or replaced
  */
 import type { ByteWriter } from '../../base/index.js';
 import {
   beginCall,
-  integerAt,
   isWord,
+  KvError,
+  parseDigits,
   putArray,
-  putErrorText,
+  putError,
   putInt,
   putNil,
   putString,
   putValue,
-  SYNTAX_ERROR,
   wordAt,
   type Arguments,
 } from '../../protocol/index.js';
@@ -34,16 +36,17 @@ import type { RemainingWork } from '../../compute/index.js';
 import type { CommandContext } from './command-context.js';
 import { keysFrom, type Command, type CommandDefinition, type Wait } from './command.js';
 import { findStream, streamTimeMs, xreadIdAt } from './stream-arguments.js';
-import { findGroup } from './stream-groups.js';
+import { findGroup, isSeenDue, nameAt, putNoGroupToRead } from './stream-groups.js';
 
-const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset', 'stream', 'group'];
+/** The conditions besides those of XREADGROUP. */
+const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset', 'stream'];
 /**
  * The count to report for a stream that has new entries. XREAD removes nothing, so one entry is enough for any number
  * of waiting readers.
  */
 const ALL_READERS = 2 ** 32;
-const STREAM_IS_GONE = 'UNBLOCKED the stream key no longer exists';
-const GROUP_IS_GONE = 'NOGROUP the consumer group this client was blocked on no longer exists';
+const SPACE = 0x20;
+const CONDITION_BYTES_MAX = 20;
 const ONE = Uint8Array.of(0x31);
 const READINESS = { id: 400, isWrite: false };
 /** The arguments for each key: the key, the condition and its operand. */
@@ -93,18 +96,21 @@ function putStreamReadiness(c: CommandContext, keyAt: number, operandAt: number)
   else putInt(c.out, stream?.hasEntriesAfter(after) === true ? ALL_READERS : 0);
 }
 
-function putGroupReadiness(
-  c: CommandContext,
-  keyAt: number,
-  operandAt: number,
-  claimMs: number | null = null,
-): void {
-  if (!c.find(keyAt) || c.state.found.type !== STREAM.code) return putErrorText(c.out, STREAM_IS_GONE);
-  const found = findGroup(c, keyAt, operandAt);
-  if (found === null) return putErrorText(c.out, GROUP_IS_GONE);
+function putGroupReadiness(c: CommandContext, keyAt: number): void {
+  if (c.find(keyAt) && c.state.found.type !== STREAM.code) return putError(c.out, KvError.wrongType);
+  const found = findGroup(c, keyAt, keyAt + 2);
+  if (found === null) return putNoGroupToRead(c, keyAt, keyAt + 2);
   const { stream, group } = found;
   const unread = stream.size - stream.indexOf(group.lastId, true);
-  if (claimMs === null) return putInt(c.out, unread);
+  const condition = nameAt(c.args, keyAt + 1);
+  const head = condition.subarray(0, CONDITION_BYTES_MAX);
+  const spaceAt = head.indexOf(SPACE);
+  if (spaceAt >= 0 && unread === 0) {
+    const consumer = stream.groups.findConsumer(group, condition.subarray(spaceAt + 1));
+    if (isSeenDue(consumer, streamTimeMs(c))) return putNil(c.out);
+  }
+  const claimMs = parseDigits(head, 0, spaceAt < 0 ? head.length : spaceAt);
+  if (claimMs < 0) return putInt(c.out, unread);
   // The count may be too high. The command then builds or cleans up the index, which makes the next count exact.
   const [from, to] = group.hasTimeIndex
     ? stream.groups.ranksDeliveredBy(group, streamTimeMs(c) - claimMs)
@@ -114,10 +120,8 @@ function putGroupReadiness(
 
 function putReadiness(c: CommandContext, keyAt: number): void {
   const condition = wordAt(c.args, keyAt + 1, CONDITIONS);
-  if (condition === undefined)
-    putGroupReadiness(c, keyAt, keyAt + 2, integerAt(c.args, keyAt + 1, SYNTAX_ERROR));
+  if (condition === undefined) putGroupReadiness(c, keyAt);
   else if (condition === 'stream') putStreamReadiness(c, keyAt, keyAt + 2);
-  else if (condition === 'group') putGroupReadiness(c, keyAt, keyAt + 2);
   else putSize(c, keyAt, condition === 'list' ? LIST : SORTED_SET);
   c.closeCollections();
 }

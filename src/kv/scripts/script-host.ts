@@ -79,11 +79,7 @@ const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
 const UNKNOWN = 'ERR Unknown Redis command called from script';
 const WRONG_ARITY = 'ERR Wrong number of args calling Redis command from script';
 const NO_WRITES = 'ERR Write commands are not allowed from read-only scripts.';
-const DENIED = {
-  command: "ERR The user executing the script can't run this command or subcommand",
-  key: "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
-  channel: "ERR The user executing the script can't publish to the channel mentioned in the command",
-};
+const DENIED = 'ERR ACL failure in script:';
 
 /**
  * Called for each command that a script is about to run, to support MONITOR. Only some replicas call it, so it must not
@@ -219,9 +215,10 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     return runNested(context, args.end(args.count - 1) - args.start(0), result, runScriptCommand);
   }
 
-  isAllowed(args: Arguments): boolean | undefined {
+  isAllowed(args: Arguments): boolean | 'unknown' | 'arity' {
     const command = this.find(args);
-    return command && (!command.fitsArity(args.count) || this.denialOf(command, args) === '');
+    if (command === undefined) return 'unknown';
+    return command.fitsArity(args.count) ? this.denialOf(command, args) === '' : 'arity';
   }
 
   get clusterVersion(): number {
@@ -253,8 +250,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     if (error?.check === 'arity') return WRONG_ARITY;
     if (error?.check === 'subcommand') return this.contextErrorOf(command);
     if (error?.check === 'size' && this.context.state.canRollBack) rejectOverLimit(error.text);
-    const errorText = error?.text ?? command.definition?.scriptError?.(args) ?? '';
-    if (errorText !== '') return errorText;
+    if (error !== null) return error.text;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
     if (command.id === 0 || !this.needsOtherShards(command, args)) return '';
     throw new KeysApartError(this.otherShardsText(command, args), this.context.usedKeys.scriptLink());
@@ -272,7 +268,12 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     this.context.state.work.charge(
       args.count * stepsForBytes(permissions.encodedText.length) + matchBudget.steps,
     );
-    return verdict === Verdict.allowed ? '' : DENIED[command.reasonOf(verdict)];
+    if (verdict === Verdict.allowed) return '';
+    const reason = command.reasonOf(verdict);
+    // Redis names the user, but the log has only the user's permissions.
+    return reason === 'command'
+      ? `${DENIED} This user has no permissions to run the '${command.name}' command`
+      : `${DENIED} No permissions to access a ${reason}`;
   }
 
   /**

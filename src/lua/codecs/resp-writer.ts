@@ -1,7 +1,7 @@
 /** Converts a script's return value or error to a RESP3 reply, following Redis' rules. */
 import type { ByteWriter } from '../../base/index.js';
-import type { WorkBudget } from '../../compute/index.js';
-import { formatFloat, numberToString } from '../numbers.js';
+import { formatDouble, type WorkBudget } from '../../compute/index.js';
+import { numberToString } from '../numbers.js';
 import { writeString } from '../strings.js';
 import { LuaTable } from '../table.js';
 import { typeName, type LuaValue, type Runtime } from '../values.js';
@@ -21,6 +21,7 @@ const ELEMENT_STEPS = 6;
 const LOOKUP_STEPS = 8;
 /** The cost of formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
+const DOUBLE_STEPS = 100;
 /**
  * The cost of an element whose type doesn't exist in RESP2. The RESP listener may have to convert the element for a
  * RESP2 client, and can't pause while doing so.
@@ -29,11 +30,12 @@ const RESP3_TYPE_STEPS = 50;
 const SPACE = 32;
 const DIGIT_0 = 48;
 
-/** Formats a number with `%.17g`, as Redis does when it passes numbers to commands and clients. */
+/** Formats a number as Redis does when it passes numbers to commands and clients. */
 export function doubleToString(number: number, budget: WorkBudget): string {
-  if (!Number.isSafeInteger(number) || Object.is(number, -0)) return formatFloat(number, 'g', 17, budget);
-  budget.charge((number | 0) === number ? 4 : LARGE_INTEGER_STEPS);
-  return String(number);
+  budget.charge(
+    (number | 0) === number ? 4 : Number.isSafeInteger(number) ? LARGE_INTEGER_STEPS : DOUBLE_STEPS,
+  );
+  return formatDouble(number);
 }
 
 /** Truncates an error message. As in Redis, a zero byte ends the message. */

@@ -27,6 +27,9 @@ import {
 
 export type Switch = 'off' | 'on';
 
+const ARRAY_MARK = '__is_cjson_array';
+const ARRAY_METATABLE = defineLibrary({ [ARRAY_MARK]: true });
+
 /** The settings of one instance of `cjson`, with their defaults. They last for one run. */
 export class JsonSettings {
   /** Whether an excessively sparse array becomes an object instead of an error. */
@@ -40,6 +43,8 @@ export class JsonSettings {
   encodeMaxDepth = 1000;
   decodeMaxDepth = 1000;
   numberPrecision = 14;
+  /** Whether decoded arrays get `ARRAY_METATABLE`, so that an empty one is encoded as an array again. */
+  marksArrays: Switch = 'off';
   /** Has no effect. */
   keepBuffer: Switch = 'on';
   /** How to encode NaN and the infinities. */
@@ -143,10 +148,15 @@ export class JsonEncoder implements FunctionJob {
   }
 
   private enterTable(table: LuaTable): void {
-    const { depth } = (this.walk = new TableWalk(table, this.walk, this.budget));
+    const walk = (this.walk = new TableWalk(table, this.walk, this.budget));
+    const { depth } = walk;
     if (depth > this.settings.encodeMaxDepth)
       throw this.runtime.error(`Cannot serialise, excessive nesting (${depth})`);
     this.runtime.enter(DepthCost.data);
+    const mark = table.metatable?.get(ARRAY_MARK, this.budget);
+    if (mark === undefined || mark === false) return;
+    walk.begin('list', table.length);
+    this.out.add('[');
   }
 
   /** A table is an array if all of its keys are positive integers, and not too many are missing. */
@@ -324,6 +334,7 @@ export class JsonDecoder implements FunctionJob {
     runtime.enter(DepthCost.data);
     this.budget.charge(TABLE_STEPS);
     this.open = { table: newTable(runtime), isArray, parent, depth, isEmpty: true, key: '' };
+    if (isArray && this.settings.marksArrays === 'on') this.open.table.metatable = ARRAY_METATABLE;
     this.expected = isArray ? Expected.value : Expected.key;
   }
 
@@ -532,6 +543,7 @@ const CONFIGURATION_FUNCTIONS = Object.entries({
   encode_number_precision: [integerOption('numberPrecision', 1, PRECISION_MAX)],
   encode_keep_buffer: [choiceOption('keepBuffer', SWITCH)],
   encode_invalid_numbers: [choiceOption('encodeInvalidNumbers', [...SWITCH, 'null'])],
+  decode_array_with_array_mt: [choiceOption('marksArrays', SWITCH)],
   decode_invalid_numbers: [choiceOption('decodeInvalidNumbers', SWITCH)],
 });
 

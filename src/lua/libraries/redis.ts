@@ -1,4 +1,4 @@
-/** The `redis` library of Redis 7.0, and the conversion of a script's arguments and result. */
+/** The `redis` library, and the conversion of a script's arguments and result. */
 import { ByteWriter } from '../../base/index.js';
 import type { Sha1 } from '../../ports/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, Tag, type Arguments } from '../../protocol/index.js';
@@ -75,6 +75,11 @@ export function writeReply(runtime: Runtime, value: LuaValue, out: ByteWriter): 
 
 const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
 
+/** As in Redis, an argument loses the sign of zero. */
+function numberToArgument(number: number, budget: WorkBudget): string {
+  return doubleToString(number === 0 ? 0 : number, budget);
+}
+
 /** A command's arguments as bytes. */
 class CommandBytes implements Arguments {
   /**
@@ -120,7 +125,7 @@ class CommandBytes implements Arguments {
         ends[count] = length;
         continue;
       }
-      const text = typeof value === 'number' ? doubleToString(value, budget) : value;
+      const text = typeof value === 'number' ? numberToArgument(value, budget) : value;
       if (typeof text !== 'string' || length + text.length > SHORT_COMMAND_BYTES_MAX) break;
       for (let i = 0, n = text.length; i < n; i++) bytes[(length + i) | 0] = text.charCodeAt(i);
       ends[count] = length += text.length;
@@ -137,7 +142,7 @@ class CommandBytes implements Arguments {
     const texts: string[] = [];
     let totalBytes = 0;
     for (const value of values) {
-      const text = typeof value === 'number' ? doubleToString(value, budget) : value;
+      const text = typeof value === 'number' ? numberToArgument(value, budget) : value;
       if (typeof text !== 'string') return 'Lua redis lib command arguments must be strings or integers';
       texts.push(text);
       totalBytes += text.length;
@@ -234,8 +239,9 @@ function* checkPermission(runtime: Runtime, args: LuaValue[]): Task {
   const problem = yield* command.encode(runtime, args);
   command.release();
   if (problem !== null) fail(runtime, problem);
-  const isAllowed = (runtime.state(RedisSession).host as ScriptHost).isAllowed(command);
-  return isAllowed ?? fail(runtime, 'Invalid command passed to redis.acl_check_cmd()');
+  const verdict = (runtime.state(RedisSession).host as ScriptHost).isAllowed(command);
+  if (verdict === 'unknown') fail(runtime, 'Invalid command passed to redis.acl_check_cmd()');
+  return verdict === 'arity' ? fail(runtime, 'Wrong number of args for redis.acl_check_cmd()') : verdict;
 }
 
 /** A scratch buffer. Its contents aren't kept between calls of `advance`. */
@@ -305,8 +311,7 @@ function setResp(runtime: Runtime, args: LuaValue[]): Results {
 
 /** Only validates its argument, because every write is always replicated. */
 function setRepl(runtime: Runtime, args: LuaValue[]): Results {
-  // The argument count in this message is wrong, but matches Redis.
-  if (args.length !== 1) fail(runtime, 'redis.set_repl() requires two arguments.');
+  if (args.length !== 1) fail(runtime, 'redis.set_repl() requires one argument.');
   const flags = toInteger(runtime, args[0]) ?? 0;
   if (!(flags >= 0 && flags <= REPL_ALL))
     fail(runtime, 'Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.');
@@ -317,7 +322,7 @@ function setRepl(runtime: Runtime, args: LuaValue[]): Results {
 function log(runtime: Runtime, args: LuaValue[]): Results {
   if (args.length < 2) fail(runtime, 'redis.log() requires two arguments or more.');
   const level = toInteger(runtime, args[0]) ?? fail(runtime, 'First argument must be a number (log level).');
-  if (!(level >= 0 && level <= LOG_WARNING)) fail(runtime, 'Invalid debug level.');
+  if (!(level >= 0 && level <= LOG_WARNING)) fail(runtime, 'Invalid log level.');
   return NO_RESULTS;
 }
 

@@ -162,8 +162,10 @@ function canonicalOf(type: CollectionType | 'string', element: Element): Element
   // Like a key's expiry, a field's isn't compared.
   if (type === 'hash') return element.slice(0, 2);
   if (type !== 'stream') return element;
-  const positions = NUMBER_POSITIONS.get(wordOf(element[0]));
-  return element.map((string, i) => {
+  const kind = wordOf(element[0]);
+  const positions = NUMBER_POSITIONS.get(kind);
+  // The oldest RDB format has no time at which a consumer was last active.
+  return (kind === 'consumer' ? element.slice(0, 4) : element).map((string, i) => {
     if (positions?.includes(i) !== true) return string;
     const [first = 0, second = 0] = wordOf(string).split('-').map(Number);
     // The cluster stores no counter or time above the largest safe integer.

@@ -18,7 +18,7 @@ export const LIST: ValueType<List> = {
 
 export class List extends Collection {
   override get encoding(): string {
-    return 'quicklist';
+    return this.isPacked ? 'listpack' : 'quicklist';
   }
 
   override *elementsFrom(index: number): Generator<Element, void> {

@@ -230,7 +230,8 @@ export class Hash extends Members {
   override get encoding(): string {
     if (this.hasExpiries) return this.isPacked ? 'listpackex' : 'hashtable';
     if (this.type === HASH) return this.isOrdered ? 'listpack' : 'hashtable';
-    return this.isPacked && this.integerAt(this.size - 1) !== null ? 'intset' : 'hashtable';
+    if (!this.isPacked) return 'hashtable';
+    return this.integerAt(this.size - 1) === null ? 'listpack' : 'intset';
   }
 
   override get size(): number {

@@ -5,7 +5,7 @@
  * stored. Fields marked as wide use nine bytes per number (stream-id.ts).
  *
  *   group:     u8 1 | name | group | last delivered ID (wide) | entries read + 1, or 0 if unknown (wide) | [u8 1]
- *   consumer:  u8 2 | group | u8 0 | name | consumer | time last seen (wide)
+ *   consumer:  u8 2 | group | u8 0 | name | consumer | time last seen (wide) | time last active + 1, or 0 (wide)
  *   its name:  u8 2 | group | u8 1 | consumer | name
  *   pending:   u8 2 | group | u8 2 | ID | consumer | time of delivery | number of deliveries
  *   owned:     u8 2 | group | u8 3 | consumer | ID
@@ -53,7 +53,10 @@ export interface Group {
 export interface Consumer {
   readonly number: number;
   readonly name: Uint8Array;
+  /** When it last tried to read or claim. */
   seenMs: number;
+  /** When an entry last became pending for it, or -1 if none ever did. */
+  activeMs: number;
 }
 
 /** An entry that was delivered and not yet acknowledged. The stream may no longer have it. */
@@ -137,13 +140,13 @@ export class StreamGroups {
   }
 
   consumerAt(rank: number): Consumer {
-    const cursor = this.readContent(rank);
-    return { name: this.readName(), number: cursor.number(), seenMs: cursor.number() };
+    this.readContent(rank);
+    return this.readConsumer(this.readName());
   }
 
   findConsumer(group: Group, name: Uint8Array): Consumer | null {
     if (name.length > NAME_BYTES_MAX || this.seek(consumerKey(group, name)) < 0) return null;
-    return { name, number: this.cursor.number(), seenMs: this.cursor.number() };
+    return this.readConsumer(name);
   }
 
   /** The name of the consumer with this number, which must exist. It is empty for a released entry. */
@@ -154,8 +157,8 @@ export class StreamGroups {
   }
 
   /** The group must not have a consumer with this name yet. */
-  addConsumer(group: Group, name: Uint8Array, seenMs: number): Consumer {
-    const consumer = { number: this.owner.takeNumber(), name, seenMs };
+  addConsumer(group: Group, name: Uint8Array, seenMs: number, activeMs = -1): Consumer {
+    const consumer = { number: this.owner.takeNumber(), name, seenMs, activeMs };
     this.putConsumer(group, consumer);
     const w = numberedKey(group, Section.names, consumer.number);
     const keyBytes = w.length;
@@ -163,11 +166,12 @@ export class StreamGroups {
     return consumer;
   }
 
-  putConsumer(group: Group, { number, name, seenMs }: Consumer): void {
+  putConsumer(group: Group, { number, name, seenMs, activeMs }: Consumer): void {
     const w = consumerKey(group, name);
     const keyBytes = w.length;
     writeNumber(w, number);
     writeNumber(w, seenMs, true);
+    writeNumber(w, activeMs + 1, true);
     this.put(w, keyBytes);
   }
 
@@ -330,6 +334,11 @@ export class StreamGroups {
       entriesRead: stored === 0 ? null : stored - 1,
       hasTimeIndex: cursor.at < cursor.end,
     };
+  }
+
+  private readConsumer(name: Uint8Array): Consumer {
+    const { cursor } = this;
+    return { number: cursor.number(), name, seenMs: cursor.number(), activeMs: cursor.number() - 1 };
   }
 
   private readPending(id: StreamId): Pending {

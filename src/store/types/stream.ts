@@ -6,8 +6,9 @@
  *
  *   entry:  ID | (length | field | length | value)…
  *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next group or consumer number
+ *              | u8 entries that the first block has at least
  *
- * All numbers in the head are wide, meaning that they always take nine bytes. If the stream's last ID is the same as
+ * The other numbers in the head are wide, meaning that they always take nine bytes. If the stream's last ID is the same as
  * its last entry's ID, the head stores 0-0 instead. That way, adding an entry doesn't change the head.
  */
 import {
@@ -22,6 +23,7 @@ import type { Arguments } from '../../protocol/index.js';
 import type { StoredItem } from '../table/item.js';
 import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
 import type { Records } from './records.js';
+import { blockLengthAt } from './stream-blocks.js';
 import { isReleased, NAME_BYTES_MAX, StreamGroups, type Group, type Ranks } from './stream-groups.js';
 import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream-id.js';
 import { PRODUCER_LIMITS, StreamProducers } from './stream-producers.js';
@@ -38,6 +40,8 @@ export const STREAM: ValueType<Stream> = {
 
 const HEAD_TAG = 0;
 const RELEASED_POSITION_MAX = 2 ** 32;
+/** The most work to spend on finding the ends of blocks for one command. It covers at least 1,000 small entries. */
+const BLOCKS_STEPS_MAX = 100_000;
 const ZERO_ID = new StreamId();
 
 /** In this class, `index` means an entry's position in the stream, from 0 to `size`. */
@@ -57,6 +61,8 @@ export class Stream extends Collection {
   readonly producers = new StreamProducers(this.tagged, this.shown);
   private removedCount = 0;
   private nextNumber = 0;
+  /** A lower bound that saves most XADDs from measuring the first block (stream-blocks.ts). It changes no result. */
+  private firstBlockLengthMin = 0;
   /** Whether the stored head omits the last ID, which then comes from the last entry. */
   private isLastIdImplied = false;
 
@@ -82,7 +88,7 @@ export class Stream extends Collection {
     super.open(host, item);
     this.lastId.fill(0);
     this.maxDeletedId.fill(0);
-    this.removedCount = this.nextNumber = 0;
+    this.removedCount = this.nextNumber = this.firstBlockLengthMin = 0;
     this.isLastIdImplied = false;
     if (this.tagged.count === 0) return;
     const head = this.shown.reset(this.tagged.peek(0), 1);
@@ -90,6 +96,7 @@ export class Stream extends Collection {
     head.id(this.maxDeletedId);
     this.removedCount = head.number();
     this.nextNumber = head.number();
+    this.firstBlockLengthMin = head.number();
     this.isLastIdImplied = this.lastId.isZero;
     if (this.isLastIdImplied && this.size > 0)
       this.lastId.copy(this.shown.reset(this.records.peek(this.size - 1)).id(this.shownId));
@@ -170,6 +177,28 @@ export class Stream extends Collection {
     if (count > 0) this.remove(from, from + count);
   }
 
+  /**
+   * How many of the oldest `count` entries trimming with `~` removes: those in whole blocks, or all of them if they are
+   * too many to measure.
+   */
+  countInWholeBlocks(count: number): number {
+    if (count === this.size) return count;
+    if (count === 0 || count < this.firstBlockLengthMin) return 0;
+    const { records, work } = this;
+    const stepsLeftMin = work.stepsLeft - BLOCKS_STEPS_MAX;
+    let whole = 0;
+    let length = 0;
+    while (whole < count && whole + (length = blockLengthAt(records, whole, work)) <= count) {
+      if (work.stepsLeft < stepsLeftMin) return count;
+      whole += length;
+    }
+    if (whole === 0 && this.isChanged) {
+      this.firstBlockLengthMin = length;
+      this.writeHead();
+    }
+    return whole;
+  }
+
   /** Removes one entry, as XDEL does. */
   delete(index: number): void {
     if (this.at(index).compare(this.maxDeletedId) > 0) this.maxDeletedId.copy(this.shownId);
@@ -213,8 +242,8 @@ export class Stream extends Collection {
       if (skipped > 0) skipped--;
       else yield elementOf('group', group.name, group.lastId, group.entriesRead ?? -1);
       for (const rank of afterSkipped(groups.consumerRanks(group))) {
-        const { name, seenMs } = groups.consumerAt(rank);
-        yield elementOf('consumer', group.name, name, seenMs);
+        const { name, seenMs, activeMs } = groups.consumerAt(rank);
+        yield elementOf('consumer', group.name, name, seenMs, ...(activeMs === seenMs ? [] : [activeMs]));
       }
       for (const rank of afterSkipped(groups.pendingRanks(group))) {
         const pending = groups.pendingAt(group, rank);
@@ -285,10 +314,11 @@ export class Stream extends Collection {
     }
     if (group === null) return false;
     const consumer = groups.findConsumer(group, name);
-    if (kind === 'consumer' && element.length === 4) {
-      const seenMs = numberOf(element[3]);
+    if (kind === 'consumer' && (element.length === 4 || element.length === 5)) {
+      const [seenMs, activeMs] = [numberOf(element[3]), numberOf(element.at(-1))];
       if (consumer !== null || name.length > NAME_BYTES_MAX || seenMs < 0) return false;
-      groups.addConsumer(group, name, seenMs);
+      if (activeMs < 0 && wordOf(element[4]) !== '-1') return false;
+      groups.addConsumer(group, name, seenMs, Math.min(activeMs, Number.MAX_SAFE_INTEGER - 1));
       return true;
     }
     const [id, deliveredMs, deliveries] = [
@@ -306,39 +336,40 @@ export class Stream extends Collection {
 
   // How far a group has read. As in Redis, this is unknown (null) where deleted entries make it ambiguous.
 
-  /** Advances a group to the entry `id`, which follows its last delivered entry. The caller stores the group. */
-  advance(group: Group, id: StreamId): void {
-    group.lastId.copy(id);
+  /** Advances a group to the current entry, which is at `index` and follows its last delivered one. The caller stores the group. */
+  advance(group: Group, index: number): void {
     const { entriesRead, lastId } = group;
-    group.entriesRead =
-      entriesRead === null || this.hasGapsFrom(lastId) ? this.entriesUpTo(lastId) : entriesRead + 1;
+    // Unread entries may have been trimmed before the first one.
+    const isCounting = entriesRead !== null && index > 0 && !this.hasGapsFrom(lastId);
+    lastId.copy(this.shownId);
+    group.entriesRead = isCounting ? entriesRead + 1 : this.entriesUpTo(lastId);
   }
 
   /** The number of entries that the group has yet to read. */
   lagOf({ entriesRead, lastId }: Group): number | null {
-    if (this.entriesAdded === 0) return 0;
+    if (this.size === 0) return 0;
+    if (lastId.compare(this.firstId) < 0 && this.maxDeletedId.compare(this.firstId) < 0) return this.size;
     const read = entriesRead === null || this.hasGapsFrom(lastId) ? this.entriesUpTo(lastId) : entriesRead;
     return read === null ? null : this.entriesAdded - read;
   }
 
-  /** Whether XDEL may have removed an entry at or after `id`. Deletions before the stream's first entry don't count. */
+  /** Whether XDEL may have removed an entry at or after `id`. */
   private hasGapsFrom(id: StreamId): boolean {
-    const { maxDeletedId } = this;
-    if (this.size === 0 || maxDeletedId.isZero) return false;
-    return id.compare(maxDeletedId) <= 0 && this.firstId.compare(maxDeletedId) <= 0;
+    return !this.maxDeletedId.isZero && id.compare(this.maxDeletedId) <= 0;
   }
 
   /**
-   * The number of entries ever added with an ID up to `id`. It is only known if `id` is at either end of the stream,
-   * and is null otherwise.
+   * The number of entries ever added with an ID up to `id`, in a stream that has entries. It is only known if `id` is
+   * at either end of the stream, and is null otherwise.
    */
   private entriesUpTo(id: StreamId): number | null {
+    const { maxDeletedId } = this;
     const order = id.compare(this.lastId);
-    if (order > 0) return null;
-    if (order === 0 || this.size === 0) return this.entriesAdded;
-    if (this.hasGapsFrom(ZERO_ID)) return null;
-    const toFirst = id.compare(this.firstId);
-    return toFirst > 0 ? null : this.removedCount + (toFirst === 0 ? 1 : 0);
+    if (order > 0 || (!id.isZero && id.compare(maxDeletedId) < 0)) return null;
+    if (order === 0) return this.entriesAdded;
+    const { firstId } = this;
+    const toFirst = id.compare(firstId);
+    return toFirst > 0 || this.hasGapsFrom(firstId) ? null : this.removedCount + (toFirst === 0 ? 1 : 0);
   }
 
   private appendRecord(id: StreamId, w: ByteWriter): void {
@@ -350,6 +381,7 @@ export class Stream extends Collection {
   private remove(from: number, to: number): void {
     this.records.remove(from, to);
     this.removedCount += to - from;
+    this.firstBlockLengthMin = 0;
     this.writeHead();
   }
 
@@ -362,6 +394,7 @@ export class Stream extends Collection {
     this.maxDeletedId.write(w, true);
     writeNumber(w, this.removedCount, true);
     writeNumber(w, this.nextNumber, true);
+    w.u8(this.firstBlockLengthMin);
     if (tagged.count > 0) tagged.replace(0, w.buffer, 0, w.length);
     else tagged.insert(0, w.buffer, 0, w.length);
   }

@@ -19,7 +19,7 @@ const SHOWN_CHARACTERS_MAX = 200;
 
 /** The servers must be empty, and Quorate must have one shard. Returns a line for each problem. */
 export async function compareLargeCollections(
-  [redisPort, newerPort]: readonly [redis: number, newerRedis: number],
+  redisPort: number,
   nodes: readonly ServerNode[],
   elements: number,
   print: (line: string) => void,
@@ -29,9 +29,8 @@ export async function compareLargeCollections(
   const address = nodes[0]?.resp ?? '';
   const problems = await checkCoverage(steps, allowed, `127.0.0.1:${redisPort}`, address);
   const redis = await RawClient.connect(redisPort, STEP_MS_MAX);
-  const newer = await RawClient.connect(newerPort, STEP_MS_MAX);
   const clients = await Promise.all(nodes.map(({ ports }) => RawClient.connect(ports.resp, STEP_MS_MAX)));
-  const comparison = new StepComparison(redis, newer, clients, allowed, problems);
+  const comparison = new StepComparison(redis, clients, allowed, problems);
   const termsBefore = await termsOf(nodes);
   const writerClient = await RespClient.connect(address);
   await writerClient.call('SELECT', WRITER_DATABASE);
@@ -57,7 +56,7 @@ export async function compareLargeCollections(
   } finally {
     writerClient.close();
     await writer.stop();
-    for (const client of [redis, newer, ...clients]) client.close();
+    for (const client of [redis, ...clients]) client.close();
   }
 
   const termsAfter = await termsOf(nodes);
@@ -77,7 +76,6 @@ class StepComparison {
   /** `nodes` has a connection to each Quorate node. Differences are added to `problems`. */
   constructor(
     private readonly redis: RawClient,
-    private readonly newer: RawClient,
     private readonly nodes: readonly RawClient[],
     private readonly allowed: AllowedDifferences,
     private readonly problems: string[],
@@ -86,23 +84,16 @@ class StepComparison {
   async play(step: Step): Promise<void> {
     const node = this.nodes[this.stepCount++ % this.nodes.length] as RawClient;
     const commands = step.map((command) => command.map((word) => (word === PAYLOAD ? this.payload : word)));
-    const [older, newer, ours] = await Promise.all([
-      repliesTo(commands, this.redis),
-      repliesTo(commands, this.newer),
-      repliesTo(commands, node),
-    ]);
+    const [theirs, ours] = await Promise.all([repliesTo(commands, this.redis), repliesTo(commands, node)]);
     if (ours.length < commands.length)
       throw new Error(`Quorate closed the connection at ${nameOf(commands[ours.length] ?? [])}`);
-    // Once Redis 7.0 has rejected a step, its data may be out of date, so the newer Redis' reply is always accepted.
-    const theirs = older.some((reply) => reply.startsWith('-')) ? newer : older;
     let queued: Command[] = [];
     const found = commands.flatMap((command, i) => {
       const [redis = 'closed', quorate = 'closed'] = [theirs[i], ours[i]];
       if (command.slice(0, 2).includes('DUMP')) this.payload = redis.slice(redis.indexOf('\n') + 1, -2);
       if (command[0] === 'MULTI') queued = [];
       if (redis === '+QUEUED\r\n') queued.push(command);
-      if (this.problemOf(command, redis, quorate, queued) === null) return [];
-      return this.problemOf(command, newer[i] ?? 'closed', quorate, queued) ?? [];
+      return this.problemOf(command, redis, quorate, queued) ?? [];
     });
     // The later commands of a step usually differ only as a consequence.
     this.problems.push(...found.slice(0, 1));

@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 
 import { createNodes, Sandbox, startCluster } from '../../../chaos/processes/process-cluster.js';
-import { hasNewerRedis, NO_NEWER_REDIS, startRedis } from '../servers.js';
+import { hasRedis, NO_REDIS, startRedis } from '../servers.js';
 import { compareLargeCollections } from './large-comparison.js';
 import { ELEMENTS_MIN } from './steps.js';
 
@@ -10,14 +10,14 @@ const { values } = parseArgs({ options: { elements: { type: 'string', default: '
 const elements = Number(values.elements);
 if (!Number.isInteger(elements) || elements < ELEMENTS_MIN)
   throw new Error(`--elements must be an integer of at least ${ELEMENTS_MIN}`);
-if (!hasNewerRedis()) throw new Error(NO_NEWER_REDIS);
+if (!hasRedis()) throw new Error(NO_REDIS);
 
 const sandbox = new Sandbox();
 try {
-  const redisPorts = [await startRedis(sandbox), await startRedis(sandbox, true)] as const;
+  const redisPort = await startRedis(sandbox);
   const nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 1);
-  const problems = await compareLargeCollections(redisPorts, nodes, elements, console.log);
+  const problems = await compareLargeCollections(redisPort, nodes, elements, console.log);
   console.log([`${elements} elements, ${problems.length} problems`, ...problems].join('\n'));
   process.exitCode = problems.length > 0 ? 1 : 0;
 } finally {

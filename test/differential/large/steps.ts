@@ -88,8 +88,7 @@ function argumentsFor(all: number) {
 type Arguments = ReturnType<typeof argumentsFor>;
 
 /**
- * Each line is one step, and semicolons separate its commands. Steps depend on the data that earlier ones left. A step
- * that Redis 7.0 rejects is compared only with Redis 8.8, and should read back what it has changed.
+ * Each line is one step, and semicolons separate its commands. Steps depend on the data that earlier ones left.
  */
 export function stepsFor(elements: number): Step[] {
   const values = argumentsFor(elements);

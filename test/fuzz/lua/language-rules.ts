@@ -52,8 +52,7 @@ const STATEMENTS: Rules = {
     | T(try(function(...) return $o:method($values) end))`,
   yield: `4: T(coroutine.yield($values)) | v0, v1 = coroutine.yield() | T(try(coroutine.yield, $any))
     | T(coroutine.status($c), coroutine.running() == $c) | T($any, (coroutine.yield($any)), $any)`,
-  // Redis 7.0 crashes if nothing catches a table that has no `err` field.
-  raise: `error('OWN' .. $str) | error('OWN', $level) | T(try(function(...) error($record) end)) | error()
+  raise: `error('OWN' .. $str) | error('OWN', $level) | T(try(function(...) error($record) end)) | error() | error({})
     | assert(false, 'OWN') | assert($any)
     | error({err = 'OWN error'}) | error($bool) | local _ = nil + 1 | local _ = undefined | undefined = 1`,
   level: '0 | 1 | 2',

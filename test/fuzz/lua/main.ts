@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 
-import { hasRedis } from '../../differential/servers.js';
+import { hasRedis, NO_REDIS } from '../../differential/servers.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { DifferentialMode, inProcessQuorate, redisIn } from './differential.js';
 import { HostileMode } from './hostile.js';
@@ -17,7 +17,7 @@ const FAILURES_MAX = 10;
 
 const HELP = `
 Modes:
-  differential  valid programs must get the same replies from Redis 7.0 and from Quorate
+  differential  valid programs must get the same replies from Redis and from Quorate
   hostile       hostile programs must throw nothing, stay within their budget, leave nothing
                 behind, and give the same result in a cold and in a warm interpreter
 
@@ -116,7 +116,7 @@ async function run(createMode: () => Mode): Promise<number> {
 
 async function runWithRedis(): Promise<number> {
   if (!hasRedis()) {
-    console.error('Redis 7.0 is not installed (apt-get install redis-tools).');
+    console.error(NO_REDIS);
     return 2;
   }
   const sandbox = new Sandbox();

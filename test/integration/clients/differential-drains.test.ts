@@ -3,14 +3,14 @@ import { afterEach, it } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { runDrains, startTinyNode } from '../../differential/drain-runs.js';
-import { hasRedis, startRedis } from '../../differential/servers.js';
+import { hasRedis, NO_REDIS, startRedis } from '../../differential/servers.js';
 
 const SEEDS = [1, 2, 3];
 const sandbox = new Sandbox();
 afterEach(() => sandbox.close());
 
 it('E281 each element is delivered or still stored, as in Redis', async (context) => {
-  if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
+  if (!hasRedis()) context.skip(NO_REDIS);
   const [redis, quorate] = [await startRedis(sandbox), await startTinyNode(sandbox, 4)];
   for (const seed of SEEDS) {
     await runDrains(redis, seed, false);

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { COMMANDS } from '../../../src/kv/index.js';
 import { RawClient, type Command } from '../../differential/raw-client.js';
-import { hasNewerRedis, NO_NEWER_REDIS, startRedis } from '../../differential/servers.js';
+import { hasRedis, NO_REDIS, startRedis } from '../../differential/servers.js';
 import { KvGateway } from '../../unit/api/resp/kv-gateway.js';
 import { multibulk, RespHarness } from '../../unit/api/resp/resp-harness.js';
 
@@ -81,10 +81,10 @@ it('every write command has a template', () => {
 });
 
 it('commands cause the same notifications as in Redis, alone and in transactions', async (context) => {
-  if (!hasNewerRedis()) context.skip(NO_NEWER_REDIS);
+  if (!hasRedis()) context.skip(NO_REDIS);
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.close());
-  const port = await startRedis(sandbox, true);
+  const port = await startRedis(sandbox);
   const [redis, redisListener] = [await RawClient.connect(port), await RawClient.connect(port)];
   context.onTestFinished(() => [redis, redisListener].forEach((each) => each.close()));
   await redis.ask([['config', 'set', 'notify-keyspace-events', CLASSES]]);

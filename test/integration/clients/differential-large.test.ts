@@ -3,20 +3,19 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { createNodes, Sandbox, untilReady } from '../../../chaos/processes/process-cluster.js';
 import { compareLargeCollections } from '../../differential/large/large-comparison.js';
-import { hasNewerRedis, hasRedis, NO_NEWER_REDIS, startRedis } from '../../differential/servers.js';
+import { hasRedis, NO_REDIS, startRedis } from '../../differential/servers.js';
 
 const ELEMENTS = 2000;
 
 it('every command has a step for large collections, and gets the same reply as in Redis', async (context) => {
-  if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
-  if (!hasNewerRedis()) context.skip(NO_NEWER_REDIS);
+  if (!hasRedis()) context.skip(NO_REDIS);
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
-  const redisPorts = [await startRedis(sandbox), await startRedis(sandbox, true)] as const;
+  const redisPort = await startRedis(sandbox);
   const nodes = await createNodes(sandbox, 1, ['--single', '--shards', '1', '--log-sync', 'false']);
   for (const node of nodes) {
     node.start();
     await untilReady(node, 'the node serves');
   }
-  expect(await compareLargeCollections(redisPorts, nodes, ELEMENTS, () => undefined)).toEqual([]);
+  expect(await compareLargeCollections(redisPort, nodes, ELEMENTS, () => undefined)).toEqual([]);
 });

@@ -6,14 +6,14 @@ import { afterEach, expect, it } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { runConcurrentScripts } from '../../differential/concurrent-runs.js';
-import { hasRedis, startServers } from '../../differential/servers.js';
+import { hasRedis, NO_REDIS, startServers } from '../../differential/servers.js';
 
 const SEEDS = [1, 2, 3];
 const sandbox = new Sandbox();
 afterEach(() => sandbox.close());
 
 it('E251 concurrent scripts get their own time and random numbers, as in Redis', async (context) => {
-  if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
+  if (!hasRedis()) context.skip(NO_REDIS);
   const { ports } = await startServers(sandbox, 4);
   for (const seed of SEEDS) expect(await runConcurrentScripts(ports, seed)).toEqual([]);
 });

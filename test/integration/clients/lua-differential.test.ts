@@ -1,7 +1,7 @@
 /** Random Lua programs get the same replies from Redis and from Quorate. `npm run fuzz -- lua` runs more of them. */
 import { afterEach, expect, it } from 'vitest';
 
-import { hasRedis } from '../../differential/servers.js';
+import { hasRedis, NO_REDIS } from '../../differential/servers.js';
 import { DifferentialMode, inProcessQuorate, redisIn, type Server } from '../../fuzz/lua/differential.js';
 import { shrink } from '../../fuzz/lua/mode.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
@@ -14,7 +14,7 @@ afterEach(async () => {
 });
 
 function startRedis(context: { skip(reason: string): void }): Promise<Server> {
-  if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
+  if (!hasRedis()) context.skip(NO_REDIS);
   const sandbox = new Sandbox();
   sandboxes.push(sandbox);
   return redisIn(sandbox);

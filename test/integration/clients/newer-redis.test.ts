@@ -5,7 +5,7 @@ import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { COMMANDS, REDIS_VERSION } from '../../../src/kv/index.js';
 import { RawClient } from '../../differential/raw-client.js';
 import { readVersions } from '../../differential/redis-syntax.js';
-import { ask, hasNewerRedis, NO_NEWER_REDIS, startRedis } from '../../differential/servers.js';
+import { ask, hasRedis, NO_REDIS, startRedis } from '../../differential/servers.js';
 import { multibulk, RespHarness } from '../../unit/api/resp/resp-harness.js';
 
 /** Modules are optional, and the commands of the other two groups operate Redis itself, as MIGRATE does. */
@@ -16,10 +16,10 @@ const numberOf = (version: string): number =>
   version.split('.').reduce((sum, part) => 256 * sum + Number(part), 0);
 
 function start(context: TestContext): Promise<number> {
-  if (!hasNewerRedis()) context.skip(NO_NEWER_REDIS);
+  if (!hasRedis()) context.skip(NO_REDIS);
   const sandbox = new Sandbox();
   context.onTestFinished(() => sandbox.close());
-  return startRedis(sandbox, true);
+  return startRedis(sandbox);
 }
 
 it('the reported version is the latest one whose data commands are all supported', async (context) => {

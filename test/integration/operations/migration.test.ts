@@ -16,7 +16,7 @@ import { ttyOfProcess } from '../../../src/cli/index.js';
 import { BulkClient } from '../../../src/client/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
 import { connect } from '../../../src/roots/sdk.js';
-import { AS_SERVER, hasRedis, PROGRAM } from '../../differential/servers.js';
+import { AS_SERVER, hasOldRedis, OLD_PROGRAM } from '../../support/clients/old-redis.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/cluster-keys.js';
 import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
@@ -90,7 +90,7 @@ async function startRedis(...settings: string[]): Promise<{ port: number; url: s
   const directory = sandbox.path(`redis-${port}`);
   mkdirSync(directory);
   const words = `--port ${port} --cluster-port ${busPort} --bind 127.0.0.1 --dir ${directory} --repl-diskless-sync-delay 0`;
-  const server = new Running(spawn(PROGRAM, [...words.split(' '), '--save', '', ...settings], AS_SERVER));
+  const server = new Running(spawn(OLD_PROGRAM, [...words.split(' '), '--save', '', ...settings], AS_SERVER));
   onTestFinished(async () => void (await server.kill()));
   await server.untilPrinted('Ready to accept connections');
   const redis = new Redis(port, '127.0.0.1');
@@ -257,10 +257,10 @@ describe('files', () => {
   });
 });
 
-if (!hasRedis())
+if (!hasOldRedis())
   console.warn('The tests of imports from Redis are skipped: they need Redis 7.0 (Debian: redis-tools).');
 
-describe.skipIf(!hasRedis())('a running Redis', () => {
+describe.skipIf(!hasOldRedis())('a running Redis', () => {
   it('I3 the recipe of docs/guides/migration.md loses no write, also when the import is killed in between', async () => {
     const { port, redis } = await startRedis();
     await fill(redis, 3000);
@@ -598,7 +598,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
 });
 
 // This test is last, because it changes the shared cluster's shards.
-it.skipIf(!hasRedis())('E339 an import adds shards for the size that Redis reports', async () => {
+it.skipIf(!hasOldRedis())('E339 an import adds shards for the size that Redis reports', async () => {
   const { url, redis } = await startRedis();
   await redis.eval("for i = 1, 400 do redis.call('SET', i, string.rep('v', 10000)) end", 0);
   await run('config set shards.splitBytes 1mb --yes');

@@ -13,14 +13,8 @@ import { ttyOfProcess } from '../../../src/cli/index.js';
 import type { Assessment } from '../../../src/operations/assess.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
 import { connect } from '../../../src/roots/sdk.js';
-import {
-  AS_SERVER,
-  hasNewerRedis,
-  hasRedis,
-  NEWER_PROGRAM,
-  NO_NEWER_REDIS,
-  PROGRAM,
-} from '../../differential/servers.js';
+import { hasRedis, NO_REDIS, PROGRAM } from '../../differential/servers.js';
+import { AS_SERVER, hasOldRedis, NO_OLD_REDIS, OLD_PROGRAM } from '../../support/clients/old-redis.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
@@ -30,7 +24,6 @@ const hasValkey = (): boolean =>
   spawnSync(VALKEY, ['--version'], { encoding: 'utf8' }).stdout?.includes('v=9.') ?? false;
 const NO_VALKEY =
   "Valkey 9 is not installed (set QUORATE_TEST_VALKEY to the path of conda-forge's valkey-server)";
-const NO_REDIS = 'Redis 7.0 is not installed (Debian: redis-tools)';
 const LATER_MS = 4_102_444_800_123;
 const LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)";
 
@@ -125,19 +118,19 @@ describe('export --format rdb', () => {
   const ODD_ENTRY = `XADD odd 1-1 f ${'x'.repeat(16_378)} g after`;
   const NEWER_STREAMS = 'XNACK jobs workers FAIL IDS 1 2-1|XADD once IDMP producer message * f v';
   const REDIS_8 = {
-    program: NEWER_PROGRAM,
+    program: PROGRAM,
     dialect: 'redis',
-    isThere: hasNewerRedis,
-    reason: NO_NEWER_REDIS,
+    isThere: hasRedis,
+    reason: NO_REDIS,
   };
   const VALKEY_9 = { program: VALKEY, dialect: 'valkey', isThere: hasValkey, reason: NO_VALKEY };
 
   it.for([
     {
-      program: PROGRAM,
+      program: OLD_PROGRAM,
       dialect: 'redis',
-      isThere: hasRedis,
-      reason: NO_REDIS,
+      isThere: hasOldRedis,
+      reason: NO_OLD_REDIS,
       more: 'PING',
       header: 'REDIS0010',
     },
@@ -175,8 +168,8 @@ describe('export --format rdb', () => {
       expect(readdirSync(directory)).toEqual(['dump.rdb']);
       expect(readFileSync(`${directory}/dump.rdb`).toString('latin1', 0, 9)).toBe(header);
       const { redis: back } = await startServer(program, '', directory);
-      expect(await contentsOf(back, program !== PROGRAM)).toEqual(
-        await contentsOf(redis, program !== PROGRAM),
+      expect(await contentsOf(back, program !== OLD_PROGRAM)).toEqual(
+        await contentsOf(redis, program !== OLD_PROGRAM),
       );
       expect([await back.call('FCALL', 'greet', 0), await back.pfcount('dense')]).toEqual([
         'hello',
@@ -234,7 +227,7 @@ describe('export --format rdb', () => {
 
 describe('assess', () => {
   beforeEach((context) => {
-    if (!hasRedis()) context.skip(NO_REDIS);
+    if (!hasOldRedis()) context.skip(NO_OLD_REDIS);
   });
   const assess = async (words: string): Promise<Assessment & { next: string[] }> => {
     const { code, out, err } = await run(`assess ${words} --json`);
@@ -247,9 +240,9 @@ describe('assess', () => {
     concerns.map(({ severity, limit, examples }) => `${severity} ${limit ?? '-'} ${examples.join()}`);
 
   it('names unsupported commands and types, and keys beyond a limit, without changing the server', async (context) => {
-    if (!hasNewerRedis()) context.skip(NO_NEWER_REDIS);
+    if (!hasRedis()) context.skip(NO_REDIS);
     const { url, redis } = await startServer(
-      NEWER_PROGRAM,
+      PROGRAM,
       '--databases 20 --maxmemory 1gb --maxmemory-policy allkeys-lfu --notify-keyspace-events Ex',
     );
     await send(
@@ -287,7 +280,7 @@ describe('assess', () => {
       writeFileSync(sandbox.path(name), text);
     const [port] = await freePorts(1);
     const { redis } = await startServer(
-      PROGRAM,
+      OLD_PROGRAM,
       `--tls-port ${port} --tls-auth-clients no --tls-cert-file ${sandbox.path('cert')} --tls-key-file ${sandbox.path('key')}`,
     );
     const [user = ''] =
@@ -310,7 +303,7 @@ describe('assess', () => {
   });
 
   it("doesn't print a password that the server quotes", async () => {
-    const { url } = await startServer(PROGRAM, '--rename-command AUTH login');
+    const { url } = await startServer(OLD_PROGRAM, '--rename-command AUTH login');
     writeFileSync(sandbox.path('secret'), 'sesame');
     const { code, err } = await run(`assess ${url} --source-password-file ${sandbox.path('secret')}`);
     expect([code, err.includes('sesame')]).toEqual([3, false]);
@@ -318,8 +311,8 @@ describe('assess', () => {
 
   it('covers all primaries of a cluster, and checks live commands if asked', async () => {
     const [one, two] = await Promise.all([
-      startServer(PROGRAM, '--cluster-enabled yes'),
-      startServer(PROGRAM, '--cluster-enabled yes'),
+      startServer(OLD_PROGRAM, '--cluster-enabled yes'),
+      startServer(OLD_PROGRAM, '--cluster-enabled yes'),
     ]);
     const [, busPort = ''] = (await two.redis.config('GET', 'cluster-port')) as string[];
     await send(two.redis, 'CLUSTER ADDSLOTSRANGE 8001 16383');

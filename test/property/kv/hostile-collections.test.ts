@@ -16,7 +16,6 @@ import {
   drawKeyCommand,
   generatorsOf,
   keysOf,
-  NEWER_NAMES,
   TYPE_NAMES,
   type Words,
 } from '../../support/collection-commands.js';
@@ -131,10 +130,7 @@ function applyInSlices(kv: Kv, index: number, entry: Uint8Array): { result: Buff
 test.each(TYPE_NAMES)('commands on a %s survive hostile arguments', (type) => {
   const blocks = liveBlocks();
   const prng = new Prng(1).stream(type);
-  const generators = [
-    ...generatorsOf(type, false),
-    ...[...generatorsOf(type)].filter(([name]) => NEWER_NAMES.includes(name)),
-  ];
+  const generators = [...generatorsOf(type)];
   const leader = new TypesDriver({}, OPTIONS);
   leader.setBudget(MIB);
   const { kv } = leader;

@@ -52,8 +52,8 @@ test('every command succeeds, and the replicas stay equal', () => {
   const missing = new Set(served.map(({ name }) => name));
   for (const type of TYPE_NAMES) {
     send(drawFill(prng, type));
-    for (const isNewer of [false, true, true]) {
-      const calls = [...generatorsOf(type, isNewer)].map(([name, draw]) => ({ name, words: draw(prng) }));
+    for (let round = 0; round < 3; round++) {
+      const calls = [...generatorsOf(type)].map(([name, draw]) => ({ name, words: draw(prng) }));
       const replies = send(calls.map(({ words }) => words));
       for (const [i, { name }] of calls.entries()) if (replies[i]?.kind !== 'error') missing.delete(name);
       send(calls.map(({ words }) => ['FCALL', 'write', '1', KEY_PREFIX, ...words]));

@@ -32,7 +32,7 @@ const slowEcho = (result = new ByteWriter()): ScriptHost => ({
   createSha1,
   onLimit: () => undefined,
   randomSeed: () => 1,
-  isAllowed: (args) => [undefined, true, false][args.count - 1],
+  isAllowed: (args) => (args.count === 1 ? 'unknown' : args.count === 2),
 });
 
 describe('the reply of a script', () => {
@@ -43,11 +43,7 @@ describe('the reply of a script', () => {
     ['{redis.setresp(3) or true, false}', '*2|#t|#f', '*2|:1|:0'],
     ['{ok = "a\\r\\n+b\\0c", 1}', '+a  +b'],
     ['{{err = "E a\\r\\n:1\\r\\n", ok = "b"}, {err = 1}}', '*2|-E a  :1|*0'],
-    [
-      '{{double = 0.1}, {double = -1/0}}',
-      '*2|,0.10000000000000001|,-inf',
-      '*2|$19|0.10000000000000001|$4|-inf',
-    ],
+    ['{{double = 0.1}, {double = -1/0}}', '*2|,0.1|,-inf', '*2|$3|0.1|$4|-inf'],
     ['{big_number = "1\\r\\n2"}', '(1  2', '$4|1  2'],
     ['{verbatim_string = {format = "\\n", string = "a\\r\\nb"}}', '=8|   :a|b', '$4|a|b'],
     ['{map = {a = {set = {b = 1}}, 7}}', '%2|:1|:7|$1|a|~1|$1|b', '*4|:1|:7|$1|a|*1|$1|b'],
@@ -140,7 +136,7 @@ describe('the redis library', () => {
   it.each([0, 20_000])('passes numbers with 17 digits, after a string of %i bytes', (length) => {
     const call = (result: ByteWriter, args: string[]): void => putString(result, args.slice(1).join(' '));
     const source = `return redis.call(("x"):rep(${length}), -1, 0.1, 2^53, 1e17)`;
-    expect(evalLua(source, { call })).toBe('-1 0.10000000000000001 9007199254740992 1e+17');
+    expect(evalLua(source, { call })).toBe('-1 0.1 9007199254740992 100000000000000000');
   });
 
   it.each([
@@ -150,7 +146,7 @@ describe('the redis library', () => {
     ['redis.call()', 'error: Please specify at least one argument for this redis lib call'],
     ['redis.pcall("x", nil).err', 'ERR Lua redis lib command arguments must be strings or integers'],
     ['redis.setresp(4)', 'error: RESP version must be 2 or 3.'],
-    ['redis.log(9, "x")', 'error: Invalid debug level.'],
+    ['redis.log(9, "x")', 'error: Invalid log level.'],
     [
       'redis.log(redis.LOG_WARNING, "x"), redis.set_repl(redis.REPL_NONE), redis.breakpoint()',
       'nil, nil, false',

@@ -98,7 +98,9 @@ async function respondWhole({ nextTurn }: RouteCall, { value, onWritten }: CallP
 function isBlockingPop(name: string): boolean {
   const lowercase = name.toLowerCase();
   const command = COMMANDS.find((each) => each.name === lowercase);
-  return command?.flags.includes('blocking') === true && command.definition?.group !== 'stream';
+  return (
+    command?.definition != null && command.flags.includes('blocking') && command.definition.group !== 'stream'
+  );
 }
 
 /**

@@ -139,7 +139,8 @@ function runPublish(c: CommandContext, kind: 'channel' | 'shardChannel'): void {
     c.server.limitHits.count('queued_messages');
     return c.replyError(`${OVERLOADED}; nothing was published`);
   }
-  if (c.hasPendingWrites()) {
+  // A subscriber gets the reply before its own message, so the reply takes its place first.
+  if (c.hasPendingWrites() || c.client.subscriptions !== null) {
     const [channel, message] = [copyOf(args, 1), copyOf(args, 2)];
     return c.replyLater((respond) => {
       const count = messages.publish(kind, channel, message, (later) => respond(intResult(later)));

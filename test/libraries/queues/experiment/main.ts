@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 
 import { listOf, UsageError, parseInteger } from '../../../../chaos/options.js';
-import { hasRedis } from '../../../differential/servers.js';
+import { hasOldRedis } from '../../../support/clients/old-redis.js';
 import { runMain } from '../../../support/processes/run-main.js';
 import { QUEUE_LIBRARIES, type LibraryName } from '../libraries.js';
 import { runExperiment, SYSTEMS } from './experiment.js';
@@ -43,7 +43,7 @@ async function main(): Promise<number> {
   const faults = parseInteger(values.faults, 1, 1_000, 'faults');
   const [missing] = libraries.flatMap((name) => QUEUE_LIBRARIES[name].whyMissing() ?? []);
   if (missing !== undefined) throw new UsageError(missing);
-  if (systems.includes('redis') && !hasRedis())
+  if (systems.includes('redis') && !hasOldRedis())
     throw new UsageError('Redis 7.0 is not installed (apt-get install redis-tools, or use --system quorate)');
 
   let interruption = new AbortController();

@@ -9,7 +9,7 @@ import { RespClient, type Reply } from '../../../../chaos/clients/resp-client.js
 import { callerAddress, Links, PROXY_HOST } from '../../../../chaos/cluster/links.js';
 import { freePorts } from '../../../../chaos/processes/own-ports.js';
 import { Running, until, type Sandbox } from '../../../../chaos/processes/process-cluster.js';
-import { AS_SERVER, PROGRAM } from '../../../differential/servers.js';
+import { AS_SERVER, OLD_PROGRAM } from '../../../support/clients/old-redis.js';
 import { Balancer } from '../../../support/processes/balancer.js';
 import { changeLinks, FAULT_MS, NODES } from '../../../support/processes/failovers.js';
 import type { Fault, System } from './system.js';
@@ -30,7 +30,7 @@ async function startServer(
   mkdirSync(directory, { recursive: true });
   const lines = [`port ${port}`, 'bind 127.0.0.1', 'protected-mode no', `dir ${directory}`, ...settings];
   writeFileSync(`${directory}/redis.conf`, lines.join('\n'));
-  const server = new Running(spawn(PROGRAM, [`${directory}/redis.conf`, ...flags], AS_SERVER));
+  const server = new Running(spawn(OLD_PROGRAM, [`${directory}/redis.conf`, ...flags], AS_SERVER));
   sandbox.alsoKill(server.pid);
   await server.untilPrinted(flags.includes('--sentinel') ? '+monitor' : 'Ready to accept connections');
   return server;

@@ -17,7 +17,7 @@ import {
   type DecodedReply,
   type RequestHeader,
 } from '../../../../src/codec/cache/index.js';
-import { formatDouble } from '../../../../src/protocol/result.js';
+import { formatDouble } from '../../../../src/compute/index.js';
 import * as kv from '../../../../src/kv/index.js';
 import * as protocol from '../../../../src/protocol/index.js';
 import { expectEqual } from '../../../support/expect-equal.js';
@@ -242,7 +242,7 @@ it('has a reply for each type of result, which a generated client can read', () 
   harness.settle();
 
   expect(replyIn(response)).toBe(
-    '*7\r\n:-9223372036854775808\r\n_\r\n$0\r\n\r\n-ERR café\r\n~0\r\n,-inf\r\n%1\r\n+field\r\n,0.10000000000000001\r\n',
+    '*7\r\n:-9223372036854775808\r\n_\r\n$0\r\n\r\n-ERR café\r\n~0\r\n,-inf\r\n%1\r\n+field\r\n,0.1\r\n',
   );
   const proto = loadSync('quorate/v1/cache.proto', {
     includeDirs: [path.resolve('proto')],
@@ -441,7 +441,7 @@ describe('a script', () => {
     restrict(harness, '+@all -del ~ok*');
     expect(call(harness, ['EVAL', 'return 1', '1', 'secret'])).toMatch(/^PERMISSION_DENIED/);
     expect(call(harness, ['EVAL', "return redis.call('DEL', KEYS[1])", '1', 'ok'])).toMatch(
-      /^-ERR The user executing/,
+      /^-ERR ACL failure in script/,
     );
     harness.scriptsEnabled = false;
     expect(call(harness, ['EVAL', 'return 1', '1', 'ok'])).toMatch(/^REJECTED: ERR scripts are disabled/);

@@ -218,10 +218,11 @@ test.each(['', 'BLOCK 100 '])(
 test('the consumers of a group get new entries in turn, and idle ones change nothing', () => {
   const h = new Harness();
   h.call('XGROUP CREATE b g $ MKSTREAM', 'XGROUP CREATE b other $', 'XGROUP CREATE {b}2 g $ MKSTREAM');
-  const version = h.gateway.lastVersion(1);
   const clients = ['g one COUNT 1', 'g two', 'g three', 'other one'].map((who) =>
     h.client(`XREADGROUP GROUP ${who} BLOCK 0 STREAMS ${who === 'g two' ? '{b}2 b > >' : 'b >'}`),
   );
+  const version = h.gateway.lastVersion(1);
+  h.pass(12_000);
   expect(h.gateway.lastVersion(1)).toBe(version);
   h.call('MULTI', 'XADD b 1-0 f v', 'XADD b 2-0 f v', 'XADD b 3-0 f v', 'EXEC');
   const reply = (...ids: string[]): string => `*1\r\n${entries('b', ...ids)}`;
@@ -240,10 +241,10 @@ test('the consumers of a group get new entries in turn, and idle ones change not
 });
 
 test.each([
-  ['XGROUP DESTROY s g', '-NOGROUP the consumer group this client was blocked on no longer exists'],
-  ...['DEL s', 'SET s string', 'FLUSHALL', 'SWAPDB 0 1'].map((each) => [
+  ['SET s string', '-WRONGTYPE Operation against a key holding the wrong kind of value'],
+  ...['XGROUP DESTROY s g', 'DEL s', 'FLUSHALL', 'SWAPDB 0 1'].map((each) => [
     each,
-    '-UNBLOCKED the stream key no longer exists',
+    "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option",
   ]),
 ])('E211 %s ends the wait of all consumers of a group', (command, error) => {
   const h = new Harness();
@@ -252,6 +253,29 @@ test.each([
   h.call(command);
   expect(clients.map(({ text }) => text)).toEqual([`${error}\r\n`, `${error}\r\n`]);
 });
+
+test.each([
+  'BLOCK 100 STREAMS b >',
+  'BLOCK 100 CLAIM 5 STREAMS b >',
+  'BLOCK 100 STREAMS a b > >',
+  'STREAMS b >',
+])(
+  'a consumer that polls with %s exists and is seen, but changes its stream at most once a second',
+  (options) => {
+    const h = new Harness();
+    h.call('XGROUP CREATE a g $ MKSTREAM', 'XGROUP CREATE b g $ MKSTREAM');
+    const version = h.gateway.lastVersion(1);
+    for (let round = 0; round < 25; round++) {
+      const client = h.client(`XREADGROUP GROUP g one ${options}`);
+      h.pass(200);
+      h.gateway.nowMs += 200;
+      expect(client.text).toBe(NIL);
+      const [, idleMs] = /idle\r\n:(\d+)\r\n\$8\r\ninactive\r\n:-1/.exec(h.call('XINFO CONSUMERS b g')) ?? [];
+      expect(Number(idleMs)).toBeLessThanOrEqual(1000);
+    }
+    expect(h.gateway.lastVersion(1) - version).toBe(5);
+  },
+);
 
 test('E214 a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
   const h = new Harness();

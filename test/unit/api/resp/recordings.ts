@@ -1,6 +1,8 @@
 /** Reads test/data/resp: requests, and the bytes of Redis' reply to each. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { REDIS_VERSION } from '../../../../src/kv/index.js';
+import { writeCrc64 } from '../../../../src/rdb/index.js';
+import { withoutEmptyNackedCount } from '../../../support/clients/stream-replies.js';
 import { multibulk } from './resp-harness.js';
 
 export interface Exchange {
@@ -19,6 +21,7 @@ export interface Recording {
   readonly exchanges: readonly Exchange[];
 }
 
+const OLDEST_RDB_VERSION = 10;
 const DIRECTORY = new URL('../../../data/resp/', import.meta.url);
 
 export function loadRecordings(): Recording[] {
@@ -44,21 +47,34 @@ function parse(text: string): Recording[] {
       line,
       request,
       words: args,
-      reply: withOwnVersion(unescapeText(reply.slice(2))),
+      reply: withOwnVersion(unescapeText(reply.slice(2)), args),
       closes,
     });
   }
   return recordings;
 }
 
-/** HELLO reports the version of the recorded server, and the module that is built into Redis 8. */
-function withOwnVersion(reply: string): string {
-  return reply
+/**
+ * Removes what only the recorded server has: its version in HELLO and in a payload of DUMP, the module that is built
+ * into Redis 8, and the one field that Redis 8.8 added to XINFO.
+ */
+function withOwnVersion(reply: string, args: readonly string[]): string {
+  if (args.slice(0, 2).includes('DUMP') && /^\$\d/.test(reply)) return withOldestFormat(reply);
+  return withoutEmptyNackedCount(reply)
     .replace(
       /(?<=\nredis\r\n\$7\r\nversion\r\n\$)\d+\r\n[\d.]+/,
       `${REDIS_VERSION.length}\r\n${REDIS_VERSION}`,
     )
-    .replace(/(?<=\nmodules\r\n)\*1\r\n.*vectorset.*/s, '*0\r\n');
+    .replace(/(?<=^|\nmodules\r\n)\*1\r\n[*%]\d\r\n\$4\r\nname\r\n\$9\r\nvectorset.*/s, '*0\r\n');
+}
+
+/** A payload ends with a u16 version and a checksum of eight bytes. */
+function withOldestFormat(reply: string): string {
+  const start = reply.indexOf('\n') + 1;
+  const payload = Buffer.from(reply.slice(start, -2), 'latin1');
+  payload.writeUInt16LE(OLDEST_RDB_VERSION, payload.length - 10);
+  writeCrc64(payload, 0, payload.length - 8, payload, payload.length - 8);
+  return `${reply.slice(0, start)}${payload.toString('latin1')}\r\n`;
 }
 
 /** Splits at spaces. Quoted words may contain spaces and escapes. */

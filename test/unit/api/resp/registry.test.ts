@@ -414,7 +414,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
           /^-NOPERM.*\r\n-EXECABORT/,
           command.flags.includes('noscript')
             ? /^-ERR This Redis command is not allowed from script/
-            : /^-ERR The user executing the script can't access/,
+            : /^-ERR ACL failure in script: No permissions to access/,
         ];
         expect(replies, words.join(' ')).toEqual(
           denials.map((denial) => expect.stringMatching(denial) as string),

@@ -81,11 +81,10 @@ describe('RESTORE', () => {
       const d = newDriver();
       for (const [name = '', ...words] of SAMPLE_COMMANDS)
         d.do(name.toLowerCase() + (name === 'XGROUP' ? '|create' : ''), words);
-      // The consumers' last-seen times differ. Group counters were added in Redis 7.0, and later versions estimate them
-      // differently.
+      // The consumers' times differ. Group counters were added in Redis 7.0, and older versions estimate them differently.
       const comparable = (text = ''): string => {
-        const timeless = text.replace(/(consumer=\w+=\w+)=\d+/g, '$1');
-        return server === 'redis-7.0' ? timeless : timeless.replace(/((stream|group=\w+)=\d+-\d+)\S+/g, '$1');
+        const timeless = text.replace(/(consumer=\w+=\w+)=\d+(=-?\d+)?/g, '$1');
+        return server === 'redis-8.8' ? timeless : timeless.replace(/((stream|group=\w+)=\d+-\d+)\S+/g, '$1');
       };
       expect(payloadsOf(server)).toHaveLength(Number(d.read(command('dbsize'))));
       for (const [key, payload] of payloadsOf(server)) {
@@ -156,7 +155,11 @@ describe('RESTORE', () => {
         outcomes.add(result);
         if (result !== 'OK' || changed[0] === 0) continue;
         expect(d.do('restore again 0', [bytesOf(d.read(command('dump k'))), 'replace'])).toBe('OK');
-        expect(contentOf(d, 'again') === contentOf(d, 'k')).toBe(true);
+        // The oldest format has no time at which a consumer was last active.
+        const [again, first] = ['again', 'k'].map((each) =>
+          contentOf(d, each).replace(/(consumer=[^=]*=[^=]*=\d+)=-?\d+/g, '$1'),
+        );
+        expect(again === first).toBe(true);
       }
     }
     expect([...outcomes]).toEqual(expect.arrayContaining(['OK', BAD_FORMAT]));

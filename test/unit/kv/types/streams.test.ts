@@ -81,7 +81,7 @@ describe('IDs', () => {
 });
 
 describe('trimming', () => {
-  test('with ~ removes whole hundreds, up to its limit', () => {
+  test('with ~ removes whole blocks, up to its limit', () => {
     const d = withStreams(['s'], 11_050);
     const trim = (options: string): Shown => d.do(`xtrim s ${options}`);
     expect([
@@ -93,6 +93,23 @@ describe('trimming', () => {
       trim('maxlen ~ 1 limit 0'),
       trim('maxlen ~ 0'),
     ]).toEqual([0n, 0n, 200n, 100n, 10_000n, 700n, 50n]);
+  });
+
+  test('with ~ is the same on a replica that has restarted, and on a copy', () => {
+    const [d, restarted] = [new TypesDriver(), new TypesDriver()];
+    for (let i = 1; i <= 300; i++) {
+      const add = (key: string) => command(`xadd ${key} maxlen ~ 20 ${i} f`, ['v'.repeat((i * 37) % 500)]);
+      if (i % 7 === 0) restarted.kv = loadedFrom(chunksOf(restarted.kv), { valueBytesMax: 1 << 20 });
+      for (const each of [d, restarted]) {
+        const payload = each.do('dump s');
+        if (payload !== null)
+          each.do('restore t 0', [Buffer.from(String(payload).slice(1), 'latin1'), 'replace']);
+        each.apply(add('s'), add('t'));
+      }
+      expect(d.do('xlen t')).toBe(d.do('xlen s'));
+    }
+    expect(restarted.kv.stateHash()).toBe(d.kv.stateHash());
+    expect(d.do('xlen s')).toBeLessThan(40n);
   });
 
   test('and destroying a group take few steps, whatever they remove', () => {
@@ -151,6 +168,40 @@ describe('consumer groups', () => {
     expect(d.do('xpending s g - + 1')).toEqual([['$1-0', '$b', 0n, 2n]]);
   });
 
+  test('tell when a consumer was last seen from when it last got an entry, also in a copy', () => {
+    const d = withStreams(['s'], 2);
+    d.do('xreadgroup group g a count 1 streams s >');
+    d.do('xreadgroup group g b noack streams s >');
+    const polls = [
+      'xreadgroup group g a streams s >',
+      'xreadgroup group g a streams s 0',
+      'xautoclaim s g a 9999 0',
+    ];
+    for (const [i, line] of polls.entries()) {
+      d.nowMs += 1000;
+      d.do(line);
+      d.do('copy s t replace');
+      const elapsedMs = BigInt(1000 * (i + 1));
+      for (const key of ['s', 't'])
+        expect(d.do(`xinfo consumers ${key} g`)).toEqual([
+          ['$name', '$a', '$pending', 1n, '$idle', 0n, '$inactive', elapsedMs],
+          ['$name', '$b', '$pending', 0n, '$idle', elapsedMs, '$inactive', -1n],
+        ]);
+    }
+  });
+
+  test('get no error from an empty read when memory is full', () => {
+    const d = withStreams(['s'], 1);
+    d.do('xreadgroup group g a streams s >');
+    d.do('rpush filler', [new Uint8Array(2 * DRAIN_OVERDRAFT_BYTES)]);
+    d.setBudget(1000);
+    d.nowMs += 1000;
+    for (const name of ['a', 'new']) expect(d.do(`xreadgroup group g ${name} streams s >`)).toBeNull();
+    expect(d.do('xinfo consumers s g')).toEqual([
+      ['$name', '$a', '$pending', 1n, '$idle', 0n, '$inactive', 1000n],
+    ]);
+  });
+
   test('keep consumers apart, whatever their names and however many there are', () => {
     const names = ['', '\0', '\0\0', '\0\x01', 'a', 'a\0', ...range(300, (i) => `c${1000 + i}`)];
     const d = withStreams(['s'], 2 * names.length);
@@ -172,8 +223,10 @@ describe('consumer groups', () => {
     expect(d.eventsAfter(lastVersion)).toEqual([
       'xgroup-createconsumer s',
       'silent s',
+      'xgroup-createconsumer s',
       'silent s',
       'xadd xtrim s',
+      'xgroup-delconsumer s',
     ]);
   });
 });

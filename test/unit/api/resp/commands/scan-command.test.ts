@@ -225,7 +225,7 @@ describe('SCAN', () => {
     expect(walk(harness, client, ['COUNT', '40']).sort()).toEqual([...keys].sort());
   });
 
-  it.each(['-1', '+1', '1.0', '', 'x', '9007199254740993', `${2 ** 53}`, '0x10', '1 '])(
+  it.each(['-1', '+', '1.0', '', 'x', '9007199254740993', `${2 ** 53}`, '0x10', '1 '])(
     'the cursor %j is invalid',
     (cursor) => {
       const harness = new RespHarness();

@@ -85,7 +85,7 @@ describe('a command', () => {
         /^-ERR .* ACL patterns takes too much work/,
       );
       expect(harness.ask(client, multibulk('EVAL', script, '0'))).toMatch(
-        /^-ERR .* can't access at least one of the keys/,
+        /^-ERR .* No permissions to access a key/,
       );
       expect(harness.ask(client, 'EXISTS a\r\n')).toBe(':0\r\n');
     }
