@@ -32,7 +32,7 @@ RUN install -d -o node -g node /data /token && ln -s /quorate/dist/bin/quorate.j
 # This is the user `node`. Kubernetes needs a number to verify that the user isn't root.
 USER 1000:1000
 VOLUME /data
-EXPOSE 7600 7650 7379 7700
+EXPOSE 7600 7650 7379 7479 7529 7700
 STOPSIGNAL SIGTERM
 # This checks liveness, not readiness, so a node that is waiting for its cluster is healthy.
 # A node with TLS also accepts this check in plaintext.

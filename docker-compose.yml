@@ -14,6 +14,8 @@ x-node: &node
   command: [server]
   environment: &environment
     QUORATE_GRPC: 0.0.0.0:7600
+    # Cluster and Sentinel clients are sent to n1, n2 and n3. Outside the containers, they need an address map.
+    QUORATE_RESP: 0.0.0.0:7379 0.0.0.0:7479,routing=moved 0.0.0.0:7529,routing=sentinel
     QUORATE_JOIN: n1:7600,n2:7600,n3:7600
     QUORATE_JOIN_TOKEN_FILE: /token/join-token
     QUORATE_INSECURE: 'true'
@@ -39,17 +41,38 @@ services:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n1, QUORATE_LABEL: host=n1 }
     volumes: ['n1:/data', 'token:/token:ro']
-    ports: ['127.0.0.1:7600:7600', '127.0.0.1:7379:7379', '127.0.0.1:7700:7700']
+    ports:
+      [
+        '127.0.0.1:7600:7600',
+        '127.0.0.1:7379:7379',
+        '127.0.0.1:7479:7479',
+        '127.0.0.1:7529:7529',
+        '127.0.0.1:7700:7700',
+      ]
   n2:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n2, QUORATE_LABEL: host=n2 }
     volumes: ['n2:/data', 'token:/token:ro']
-    ports: ['127.0.0.1:7601:7600', '127.0.0.1:7380:7379', '127.0.0.1:7701:7700']
+    ports:
+      [
+        '127.0.0.1:7601:7600',
+        '127.0.0.1:7380:7379',
+        '127.0.0.1:7480:7479',
+        '127.0.0.1:7530:7529',
+        '127.0.0.1:7701:7700',
+      ]
   n3:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n3, QUORATE_LABEL: host=n3 }
     volumes: ['n3:/data', 'token:/token:ro']
-    ports: ['127.0.0.1:7602:7600', '127.0.0.1:7381:7379', '127.0.0.1:7702:7700']
+    ports:
+      [
+        '127.0.0.1:7602:7600',
+        '127.0.0.1:7381:7379',
+        '127.0.0.1:7481:7479',
+        '127.0.0.1:7531:7529',
+        '127.0.0.1:7702:7700',
+      ]
 
   # Creates the cluster. If the cluster already exists, this changes nothing.
   init:

@@ -59,8 +59,8 @@ export class ChaosNode extends ServerNode {
   }
 
   /** Redis clients connect directly, including those that discover the nodes. */
-  protected override get respListener(): string {
-    return `${this.resp},advertise=${this.resp}`;
+  protected override listenerAt(address: string): string {
+    return `${address},advertise=${address}`;
   }
 
   /** Replaces the node's disk and clock faults. */

@@ -133,6 +133,11 @@ export class ChaosCluster {
     return this.nodes.map((node, i) => (this.replaced.get(i + 1) ?? node).resp);
   }
 
+  /** The addresses of the nodes' listeners for Redis Cluster or Sentinel clients. */
+  addressesFor(routing: 'moved' | 'sentinel'): string[] {
+    return this.nodes.map((node, i) => (this.replaced.get(i + 1) ?? node)[routing]);
+  }
+
   get grpcAddresses(): string[] {
     return this.nodes.map(({ ports }) => `${PROXY_HOST}:${ports.grpc}`);
   }

@@ -39,6 +39,7 @@ export interface Ports {
   readonly resp: number;
   /** The RESP port for Redis Cluster clients. */
   readonly moved: number;
+  readonly sentinel: number;
   readonly http: number;
 }
 
@@ -196,12 +197,17 @@ export class ServerNode {
     return `127.0.0.1:${this.ports.resp}`;
   }
 
-  protected get respListener(): string {
-    return this.resp;
+  /** The value of `--resp` for a listener at this address. */
+  protected listenerAt(address: string): string {
+    return address;
   }
 
   get moved(): string {
     return `127.0.0.1:${this.ports.moved}`;
+  }
+
+  get sentinel(): string {
+    return `127.0.0.1:${this.ports.sentinel}`;
   }
 
   /** The first start passes every flag. Later starts leave out the addresses, which the node remembers. */
@@ -210,7 +216,8 @@ export class ServerNode {
       `--${name}`,
       `127.0.0.1:${this.ports[name]}`,
     ]);
-    flags.push('--resp', this.respListener, '--resp', `${this.moved},routing=moved`);
+    flags.push('--resp', this.listenerAt(this.resp), '--resp', `${this.moved},routing=moved`);
+    flags.push('--resp', `${this.listenerAt(this.sentinel)},routing=sentinel`);
     const join =
       this.join.length > 0 ? ['--join', this.join.map((ports) => `127.0.0.1:${ports.grpc}`).join(',')] : [];
     const isFirst = this.running === null;
@@ -260,10 +267,10 @@ export async function createNodes(
 
 /** Allocates ports for `count` nodes, reserved for this process. */
 export async function nodePorts(count: number): Promise<Ports[]> {
-  const numbers = await freePorts(count * 5);
+  const numbers = await freePorts(count * 6);
   return Array.from({ length: count }, (_, i) => {
-    const [grpc = 0, peer = 0, resp = 0, moved = 0, http = 0] = numbers.slice(i * 5);
-    return { grpc, peer, resp, moved, http };
+    const [grpc = 0, peer = 0, resp = 0, moved = 0, sentinel = 0, http = 0] = numbers.slice(i * 6);
+    return { grpc, peer, resp, moved, sentinel, http };
   });
 }
 

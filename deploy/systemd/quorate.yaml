@@ -4,8 +4,10 @@
 # The unit allows the node to write only here.
 data: /var/lib/quorate
 
-# This machine's address. The node also listens on ports 7379 (Redis), 7650 (other nodes) and 7700 (HTTP).
+# This machine's address. The node also listens on ports 7650 (other nodes) and 7700 (HTTP).
 grpc: 10.0.0.1:7600
+# For standalone Redis clients, Redis Cluster clients and Sentinel clients.
+resp: 10.0.0.1:7379 10.0.0.1:7479,routing=moved 10.0.0.1:7529,routing=sentinel
 # The other machines.
 join: [10.0.0.2:7600, 10.0.0.3:7600]
 # One process for each CPU core. Each process also has its own ports, starting at 17600.

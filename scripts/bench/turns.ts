@@ -20,7 +20,7 @@ import {
   fillResp,
   runRedisBenchmark,
 } from './processes/drivers.js';
-import type { Driven, RespTarget } from './processes/drivers.js';
+import type { Driven } from './processes/drivers.js';
 import { parseFailover } from './processes/parse-output.js';
 import { readCountersOf, findReadProblem } from './processes/read-proof.js';
 import { figureOf } from './results/report.js';
@@ -30,7 +30,7 @@ import { EMPTY_SAMPLE, type Results, type Sample } from './results/samples.js';
 import { startEtcd } from './systems/etcd.js';
 import { startMemcached } from './systems/memcached.js';
 import { measureTransferPause } from './transfer-pause.js';
-import { leaderPortOf, startCluster, startSingle } from './systems/quorate.js';
+import { leaderPortOf, spreadTarget, startCluster, startSingle } from './systems/quorate.js';
 import type { RunningQuorate } from './systems/quorate.js';
 import { startRedis } from './systems/single-process.js';
 import { startFloor } from './systems/floor.js';
@@ -433,7 +433,7 @@ async function measureSpread(
   if (rows.some((row) => row.load === 'reads')) {
     await fillResp(context, { addresses: addressesOf(forwardPorts), slotMap: false, pids, ca });
   }
-  const target = { addresses: addressesOf(forwardPorts.slice(0, 1)), slotMap: true, pids, ca };
+  const target = { ...spreadTarget(cluster), ca };
   await measureRows(round, rows, cluster, async (row) => (await driveResp(context, row, target)).sample);
 }
 
@@ -484,14 +484,14 @@ async function driveClusterRow(
   const { pids } = cluster;
   const needsMap = ['map', 'spread', 'oneshard'].includes(row.system);
   if (needsMap && !context.hasMoved) throw new Error('this build has no listener with routing=moved');
-  // Use the forwarding port, so that commands still succeed if leadership moves during the run.
-  const spread: RespTarget = {
-    addresses: addressesOf(cluster.forwardPorts.slice(0, 1)),
-    slotMap: true,
-    pids,
-  };
+  const spread = spreadTarget(cluster);
   if (isYcsb(row.load))
-    return driveYcsb(context, row, { address: spread.addresses[0] ?? '', protocol: 'cluster', pids });
+    return driveYcsb(context, row, {
+      address: spread.addresses[0] ?? '',
+      protocol: 'cluster',
+      detours: spread.detours,
+      pids,
+    });
   switch (row.system) {
     case 'map':
       return driveRedisBenchmark(context, row, pids, mapTarget(context, cluster), beforeMeasuring);

@@ -78,7 +78,8 @@ reads), the node refuses to start until you pass the flag again or choose anothe
 
 These settings are remembered, in the data directory: ${listOf(REMEMBERED)}.
 These are remembered only with a value that is stricter than the default (\`off\`, or a higher number): ${listOf(REMEMBERED_IF_STRICTER)}.
-To change one, pass a new value, such as \`--label ""\`. Environment variables and the settings file are never remembered.
+To change one, pass a new value, such as \`--label ""\`. Environment variables and the settings file are never remembered,
+and neither is a listener's \`auth=off\`.
 `;
 
 const CLUSTER_HEAD = `## Cluster settings

@@ -76,7 +76,7 @@ function replyToHello(deps: ClientsPortDeps, { from }: HelloRequest, reply: Repl
 function publicPartOf({ addresses: { grpc, peer }, versions, profile: { nonce } }: Instance): Instance {
   return {
     instanceId: '',
-    addresses: { grpc, peer, resp: '', respMoved: '', http: '' },
+    addresses: { grpc, peer, resp: '', respMoved: '', respSentinel: '', http: '' },
     versions,
     profile: { nonce, bootNumber: 0, labels: [], weight: DEFAULT_WEIGHT },
   };

@@ -35,8 +35,13 @@ export const ACL_TOO_MUCH_WORK =
 const QUOTED_BYTES_MAX = 128;
 
 export function unknownCommandText(args: Arguments): string {
+  const name = textOf(args, 0).toLowerCase();
+  return isRedisCommand(name) ? notServedText(name) : noSuchCommandText(args);
+}
+
+/** Redis' error for a command that it doesn't have. */
+export function noSuchCommandText(args: Arguments): string {
   const name = textOf(args, 0);
-  if (isRedisCommand(name.toLowerCase())) return notServedText(name.toLowerCase());
   let quoted = '';
   for (let i = 1; i < args.count && quoted.length < QUOTED_BYTES_MAX; i++) {
     quoted += `'${textOf(args, i, QUOTED_BYTES_MAX - quoted.length)}' `;

@@ -19,6 +19,8 @@ export interface ScriptNeeds {
   readonly idleTimes: boolean;
   /** False if it certainly calls no read-only command. */
   readonly mayRead: boolean;
+  /** False if it certainly calls no command that differs on a listener for Redis Cluster clients. */
+  readonly mayDependOnMode: boolean;
 }
 
 const STRINGS_MAX = 32;
@@ -41,6 +43,14 @@ const NOT_READS = new Set(
   ),
 );
 
+const SAME_IN_ALL_MODES = new Set(
+  COMMANDS.filter(
+    ({ name, definition }) =>
+      !['asking', 'cluster', 'info', 'readonly', 'readwrite', 'select'].includes(name) &&
+      !definition?.clusterModeError,
+  ).map(({ name }) => name),
+);
+
 export function needsOf(text: string): ScriptNeeds {
   const subscribers = subscriberNeedOf(text);
   const strings =
@@ -54,7 +64,8 @@ export function needsOf(text: string): ScriptNeeds {
     hasOtherChannels: channels.length === 0 || channels.includes(null),
     strings: [...new Set(strings)].filter((each) => !NOT_READS.has(each.toLowerCase())).slice(0, STRINGS_MAX),
     idleTimes: /['"]idletime['"]/i.test(text),
-    mayRead: mayRead(text),
+    mayRead: mayCallOtherThan(NOT_READS, text),
+    mayDependOnMode: mayCallOtherThan(SAME_IN_ALL_MODES, text),
   };
 }
 
@@ -81,9 +92,9 @@ function channelsOf(text: string): (ChannelPart[] | null)[] {
   return expressions.slice(0, CHANNELS_MAX + 1).map((each, i) => (i < CHANNELS_MAX ? partsOf(each) : null));
 }
 
-function mayRead(text: string): boolean {
+function mayCallOtherThan(commands: ReadonlySet<string>, text: string): boolean {
   for (const [, command = '', otherField] of text.matchAll(LIBRARY_USE))
-    if (otherField === undefined && !NOT_READS.has(command.toLowerCase())) return true;
+    if (otherField === undefined && !commands.has(command.toLowerCase())) return true;
   return false;
 }
 

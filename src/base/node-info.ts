@@ -10,6 +10,8 @@ export interface NodeAddresses {
   readonly resp: string;
   /** The RESP listener that redirects as Redis Cluster does, or empty if the node has none. */
   readonly respMoved: string;
+  /** The RESP listener that answers as a Redis Sentinel, or empty if the node has none. */
+  readonly respSentinel: string;
   readonly http: string;
 }
 

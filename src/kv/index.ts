@@ -29,7 +29,13 @@ export {
   type ScanOptions,
 } from './commands/keyspace.js';
 export * from './commands/scan-cursor.js';
-export { isRedisCommand, notServedText, REDIS_VERSION } from './commands/redis-names.js';
+export {
+  CLUSTER_DISABLED,
+  isRedisCommand,
+  NO_SELECT_IN_CLUSTER,
+  notServedText,
+  REDIS_VERSION,
+} from './commands/redis-names.js';
 export {
   commandNamed,
   COMMANDS,

@@ -37,6 +37,7 @@ export function sameAddresses(a: NodeAddresses, b: NodeAddresses): boolean {
     a.peer === b.peer &&
     a.resp === b.resp &&
     a.respMoved === b.respMoved &&
+    a.respSentinel === b.respSentinel &&
     a.http === b.http
   );
 }

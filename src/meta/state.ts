@@ -289,11 +289,12 @@ export function encodeAddresses(w: ByteWriter, addresses: NodeAddresses): void {
   w.string16(addresses.resp);
   w.string16(addresses.http);
   w.string16(addresses.respMoved);
+  w.string16(addresses.respSentinel);
 }
 
 export function decodeAddresses(r: ByteReader): NodeAddresses {
   const [grpc, peer, resp, http] = [r.string16(), r.string16(), r.string16(), r.string16()];
-  return { grpc, peer, resp, respMoved: r.string16(), http };
+  return { grpc, peer, resp, respMoved: r.string16(), respSentinel: r.string16(), http };
 }
 
 export function encodeVersions(w: ByteWriter, versions: VersionRange): void {

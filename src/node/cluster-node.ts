@@ -303,9 +303,9 @@ export class ClusterNode {
       slowLog: resp.statistics,
       keyUsage: () => this.monitoring.monitor,
     }));
-    const respListeners = settings.resp.map(({ address, routing: mode }) => ({
+    const respListeners = settings.resp.map(({ address, routing: mode, auth }) => ({
       address,
-      accept: (stream: ByteStream) => resp.accept(stream, mode),
+      accept: (stream: ByteStream) => resp.accept(stream, mode, auth),
     }));
     const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
     const shutdown = (this.shutdown = new GracefulShutdown({

@@ -376,6 +376,7 @@ class QuorateNode implements Node {
         peer: advertise(this.settings.peer),
         resp: advertisedResp(resp, 'forward', advertiseHost),
         respMoved: advertisedResp(resp, 'moved', advertiseHost),
+        respSentinel: advertisedResp(resp, 'sentinel', advertiseHost),
         http: advertise(this.bound.http),
       },
       versions: this.versions,

@@ -12,11 +12,8 @@ import type { Upstream, UpstreamDeps } from './upstream.js';
 
 /** A chunk's cost in addition to its bytes, so that tiny chunks are limited too. */
 const CHUNK_OVERHEAD_BYTES = 128;
-const ADDRESS_SUBCOMMANDS = ['slots', 'shards', 'nodes', 'replicas', 'slaves'];
 const LAST_ID = ['$'];
 const NO_SESSION = 'ERR SESSION is not available through quorate proxy, which manages the session itself';
-const NO_ADDRESSES =
-  'ERR this command would make the client bypass quorate proxy; configure the client for a single Redis server';
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction through quorate proxy';
 
 export class CommandReader {
@@ -181,8 +178,6 @@ export class CommandReader {
   private rejectionOf(kind: Kind, words: Words): string {
     const [name] = words;
     if (name === 'session') return NO_SESSION;
-    if (name === 'sentinel' || (name === 'cluster' && ADDRESS_SUBCOMMANDS.includes(optionAt(words, 1))))
-      return NO_ADDRESSES;
     // With these, the reply to EXEC wouldn't have one element for each command.
     const changesFrames = kind === Kind.subscription || name === 'monitor' || isClientReply(words);
     return this.isInTransaction && changesFrames ? NOT_IN_TRANSACTION : '';

@@ -48,10 +48,10 @@ const NAMES: readonly (readonly [Kind, string])[] = [
   [Kind.discard, 'discard'],
   [Kind.watch, 'watch'],
   [Kind.unwatch, 'unwatch'],
-  [Kind.setting, 'select client monitor readonly readwrite'],
+  [Kind.setting, 'select client monitor'],
   [Kind.login, 'auth hello reset'],
   [Kind.subscription, 'subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe'],
-  [Kind.restricted, 'session sentinel cluster'],
+  [Kind.restricted, 'session'],
   [Kind.closing, 'quit post host:'],
 ];
 const KINDS_BY_NAME = new Map(

@@ -163,7 +163,6 @@ export class ConnectionState {
     if (login.length > 0) this.login = login;
     if (name === 'reset') Object.assign(this, new ConnectionState(this.listener));
     else if (name === 'select') this.settings.set(name, words);
-    else if (name === 'readonly' || name === 'readwrite') this.settings.set('readonly', words);
     else if (name === 'monitor') this.isMonitor = true;
     else if (name.endsWith('subscribe')) this.applySubscription(words);
     else if (name === 'hello') this.applyHello(words);

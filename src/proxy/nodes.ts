@@ -10,7 +10,7 @@ export const SILENT_MS_MAX = 1_500;
 /** How long a new connection may take to deliver its first reply. */
 export const CONNECT_MS_MAX = 5_000;
 const LIST_EVERY_MS = 10_000;
-const NOT_QUORATE = "it doesn't know the SESSION command, so it isn't a Quorate node";
+const NOT_QUORATE = "it doesn't know the SESSION command, so it isn't a Quorate node's standalone Redis port";
 
 export const HEALTH = ['SESSION', 'HEALTH'];
 

@@ -176,11 +176,13 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       authenticator,
     }),
     authenticator,
-    streams: createTcpStreams(
-      (socket, isPlain) =>
-        admit('resp', socket) && clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
-      tls.respAt,
-    ),
+    streams: createTcpStreams((socket, isPlain, address) => {
+      const isSentinel = settings.resp.some(
+        (each) => each.address === address && each.routing === 'sentinel',
+      );
+      const rejection = isPlain ? TOO_MANY_CLIENTS : null;
+      return admit('resp', socket) && clients.admit(isSentinel ? 'sentinel' : 'resp', socket, rejection);
+    }, tls.respAt),
     http: createHttpListeners({
       connectionsMax: openFiles.httpConnectionsMax,
       get unsentBytesMax() {

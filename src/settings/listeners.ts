@@ -70,14 +70,15 @@ function isOneOf<T extends string>(words: readonly T[], word: string): word is T
 // ---- RESP listeners -------------------------------------------------------------------------------------------------
 //
 // Parses a space-separated list of RESP listeners:
-// `HOST:PORT[,routing=forward|moved][,advertise=HOST:PORT][,tls=…]`. In quorate.yaml, the
-// value can also be a list of such strings, or of objects with `address`, `routing`, `advertise` and `tls`.
+// `HOST:PORT[,routing=forward|moved|sentinel][,advertise=HOST:PORT][,tls=…][,auth=off]`. In quorate.yaml, the
+// value can also be a list of such strings, or of objects with `address` and the same options.
 
 /**
- * What a listener does with a command for a shard that another node leads. `forward` sends the command to that node and
- * returns the reply. `moved` redirects the client, as Redis Cluster does.
+ * How a listener gets a client to its data. `forward` sends each command to its shard's leader, and so acts as a
+ * standalone Redis. `moved` redirects the client, as Redis Cluster does. `sentinel` serves no data, and names a
+ * `forward` listener, as Redis Sentinel does.
  */
-export const RESP_ROUTINGS = ['forward', 'moved'] as const;
+export const RESP_ROUTINGS = ['forward', 'moved', 'sentinel'] as const;
 export type RespRouting = (typeof RESP_ROUTINGS)[number];
 
 export interface RespListener {
@@ -91,12 +92,15 @@ export interface RespListener {
   readonly advertise: string;
   /** This listener's override of the `tls.*` settings, such as `off`. */
   readonly tls?: string;
+  /** Lets clients use a `sentinel` listener without logging in. */
+  readonly auth?: 'off';
 }
 
 export const RESP_LISTENERS_MAX = 16;
 
-const FORM = 'HOST:PORT[,routing=forward|moved][,advertise=HOST:PORT][,tls=off|optional|required]';
-const OPTIONS = new Set(['routing', 'advertise', 'tls']);
+const FORM =
+  'HOST:PORT[,routing=forward|moved|sentinel][,advertise=HOST:PORT][,tls=off|optional|required][,auth=off]';
+const OPTIONS = new Set(['routing', 'advertise', 'tls', 'auth']);
 const NO_TRANSACTIONS_OPTION =
   'the option "transactions" no longer exists, because requests are always atomic across shards. Remove it. ' +
   'To avoid the cost of cross-shard transactions, give related keys a common hash tag, or use routing=moved with a Redis Cluster client';
@@ -127,11 +131,12 @@ export function splitListeners(text: string): string[] {
 }
 
 /** Formats a listener in the syntax of the `--resp` flag. */
-export function describeRespListener({ address, routing, advertise, tls }: RespListener): string {
+export function describeRespListener({ address, routing, advertise, tls, auth }: RespListener): string {
   const options = [address];
   if (routing !== 'forward') options.push(`routing=${routing}`);
   if (advertise !== '') options.push(`advertise=${advertise}`);
   if (tls !== undefined) options.push(tls.replace(/^(?=\w+(,|$))/, 'tls='));
+  if (auth !== undefined) options.push(`auth=${auth}`);
   return options.join(',');
 }
 
@@ -159,19 +164,24 @@ function fromObject(value: unknown): RespListener | string {
   if ('transactions' in value) return NO_TRANSACTIONS_OPTION;
   const unknown = Object.keys(value).find((name) => name !== 'address' && !OPTIONS.has(name));
   if (unknown !== undefined) {
-    return `unknown field "${unknown}"; expected address, routing, advertise or tls`;
+    return `unknown field "${unknown}"; expected address, routing, advertise, tls or auth`;
   }
   const fields = value as Record<string, unknown>;
-  const { address, routing = 'forward', advertise = '', tls = '' } = fields;
+  const { address, routing = 'forward', advertise = '', tls = '', auth } = fields;
   const parsed = addressSchema.safeParse(address);
   if (!parsed.success) return `expected ${FORM}; ${reasonOf(parsed.error)}`;
-  if (!isRouting(routing)) return `expected routing=forward or routing=moved, not ${JSON.stringify(routing)}`;
+  if (!isRouting(routing))
+    return `expected routing=forward, routing=moved or routing=sentinel, not ${JSON.stringify(routing)}`;
+  if (auth !== undefined && auth !== 'off') return `expected auth=off, not ${JSON.stringify(auth)}`;
+  if (auth === 'off' && routing !== 'sentinel')
+    return 'auth=off needs routing=sentinel; access to data depends only on the users (quorate user --help)';
   const override = typeof tls === 'string' ? readTlsOverride(tls) : 'expected a string such as off';
   if (typeof override === 'string') return `tls: ${override}`;
   const listener = {
     address: parsed.data,
     routing,
     ...(typeof tls === 'string' && tls !== '' ? { tls } : {}),
+    ...(auth === 'off' ? ({ auth } as const) : {}),
   };
   if (advertise !== '') {
     const advertised = addressSchema.safeParse(advertise);

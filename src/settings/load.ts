@@ -23,7 +23,7 @@ import {
 import { nearestName } from './nearest.js';
 import { REMOVED_SETTINGS, removedProblem } from './removed.js';
 import { nodeSettingsSchema, type NodeSettings } from './schema.js';
-import { isRemembered, missingFlagProblem } from './stored-flags.js';
+import { isRemembered, missingFlagProblem, rememberedPart } from './stored-flags.js';
 import {
   flattenSettings,
   nestSettings,
@@ -324,9 +324,14 @@ function recallFlags(
     if (collector.given.has(name)) continue;
     const problem = isOffline ? null : missingFlagProblem(name, value);
     if (problem !== null) collector.problems.push(problem);
-    else if (isOffline || isRemembered(name, value))
-      collector.put(name, value, 'stored', file?.name ?? 'stored');
-    else collector.warnings.push(`the last start had --${flagOf(name)}, which is no longer in effect`);
+    else if (isOffline || isRemembered(name, value)) {
+      const { value: kept, dropped } = rememberedPart(name, value);
+      collector.put(name, kept, 'stored', file?.name ?? 'stored');
+      if (dropped !== '' && !isOffline)
+        collector.warnings.push(
+          `the last start had --${flagOf(name)} with ${dropped}, an option that is no longer in effect`,
+        );
+    } else collector.warnings.push(`the last start had --${flagOf(name)}, which is no longer in effect`);
   }
 }
 
@@ -339,7 +344,8 @@ function encodeStored(
   for (const name of SETTING_NAMES) {
     if (NEVER_STORED.includes(name)) continue;
     if (flags.has(name)) toStore[name] = settingOf(settings, name);
-    else if (stored.has(name) && isRemembered(name, stored.get(name))) toStore[name] = stored.get(name);
+    else if (stored.has(name) && isRemembered(name, stored.get(name)))
+      toStore[name] = rememberedPart(name, stored.get(name)).value;
   }
   return `${JSON.stringify({ format: STORED_FORMAT, settings: toStore }, null, 2)}\n`;
 }

@@ -55,6 +55,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'listeners',
     'LISTENER',
     'Redis listener as HOST:PORT; can be repeated. Options follow after commas: routing=moved to redirect like Redis Cluster, ' +
+      'routing=sentinel to answer as a Sentinel, auth=off to let Sentinel clients skip the login, ' +
       'advertise=HOST:PORT to set the address that clients use, and tls=off to disable TLS ' +
       '(default: the gRPC port - 221)',
   ),

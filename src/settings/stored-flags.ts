@@ -50,6 +50,13 @@ export function isRemembered(name: SettingName, value: unknown): boolean {
   return value === 'off' || Number(value) > Number(settingOf(nodeSettingsSchema.parse({}), name));
 }
 
+/** What is kept of a remembered flag, and the option that is dropped from it, if any. */
+export function rememberedPart(name: SettingName, value: unknown): { value: unknown; dropped: string } {
+  const read = name === 'resp' ? readRespListeners(value) : null;
+  if (!read?.ok || read.listeners.every(({ auth }) => auth === undefined)) return { value, dropped: '' };
+  return { value: read.listeners.map(({ auth: _, ...listener }) => listener), dropped: 'auth=off' };
+}
+
 /**
  * Returns a problem if the node can neither keep a missing flag nor drop it safely, or else null. Keeping an outside
  * address leaves the node exposed, and dropping it cuts the node off. A listener's own TLS options can be weaker or

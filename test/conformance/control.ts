@@ -25,7 +25,14 @@ export interface ControlWorld extends ConformanceWorld {
   close(): void;
 }
 
-const addresses = { grpc: 'a:1', peer: 'a:2', resp: 'a:3', respMoved: 'a:5', http: 'a:4' };
+const addresses = {
+  grpc: 'a:1',
+  peer: 'a:2',
+  resp: 'a:3',
+  respMoved: 'a:5',
+  respSentinel: 'a:6',
+  http: 'a:4',
+};
 const profile = { weight: 250, labels: ['zone=a', 'host=h1'], bootNumber: 2 ** 40, nonce: 'n' };
 const instance = { instanceId: 'i-1', addresses, versions: { min: 1, max: 3 }, profile };
 const hello: HelloRequest = { from: instance, clusterId: 'alpha' };

@@ -172,7 +172,11 @@ export class GrowthRun {
     const { cluster } = this;
     let status = await clusterOf(cluster);
     await waitAtMost(AIM_MS, async () => isMovingKeys((status = await clusterOf(cluster)).plans));
-    const slots = [Number(await this.ask(0, 'CLUSTER', 'KEYSLOT', `${BULLMQ_PREFIX}wait`)), slotOf('celery')];
+    const client = await RespClient.connect(cluster.addressesFor('moved')[0] ?? '');
+    const placed = await client
+      .call('CLUSTER', 'KEYSLOT', `${BULLMQ_PREFIX}wait`)
+      .finally(() => client.close());
+    const slots = [Number(placed), slotOf('celery')];
     // Nodes join one at a time, so a node's ID is also its position.
     const clientNode = busiestNode(await connectionsOf(this.proxy, cluster));
     const kill = chooseVictim(status, role, this.prng.shuffle(slots), clientNode);

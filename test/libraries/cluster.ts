@@ -28,6 +28,8 @@ declare module 'vitest' {
     layouts: { name: string; nodes: Address[] }[];
     /** Where the SDK reaches the cluster. */
     cluster: { endpoints: string[] };
+    /** Where Redis Cluster clients reach a node of the 16-shard cluster. */
+    moved: string;
   }
 }
 
@@ -64,6 +66,7 @@ export async function setup(project: TestProject): Promise<(() => Promise<void>)
       start(sandboxes[1], 16, PLACEMENTS),
     ]);
     project.provide('cluster', { endpoints: sharded.map(({ grpc }) => grpc) });
+    project.provide('moved', sharded[0]?.moved ?? '');
     project.provide('nodes', addressesOf(sharded));
     project.provide('layouts', [
       { name: 'one shard', nodes: addressesOf(single) },

@@ -43,6 +43,8 @@ auth:
   #     roles: []
   #     rules: '~cart:* +@read +@write +@connection'
   users: []
+  # Lets Sentinel clients ask for the nodes' addresses without logging in. Access to data still needs a login.
+  openSentinel: false
 
 # Node settings by name, such as { logLevel: debug, memory.max: 1gb }. See docs/reference/settings.md.
 settings: {}

@@ -13,12 +13,13 @@ import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { keyName, zipfPicker } from './random.js';
 import { loadLimiter, RespConnection } from './resp-connection.js';
-import { fetchSlotMap } from './slot-map.js';
+import { fetchSlotMap, type Detours } from './slot-map.js';
 
 export interface RespLoadConfig extends Timing {
   /** With `slotMap`, the map is fetched from the first address. Otherwise clients are spread over all addresses. */
   readonly addresses: readonly string[];
   readonly slotMap: boolean;
+  readonly detours?: Detours;
   /** The CA file for the servers' certificates. Omit it to connect without TLS. */
   readonly ca?: string;
   readonly mode: 'writes' | 'reads' | 'limits' | 'mix' | 'fill';
@@ -156,7 +157,11 @@ async function findTargets(): Promise<Target[]> {
       keys: config.mode === 'fill' ? all.filter((key) => key % count === node) : all,
     }));
   }
-  const { addresses, ownerOf } = await fetchSlotMap(config.addresses[0] ?? '', config.ca ?? '');
+  const { addresses, ownerOf } = await fetchSlotMap(
+    config.addresses[0] ?? '',
+    config.ca ?? '',
+    config.detours,
+  );
   const owned: number[][] = addresses.map(() => []);
   for (const key of all) owned[ownerOf[slotOfKey(Buffer.from(keyName(key)))] as number]?.push(key);
   return addresses

@@ -2,13 +2,24 @@
 import { openSocket } from './open-socket.js';
 import { parseReply, slotOwners } from './resp-values.js';
 
-/** Retries for up to ten seconds, because a shard's slots briefly have no owner during an election. */
-export async function fetchSlotMap(address: string, caFile: string): Promise<ReturnType<typeof slotOwners>> {
+/** For each node's cluster listener, the address that the load uses instead. */
+export type Detours = Readonly<Record<string, string>>;
+
+/**
+ * `address` is a cluster listener. Retries for up to ten seconds, because a shard's slots briefly have no owner during
+ * an election.
+ */
+export async function fetchSlotMap(
+  address: string,
+  caFile: string,
+  detours: Detours = {},
+): Promise<ReturnType<typeof slotOwners>> {
   const endMs = performance.now() + 10_000;
   for (;;) {
     const reply = await ask(address, caFile, ['CLUSTER', 'SLOTS']);
     try {
-      return slotOwners(reply);
+      const { addresses, ownerOf } = slotOwners(reply);
+      return { addresses: addresses.map((each) => detours[each] ?? each), ownerOf };
     } catch (error) {
       if (performance.now() > endMs) throw error;
     }

@@ -10,13 +10,14 @@ import { memcachedDialect, respDialect, type Request } from './dialects.js';
 import { Meter, readConfig, type Timing } from './meter.js';
 import { openSocket } from './open-socket.js';
 import { keyName } from './random.js';
-import { fetchSlotMap } from './slot-map.js';
+import { fetchSlotMap, type Detours } from './slot-map.js';
 import { OperationSource, type WorkloadName } from './ycsb.js';
 
 export interface YcsbLoadConfig extends Timing {
   readonly address: string;
   /** `cluster` is RESP with a slot map, which is fetched from `address`. */
   readonly protocol: 'resp' | 'cluster' | 'memcached';
+  readonly detours?: Detours;
   readonly workload: WorkloadName;
   readonly clients: number;
   readonly keys: number;
@@ -27,7 +28,7 @@ const config = readConfig<YcsbLoadConfig>();
 const meter = new Meter(config);
 const dialect = (config.protocol === 'memcached' ? memcachedDialect : respDialect)(config.valueBytes);
 const source = new OperationSource(config.workload, config.keys);
-const map = config.protocol === 'cluster' ? await fetchSlotMap(config.address, '') : null;
+const map = config.protocol === 'cluster' ? await fetchSlotMap(config.address, '', config.detours) : null;
 
 class Connection {
   readonly socket: Socket;

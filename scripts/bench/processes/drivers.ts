@@ -155,7 +155,7 @@ export function runRedisBenchmark(
   return context.children.run('redis-benchmark', command, limitMs(context), context.scratch);
 }
 
-export type RespTarget = Pick<RespLoadConfig, 'addresses' | 'slotMap' | 'pids' | 'ca'>;
+export type RespTarget = Pick<RespLoadConfig, 'addresses' | 'slotMap' | 'detours' | 'pids' | 'ca'>;
 
 export async function driveResp(context: BenchContext, row: Row, target: RespTarget): Promise<Driven> {
   const { clients, pipeline, perSecond } = row;
@@ -178,7 +178,7 @@ export async function driveResp(context: BenchContext, row: Row, target: RespTar
 export async function driveYcsb(
   context: BenchContext,
   row: Row,
-  target: Pick<YcsbLoadConfig, 'address' | 'protocol' | 'pids'>,
+  target: Pick<YcsbLoadConfig, 'address' | 'protocol' | 'detours' | 'pids'>,
 ): Promise<Driven> {
   const { warmSeconds, seconds } = timing(context);
   const config: YcsbLoadConfig = {

@@ -7,7 +7,7 @@ import { driveResp } from '../processes/drivers.js';
 import { perOperationUs, whole } from '../results/report.js';
 import type { Row } from '../results/rows.js';
 import type { Sample } from '../results/samples.js';
-import { startCluster, startSingle, type RunningQuorate } from '../systems/quorate.js';
+import { spreadTarget, startCluster, startSingle, type RunningQuorate } from '../systems/quorate.js';
 import { costText, sizeText, type Axis, type Point } from './plot.js';
 
 const KIB = 1024;
@@ -138,7 +138,7 @@ async function measurePoint(
 
 async function drive(
   context: BenchContext,
-  { forwardPorts, pids }: RunningQuorate,
+  cluster: RunningQuorate,
   load: 'writes' | 'reads',
   { keys, valueBytes, clients, pipeline }: Work,
   seconds = context.options.seconds,
@@ -155,7 +155,11 @@ async function drive(
     quick: false,
     once: false,
   };
-  const target = { addresses: loopbackAddresses(forwardPorts), slotMap: pids.length > 1, pids };
+  const { forwardPorts, pids } = cluster;
+  const target =
+    pids.length > 1
+      ? spreadTarget(cluster)
+      : { addresses: loopbackAddresses(forwardPorts), slotMap: false, pids };
   return (await driveResp({ ...context, options }, row, target)).sample;
 }
 

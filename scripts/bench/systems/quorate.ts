@@ -98,9 +98,21 @@ export async function startSingle(
   return nodes;
 }
 
+/**
+ * A target for a load that follows the slot map. The load uses the forwarding ports, so that commands still succeed if
+ * leadership moves during the run.
+ */
+export function spreadTarget({ movedPorts, forwardPorts, pids }: RunningQuorate) {
+  const detours = Object.fromEntries(
+    movedPorts.map((port, i) => [`127.0.0.1:${port}`, `127.0.0.1:${forwardPorts[i]}`]),
+  );
+  return { addresses: Object.keys(detours), slotMap: true, detours, pids };
+}
+
 /** The RESP port of the first shard's leader. */
-export async function leaderPortOf({ forwardPorts }: RunningQuorate): Promise<number> {
-  const { addresses, ownerOf } = await fetchSlotMap(`127.0.0.1:${forwardPorts[0]}`, '');
+export async function leaderPortOf(cluster: RunningQuorate): Promise<number> {
+  const target = spreadTarget(cluster);
+  const { addresses, ownerOf } = await fetchSlotMap(target.addresses[0] ?? '', '', target.detours);
   return Number(addresses[ownerOf[0] as number]?.split(':').at(-1));
 }
 

@@ -60,9 +60,10 @@ function familyOf(address: string): 'ipv4' | 'ipv6' {
   return address.includes(':') ? 'ipv6' : 'ipv4';
 }
 
-const ONE_PROTOCOL_RATIO = 7 / 8;
+/** The share of the sockets that each kind of client may have. */
+const SHARES = { resp: 7 / 8, grpc: 7 / 8, sentinel: 1 / 4 } as const;
 
-export type ClientProtocol = 'resp' | 'grpc';
+export type ClientProtocol = keyof typeof SHARES;
 
 export interface ClientSocketsOptions {
   readonly clientsMax: number;
@@ -78,29 +79,31 @@ export interface ClientSocketsOptions {
  * descriptors are reserved for the log and for peers (platform/resources.ts).
  *
  * Invariants: at most `clientsMax` admitted sockets are open. One protocol can use at most seven eighths of them, so
- * that a flood of Redis clients leaves some for administrators, who use gRPC. A rejected socket is closed before
- * `admit` returns.
+ * that a flood of Redis clients leaves some for administrators, who use gRPC. Sentinel clients, which may have no
+ * user, get at most a quarter, and count as Redis clients. A rejected socket is closed before `admit` returns.
  */
 export class ClientSockets {
-  private readonly open: Record<ClientProtocol, number> = { resp: 0, grpc: 0 };
-  private readonly perProtocolMax: number;
+  private readonly open: Record<ClientProtocol, number> = { resp: 0, grpc: 0, sentinel: 0 };
   private warnedAtMs = -Infinity;
 
-  constructor(private readonly options: ClientSocketsOptions) {
-    this.perProtocolMax = Math.ceil(options.clientsMax * ONE_PROTOCOL_RATIO);
-  }
+  constructor(private readonly options: ClientSocketsOptions) {}
 
   /** Returns whether the socket is admitted. If not, it is closed after a best-effort write of `rejection`. */
   admit(protocol: ClientProtocol, socket: Socket, rejection: Uint8Array | null): boolean {
     const { open } = this;
-    if (open.resp + open.grpc >= this.options.clientsMax || open[protocol] >= this.perProtocolMax) {
+    const { clientsMax } = this.options;
+    const kinds = protocol === 'sentinel' ? ([protocol, 'resp'] as const) : [protocol];
+    if (
+      open.resp + open.grpc >= clientsMax ||
+      kinds.some((kind) => open[kind] >= clientsMax * SHARES[kind])
+    ) {
       if (rejection !== null) socket.write(rejection);
       socket.destroy();
       this.reportRejection();
       return false;
     }
-    open[protocol]++;
-    socket.once('close', () => open[protocol]--);
+    for (const kind of kinds) open[kind]++;
+    socket.once('close', () => kinds.forEach((kind) => open[kind]--));
     return true;
   }
 

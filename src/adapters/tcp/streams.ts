@@ -14,7 +14,7 @@ import {
 } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { plainBytes } from './buffers.js';
-import { closeServer, listenOn, subjectOf, type Admit, type Protect } from './listen.js';
+import { closeServer, listenOn, subjectOf, type Protect } from './listen.js';
 
 /** The number of connections that can wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
@@ -26,16 +26,19 @@ const HALF_OPEN_MS = 250;
 
 let nextStreamId = 1;
 
+/** `admit` also gets the listener's address. */
+type AdmitAt = (socket: Socket, isPlain: boolean, address: string) => boolean;
+
 /** `protectOf` returns null for an address without TLS. */
 export function createTcpStreams(
-  admit: Admit,
+  admit: AdmitAt,
   protectOf: (address: string) => Protect | null = () => null,
 ): StreamListeners {
   return { listen: (address, accept, done) => listen(admit, protectOf(address), address, accept, done) };
 }
 
 function listen(
-  admit: Admit,
+  admit: AdmitAt,
   protect: Protect | null,
   address: string,
   accept: (stream: ByteStream) => StreamHandler,
@@ -47,7 +50,7 @@ function listen(
   const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => {
     // Every error is followed by 'close', which is handled.
     socket.on('error', () => undefined);
-    if (admit(socket, protect === null)) begin(socket);
+    if (admit(socket, protect === null, address)) begin(socket);
   });
   listenOn(server, { ...asked, backlog: BACKLOG }, address, (error) => {
     // The address is released immediately. Open streams continue until their handlers close them.

@@ -39,13 +39,15 @@ import type { NodeOperations, RuntimeSettings } from './node-operations.js';
 import type { MonitorFeed } from './stats/monitor-feed.js';
 import type { ServerStatistics } from './stats/statistics.js';
 import type { ClusterMessages } from './pubsub/cluster-messages.js';
-import type { PushReceiver } from './pubsub/subscriptions.js';
+import type { PushReceiver, Subscriptions } from './pubsub/subscriptions.js';
 import type { Tracking } from './pubsub/tracking.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { ResumePosition } from './resumable.js';
 
 /** Changes a connection's user. */
 export interface ConnectionLogin {
+  /** True on a listener with `auth=off`, where clients have no user. */
+  readonly isOff: boolean;
   /**
    * Calls `done` with '' on success, or with an error text, in which case the client keeps its user. `done` may be
    * called before this returns.
@@ -59,7 +61,7 @@ export interface ConnectionLogin {
 
 /** The server state that command functions may use. It is shared by all connections. */
 export interface CommandServer {
-  /** The command table. A command's index in it is the same as in the command registry. */
+  /** The commands of all listeners. A command's index in it is the same as in the command registry. */
   readonly commands: readonly CommandSpec[];
   readonly access: AccessControl;
   readonly gateway: CommandGateway;
@@ -92,15 +94,23 @@ export interface CommandServer {
   readonly redirects: Redirects;
   readonly health: NodeHealth;
   readonly sentinel: Sentinel;
-  /** All Redis client connections to this node. */
+  /** The subscriptions of Sentinel clients, which are separate from those in `messages`. */
+  readonly sentinelEvents: Subscriptions;
+  readonly sentinelClientCount: number;
+  /** All connections to this node's listeners for data. */
   clients(): Iterable<ClientConnection>;
+  /** Also finds a connection to a Sentinel listener. */
   client(id: number): ClientConnection | undefined;
   readonly clientCount: number;
 }
 
+/** The commands of one kind of listener, at the same indexes as in `CommandServer.commands`. */
+export type ListenerCommands = readonly (CommandSpec | undefined)[];
+
 export interface CommandContext {
   readonly server: CommandServer;
   readonly routing: ListenerRouting;
+  readonly commandTable: ListenerCommands;
   readonly client: ClientState;
   readonly login: ConnectionLogin;
   readonly args: Arguments;
@@ -296,11 +306,12 @@ export class CommandSpec {
   constructor(
     readonly command: Command,
     readonly node: NodeCommand | undefined,
+    docs: Partial<CommandDocs> | undefined = node,
   ) {
     const { definition, keys, flags, subcommands } = command;
     this.name = command.name;
     this.flags = flags;
-    this.docs = definition ?? node ?? {};
+    this.docs = definition ?? docs ?? {};
     this.isWrite = node?.mayWrite ?? (command.isWrite || subcommands.some(({ isWrite }) => isWrite));
     const usesShards =
       definition !== null ||

@@ -17,7 +17,7 @@ import {
   type CommandDefinition,
   type Join,
 } from '../../kv/index.js';
-import { countKeys, unknownCommandText } from '../command-checks.js';
+import { countKeys, noSuchCommandText, unknownCommandText } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from './command-context.js';
 import { AllShardsCommand } from './scans/all-shards-command.js';
@@ -53,8 +53,9 @@ export function monitorErrorOf(spec: CommandSpec, client: ClientState): string {
   return client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands ? IS_MONITOR : '';
 }
 
-/** The error for a command that Quorate doesn't have. In a transaction, Redis rejects SHUTDOWN too. */
-export function unknownErrorOf(args: Arguments, client: ClientState): string {
+/** The error for a command that the listener doesn't have. In a transaction, Redis rejects SHUTDOWN too. */
+export function unknownErrorOf({ args, client, routing }: CommandContext): string {
+  if (routing.mode === 'sentinel' || isWord(args, 0, 'sentinel')) return noSuchCommandText(args);
   return client.transaction.isOpen && isWord(args, 0, 'shutdown')
     ? NOT_IN_TRANSACTION
     : unknownCommandText(args);

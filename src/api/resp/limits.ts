@@ -26,6 +26,8 @@ export const WATCHED_BYTES_MAX = 1024 * 1024;
 export const BEHIND_BLOCKED_BYTES_MAX = 64 * 1024;
 /** The size limit of a connection's name or its client library's name. */
 export const NAME_BYTES_MAX = 1024;
+/** The limit on a command's arguments on a listener with `auth=off`. It bounds replies such as that of COMMAND INFO. */
+export const ANONYMOUS_ARGUMENTS_MAX = 64;
 
 // Output.
 
@@ -56,6 +58,8 @@ export const ASSUMED_VALUE_BYTES = 48 * 1024;
 
 /** The memory limit for one client's subscriptions, which allows about 100,000 of them. */
 export const SUBSCRIPTION_BYTES_MAX = 48 * 1024 * 1024;
+/** The same for a Sentinel client, which may have no user. It allows about 75 subscriptions. */
+export const SENTINEL_SUBSCRIPTION_BYTES_MAX = 32 * 1024;
 
 /**
  * The longest channel or tracked key that is used as a Map key. V8 hashes strings of more than 16,383 characters by

@@ -1,9 +1,10 @@
 /**
- * The two kinds of RESP listeners (the `routing` setting), and how they handle commands differently.
+ * The three kinds of RESP listeners (the `routing` option), and how they handle commands differently.
  *
  * A `forward` listener accepts every command, and the gateway forwards it to the shard's leader. A `moved` listener
  * behaves like a Redis Cluster node. It replies with `MOVED` if another node leads the command's slot. Whole-keyspace
  * commands such as DBSIZE cover only the shards that this node leads, because cluster clients send them to each node.
+ * A `sentinel` listener has no commands that need routing (commands/sentinel-listener.ts).
  *
  * During a leader change, there is no node to redirect to. Redis rejects commands in that situation, and many clients
  * pass the error on to the application. Here the command is accepted, and waits for the leader as it would on a
@@ -27,6 +28,9 @@ export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 /** Whether a command covers the clients of the whole cluster or only those of this node. */
 export type Scope = 'cluster' | 'node';
 
+const REDIS_MODES = { forward: 'standalone', moved: 'cluster', sentinel: 'sentinel' } as const;
+const ADDRESS_FIELDS = { forward: 'resp', moved: 'respMoved', sentinel: 'respSentinel' } as const;
+
 /** When a slot moves to another shard, every node has the new map well within this time. */
 const MAP_SPREAD_MS = 1000;
 
@@ -43,6 +47,11 @@ export class ListenerRouting {
   ) {
     this.map = directory.map();
     if (mode === 'moved') directory.onChange(() => this.followMap());
+  }
+
+  /** The kind of server that the listener acts as, for INFO and HELLO. */
+  get redisMode(): string {
+    return REDIS_MODES[this.mode];
   }
 
   private followMap(): void {
@@ -132,8 +141,7 @@ export function respAddressOf(
   node: NodeId,
   routing: RespRouting,
 ): HostPort | null {
-  const addresses = directory.map().node(node)?.addresses;
-  const address = routing === 'moved' ? addresses?.respMoved : addresses?.resp;
+  const address = directory.map().node(node)?.addresses[ADDRESS_FIELDS[routing]];
   if (address === undefined || address === '') return null;
   const split = splitAddress(address);
   return split.port === 0 ? null : split;

@@ -126,6 +126,11 @@ export class RuntimeSettings {
     this.maxClients = count < this.limits.connectionsMax ? count : Infinity;
   }
 
+  /** Sentinel clients have a limit of their own, so that they can't lock out the others. */
+  get sentinelConnectionsMax(): number {
+    return Math.ceil(this.limits.connectionsMax / 2);
+  }
+
   /** Commands that take at least this long are added to the slow log. A negative value disables the slow log. */
   get slowLogMicros(): number {
     return this.slowMicros;

@@ -10,14 +10,14 @@ import {
   type MetricsRegistry,
 } from '../../base/index.js';
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
-import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
+import { RESP_ROUTINGS, type RespListener, type RespRouting } from '../../settings/index.js';
 import { Request, SCRATCH_BYTES_KEPT_MAX, type CommandGateway } from '../../gateway/port.js';
 import type { Interests, KeyChanges, MessageBus, ShardMessages } from '../../bus/index.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 import type { LimitHits } from '../limit-hits.js';
 import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
 import { clientTypeOf } from './commands/client-list.js';
-import { COMMAND_TABLE } from './commands/command-table.js';
+import { COMMAND_TABLE, LISTENER_COMMANDS } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection/connection.js';
 import { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { ClientConnection } from './client-state.js';
@@ -36,7 +36,7 @@ import { ServerStatistics, type Totals, type TrafficTotals } from './stats/stati
 import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
 import { Redirects } from './pubsub/redirects.js';
-import { type Subscriptions } from './pubsub/subscriptions.js';
+import { Subscriptions } from './pubsub/subscriptions.js';
 import { KeysMemory } from './scans/all-keys-scan.js';
 import { Tracking } from './pubsub/tracking.js';
 import { forwardScriptKeys } from './pubsub/script-keys.js';
@@ -87,8 +87,8 @@ export interface RespServerDeps {
 }
 
 export interface RespServer {
-  /** Serves a new client. `routing` is its listener's mode. */
-  accept(stream: ByteStream, routing: RespRouting): StreamHandler;
+  /** Serves a new client. `routing` and `auth` are its listener's options. */
+  accept(stream: ByteStream, routing: RespRouting, auth?: RespListener['auth']): StreamHandler;
   /** Stops accepting connections, and closes each open connection as soon as it has no pending commands. */
   closeWhenIdle(): void;
   /**
@@ -153,6 +153,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly redirects: Redirects;
   readonly health: NodeHealth;
   readonly sentinel: Sentinel;
+  readonly sentinelEvents: Subscriptions;
   readonly turns: StreamTurns;
   readonly commands = COMMAND_TABLE;
   readonly shardScripts: ShardScripts;
@@ -166,7 +167,9 @@ class Server implements RespServer, ConnectionDeps {
   scratch = new ByteWriter(1024);
 
   private readonly routings: readonly ListenerRouting[];
+  /** The connections to listeners for data. */
   private readonly connections = new Map<number, Connection>();
+  private readonly sentinelConnections = new Map<number, Connection>();
   /** Connections above the soft output limit. */
   private readonly slow = new Set<Connection>();
   private readonly runSlowCheck = (): void => this.checkSlow();
@@ -193,7 +196,7 @@ class Server implements RespServer, ConnectionDeps {
     this.scripts = deps.scripts;
     this.node = deps.node;
     this.tracer = deps.tracer ?? null;
-    this.metrics = new RespMetrics(deps.metrics, this.commands, () => this.connections.size);
+    this.metrics = new RespMetrics(deps.metrics, this.commands, () => this.connectionCount);
     deps.metrics.gaugeValue(
       'blocked_clients',
       'Redis clients and SDK, gRPC and HTTP calls waiting in a blocking command',
@@ -228,7 +231,7 @@ class Server implements RespServer, ConnectionDeps {
       timers,
       pause,
       clients: () => this.clients(),
-      client: (id) => this.client(id),
+      client: (id) => connections.get(id),
     });
     this.redirects = new Redirects({ bus, timers, connections });
     deps.observers.onScriptKey = forwardScriptKeys(bus, nodeId, (id, use) => {
@@ -236,56 +239,75 @@ class Server implements RespServer, ConnectionDeps {
       if (client !== null) this.tracking.onScriptKey(client, use);
     });
     this.health = new NodeHealth(deps.health, directory, bus);
+    this.sentinelEvents = new Subscriptions(timers, this.messages.subscriptions.lost);
     this.sentinel = new Sentinel({
       ...deps,
       health: this.health,
-      publish: (channel, message) => this.messages.subscriptions.deliver('channel', channel, message),
+      publish: (channel, message) => this.sentinelEvents.deliver('channel', channel, message),
       disconnectClients: () => {
         // Commands in flight would time out, and workers such as Celery's exit on that error instead of reconnecting.
-        for (const connection of connections.values()) connection.interrupt('partition');
+        for (const connection of this.allConnections()) connection.interrupt('partition');
       },
     });
     this.routings = RESP_ROUTINGS.map((mode) => new ListenerRouting(mode, gateway, directory, clock));
     this.sample();
   }
 
-  accept(stream: ByteStream, mode: RespRouting): StreamHandler {
+  accept(stream: ByteStream, mode: RespRouting, auth?: RespListener['auth']): StreamHandler {
     if (!this.acceptsClients) return this.reject(stream, 'stopping');
-    if (this.connections.size >= this.settings.connectionsMax) return this.reject(stream, 'limit');
+    const isSentinel = mode === 'sentinel';
+    const connections = isSentinel ? this.sentinelConnections : this.connections;
+    const { connectionsMax, sentinelConnectionsMax } = this.settings;
+    if (connections.size >= (isSentinel ? sentinelConnectionsMax : connectionsMax))
+      return this.reject(stream, 'limit');
     const routing = this.routings.find((known) => known.mode === mode);
     assert(routing, `a listener with routing ${mode}`);
-    const connection = new Connection(stream, this, routing);
-    this.connections.set(connection.id, connection);
+    const listener = {
+      routing,
+      commandTable: LISTENER_COMMANDS[mode],
+      isLoginOff: isSentinel && auth === 'off',
+    };
+    const connection = new Connection(stream, this, listener);
+    connections.set(connection.id, connection);
     this.connectionsAccepted++;
     return connection;
   }
 
   closeWhenIdle(): void {
     this.acceptsClients = false;
-    for (const connection of this.connections.values()) connection.closeWhenIdle();
+    for (const connection of this.allConnections()) connection.closeWhenIdle();
   }
 
   close(done: () => void): void {
     assert(this.onAllClosed === null, 'the RESP server was closed twice');
     this.acceptsClients = false;
     this.onAllClosed = done;
-    for (const connection of this.connections.values()) connection.quit();
-    if (this.connections.size === 0) return this.deps.timers.soon(done);
+    for (const connection of this.allConnections()) connection.quit();
+    if (this.connectionCount === 0) return this.deps.timers.soon(done);
     // Every command gets its reply by its deadline. A client then has `LINGER_MS` to read its replies before it is
     // disconnected.
     this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => {
-      for (const connection of [...this.connections.values()]) connection.destroy();
+      for (const connection of [...this.allConnections()]) connection.destroy();
     });
   }
 
   get connectionCount(): number {
-    return this.connections.size;
+    return this.connections.size + this.sentinelConnections.size;
+  }
+
+  private *allConnections(): Iterable<Connection> {
+    yield* this.connections.values();
+    yield* this.sentinelConnections.values();
   }
 
   // Called by commands.
 
   get clientCount(): number {
     return this.connections.size;
+  }
+
+  get sentinelClientCount(): number {
+    return this.sentinelConnections.size;
   }
 
   get valueBytesMax(): number {
@@ -310,7 +332,7 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   client(id: number): ClientConnection | undefined {
-    return this.connections.get(id);
+    return this.connections.get(id) ?? this.sentinelConnections.get(id);
   }
 
   // Called by connections.
@@ -339,9 +361,10 @@ class Server implements RespServer, ConnectionDeps {
 
   onClosed(connection: Connection): void {
     this.connections.delete(connection.id);
+    this.sentinelConnections.delete(connection.id);
     this.redirects.onClosed(connection.id);
     this.slow.delete(connection);
-    if (this.onAllClosed !== null && this.connections.size === 0) this.deps.timers.soon(this.onAllClosed);
+    if (this.onAllClosed !== null && this.connectionCount === 0) this.deps.timers.soon(this.onAllClosed);
   }
 
   private resumeClients(): void {
@@ -358,9 +381,10 @@ class Server implements RespServer, ConnectionDeps {
 
   private closeAnonymous(): void {
     const latestMs = this.clock.monoMs() - LOGIN_MS_MAX;
-    for (const connection of this.connections.values()) {
-      const { client, connectedMs } = connection;
-      if ((client.user ?? client.previousUser) === null && connectedMs < latestMs) connection.quit();
+    for (const connection of this.allConnections()) {
+      const { client, connectedMs, listener } = connection;
+      const lacksLogin = (client.user ?? client.previousUser) === null && !listener.isLoginOff;
+      if (lacksLogin && connectedMs < latestMs) connection.quit();
     }
   }
 

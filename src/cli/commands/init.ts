@@ -247,11 +247,12 @@ function describeCluster(cluster: InitResponse): string[] {
 }
 
 /** Formats a node's addresses, leaving out the listeners that it doesn't have. */
-function describeAddresses({ grpc, resp, respMoved, http }: NodeAddresses): string {
+function describeAddresses({ grpc, resp, respMoved, respSentinel, http }: NodeAddresses): string {
   return [
     ['gRPC', grpc],
     ['RESP', resp],
     ['Redis Cluster', respMoved],
+    ['Sentinel', respSentinel],
     ['HTTP', http],
   ]
     .filter(([, address]) => address !== '')

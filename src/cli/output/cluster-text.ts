@@ -280,6 +280,7 @@ function describeListeners(nodes: unknown, nodeId: number): string[] {
   const lines: string[] = [];
   if (isText(self?.['resp'])) lines.push(`resp     ${self['resp']}`);
   if (isText(self?.['respMoved'])) lines.push(`resp     ${self['respMoved']} (routing=moved)`);
+  if (isText(self?.['respSentinel'])) lines.push(`resp     ${self['respSentinel']} (routing=sentinel)`);
   return lines;
 }
 

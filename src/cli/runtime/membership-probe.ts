@@ -15,7 +15,7 @@ const HELLO: HelloRequest = {
   clusterId: 'cli',
   from: {
     instanceId: 'cli',
-    addresses: { grpc: NOWHERE, peer: NOWHERE, http: NOWHERE, resp: '', respMoved: '' },
+    addresses: { grpc: NOWHERE, peer: NOWHERE, http: NOWHERE, resp: '', respMoved: '', respSentinel: '' },
     versions: KNOWN_VERSIONS,
     profile: { weight: DEFAULT_WEIGHT, labels: [], bootNumber: 0, nonce: '' },
   },

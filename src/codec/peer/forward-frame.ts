@@ -528,7 +528,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 
 const MEMORY_ROW_BYTES = 69;
 const REACHABILITY_BYTES_MIN = 20;
-const ADDRESSES_BYTES_MIN = 22;
+const ADDRESSES_BYTES_MIN = 24;
 
 export interface MemoryRow {
   readonly group: GroupId;
@@ -632,8 +632,8 @@ export function encodeAddressRecords(w: ByteWriter, records: readonly AddressRec
   for (const { node, bootNumber, addresses } of records) {
     putId(w, node);
     putSafe(w, bootNumber);
-    const { grpc, peer, resp, respMoved, http } = addresses;
-    for (const address of [grpc, peer, resp, respMoved, http]) w.string16(address);
+    const { grpc, peer, resp, respMoved, respSentinel, http } = addresses;
+    for (const address of [grpc, peer, resp, respMoved, respSentinel, http]) w.string16(address);
   }
   return w.view();
 }
@@ -676,7 +676,7 @@ function readReachability(r: ByteReader): ReachabilityReport[] {
 function readAddressRecords(r: ByteReader): AddressRecord[] {
   return Array.from({ length: readCount(r, ADDRESSES_BYTES_MIN, 'address records') }, () => {
     const [node, bootNumber, grpc, peer] = [r.u32(), r.u64(), r.string16(), r.string16()];
-    const [resp, respMoved, http] = [r.string16(), r.string16(), r.string16()];
-    return { node, bootNumber, addresses: { grpc, peer, resp, respMoved, http } };
+    const [resp, respMoved, respSentinel, http] = [r.string16(), r.string16(), r.string16(), r.string16()];
+    return { node, bootNumber, addresses: { grpc, peer, resp, respMoved, respSentinel, http } };
   });
 }

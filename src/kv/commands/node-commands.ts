@@ -207,7 +207,9 @@ cluster|info 2 stale - nondeterministic_output -
 cluster|keyslot 3 stale - - -
 cluster|links 2 stale - nondeterministic_output -
 cluster|meet -4 admin,stale,no_async_loading - - -
+cluster|migration -4 admin,stale,no_async_loading - - -
 cluster|myid 2 stale - - -
+cluster|myshardid 2 stale - nondeterministic_output -
 cluster|nodes 2 stale - nondeterministic_output -
 cluster|replicas 3 admin,stale - nondeterministic_output -
 cluster|replicate 3 admin,stale,no_async_loading - - -
@@ -217,7 +219,9 @@ cluster|set-config-epoch 3 admin,stale,no_async_loading - - -
 cluster|setslot -4 admin,stale,no_async_loading - - -
 cluster|shards 2 stale - nondeterministic_output -
 cluster|slaves 3 admin,stale - nondeterministic_output -
+cluster|slot-stats -4 loading,stale - nondeterministic_output,request_policy:all_shards -
 cluster|slots 2 stale - nondeterministic_output -
+cluster|syncslots -3 admin,stale,no_async_loading - nondeterministic_output -
 readonly 1 loading,stale,fast connection - -
 readwrite 1 loading,stale,fast connection - -
 `;

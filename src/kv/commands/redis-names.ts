@@ -39,8 +39,8 @@ const NEWER_NAMES = `
 /** Subcommands and ACL categories of Redis and Valkey that have no equivalent in Quorate. */
 const UNSERVED_ACL_NAMES = `
   client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot
-  cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats
-  cluster|syncslots commandlog|get commandlog|help commandlog|len commandlog|reset hotkeys|get
+  cluster|getslotmigrations cluster|migrateslots
+  commandlog|get commandlog|help commandlog|len commandlog|reset hotkeys|get
   hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop script|show
   function|delete function|dump function|flush function|help function|kill function|list
   function|load function|restore function|stats @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
@@ -61,6 +61,9 @@ export function isRedisCommand(name: string): boolean {
 export function isUnservedAclName(name: string): boolean {
   return UNSERVED_ACL_NAMES.includes(name) || MODULE_COMMAND.test(name);
 }
+
+export const CLUSTER_DISABLED = 'ERR This instance has cluster support disabled';
+export const NO_SELECT_IN_CLUSTER = 'ERR SELECT is not allowed in cluster mode';
 
 export function notServedText(name: string): string {
   return `ERR command '${name}' is a Redis command that Quorate does not support yet`;

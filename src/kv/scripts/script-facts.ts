@@ -22,6 +22,8 @@ export const Fact = {
   /** The subscriber counts are complete only for the `counted` channels. The number is an `Uncounted`. */
   uncounted: 7,
   counted: 8,
+  /** The script came through a listener for Redis Cluster clients. */
+  clusterMode: 9,
 } as const;
 export type Fact = (typeof Fact)[keyof typeof Fact];
 

@@ -19,8 +19,21 @@ import { KeysApartError, type CommandContext } from '../commands/command-context
 import { Verdict, type Command } from '../commands/command.js';
 import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
-import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
-import { beginNested, COMMANDS, findCommandIndex, runCommand, runNested } from '../commands/registry.js';
+import {
+  CLUSTER_DISABLED,
+  isRedisCommand,
+  NO_SELECT_IN_CLUSTER,
+  notServedText,
+  REDIS_VERSION,
+} from '../commands/redis-names.js';
+import {
+  beginNested,
+  commandNamed,
+  COMMANDS,
+  findCommandIndex,
+  runCommand,
+  runNested,
+} from '../commands/registry.js';
 import { validateCommand, type CommandCaller } from '../commands/validation.js';
 import {
   GROWN_VALUE_BYTES_MAX,
@@ -52,7 +65,7 @@ import { stepsForBytes, type RemainingWork } from '../../compute/index.js';
 import type { ScriptHost, ScriptInput } from '../../lua/index.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/used-keys.js';
-import type { ScriptFacts } from './script-facts.js';
+import { Fact, type ScriptFacts } from './script-facts.js';
 import type { ScriptTracker } from './script-tracker.js';
 
 /** The maximum total size of the messages that a script publishes. A node must be able to queue them all. */
@@ -100,6 +113,9 @@ interface NodeScripts {
   /** The number of commands that scripts have called, up to `COLD_CALLS`. */
   callCount: number;
 }
+
+/** Only a Sentinel listener has it, and no script comes from there. */
+const SENTINEL = commandNamed('sentinel');
 
 // These shared objects are never in use across a pause.
 const estimate = new GrowthEstimate();
@@ -225,11 +241,17 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     return this.context.state.clusterVersion;
   }
 
+  /** Whether the script came through a listener for Redis Cluster clients. */
+  get isClusterMode(): boolean {
+    return this.facts?.numberOf(Fact.clusterMode) !== undefined;
+  }
+
   /** Treats a command that is newer than the shard's cluster version as unknown, just as an older build would. */
   private find(args: Arguments): Command | undefined {
     const container = COMMANDS[findCommandIndex(args)];
     const { clusterVersion } = this;
     if (container === undefined || container.clusterVersion > clusterVersion) return undefined;
+    if (container === SENTINEL) return undefined;
     const command = container.resolve(args);
     return command.clusterVersion > clusterVersion ? container : command;
   }
@@ -248,7 +270,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     const error = validateCommand(command, args, this);
     // Redis has other texts for these two errors in scripts.
     if (error?.check === 'arity') return WRONG_ARITY;
-    if (error?.check === 'subcommand') return this.contextErrorOf(command);
+    if (error?.check === 'subcommand') return scriptErrorOf(command);
     if (error?.check === 'size' && this.context.state.canRollBack) rejectOverLimit(error.text);
     if (error !== null) return error.text;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
@@ -257,6 +279,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   }
 
   contextErrorOf(command: Command): string {
+    if (isClusterCommand(command) && !this.isClusterMode) return CLUSTER_DISABLED;
     return scriptErrorOf(command);
   }
 
@@ -314,6 +337,8 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     const command = this.command as Command;
     const args = this.args as Arguments;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
+    const modeError = command.definition?.clusterModeError?.(args) ?? '';
+    if (modeError !== '' && this.isClusterMode) return putErrorText(c.out, modeError);
     this.tracker?.onCommand(command, args);
     if (command.isWrite) this.writeCount++;
     this.isDraining ||= c.state.isDraining;
@@ -365,7 +390,7 @@ function hintOf(bytes: Uint8Array, argumentsStart: number, database: number): Pl
 
 function unknownText(args: Arguments): string {
   const name = textOf(args, 0).toLowerCase();
-  return isRedisCommand(name) ? notServedText(name) : UNKNOWN;
+  return isRedisCommand(name) && name !== SENTINEL.name ? notServedText(name) : UNKNOWN;
 }
 
 /** The special characters in a pattern: `*`, `?`, `[` and the backslash. */
@@ -392,28 +417,42 @@ const time: NodeCommand = ({ out }, _args, { timeUs }) => {
 };
 
 const select: NodeCommand = ({ out }, args, host) => {
-  host.database = checkDatabase(int32At(args, 1));
+  const database = int32At(args, 1);
+  if (database !== 0 && host.isClusterMode) reject(NO_SELECT_IN_CLUSTER);
+  host.database = checkDatabase(database);
   putOk(out);
 };
 
+const keySlot: NodeCommand = ({ out, state }, args, { database }) => {
+  state.work.charge(stepsForBytes(lengthOf(args, 2)));
+  putInt(out, state.placements.slotOf(database, args.bytes, args.start(2), args.end(2)));
+};
+
+function isClusterCommand({ id, name, flags }: Command): boolean {
+  return id === 0 && /^(cluster\||readonly$|readwrite$|asking$)/.test(name) && !flags.includes('noscript');
+}
+
 /** The part of INFO that is the same on every replica. */
-const INFO_SECTIONS: readonly (readonly [name: string, text: string])[] = [
-  ['server', `# Server\r\nredis_version:${REDIS_VERSION}\r\nredis_mode:standalone\r\narch_bits:64\r\n`],
-  ['replication', '# Replication\r\nrole:master\r\n'],
-  ['cluster', '# Cluster\r\ncluster_enabled:0\r\n'],
-];
+function infoSections(isClusterMode: boolean): readonly (readonly [name: string, text: string])[] {
+  const mode = isClusterMode ? 'cluster' : 'standalone';
+  return [
+    ['server', `# Server\r\nredis_version:${REDIS_VERSION}\r\nredis_mode:${mode}\r\narch_bits:64\r\n`],
+    ['replication', '# Replication\r\nrole:master\r\n'],
+    ['cluster', `# Cluster\r\ncluster_enabled:${Number(isClusterMode)}\r\n`],
+  ];
+}
 
 const ALL_SECTIONS = ['all', 'everything', 'default'];
-const SECTION_WORDS = [...ALL_SECTIONS, ...INFO_SECTIONS.map(([name]) => name)];
+const SECTION_WORDS = [...ALL_SECTIONS, ...infoSections(false).map(([name]) => name)];
 const OTHER_SECTION =
   'ERR in a script, INFO has only the sections server, replication and cluster, because the others differ between nodes. ' +
   'Send INFO outside the script';
 
-const info: NodeCommand = ({ out }, args) => {
+const info: NodeCommand = ({ out }, args, host) => {
   for (let at = 1; at < args.count; at++)
     if (wordAt(args, at, SECTION_WORDS) === undefined) reject(OTHER_SECTION);
   const wantsAll = args.count === 1 || hasWord(args, 1, ALL_SECTIONS);
-  const sections = INFO_SECTIONS.filter(([name]) => wantsAll || hasWord(args, 1, [name]));
+  const sections = infoSections(host.isClusterMode).filter(([name]) => wantsAll || hasWord(args, 1, [name]));
   const text = encodeUtf8(sections.map(([, fields]) => fields).join('\r\n'));
   out.u8(Tag.verbatim);
   out.u16(text.length);
@@ -441,7 +480,16 @@ function publisher(toShardChannel: boolean): NodeCommand {
 }
 
 const NODE_COMMANDS: ReadonlyMap<string, NodeCommand> = new Map(
-  Object.entries({ echo, ping, time, select, info, publish: publisher(false), spublish: publisher(true) }),
+  Object.entries({
+    echo,
+    ping,
+    time,
+    select,
+    info,
+    'cluster|keyslot': keySlot,
+    publish: publisher(false),
+    spublish: publisher(true),
+  }),
 );
 
 /** Why no script may call the command, or '' if one may. */

@@ -141,13 +141,13 @@ function bootstrapStep(
  * map, so unusable addresses and malformed labels are rejected.
  */
 function isInstance({ instanceId, addresses, profile }: Instance): boolean {
-  const { grpc, peer, resp, respMoved, http } = addresses;
+  const { grpc, peer, resp, respMoved, respSentinel, http } = addresses;
   return (
     instanceId.length > 0 &&
     instanceId.length <= 64 &&
     profile.nonce.length <= 64 &&
     isLabels(profile.labels) &&
     [grpc, peer, http].every(isAddress) &&
-    [resp, respMoved].every((address) => address === '' || isAddress(address))
+    [resp, respMoved, respSentinel].every((address) => address === '' || isAddress(address))
   );
 }

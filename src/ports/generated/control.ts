@@ -9,9 +9,11 @@ export interface NodeAddresses {
   readonly http: string;
   /** The RESP listener that redirects clients as Redis Cluster does. */
   readonly respMoved: string;
+  /** The RESP listener that answers as a Redis Sentinel. */
+  readonly respSentinel: string;
 }
 export const NODE_ADDRESSES: pb.JsonMessageType<NodeAddresses> = /* @__PURE__ */ pb.messageType({
-  create: (): NodeAddresses => ({ grpc: '', peer: '', resp: '', http: '', respMoved: '' }),
+  create: (): NodeAddresses => ({ grpc: '', peer: '', resp: '', http: '', respMoved: '', respSentinel: '' }),
   readField(m: pb.Draft<NodeAddresses>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.grpc = r.expect(tag, 2).text(); return;
@@ -19,6 +21,7 @@ export const NODE_ADDRESSES: pb.JsonMessageType<NodeAddresses> = /* @__PURE__ */
       case 3: m.resp = r.expect(tag, 2).text(); return;
       case 4: m.http = r.expect(tag, 2).text(); return;
       case 5: m.respMoved = r.expect(tag, 2).text(); return;
+      case 6: m.respSentinel = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
@@ -28,8 +31,9 @@ export const NODE_ADDRESSES: pb.JsonMessageType<NodeAddresses> = /* @__PURE__ */
     pb.writeString(w, 3, m.resp);
     pb.writeString(w, 4, m.http);
     pb.writeString(w, 5, m.respMoved);
+    pb.writeString(w, 6, m.respSentinel);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { grpc: pb.SCALAR_SCHEMAS.string, peer: pb.SCALAR_SCHEMAS.string, resp: pb.SCALAR_SCHEMAS.string, http: pb.SCALAR_SCHEMAS.string, respMoved: pb.SCALAR_SCHEMAS.string }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { grpc: pb.SCALAR_SCHEMAS.string, peer: pb.SCALAR_SCHEMAS.string, resp: pb.SCALAR_SCHEMAS.string, http: pb.SCALAR_SCHEMAS.string, respMoved: pb.SCALAR_SCHEMAS.string, respSentinel: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
 /** A server process that is a node or can become one. */

@@ -14,10 +14,12 @@ import { LISTENERS, type ListenerName } from '../../settings/index.js';
 
 const HOST = '127.0.0.1';
 const PORT_MIN = 61_000;
-const BLOCK_PORTS = 1 + LISTENERS.length;
+const NAMES = [...LISTENERS, 'moved', 'sentinel'] as const;
+const BLOCK_PORTS = 1 + NAMES.length;
 const BLOCKS = Math.floor((65_536 - PORT_MIN) / BLOCK_PORTS);
 
 export interface ReservedAddresses {
+  /** The values of the listeners' settings. `resp` has a listener of each kind. */
   readonly addresses: Readonly<Record<ListenerName, string>>;
   release(): Promise<void>;
 }
@@ -30,15 +32,16 @@ export async function reserveAddresses(): Promise<ReservedAddresses> {
     const start = PORT_MIN + ((firstBlock + tried) % BLOCKS) * BLOCK_PORTS;
     const holder = await listenOn(start);
     if (holder === null) continue;
-    const probes = await Promise.all(LISTENERS.map((_, i) => listenOn(start + 1 + i)));
+    const probes = await Promise.all(NAMES.map((_, i) => listenOn(start + 1 + i)));
     await Promise.all(probes.map(close));
     if (probes.includes(null)) {
       await close(holder);
       continue;
     }
-    const at = (name: ListenerName): string => `${HOST}:${start + 1 + LISTENERS.indexOf(name)}`;
+    const at = (name: (typeof NAMES)[number]): string => `${HOST}:${start + 1 + NAMES.indexOf(name)}`;
+    const resp = `${at('resp')} ${at('moved')},routing=moved ${at('sentinel')},routing=sentinel,auth=off`;
     return {
-      addresses: { grpc: at('grpc'), peer: at('peer'), resp: at('resp'), http: at('http') },
+      addresses: { grpc: at('grpc'), peer: at('peer'), resp, http: at('http') },
       release: () => close(holder),
     };
   }

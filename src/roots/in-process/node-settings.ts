@@ -11,6 +11,7 @@ import {
   tlsOfResp,
   type LoadedSettings,
   type NodeSettings,
+  type RespRouting,
 } from '../../settings/index.js';
 import { advertisedAddress } from '../../membership/index.js';
 import type { NodeUrls, Settings } from './options.js';
@@ -61,12 +62,16 @@ export function checkOptionNames(options: unknown, names: readonly string[]): vo
 
 export function urlsOf(settings: NodeSettings): NodeUrls {
   const reach = (address: string): string => advertisedAddress(address, settings.advertiseHost);
-  const [resp] = settings.resp;
+  const urlOf = (routing: RespRouting): string => {
+    const resp = settings.resp.find((listener) => listener.routing === routing);
+    if (resp === undefined) return '';
+    return `${tlsOfResp(settings, resp) ? 'rediss' : 'redis'}://${resp.advertise || reach(resp.address)}`;
+  };
   return {
     endpoint: reach(settings.grpc),
-    redisUrl: resp
-      ? `${tlsOfResp(settings, resp) ? 'rediss' : 'redis'}://${resp.advertise || reach(resp.address)}`
-      : '',
+    redisUrl: urlOf('forward'),
+    redisClusterUrl: urlOf('moved'),
+    sentinelUrl: urlOf('sentinel'),
     httpUrl: `${tlsOfListener(settings, 'http') ? 'https' : 'http'}://${reach(settings.http)}`,
   };
 }

@@ -22,8 +22,12 @@ export type ClientOptions = Omit<ConnectOptions, 'endpoints'>;
 export interface NodeUrls {
   /** The gRPC address as HOST:PORT, for the SDK and for `quorate --endpoint`. */
   readonly endpoint: string;
-  /** The first Redis listener as `redis://HOST:PORT`, or `rediss://` with TLS. */
+  /** The first standalone Redis listener as `redis://HOST:PORT`, or `rediss://` with TLS. Empty if there is none. */
   readonly redisUrl: string;
+  /** The same for the listener with `routing=moved`. */
+  readonly redisClusterUrl: string;
+  /** The same for the listener with `routing=sentinel`. */
+  readonly sentinelUrl: string;
   /** The address of the health and metrics endpoints as `http://HOST:PORT`, or `https://` with TLS. */
   readonly httpUrl: string;
 }

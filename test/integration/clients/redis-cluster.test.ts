@@ -193,13 +193,13 @@ describe('node-redis', () => {
 });
 
 describe('CLUSTER COUNTKEYSINSLOT', () => {
-  it('counts the same through every node and both kinds of listeners', async () => {
+  it('counts the same through every node', async () => {
     const writer = await RespClient.connect(nodeAt(0).resp);
     for (let i = 0; i < 20; i++) await writer.call('SET', `{counted}${i}`, 'v');
-    const slot = await writer.call('CLUSTER', 'KEYSLOT', 'counted');
     writer.close();
-    for (const address of nodes.flatMap((node) => [node.resp, node.moved])) {
+    for (const address of nodes.map((node) => node.moved)) {
       const client = await RespClient.connect(address);
+      const slot = await client.call('CLUSTER', 'KEYSLOT', 'counted');
       expect(await client.call('CLUSTER', 'COUNTKEYSINSLOT', Number(slot))).toBe(20);
       client.close();
     }
@@ -209,7 +209,7 @@ describe('CLUSTER COUNTKEYSINSLOT', () => {
 describe('a node that comes back', () => {
   it('announces its new moved listener, and other nodes redirect clients to it', async () => {
     const node = nodeAt(2);
-    const id = await myId(node.resp);
+    const id = await myId(node.moved);
     await node.kill('SIGTERM');
     const moved = await otherPort();
     node.start([], ['--resp', node.resp, '--resp', `127.0.0.1:${moved},routing=moved`]);

@@ -29,7 +29,7 @@ export function thousandNodes(): string {
     id,
     state: 'up',
     isAlive: id !== 777,
-    addresses: { grpc: `host-${id}:7600`, peer: '', resp: '', http: '', respMoved: '' },
+    addresses: { grpc: `host-${id}:7600`, peer: '', resp: '', http: '', respMoved: '', respSentinel: '' },
     labels: [`zone=z${id % 4}`],
     weight: 100,
     bootNumber: 1,

@@ -100,6 +100,16 @@ it('gives the master keys to the nodes, and to no other pod', async () => {
   );
 });
 
+it('opens a listener of each kind, and Sentinel without a login only on request', async () => {
+  const listenersWith = async (values: object): Promise<string | undefined> => {
+    const [nodes] = (await render(values))('StatefulSet');
+    return nodes?.spec.template.spec.containers[0]?.env.find(({ name }) => name === 'QUORATE_RESP')?.value;
+  };
+  const listeners = '0.0.0.0:7379 0.0.0.0:7479,routing=moved 0.0.0.0:7529,routing=sentinel';
+  expect(await listenersWith({})).toBe(listeners);
+  expect(await listenersWith({ auth: { openSentinel: true } })).toBe(`${listeners},auth=off`);
+});
+
 it('rejects a release name that is too long for the names of its resources', async () => {
   expect((await helm(['template', 'x'.repeat(37), CHART])).err).toContain('choose another release name');
 });

@@ -97,12 +97,20 @@ it('publishes, scrapes and probes the ports that a node listens on in its contai
     expect(read).toMatchObject({
       ok: true,
       loaded: {
-        settings: { data: '/data', resp: [{ address: '0.0.0.0:7379' }], http: '0.0.0.0:7700' },
+        settings: {
+          data: '/data',
+          resp: [
+            { address: '0.0.0.0:7379', routing: 'forward' },
+            { address: '0.0.0.0:7479', routing: 'moved' },
+            { address: '0.0.0.0:7529', routing: 'sentinel' },
+          ],
+          http: '0.0.0.0:7700',
+        },
         warnings: [],
       },
     });
     const inside = services[name]?.ports?.map((port) => port.split(':')[2]) ?? [];
-    expect(inside).toEqual(['7600', '7379', '7700']);
+    expect(inside).toEqual(['7600', '7379', '7479', '7529', '7700']);
     expect(scraped).toContain(`'${name}:7700'`);
   }
   expect(instruction('HEALTHCHECK').join(' ')).toContain('127.0.0.1:7700/healthz');

@@ -16,6 +16,7 @@ interface DevJson {
     grpc: string;
     resp: string;
     moved: string;
+    sentinel: string;
     http: string;
     data: string;
   }[];
@@ -32,8 +33,15 @@ afterEach(() => sandbox.close());
 
 /** Returns flags for base ports, each with free ports for three nodes. */
 async function baseFlags(): Promise<string[]> {
-  const ports = await freePorts(15);
-  const names = ['--base-grpc', '--base-peer', '--base-resp', '--base-moved', '--base-http'];
+  const ports = await freePorts(18);
+  const names = [
+    '--base-grpc',
+    '--base-peer',
+    '--base-resp',
+    '--base-moved',
+    '--base-sentinel',
+    '--base-http',
+  ];
   return names.flatMap((name, i) => [name, `${ports[3 * i]}`]);
 }
 
@@ -62,6 +70,9 @@ describe('quorate dev', () => {
       await expect.poll(() => ofCluster.call('CLUSTER', 'INFO')).toContain('cluster_state:ok');
       expect(await ofCluster.call('CLUSTER', 'NODES')).toContain(`${node.moved}@`);
       ofCluster.close();
+      const sentinel = await RespClient.connect(node.sentinel);
+      expect(await sentinel.call('ROLE')).toEqual(['sentinel', ['mymaster']]);
+      sentinel.close();
       expect((await fetch(`http://${node.http}/readyz`)).status).toBe(200);
     }
     expect((await first.kill('SIGINT')).code).toBe(0);

@@ -27,6 +27,7 @@ const BASES = {
   '--base-peer': 7650,
   '--base-resp': 7379,
   '--base-moved': 7479,
+  '--base-sentinel': 7529,
   '--base-http': 7700,
 };
 /**

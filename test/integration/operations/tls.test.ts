@@ -154,7 +154,7 @@ it('E177 real clients use every port with TLS, and clients without TLS get an er
     const { stdout } = spawnSync('redis-cli', [...words, '--key', file('client.alice.key'), 'get', 'a']);
     expect(stdout.toString()).toBe('1\n');
   }
-  for (const port of [ports.grpc, ports.peer, ports.resp, ports.moved, ports.http]) {
+  for (const port of [ports.grpc, ports.peer, ports.resp, ports.moved, ports.sentinel, ports.http]) {
     const words = [
       's_client',
       '-connect',

@@ -19,8 +19,7 @@ export function onEachLayout(define) {
 
 /** The number of different slots that these keys have in the cluster with 16 shards. */
 export async function countSlots(...keys) {
-  const [{ host, port }] = inject('nodes');
-  const client = await RespClient.connect(`${host}:${port}`);
+  const client = await RespClient.connect(inject('moved'));
   const slots = await Promise.all(keys.map((key) => client.call('CLUSTER', 'KEYSLOT', key)));
   client.close();
   expect(slots).toEqual(keys.map(() => expect.any(Number)));

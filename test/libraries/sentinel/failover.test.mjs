@@ -81,8 +81,9 @@ it('Sentinel clients survive the death, shutdown and partition of their node', a
   const cluster = await ChaosCluster.begin(sandbox, 3, () => undefined, servers, 1);
   onTestFinished(() => cluster.close());
   const ports = cluster.respAddresses.map((address) => address.split(':')[1]);
+  const sentinelPorts = cluster.addressesFor('sentinel').map((address) => address.split(':')[1]);
   async function findPrimary() {
-    const sentinel = connect(ports[0]);
+    const sentinel = connect(sentinelPorts[0]);
     let address = null;
     await until(async () => {
       address = await sentinel.sentinel('get-master-addr-by-name', 'mymaster');
@@ -90,7 +91,7 @@ it('Sentinel clients survive the death, shutdown and partition of their node', a
     }, 'there is a primary');
     return ports.indexOf(address[1]) + 1;
   }
-  const expectProgress = startClients(ports);
+  const expectProgress = startClients(sentinelPorts);
   await expectProgress('start');
 
   const killed = await findPrimary();
@@ -99,7 +100,7 @@ it('Sentinel clients survive the death, shutdown and partition of their node', a
   await cluster.start(killed);
 
   const stopped = await findPrimary();
-  const subscriber = connect(ports[stopped - 1]);
+  const subscriber = connect(sentinelPorts[stopped - 1]);
   const messages = [];
   await subscriber.on('message', (_channel, message) => messages.push(message)).subscribe('+switch-master');
   await Promise.all([

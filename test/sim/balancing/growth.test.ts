@@ -1,7 +1,7 @@
 /** The short version of `npm run growth`, with the same stages and with imitations of the queue libraries. */
 import { expect, test } from 'vitest';
 
-import { must, Prng } from '../../../src/base/index.js';
+import { must, NO_PLACEMENTS, Prng } from '../../../src/base/index.js';
 import type { ClusterResponse, PlacementRow } from '../../../src/ports/index.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
 import { checkPlans } from '../../../chaos/verdict/check-run.js';
@@ -88,7 +88,8 @@ class GrowingWorld extends PlainWorld {
 
   killNode(role: Role): Kill {
     const isCopying = (): boolean => isMovingKeys(this.checkers.truth.state?.plans ?? []);
-    const slots = [this.number('CLUSTER', 'KEYSLOT', 'bull:mail:wait'), slotOf('celery')];
+    const placements = this.checkers.truth.state?.placements ?? NO_PLACEMENTS;
+    const slots = [placements.slotOf(0, Buffer.from('bull:mail:wait')), slotOf('celery')];
     this.until('a migration', WAIT_MS, () => (isCopying() ? null : 'no keys move'));
     const status = this.status();
     const busiest = this.sidecar.proxy.nodes.all.reduce((a, b) => (b.users > a.users ? b : a));

@@ -9,13 +9,14 @@ export function askRedis(world: PlainWorld, via: Machine, words: readonly string
   return sendRedis(world, via, [words])()[0] as string;
 }
 
-/** Sends commands over one new connection. The returned function waits for their replies. */
+/** Sends commands over one new connection to the node's listener with this index. The returned function waits for their replies. */
 export function sendRedis(
   world: PlainWorld,
   via: Machine,
   commands: readonly (readonly string[])[],
+  listener = 0,
 ): () => string[] {
-  const replies = sendForReplies(world, via, commands);
+  const replies = sendForReplies(world, via, commands, listener);
   return () => replies().map(show);
 }
 
@@ -24,10 +25,11 @@ export function sendForReplies(
   world: PlainWorld,
   via: Machine,
   commands: readonly (readonly string[])[],
+  listener = 0,
 ): () => RespReply[] {
   const replies = new RespReplies();
   const responses: RespReply[] = [];
-  const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+  const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[listener]?.address ?? '', {
     onData: (bytes) => responses.push(...replies.push(bytes)),
     onDrain: () => undefined,
     onClose: () => undefined,

@@ -11,7 +11,7 @@ import { GuardedNetwork } from '../worlds/guarded-network.js';
 const FIRST_TOKEN = foundingToken('a', 2 ** 50);
 const STRANGER: Instance = {
   instanceId: 'stranger',
-  addresses: { grpc: 'x:7600', peer: 'x:7650', http: 'x:7700', resp: '', respMoved: '' },
+  addresses: { grpc: 'x:7600', peer: 'x:7650', http: 'x:7700', resp: '', respMoved: '', respSentinel: '' },
   versions: KNOWN_VERSIONS,
   profile: { bootNumber: 1, nonce: 'n', labels: [], weight: 100 },
 };

@@ -6,29 +6,35 @@ import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const ASK = ['SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'];
-const addressOf = ({ settings }: Machine): string => settings.resp[0]?.address ?? '';
+const moreListeners = ['7529,routing=sentinel', '7530,routing=sentinel,auth=off', '7479,routing=moved'];
+/** Indexes of a node's listeners. */
+const [DATA, SENTINEL, OPEN_SENTINEL, CLUSTER] = [0, 1, 2, 3];
+const addressOf = ({ settings }: Machine): string => settings.resp[DATA]?.address ?? '';
+const sentinelOf = ({ settings }: Machine): string => settings.resp[SENTINEL]?.address ?? '';
+const askSentinel = (world: PlainWorld, via: Machine, words: readonly string[]): string =>
+  sendRedis(world, via, [words], SENTINEL)()[0] as string;
 const wordsOf = (machine: Machine): string => addressOf(machine).replace(':', ' ');
 const switchOf = (from: Machine, to: Machine): string =>
   `[message +switch-master mymaster ${wordsOf(from)} ${wordsOf(to)}]`;
 
 function begin(seed: number) {
-  const world = new PlainWorld(1, seed, { nodes: 3 });
+  const world = new PlainWorld(1, seed, { nodes: 3, moreListeners });
   world.run(15_000);
   const { machines } = world.cluster;
   const first = world.leaderOf(1);
   const others = machines.filter((machine) => machine !== first) as [Machine, Machine];
   const expectPrimary = (primary: Machine, asked = machines): void => {
-    for (const via of asked) expect(askRedis(world, via, ASK)).toBe(`[${wordsOf(primary)}]`);
+    for (const via of asked) expect(askSentinel(world, via, ASK)).toBe(`[${wordsOf(primary)}]`);
   };
   expectPrimary(first);
   return { world, first, others, expectPrimary };
 }
 
 /** Returns what a subscriber has seen so far. */
-function subscribe(world: PlainWorld, via: Machine): string[] {
+function subscribe(world: PlainWorld, via: Machine, address = sentinelOf(via)): string[] {
   const events: string[] = [];
   const replies = new RespReplies();
-  const stream = world.network.connectStream(world.loop.owner(), addressOf(via), {
+  const stream = world.network.connectStream(world.loop.owner(), address, {
     onData: (bytes) => events.push(...replies.push(bytes).map(show)),
     onDrain: () => undefined,
     onClose: () => events.push('closed'),
@@ -44,7 +50,7 @@ test.each([1, 2, 3])(
     const { world, first, others, expectPrimary } = begin(seed);
     const events = subscribe(world, others[0]);
     world.cluster.crash(first, 'kill');
-    expect(askRedis(world, others[1], ASK)).not.toContain(wordsOf(first));
+    expect(askSentinel(world, others[1], ASK)).not.toContain(wordsOf(first));
     world.run(4_000);
     const next = world.leaderOf(1);
     expectPrimary(next, others);
@@ -68,11 +74,11 @@ test('E406 a primary that is cut off names no node, and disconnects its clients'
   const { world, first, others, expectPrimary } = begin(5);
   const events = subscribe(world, first);
   world.network.isolate(first.nodeId);
-  const answers = sendRedis(world, first, [ASK, ['SENTINEL', 'MASTERS']]);
+  const answers = sendRedis(world, first, [ASK, ['SENTINEL', 'MASTERS']], SENTINEL);
   world.run(2_750);
   expect(answers()).toEqual(['[]', '[]']); // a null array is shown as an empty one
   expect(events).toEqual(['closed']);
-  expect(askRedis(world, first, ['SENTINEL', 'MASTER', 'mymaster'])).toContain('NOQUORUM');
+  expect(askSentinel(world, first, ['SENTINEL', 'MASTER', 'mymaster'])).toContain('NOQUORUM');
   world.run(2_000);
   const next = world.leaderOf(1);
   expectPrimary(next, others);
@@ -99,12 +105,14 @@ test('E406 a command in flight on a primary that is cut off gets a closed connec
 test('E406 a paused primary is replaced, and does not name itself when it resumes', () => {
   const { world, first, others, expectPrimary } = begin(6);
   const events = subscribe(world, others[0]);
+  const onDataPort = subscribe(world, others[0], addressOf(others[0]));
   world.cluster.pause(first);
   world.run(4_000);
   const next = others.find((other) => world.cluster.leaders(1).includes(other)) as Machine;
   expect(events).toEqual([switchOf(first, next)]);
+  expect(onDataPort.filter((event) => event !== 'closed')).toEqual([]);
   world.cluster.resume(first);
-  expect(askRedis(world, first, ASK)).not.toContain(wordsOf(first));
+  expect(askSentinel(world, first, ASK)).not.toContain(wordsOf(first));
   world.run(3_000);
   expectPrimary(next);
 });
@@ -131,18 +139,63 @@ test('E407 the primary stays through a leader change, a broken link, and faults 
   expect(events).toEqual([]);
 });
 
-test('SENTINEL lists the nodes, works in a transaction, and explains what it rejects', () => {
+test('SENTINEL lists the other Sentinels, even dead ones, and explains what it rejects', () => {
   const { world, first, others } = begin(8);
-  const ask = (...words: string[]): string => askRedis(world, first, ['SENTINEL', ...words]);
-  for (const list of ['REPLICAS', 'SLAVES', 'SENTINELS'])
-    expect(ask(list, 'mymaster').match(/ip \S+ port \d+/g)).toEqual(
-      others.map((other) => `ip ${addressOf(other).replace(':', ' port ')}`),
-    );
+  const ask = (...words: string[]): string => askSentinel(world, first, ['SENTINEL', ...words]);
+  world.cluster.crash(others[0], 'kill');
+  world.run(3_000);
+  expect(ask('SENTINELS', 'mymaster').match(/ip \S+ port \d+/g)).toEqual(
+    others.map((other) => `ip ${sentinelOf(other).replace(':', ' port ')}`),
+  );
   expect(ask('MASTERS')).toContain(`runid ${ask('MYID')} flags master`);
+  expect(ask('MASTERS')).toContain('num-other-sentinels 2 quorum 2');
   expect(ask('CKQUORUM', 'mymaster')).toMatch(/^OK/);
   expect(ask('MASTER', 'mymaster2')).toContain("master name is 'mymaster'");
+  expect(ask('GET-MASTER-ADDR-BY-NAME', 'mymaster2')).toBe('[]');
   expect(ask('FAILOVER', 'mymaster')).toContain('SENTINEL FAILOVER is not supported');
-  expect(sendRedis(world, first, [['MULTI'], ASK, ['EXEC']])()[2]).toBe(`[[${wordsOf(first)}]]`);
+});
+
+test.each([
+  [1, 0],
+  [3, 1],
+  [5, 2],
+])('with %i replicas, every listener counts %i besides the leader, and lists none', (replicas, count) => {
+  const world = new PlainWorld(1, 12, { nodes: replicas, replicas, moreListeners });
+  const primary = world.leaderOf(1);
+  for (const listener of [DATA, CLUSTER]) {
+    const commands = [['INFO', 'replication'], ['WAIT', String(count), '0'], ['ROLE']];
+    const [info, wait, role] = sendRedis(world, primary, commands, listener)();
+    expect(info).toContain(`connected_slaves:${count}\r\nmaster_failover_state`);
+    expect([wait, role]).toEqual([String(count), '[master 0 []]']);
+  }
+  expect(askSentinel(world, primary, ['SENTINEL', 'MASTERS'])).toContain(` num-slaves ${count} `);
+  expect(askSentinel(world, primary, ['SENTINEL', 'REPLICAS', 'mymaster'])).toBe('[]');
+  expect(askSentinel(world, primary, ['INFO'])).toContain(
+    `master0:name=mymaster,status=ok,address=${addressOf(primary)},slaves=${count},sentinels=${replicas}\r\n`,
+  );
+});
+
+test('with auth=off, a Sentinel client needs no password, and stays connected when the data gets one', () => {
+  const { world, first } = begin(13);
+  const events = subscribe(world, first, first.settings.resp[OPEN_SENTINEL]?.address);
+  expect(askRedis(world, first, ['CONFIG', 'SET', 'requirepass', 'a-long-password'])).toBe('OK');
+  world.run(40_000); // longer than a client may take to log in
+  expect(events).toEqual([]);
+  expect(askSentinel(world, first, ASK)).toMatch(/^NOAUTH/);
+  const commands = [
+    ASK,
+    ['HELLO'],
+    ['AUTH', 'anything'],
+    ['AUTH', 'default', 'a-long-password'],
+    ['GET', 'k'],
+  ];
+  expect(sendRedis(world, first, commands, OPEN_SENTINEL)()).toEqual([
+    `[${wordsOf(first)}]`,
+    expect.stringContaining('mode sentinel'),
+    'OK',
+    'OK',
+    expect.stringMatching(/^ERR unknown command/),
+  ]);
 });
 
 test('SESSION NODES puts the leader first and a lost node last, whose SESSION HEALTH fails', () => {
@@ -159,18 +212,23 @@ test('SESSION NODES puts the leader first and a lost node last, whose SESSION HE
 
 test('SENTINEL needs a login and a permission, SESSION NODES a login, and SESSION HEALTH neither', () => {
   const { world, first } = begin(11);
-  const ask = (...commands: string[]): string[] =>
+  const askOn = (listener: number, ...commands: string[]): string[] =>
     sendRedis(
       world,
       first,
       commands.map((command) => command.split(' ')),
+      listener,
     )();
+  const ask = (...commands: string[]): string[] => askOn(DATA, ...commands);
   const users = { admin: '~* &* +@all', named: '+sentinel', category: '+@connection', other: '+get' };
   for (const [user, rules] of Object.entries(users))
     expect(ask(`ACL SETUSER ${user} on >a-long-password ${rules}`)).toEqual(['OK']);
   expect(ask('AUTH admin a-long-password', 'ACL SETUSER default off')).toEqual(['OK', 'OK']);
   const askAs = (user: string): string =>
-    ask(`AUTH ${user} a-long-password`, ASK.join(' '), 'SESSION NODES', 'SESSION HEALTH')
+    [
+      ...askOn(SENTINEL, `AUTH ${user} a-long-password`, ASK.join(' ')),
+      ...ask(`AUTH ${user} a-long-password`, 'SESSION NODES', 'SESSION HEALTH').slice(1),
+    ]
       .map((reply) => (reply.startsWith('[') ? 'list' : reply.split(' ')[0]))
       .join(' ');
   expect(['nobody', 'named', 'category', 'other'].map(askAs)).toEqual([
@@ -182,7 +240,7 @@ test('SENTINEL needs a login and a permission, SESSION NODES a login, and SESSIO
 });
 
 test('a single node names itself', () => {
-  const world = new PlainWorld(1, 9, { nodes: 1, replicas: 1 });
+  const world = new PlainWorld(1, 9, { nodes: 1, replicas: 1, moreListeners });
   const only = world.leaderOf(1);
-  expect(askRedis(world, only, ASK)).toBe(`[${wordsOf(only)}]`);
+  expect(askSentinel(world, only, ASK)).toBe(`[${wordsOf(only)}]`);
 });

@@ -85,6 +85,8 @@ export interface ClusterOptions {
   readonly print: ((line: string) => void) | null;
   /** How leaders confirm reads. Random by default. */
   readonly reads?: 'lease' | 'quorum';
+  /** Each node's Redis listeners besides the first, as in `--resp` but without the host. */
+  readonly moreListeners?: readonly string[] | undefined;
   /** If false, client writes aren't fsynced. */
   readonly sync?: boolean;
   /** With `changing`, about every other start of a node turns encryption on or rotates the master key. */
@@ -216,7 +218,7 @@ export class SimCluster {
 
   /** RESP addresses of all machines, up or down. */
   get addresses(): string[] {
-    return this.machines.flatMap((m) => m.settings.resp.map(({ address }) => address));
+    return this.machines.flatMap((m) => m.settings.resp[0]?.address ?? []);
   }
 
   start(machine: Machine): void {
@@ -562,7 +564,7 @@ export class SimCluster {
           data: '/data',
           grpc: address(index, 7600),
           peer: address(index, 7650),
-          resp: address(index, 7379),
+          resp: [address(index, 7379), ...(options.moreListeners ?? []).map((rest) => `${name}:${rest}`)],
           http: address(index, 7700),
           join: others.map((i) => address(i, 7600)),
           insecure: true,

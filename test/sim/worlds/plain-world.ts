@@ -41,6 +41,7 @@ export class PlainWorld {
       readonly checkpointEntries?: number;
       readonly requestTimeoutMs?: number;
       readonly feed?: ClusterOptions['feed'];
+      readonly moreListeners?: ClusterOptions['moreListeners'];
       /** Creates the nodes, for tests that run builds other than the current one. */
       readonly createNode?: CreateSimNode;
       /** Starts the nodes, but leaves creating the cluster to the test. */
@@ -66,6 +67,7 @@ export class PlainWorld {
         print: null,
         sync: options.sync ?? true,
         feed: options.feed,
+        moreListeners: options.moreListeners,
         ...(options.reads === undefined ? null : { reads: options.reads }),
       },
     );

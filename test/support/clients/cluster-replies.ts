@@ -11,7 +11,14 @@ import type {
 } from '../../../src/ports/index.js';
 
 export function makeNode(id: number, more: Partial<NodeInfo> = {}): NodeInfo {
-  const addresses = { grpc: `n${id}:1`, peer: `n${id}:2`, resp: `n${id}:3`, http: `n${id}:4`, respMoved: '' };
+  const addresses = {
+    grpc: `n${id}:1`,
+    peer: `n${id}:2`,
+    resp: `n${id}:3`,
+    http: `n${id}:4`,
+    respMoved: '',
+    respSentinel: '',
+  };
   const versions = { min: 1, max: 3 };
   return {
     id,

@@ -34,7 +34,7 @@ import { skipWithout } from '../../support/platforms/features.js';
 const SHAPE = { nodes: 3, shards: 16, replicas: 3 };
 const OPTIONS: DevOptions = {
   asked: {},
-  basePorts: { grpc: 7600, peer: 7650, resp: 7379, moved: 7479, http: 7700 },
+  basePorts: { grpc: 7600, peer: 7650, resp: 7379, moved: 7479, sentinel: 7529, http: 7700 },
   data: './data/dev',
   fresh: false,
 };
@@ -73,6 +73,7 @@ describe('the ports', () => {
         peer: '127.0.0.1:7652',
         resp: '127.0.0.1:7381',
         moved: '127.0.0.1:7481',
+        sentinel: '127.0.0.1:7531',
         http: '127.0.0.1:7702',
       },
       directory: path.join('data', 'dev', 'n3'),
@@ -175,7 +176,16 @@ describe('the directory', () => {
     const server = createServer((socket) => socket.destroy());
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const grpc = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-    const node = { id: 1, pid: process.pid, grpc, resp: 'r', moved: 'm', http: 'h', data: 'n1' };
+    const node = {
+      id: 1,
+      pid: process.pid,
+      grpc,
+      resp: 'r',
+      moved: 'm',
+      sentinel: 's',
+      http: 'h',
+      data: 'n1',
+    };
     writeRunning(directory, [{ ...node, pid: 2 ** 30 }]);
     expect(await findRunning(directory)).toBe(0);
     writeRunning(directory, [node]);
@@ -190,7 +200,7 @@ describe('the directory', () => {
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const { port } = server.address() as AddressInfo;
     prepareDirectory(directory, SHAPE, []);
-    const addresses = { grpc: `127.0.0.1:${port}`, resp: 'r', moved: 'm', http: 'h' };
+    const addresses = { grpc: `127.0.0.1:${port}`, resp: 'r', moved: 'm', sentinel: 's', http: 'h' };
     writeRunning(directory, [{ id: 1, pid: process.pid, ...addresses, data: 'n1' }]);
     const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
     // The port check comes after the directory check, and ends the run before any node is started.
@@ -207,7 +217,7 @@ describe('the directory', () => {
 
   it('lists the running nodes whole, and forgets them', async () => {
     prepareDirectory(directory, SHAPE, []);
-    const addresses = { grpc: 'g', resp: 'r', moved: 'm', http: 'h' };
+    const addresses = { grpc: 'g', resp: 'r', moved: 'm', sentinel: 's', http: 'h' };
     const node = { id: 1, pid: process.pid, ...addresses, data: path.join(directory, 'n1') };
     writeRunning(directory, [node]);
     expect(JSON.parse(readFileSync(path.join(directory, 'dev.json'), 'utf8'))).toEqual({ nodes: [node] });

@@ -32,7 +32,7 @@ async function run(
   return { ...(await runCommand(words, control, {}, deps)), ...ran };
 }
 
-const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', http: 'h:4' };
+const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', respSentinel: '', http: 'h:4' };
 const CLUSTER = { clusterId: 'c1', nodes: [{ id: 1, addresses: ADDRESSES }], shards: 16, replicas: 3 };
 
 describe('usage', () => {

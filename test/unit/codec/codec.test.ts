@@ -289,7 +289,14 @@ describe('the reachability frame', () => {
 
 describe('the address frame', () => {
   it('survives the round trip, and is rejected when truncated', () => {
-    const addresses = { grpc: 'a:1', peer: 'b:2', resp: '', respMoved: 'c:3', http: '[::1]:4' };
+    const addresses = {
+      grpc: 'a:1',
+      peer: 'b:2',
+      resp: '',
+      respMoved: 'c:3',
+      respSentinel: 'e:5',
+      http: '[::1]:4',
+    };
     const records = [
       { node: 2 ** 32 - 1, bootNumber: 2 ** 52, addresses },
       { node: 1, bootNumber: 1, addresses: { ...addresses, resp: 'd:5' } },

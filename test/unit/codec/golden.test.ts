@@ -80,7 +80,7 @@ const STATEMENT = { node: 2, bootNumber: 2 ** 40, sequence: 3, unreachable: [1, 
 const ADDRESS_RECORD = {
   node: 2,
   bootNumber: 2 ** 40,
-  addresses: { grpc: 'a:1', peer: 'b:2', resp: 'c:3', respMoved: '', http: 'd:4' },
+  addresses: { grpc: 'a:1', peer: 'b:2', resp: 'c:3', respMoved: '', respSentinel: 'e:5', http: 'd:4' },
 };
 /** One byte more than fits in a piece, which is the smallest frame that is split. */
 const LARGE = new Uint8Array(PIECE_BYTES_MAX + 1).fill(7);

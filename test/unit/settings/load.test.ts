@@ -204,7 +204,10 @@ describe('RESP listeners', () => {
   });
 
   it.each([
-    ['127.0.0.1:1,routing=direct', 'expected routing=forward or routing=moved, not "direct"'],
+    [
+      '127.0.0.1:1,routing=direct',
+      'expected routing=forward, routing=moved or routing=sentinel, not "direct"',
+    ],
     ['127.0.0.1:1,routes=moved', 'unknown option "routes=moved"'],
     ['127.0.0.1:1,moved', 'unknown option "moved"'],
     ['127.0.0.1:1,routing=moved,routing=moved', 'expected routing only once'],
@@ -213,7 +216,7 @@ describe('RESP listeners', () => {
     ['127.0.0.1:70000', 'expected a port from 0 to 65535'],
     ['7379', 'expected HOST:PORT'],
     ['127.0.0.1:1,transactions=fast', 'requests are always atomic across shards. Remove it'],
-    [' ', 'expected HOST:PORT[,routing=forward|moved][,advertise=HOST:PORT]'],
+    [' ', 'expected HOST:PORT[,routing=forward|moved|sentinel][,advertise=HOST:PORT]'],
     ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is already used by resp'],
     ['127.0.0.1:7600', '127.0.0.1:7600 is already used by grpc'],
     ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that other machines can reach'],
@@ -226,7 +229,7 @@ describe('RESP listeners', () => {
   it('are rejected by the name of the flag, and in a file with unknown parts', () => {
     expect(problems({ flags: { resp: 'x' } })).toMatch(/^resp \(--resp\): .*got \["x"\]$/);
     expect(problems({ yaml: 'resp: [{ address: "a:1", mode: moved }]\n' })).toMatch(
-      /^resp \(quorate\.yaml\): unknown field "mode"; expected address, routing, advertise or tls/,
+      /^resp \(quorate\.yaml\): unknown field "mode"; expected address, routing, advertise, tls or auth/,
     );
     expect(problems({ yaml: 'resp: []\n' })).toMatch(/^resp \(quorate\.yaml\): expected HOST:PORT/);
   });

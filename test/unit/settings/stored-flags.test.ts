@@ -135,3 +135,23 @@ describe.each<[SettingName, string, string]>([
     expect(started({}, first, { isOffline: true }).settings).toEqual(first.settings);
   });
 });
+
+describe('auth=off', () => {
+  const resp = '127.0.0.1:7379 127.0.0.1:7529,routing=sentinel';
+
+  it('ends when the flag is removed, although the listener is remembered', () => {
+    const first = started({ resp: `${resp},auth=off` });
+    expect(first.settings.resp[1]?.auth).toBe('off');
+    const second = started({}, first);
+    expect(second.settings.resp).toEqual(started({ resp }).settings.resp);
+    expect(second.warnings).toEqual([expect.stringContaining('auth=off')]);
+    expect(second.toStore).not.toContain('auth');
+  });
+
+  it.each(['auth=off', 'routing=moved,auth=off', 'routing=sentinel,auth=no'])(
+    'is rejected in %s',
+    (options) => {
+      expect(start({ resp: `127.0.0.1:7379,${options}` }).ok).toBe(false);
+    },
+  );
+});

@@ -9,6 +9,7 @@ const node = (id: number, state: NodeEntry['state'] = 'up'): NodeEntry => ({
     peer: `h${id}:7650`,
     resp: `h${id}:7379`,
     respMoved: `h${id}:7479`,
+    respSentinel: `h${id}:7529`,
     http: `h${id}:7700`,
   },
   instanceId: `instance-${id}`,

@@ -141,6 +141,8 @@ env:
   {{- /* /data is owned by root and may contain lost+found, so the node gets a private subdirectory. */}}
   - { name: QUORATE_DATA, value: /data/node }
   - { name: QUORATE_GRPC, value: '0.0.0.0:7600' }
+  - name: QUORATE_RESP
+    value: 0.0.0.0:7379 0.0.0.0:7479,routing=moved 0.0.0.0:7529,routing=sentinel{{ if .Values.auth.openSentinel }},auth=off{{ end }}
   - name: QUORATE_ADVERTISE_HOST
     value: $(POD_NAME).{{ include "quorate.podDomain" . }}
   - name: QUORATE_JOIN

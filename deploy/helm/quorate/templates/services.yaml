@@ -13,6 +13,8 @@ spec:
   selector: {{- include "quorate.nodeLabels" . | nindent 4 }}
   ports:
     - { name: redis, port: 7379, targetPort: redis }
+    - { name: redis-cluster, port: 7479, targetPort: redis-cluster }
+    - { name: sentinel, port: 7529, targetPort: sentinel }
     - { name: grpc, port: 7600, targetPort: grpc }
     - { name: http, port: 7700, targetPort: http }
 ---
@@ -31,6 +33,8 @@ spec:
   selector: {{- include "quorate.nodeLabels" . | nindent 4 }}
   ports:
     - { name: redis, port: 7379, targetPort: redis }
+    - { name: redis-cluster, port: 7479, targetPort: redis-cluster }
+    - { name: sentinel, port: 7529, targetPort: sentinel }
     - { name: grpc, port: 7600, targetPort: grpc }
     - { name: peer, port: 7650, targetPort: peer }
     - { name: http, port: 7700, targetPort: http }

@@ -58,6 +58,8 @@ spec:
             - { name: grpc, containerPort: 7600 }
             - { name: peer, containerPort: 7650 }
             - { name: redis, containerPort: 7379 }
+            - { name: redis-cluster, containerPort: 7479 }
+            - { name: sentinel, containerPort: 7529 }
             - { name: http, containerPort: 7700 }
           {{- $scheme := .Values.insecure | ternary "HTTP" "HTTPS" }}
           startupProbe:

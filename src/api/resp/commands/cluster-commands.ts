@@ -1,12 +1,15 @@
 /**
- * CLUSTER, READONLY, READWRITE and ASKING, which Redis Cluster clients send. The replies have the format of Redis 7.0.
- * They list only the nodes that have a listener of the kind that the client is connected to (cluster-topology.ts).
+ * CLUSTER, READONLY, READWRITE and ASKING, which Redis Cluster clients send. They work only on a `moved` listener,
+ * because clients take any reply but an error to mean that the server is a cluster.
  */
 import { SLOT_COUNT, type ByteWriter, type Slot } from '../../../base/index.js';
+import { CLUSTER_DISABLED, commandNamed } from '../../../kv/index.js';
 import {
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
+  quoted,
+  textOf,
   writeArray,
   writeBulkText,
   writeInt,
@@ -34,9 +37,13 @@ const HELP = [
   '    Calculate which slot a key belongs to.',
   'MYID',
   '    Get the ID that identifies this node in the other CLUSTER replies.',
+  'MYSHARDID',
+  '    Get the same ID, because each node is listed as a shard of its own.',
   'NODES',
   '    List the nodes and the slots that they lead, one node per line:',
   '    <id> <ip:port> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...',
+  'REPLICAS <node-id>',
+  '    Always replies with an empty list, because every node is listed as a master.',
   'SLOTS',
   '    List each slot range with the addresses and IDs of the nodes that serve it.',
   'SHARDS',
@@ -46,7 +53,7 @@ const HELP = [
 ];
 
 function topologyOf(c: CommandContext, fallbackNode = 0): ClusterTopology {
-  return clusterTopologyOf(c.server.directory, c.routing.mode, fallbackNode);
+  return clusterTopologyOf(c.server.directory, c.server.health, fallbackNode);
 }
 
 function runSlots(c: CommandContext): void {
@@ -95,7 +102,7 @@ function runShards(c: CommandContext): void {
     writeBulkText(w, 'replication-offset');
     writeInt(w, 0);
     writeBulkText(w, 'health');
-    writeBulkText(w, 'online');
+    writeBulkText(w, hasFailed(node) ? 'fail' : 'online');
   }
   c.endReply(Outcome.ok);
 }
@@ -106,13 +113,19 @@ function runNodes(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
+/** Clients stop using a failed master's slots, so a node counts as failed only once it has none. */
+function hasFailed({ isReached, ranges }: ListedNode): boolean {
+  return !isReached && ranges.length === 0;
+}
+
 function nodeLine(node: ListedNode): string {
-  const flags = node.isSelf ? 'myself,master' : 'master';
+  const flags = node.isSelf ? 'myself,master' : hasFailed(node) ? 'master,fail' : 'master';
+  const link = node.isReached ? 'connected' : 'disconnected';
   const slots = node.ranges.map(({ firstSlot, lastSlot }) =>
     firstSlot === lastSlot ? ` ${firstSlot}` : ` ${firstSlot}-${lastSlot}`,
   );
   const address = `${node.host}:${node.port}@${node.busPort}`;
-  return `${node.id} ${address} ${flags} - 0 0 ${node.epoch} connected${slots.join('')}\n`;
+  return `${node.id} ${address} ${flags} - 0 0 ${node.epoch} ${link}${slots.join('')}\n`;
 }
 
 function runInfo(c: CommandContext): void {
@@ -143,6 +156,13 @@ function runInfo(c: CommandContext): void {
 function runMyId(c: CommandContext): void {
   const { directory } = c.server;
   writeBulkText(c.beginReply(), clusterNodeId(directory.clusterId(), directory.nodeId));
+  c.endReply(Outcome.ok);
+}
+
+function runReplicas(c: CommandContext): void {
+  if (!topologyOf(c).nodes.some(({ id }) => id === textOf(c.args, 2)))
+    return c.replyErrorBytes(`ERR Unknown node ${quoted(c.args, 2)}`);
+  writeArray(c.beginReply(), 0);
   c.endReply(Outcome.ok);
 }
 
@@ -203,6 +223,9 @@ const SERVED: readonly Subcommand[] = [
   { name: 'nodes', run: runNodes },
   { name: 'info', run: runInfo },
   { name: 'myid', run: runMyId },
+  { name: 'myshardid', run: runMyId },
+  { name: 'replicas', run: runReplicas },
+  { name: 'slaves', run: runReplicas },
   { name: 'keyslot', run: runKeySlot },
   { name: 'countkeysinslot', run: runCountKeysInSlot },
   { name: 'help', run: runHelp },
@@ -215,7 +238,6 @@ const CLIENT_MODE = {
   run: (c: CommandContext) => c.replyOk(),
 } as const;
 
-/** Runs READONLY or READWRITE. They have no effect on a `forward` listener, which sends every command to the leader. */
 function runReadOnly(c: CommandContext, readOnly: boolean): void {
   c.client.readOnly = readOnly;
   c.replyOk();
@@ -248,3 +270,12 @@ export const CLUSTER_COMMANDS: readonly NodeCommand[] = [
     summary: 'Accepted, but has no effect, because Quorate never sends ASK redirects',
   },
 ];
+
+const runDisabled = (c: CommandContext): void => c.replyError(CLUSTER_DISABLED);
+
+/** A standalone Redis knows these commands and all their subcommands, and fails when it runs them. */
+export const DISABLED_CLUSTER_COMMANDS: readonly NodeCommand[] = CLUSTER_COMMANDS.map(({ name }) => ({
+  name,
+  run: runDisabled,
+  subcommands: commandNamed(name).subcommands.map(({ word }) => ({ name: word, run: runDisabled })),
+}));

@@ -1,20 +1,21 @@
 /**
- * The cluster topology for CLUSTER replies. A RESP listener either forwards commands to the leader (`forward`) or
- * redirects the client (`moved`). The topology lists only nodes that have the kind of listener that the client is
- * using. Each node is shown as the master of the slots that it leads. The topology is rebuilt for each reply from this
- * node's current view.
+ * The cluster topology for CLUSTER replies. It lists only the nodes that have a `moved` listener, each as the master of
+ * the slots that it leads. The topology is rebuilt for each reply from this node's current view.
  *
  * Slots belong to no node while their leader has no such listener.
  */
 import { hex32, type NodeId, type SlotRange } from '../../../base/index.js';
-import { splitAddress, type RespRouting } from '../../../settings/index.js';
+import { splitAddress } from '../../../settings/index.js';
 import type { ClusterDirectory } from '../../../topology/index.js';
+import type { NodeHealth } from '../discovery/node-health.js';
 import { respAddressOf } from '../listener-routing.js';
 
 export interface ListedNode {
   /** 40 hex digits that never change. */
   readonly id: string;
   readonly isSelf: boolean;
+  /** Whether this node has a working link to it. */
+  readonly isReached: boolean;
   readonly host: string;
   readonly port: number;
   /** The peer port, which Redis calls the cluster bus port. */
@@ -43,17 +44,18 @@ export interface ClusterTopology {
 /** Slots whose leader is unknown are listed on `fallbackNode`, or on no node if that is 0. */
 export function clusterTopologyOf(
   directory: ClusterDirectory,
-  routing: RespRouting,
+  health: Pick<NodeHealth, 'reaches'>,
   fallbackNode: NodeId,
 ): ClusterTopology {
   const map = directory.map();
   const nodes = new Map<NodeId, ListedNode & { ranges: SlotRange[]; epoch: number }>();
   for (const { id, addresses, state } of [...map.nodes].sort((a, b) => a.id - b.id)) {
-    const address = state === 'removed' ? null : respAddressOf(directory, id, routing);
+    const address = state === 'removed' ? null : respAddressOf(directory, id, 'moved');
     if (address === null) continue;
     nodes.set(id, {
       id: clusterNodeId(directory.clusterId(), id),
       isSelf: id === directory.nodeId,
+      isReached: id === directory.nodeId || health.reaches(id),
       ...address,
       busPort: splitAddress(addresses.peer).port,
       epoch: 0,

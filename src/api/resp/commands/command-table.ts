@@ -3,15 +3,17 @@
  * that this node runs itself. Data commands need no entry here.
  */
 import { COMMANDS } from '../../../kv/index.js';
-import { CommandSpec, type NodeCommand } from '../command-context.js';
+import type { RespRouting } from '../../../settings/index.js';
+import { CommandSpec, type ListenerCommands, type NodeCommand } from '../command-context.js';
 import { CLIENT_COMMAND } from './client-command.js';
-import { CLUSTER_COMMANDS } from './cluster-commands.js';
+import { CLUSTER_COMMANDS, DISABLED_CLUSTER_COMMANDS } from './cluster-commands.js';
 import { CONNECTION_COMMANDS } from './connection-commands.js';
 import { FUNCTION_COMMAND } from './function-command.js';
 import { KEYSPACE_COMMANDS, SCAN_COMMAND } from './keyspace-commands.js';
 import { PUBSUB_COMMANDS } from './pubsub-commands.js';
 import { SCRIPT_COMMANDS } from './script-commands.js';
 import { SENTINEL_COMMAND } from './sentinel-command.js';
+import { SENTINEL_LISTENER_COMMANDS, SHARED_WITH_SENTINEL } from './sentinel-listener.js';
 import { ACL_COMMAND } from './server/acl-command.js';
 import { COMMAND_COMMAND } from './server/command-command.js';
 import { CONFIG_COMMAND } from './server/config-command.js';
@@ -48,6 +50,7 @@ const NODE_COMMANDS: readonly NodeCommand[] = [
   COMMAND_COMMAND,
 ];
 
+/** The commands of all listeners. */
 export const COMMAND_TABLE: readonly CommandSpec[] = COMMANDS.map(
   (command) =>
     new CommandSpec(
@@ -55,3 +58,18 @@ export const COMMAND_TABLE: readonly CommandSpec[] = COMMANDS.map(
       NODE_COMMANDS.find(({ name }) => name === command.name),
     ),
 );
+
+/** `own` replaces a command's functions. The other commands are in the table if `isShared` says so. */
+function tableWith(own: readonly NodeCommand[], isShared: (name: string) => boolean): ListenerCommands {
+  return COMMAND_TABLE.map((spec) => {
+    const node = own.find(({ name }) => name === spec.name);
+    if (node === undefined) return isShared(spec.name) ? spec : undefined;
+    return new CommandSpec(spec.command, node, spec.docs);
+  });
+}
+
+export const LISTENER_COMMANDS: Readonly<Record<RespRouting, ListenerCommands>> = {
+  forward: tableWith(DISABLED_CLUSTER_COMMANDS, (name) => name !== 'sentinel'),
+  moved: tableWith([], (name) => name !== 'sentinel'),
+  sentinel: tableWith(SENTINEL_LISTENER_COMMANDS, (name) => SHARED_WITH_SENTINEL.includes(name)),
+};

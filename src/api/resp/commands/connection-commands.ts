@@ -1,7 +1,7 @@
 /** Commands about the connection itself: PING, ECHO, HELLO, AUTH, SELECT, RESET, QUIT. */
 import { DEFAULT_USER, TOKEN_PREFIX } from '../../../access/index.js';
 import type { ByteWriter } from '../../../base/index.js';
-import { checkDatabase, int32At, REDIS_VERSION } from '../../../kv/index.js';
+import { checkDatabase, int32At, NO_SELECT_IN_CLUSTER, REDIS_VERSION } from '../../../kv/index.js';
 import {
   isWord,
   Outcome,
@@ -29,7 +29,6 @@ const HELLO_NEEDS_LOGIN =
   'NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option ' +
   'can be used to authenticate the client and select the RESP protocol version at the same time';
 const BAD_NAME = 'ERR Client names cannot contain spaces, newlines or special characters.';
-const NOT_IN_CLUSTER_MODE = 'ERR SELECT is not allowed in cluster mode';
 
 function runPing(c: CommandContext): void {
   if (c.args.count > 2) return c.replyError(wrongArityText('ping'));
@@ -86,7 +85,7 @@ function runHello(c: CommandContext): void {
     c.client.version = version;
   };
   if (userAt > 0) return logIn(c, textOf(args, userAt), userAt + 1, (w) => writeHello(w, c), accept);
-  if (c.client.user === null) return c.replyError(HELLO_NEEDS_LOGIN);
+  if (c.client.user === null && !c.login.isOff) return c.replyError(HELLO_NEEDS_LOGIN);
   accept();
   writeHello(c.beginReply(), c);
   c.endReply(Outcome.ok);
@@ -94,7 +93,8 @@ function runHello(c: CommandContext): void {
 
 function writeHello(w: ByteWriter, c: CommandContext): void {
   const { version } = c.client;
-  writeMap(w, version, 7);
+  const hasRole = c.routing.mode !== 'sentinel';
+  writeMap(w, version, hasRole ? 7 : 6);
   writeBulkText(w, 'server');
   writeBulkText(w, 'redis');
   writeBulkText(w, 'version');
@@ -104,9 +104,11 @@ function writeHello(w: ByteWriter, c: CommandContext): void {
   writeBulkText(w, 'id');
   writeInt(w, c.id);
   writeBulkText(w, 'mode');
-  writeBulkText(w, c.routing.mode === 'moved' ? 'cluster' : 'standalone');
-  writeBulkText(w, 'role');
-  writeBulkText(w, 'master');
+  writeBulkText(w, c.routing.redisMode);
+  if (hasRole) {
+    writeBulkText(w, 'role');
+    writeBulkText(w, 'master');
+  }
   writeBulkText(w, 'modules');
   writeArray(w, 0);
 }
@@ -133,7 +135,7 @@ function runAuth(c: CommandContext): void {
   const { args } = c;
   const hasUser = args.count === 3;
   const isNeedless = !hasUser && c.server.access.isOpen && !textOf(args, 1).startsWith(TOKEN_PREFIX);
-  if (isNeedless) return c.replyError(NO_PASSWORD);
+  if (isNeedless && !c.login.isOff) return c.replyError(NO_PASSWORD);
   logIn(c, hasUser ? textOf(args, 1) : DEFAULT_USER, args.count - 1, (w) => writeSimple(w, 'OK'));
 }
 
@@ -159,7 +161,7 @@ function logIn(
 
 function runSelect(c: CommandContext): void {
   const database = int32At(c.args, 1);
-  if (database !== 0 && c.routing.mode === 'moved') return c.replyError(NOT_IN_CLUSTER_MODE);
+  if (database !== 0 && c.routing.mode === 'moved') return c.replyError(NO_SELECT_IN_CLUSTER);
   c.client.database = checkDatabase(database);
   c.replyOk();
 }

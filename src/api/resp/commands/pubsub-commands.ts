@@ -22,7 +22,12 @@ import {
   type Arguments,
 } from '../../../protocol/index.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
-import { LISTING_BYTES_MAX, MAPPED_NAME_BYTES_MAX, SUBSCRIPTION_BYTES_MAX } from '../limits.js';
+import {
+  LISTING_BYTES_MAX,
+  MAPPED_NAME_BYTES_MAX,
+  SENTINEL_SUBSCRIPTION_BYTES_MAX,
+  SUBSCRIPTION_BYTES_MAX,
+} from '../limits.js';
 import { holdReplies } from '../pubsub/hold-replies.js';
 import {
   bytesOfName,
@@ -31,6 +36,7 @@ import {
   nameOfBytes,
   SUBSCRIPTION_BYTES,
   type SubscriptionKind,
+  type Subscriptions,
 } from '../pubsub/subscriptions.js';
 
 const CHANNEL_TOO_LONG = `ERR channel is longer than ${MAPPED_NAME_BYTES_MAX} bytes`;
@@ -48,6 +54,10 @@ function namesOf(args: Arguments, first: number): string[] {
 
 // SUBSCRIBE and UNSUBSCRIBE send one reply per channel or pattern, in the same format as a Pub/Sub message.
 
+function subscriptionsOf({ routing, server }: CommandContext): Subscriptions {
+  return routing.mode === 'sentinel' ? server.sentinelEvents : server.messages.subscriptions;
+}
+
 function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   const { args, client, server } = c;
   let bytes = client.subscriptions?.bytes ?? 0;
@@ -57,35 +67,35 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
     if (length > MAPPED_NAME_BYTES_MAX) return c.replyError(CHANNEL_TOO_LONG);
     bytes += SUBSCRIPTION_BYTES + length;
   }
-  if (bytes > SUBSCRIPTION_BYTES_MAX) {
-    return c.replyError(
-      `ERR too many subscriptions: the limit is ${SUBSCRIPTION_BYTES_MAX} bytes per client`,
-    );
+  const isSentinel = c.routing.mode === 'sentinel';
+  const bytesMax = isSentinel ? SENTINEL_SUBSCRIPTION_BYTES_MAX : SUBSCRIPTION_BYTES_MAX;
+  if (bytes > bytesMax) {
+    return c.replyError(`ERR too many subscriptions: the limit is ${bytesMax} bytes per client`);
   }
   const { messages } = server;
   client.subscriptions ??= new ClientSubscriptions(c.receiver, c.routing.mode === 'moved');
   const counts: number[] = [];
   const names = namesOf(args, 1);
   for (const name of names) {
-    messages.subscriptions.add(client.subscriptions, kind, name);
+    subscriptionsOf(c).add(client.subscriptions, kind, name);
     counts.push(client.subscriptions.countShownFor(kind));
   }
   // Anything that is published after the reply must reach the client, so the reply waits until all nodes have
   // acknowledged that this node has subscribers.
-  holdReplies(c, (done) => messages.announce(done));
+  if (!isSentinel) holdReplies(c, (done) => messages.announce(done));
   const w = beginChanges(c);
   names.forEach((name, i) => writeChange(w, c, SUBSCRIBED[kind], name, counts[i] as number));
   c.endReply(Outcome.ok);
 }
 
 function runUnsubscribe(c: CommandContext, kind: SubscriptionKind): void {
-  const { args, client, server } = c;
+  const { args, client } = c;
   const { subscriptions } = client;
   const named = namesOf(args, 1);
   const names = named.length > 0 ? named : [...(subscriptions?.names[kind] ?? [])];
   const w = beginChanges(c);
   for (const name of names) {
-    if (subscriptions !== null) server.messages.subscriptions.remove(subscriptions, kind, name);
+    if (subscriptions !== null) subscriptionsOf(c).remove(subscriptions, kind, name);
     writeChange(w, c, UNSUBSCRIBED[kind], name, subscriptions?.countShownFor(kind) ?? 0);
   }
   if (names.length === 0)

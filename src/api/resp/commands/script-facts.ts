@@ -141,11 +141,13 @@ export function appendFacts(c: CommandContext, needs: ScriptNeeds): void {
   const { client, server, args } = c;
   const { tracking, transaction } = client;
   const kept = transaction.scriptFacts;
-  if (kept === null && tracking === null) return;
+  const isClusterMode = needs.mayDependOnMode && c.routing.mode === 'moved';
+  if (kept === null && tracking === null && !isClusterMode) return;
   const w = new ByteWriter(64);
   if (kept !== null && needsFacts(needs, args)) w.bytes(kept.byIndex.get(c.queuedIndex ?? -1) ?? kept.latest);
   if (c.queuedIndex === undefined) transaction.scriptFacts = null;
   if (tracking?.remembersReads === true && needs.mayRead) putFact(w, Fact.readsTracked, c.id, EMPTY_BYTES);
   if (tracking?.options.noLoop === true) putFact(w, Fact.writesTracked, c.id, EMPTY_BYTES);
+  if (isClusterMode) putFact(w, Fact.clusterMode, 1, EMPTY_BYTES);
   if (w.length > 0 && client.user !== null) putFacts(server.scratch, client.user.permissions, w.view());
 }

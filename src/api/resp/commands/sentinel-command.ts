@@ -13,15 +13,17 @@ import {
   writeNullArray,
   writeSimple,
 } from '../../../protocol/index.js';
-import { joinAddress } from '../../../settings/index.js';
+import type { HostPort } from '../../../settings/index.js';
 import {
   helpSubcommand,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
 } from '../command-context.js';
-import type { RankedNode } from '../discovery/node-health.js';
 import { SERVICE_NAME } from '../discovery/sentinel.js';
+import { respAddressOf } from '../listener-routing.js';
+import type { InfoRow } from '../node-operations.js';
+import { certainReplicas } from '../replica-count.js';
 import { clusterNodeId } from './cluster-topology.js';
 
 const UNKNOWN_NAME = `ERR No such master with that name. Quorate's master name is '${SERVICE_NAME}'`;
@@ -39,26 +41,27 @@ const UNSUPPORTED = [
 ];
 
 type Run = Subcommand['run'];
-type Role = 'master' | 'slave' | 'sentinel';
+
+interface ListedNode extends HostPort {
+  readonly id: NodeId;
+}
 
 /** For a subcommand whose argument is the master name. */
-function named(run: Run): Run {
-  return (c) =>
-    textOf(c.args, 2, SERVICE_NAME.length + 1) === SERVICE_NAME ? run(c) : c.replyError(UNKNOWN_NAME);
+function named(run: Run, runUnknown: Run = (c) => c.replyError(UNKNOWN_NAME)): Run {
+  return (c) => (textOf(c.args, 2, SERVICE_NAME.length + 1) === SERVICE_NAME ? run(c) : runUnknown(c));
 }
 
 /** Replies once the primary has been found. Without `writeNone`, the lack of a primary is an error. */
 function withPrimary(
-  write: (w: ByteWriter, c: CommandContext, primary: RankedNode, nodes: readonly RankedNode[]) => void,
+  write: (w: ByteWriter, c: CommandContext, primary: ListedNode) => void,
   writeNone?: (w: ByteWriter, c: CommandContext) => void,
 ): Run {
   return (c) => {
     const reply = c.replyOnceDone();
-    c.server.sentinel.find((found) =>
+    c.server.sentinel.find((id) =>
       reply((w) => {
-        const nodes = c.server.health.ranking();
-        const primary = nodes.find(({ id }) => id === found);
-        if (primary !== undefined) write(w, c, primary, nodes);
+        const address = respAddressOf(c.server.directory, id, 'forward');
+        if (address !== null) write(w, c, { ...address, id });
         else if (writeNone !== undefined) writeNone(w, c);
         else {
           writeError(w, NO_PRIMARY);
@@ -74,33 +77,58 @@ function idOf(c: CommandContext, node: NodeId): string {
   return clusterNodeId(c.server.directory.clusterId(), node);
 }
 
+/** The Sentinel listeners of the other nodes. */
+function otherSentinels({ server: { directory } }: CommandContext): ListedNode[] {
+  return directory.map().nodes.flatMap(({ id, state }) => {
+    const isListed = id !== directory.nodeId && state !== 'removed';
+    const address = isListed ? respAddressOf(directory, id, 'sentinel') : null;
+    return address === null ? [] : { ...address, id };
+  });
+}
+
+/** Predis reads the first five fields by position. */
 function writeNode(
   w: ByteWriter,
   c: CommandContext,
-  node: RankedNode,
-  role: Role,
+  node: ListedNode,
+  flags: 'master' | 'sentinel',
   more: Record<string, string | number> = {},
 ): void {
   const runid = idOf(c, node.id);
-  const fields = Object.entries({ name: runid, ip: node.host, port: node.port, runid, flags: role, ...more });
+  const fields = Object.entries({ name: runid, ip: node.host, port: node.port, runid, flags, ...more });
   writeMap(w, c.client.version, fields.length);
   for (const text of fields.flat()) writeBulkText(w, String(text));
 }
 
-function writePrimary(
-  w: ByteWriter,
-  c: CommandContext,
-  primary: RankedNode,
-  nodes: readonly RankedNode[],
-): void {
+function writePrimary(w: ByteWriter, c: CommandContext, primary: ListedNode): void {
+  const others = otherSentinels(c).length;
   writeNode(w, c, primary, 'master', {
     name: SERVICE_NAME,
     'role-reported': 'master',
     'config-epoch': c.server.sentinel.epoch,
-    'num-slaves': nodes.length - 1,
-    'num-other-sentinels': nodes.length - 1,
-    quorum: Math.floor(nodes.length / 2) + 1,
+    'num-slaves': certainReplicas(c.server.directory),
+    'num-other-sentinels': others,
+    quorum: Math.floor((others + 1) / 2) + 1,
   });
+}
+
+/** The `Sentinel` section of INFO. `primary` is 0 if there is none. */
+export function sentinelRows(c: CommandContext, primary: NodeId): readonly InfoRow[] {
+  const { directory } = c.server;
+  const address = respAddressOf(directory, primary, 'forward');
+  const state =
+    address === null ? 'status=sdown,address=?:0' : `status=ok,address=${address.host}:${address.port}`;
+  const counts = `slaves=${certainReplicas(directory)},sentinels=${otherSentinels(c).length + 1}`;
+  return [
+    ['sentinel_masters', 1],
+    ['sentinel_tilt', 0],
+    ['sentinel_tilt_since_seconds', -1],
+    ['sentinel_total_tilt', 0],
+    ['sentinel_running_scripts', 0],
+    ['sentinel_scripts_queue_length', 0],
+    ['sentinel_simulate_failure_flags', 0],
+    ['master0', `name=${SERVICE_NAME},${state},${counts}`],
+  ];
 }
 
 const runAddress = withPrimary(
@@ -112,32 +140,28 @@ const runAddress = withPrimary(
   (w, c) => writeNullArray(w, c.client.version),
 );
 
+function runNoAddress(c: CommandContext): void {
+  writeNullArray(c.beginReply(), c.client.version);
+  c.endReply(Outcome.ok);
+}
+
 const runPrimaries = withPrimary(
-  (w, c, primary, nodes) => {
+  (w, c, primary) => {
     writeArray(w, 1);
-    writePrimary(w, c, primary, nodes);
+    writePrimary(w, c, primary);
   },
   (w) => writeArray(w, 0),
 );
 
-const runReplicas = withPrimary(
-  (w, c, primary, nodes) => {
-    writeArray(w, nodes.length - 1);
-    for (const node of nodes.filter((other) => other !== primary))
-      writeNode(w, c, node, 'slave', {
-        name: joinAddress(node.host, node.port),
-        flags: node.seemsHealthy ? 'slave' : 's_down,slave,disconnected',
-        'master-link-status': node.seemsHealthy ? 'ok' : 'err',
-        'master-host': primary.host,
-        'master-port': primary.port,
-      });
-  },
-  (w) => writeArray(w, 0),
-);
+/** Replicas are counted, but not listed (replica-count.ts). */
+function runReplicas(c: CommandContext): void {
+  writeArray(c.beginReply(), 0);
+  c.endReply(Outcome.ok);
+}
 
 /** No node is marked as down, because node-redis would forget it, and might need it for the next failover. */
 function runSentinels(c: CommandContext): void {
-  const others = c.server.health.ranking().filter(({ id }) => id !== c.server.directory.nodeId);
+  const others = otherSentinels(c);
   const w = c.beginReply();
   writeArray(w, others.length);
   for (const node of others) writeNode(w, c, node, 'sentinel');
@@ -160,9 +184,9 @@ export const SENTINEL_COMMAND: NodeCommand = {
   since: '2.8.4',
   complexity: 'O(N + S) for N nodes and S shards',
   summary:
-    'Find a healthy node, as a client of Redis Sentinel does. Subcommands that reconfigure Sentinel return an error',
+    'Find a healthy node. It exists only on a Sentinel listener. Subcommands that reconfigure Sentinel return an error',
   subcommands: [
-    { name: 'get-master-addr-by-name', run: named(runAddress) },
+    { name: 'get-master-addr-by-name', run: named(runAddress, runNoAddress) },
     { name: 'master', run: named(withPrimary(writePrimary)) },
     { name: 'masters', run: runPrimaries },
     { name: 'replicas', run: named(runReplicas) },
@@ -177,9 +201,9 @@ export const SENTINEL_COMMAND: NodeCommand = {
       'MASTER <name> | MASTERS',
       '    Describe that node.',
       'REPLICAS <name>',
-      '    List the remaining nodes.',
+      '    Always replies with an empty list, because no node is read-only.',
       'SENTINELS <name>',
-      '    List all nodes but this one.',
+      "    List the other nodes' Sentinel listeners.",
       'CKQUORUM <name>',
       '    Check that this node reaches a majority.',
       'MYID',

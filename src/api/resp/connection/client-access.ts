@@ -21,11 +21,13 @@ import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../
 import type { ClientState } from '../client-state.js';
 import type { CommandServer, ConnectionLogin } from '../command-context.js';
 import { describeClient } from '../commands/client-list.js';
+import { ANONYMOUS_ARGUMENTS_MAX } from '../limits.js';
 import type { RespParser } from './parser.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
 import { CommandAudit, isAdministrative } from './command-observer.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
+const TOO_MANY_ARGUMENTS = `ERR a client that isn't logged in may send at most ${ANONYMOUS_ARGUMENTS_MAX} arguments`;
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
 /**
  * Quotas never reject these commands, because later commands depend on them. After a rejected SELECT, for example,
@@ -61,6 +63,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     private readonly owner: AccessOwner,
     readonly address: string,
     readonly subject: string,
+    readonly isOff: boolean,
   ) {
     this.audit = new CommandAudit(deps.access.audit, deps.access.correlationIds);
     this.reset();
@@ -68,10 +71,12 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   reset(): void {
     this.logOut();
-    this.take(this.deps.access.logInWithoutCredentials(this));
+    if (!this.isOff) this.take(this.deps.access.logInWithoutCredentials(this));
   }
 
   logIn(credentials: Credentials, done: (error: string) => void): void {
+    // Clients may send the data's password, or one that the listener used to need.
+    if (this.isOff) return done('');
     const { access } = this.deps;
     const previous = this.login;
     this.owner.client.previousUser = previous?.principal ?? null;
@@ -113,6 +118,7 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   /** Returns the error if the user may not run the command, and otherwise ''. */
   rejectionOf(command: Command, args: Arguments): string {
+    if (this.isOff) return args.count > ANONYMOUS_ARGUMENTS_MAX ? TOO_MANY_ARGUMENTS : '';
     if (this.login === null) return command.needsLogin ? this.rejection : '';
     const { name: user, permissions } = this.login.principal;
     const verdict = command.check(permissions, args);

@@ -28,6 +28,8 @@ export interface ObserverDeps {
   readonly server: Pick<CommandServer, 'statistics' | 'monitors' | 'commands' | 'limitHits'>;
   readonly runner: { readonly lastCommand: string };
   readonly audit: CommandAudit;
+  /** A Sentinel client's commands appear neither in MONITOR nor in the slow log. */
+  readonly isSentinel: boolean;
   readonly spans: RequestSpans | null;
   readonly args: RespParser;
   readonly client: ClientState;
@@ -95,7 +97,8 @@ export class CommandObserver implements ReplyListener {
   }
 
   private list({ name }: CommandSpec, durationMs: number, args: readonly string[] | null): void {
-    const { server, client, source } = this.deps;
+    const { server, client, source, isSentinel } = this.deps;
+    if (isSentinel) return;
     const from = { address: source.remoteAddress, clientName: client.name, user: client.userName };
     server.statistics.listSlowCommand(name, args, durationMs, { protocol: 'resp', ...from });
   }
@@ -105,8 +108,8 @@ export class CommandObserver implements ReplyListener {
    * Redis shows them in MONITOR too, but reports them from a separate code path.
    */
   reportToMonitors({ flags }: Command): void {
-    const { server, client, source, args } = this.deps;
-    if (flags.includes('admin')) return;
+    const { server, client, source, args, isSentinel } = this.deps;
+    if (isSentinel || flags.includes('admin')) return;
     server.monitors.onCommand(`${client.database} ${source.remoteAddress}`, quotedArguments(args));
   }
 }

@@ -56,7 +56,13 @@ import { countKeys } from '../../command-checks.js';
 import type { TurnTaker } from '../../stream-flow-control.js';
 import { ClientAccess } from './client-access.js';
 import { ANY_SHARD, ClientState } from '../client-state.js';
-import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
+import {
+  DirectReplies,
+  ShardAccess,
+  type CommandSpec,
+  type ListenerCommands,
+  type NodeCommand,
+} from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
 import { contextErrorOf, dispatch, isPausedAsWrite, monitorErrorOf, unknownErrorOf } from '../dispatch.js';
 import { ENCODING_SLACK_BYTES } from '../limits.js';
@@ -89,6 +95,14 @@ export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
   /** Reused for every request to the gateway. */
   readonly request: Request;
   readonly largeBuffers: LargeBuffers;
+}
+
+/** What depends on the listener that a client connected to. */
+export interface Listener {
+  readonly routing: ListenerRouting;
+  readonly commandTable: ListenerCommands;
+  /** The option `auth=off`. */
+  readonly isLoginOff: boolean;
 }
 
 /** The connection whose commands are run. */
@@ -154,6 +168,8 @@ export class CommandRunner
   readonly mayCrossShards = true;
   readonly acknowledgesPops = true;
   readonly login: ClientAccess;
+  readonly routing: ListenerRouting;
+  readonly commandTable: ListenerCommands;
   replies: ReplyQueue;
   nowMs: MonoMs = 0;
   /** When a command last succeeded in a shard or had to wait for the client, or the client read buffered replies. */
@@ -200,12 +216,14 @@ export class CommandRunner
 
   constructor(
     readonly server: CommandRunnerDeps,
-    readonly routing: ListenerRouting,
+    listener: Listener,
     readonly args: RespParser,
     private readonly source: CommandSource,
   ) {
     super();
-    this.login = new ClientAccess(server, this, source.remoteAddress, source.subject);
+    this.routing = listener.routing;
+    this.commandTable = listener.commandTable;
+    this.login = new ClientAccess(server, this, source.remoteAddress, source.subject, listener.isLoginOff);
     this.spans = server.tracer === null ? null : new RequestSpans(server.tracer, source.remoteAddress);
     this.observer = new CommandObserver({
       spans: this.spans,
@@ -215,6 +233,7 @@ export class CommandRunner
       source,
       runner: this,
       audit: this.login.audit,
+      isSentinel: this.routing.mode === 'sentinel',
     });
     this.replies = new ReplyQueue(server, this.observer, this.wake);
     this.nowMs = server.clock.monoMs();
@@ -284,7 +303,7 @@ export class CommandRunner
   }
 
   contextErrorOf(command: Command, args: Arguments): string {
-    return contextErrorOf(this.server.commands[this.commandIndex] as CommandSpec, command, args, this.client);
+    return contextErrorOf(this.commandTable[this.commandIndex] as CommandSpec, command, args, this.client);
   }
 
   denialOf(command: Command, args: Arguments): string {
@@ -305,21 +324,24 @@ export class CommandRunner
     if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
     this.isRetry = this.isPrepared = this.hasAwaitedLease = this.wasPassedOn = false;
-    this.commandIndex = findCommandIndex(args);
-    const spec = server.commands[this.commandIndex];
+    const spec = this.findCommand();
     const node = spec?.node;
     const { resumable } = client;
     if (node?.managesSession) return this.runSessionCommand(spec as CommandSpec);
     if (resumable !== null && !this.beginNumbered(resumable, spec)) return;
     if (this.followsSwap && !this.hasSwapFinished()) return;
-    if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownErrorOf(args, client));
+    if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownErrorOf(this));
     const command = (this.lastResolved = spec.command.resolve(args));
     const monitorError = monitorErrorOf(spec, client);
     if (monitorError !== '') return this.reject(monitorError);
     const error = validateCommand(command, args, this);
     if (error?.check === 'size' || error?.check === 'permission') return this.deny(spec, error.text);
     if (error !== null) return this.reject(error.text);
-    if (server.pause.isActive && server.pause.holds(isPausedAsWrite(this, spec, command)))
+    if (
+      server.pause.isActive &&
+      this.routing.mode !== 'sentinel' &&
+      server.pause.holds(isPausedAsWrite(this, spec, command))
+    )
       return this.retryAfter('pause');
     const isChecked = this.login.isNeededFor(command);
     this.flags = readFlags(Consistency.linearizable);
@@ -367,13 +389,20 @@ export class CommandRunner
 
   /** Replies to a command that the parser skipped because it is too large. */
   rejectOversized(): void {
-    const { args, server, client } = this;
+    const { args, client } = this;
     client.endSkip();
-    this.commandIndex = findCommandIndex(args);
-    const spec = server.commands[this.commandIndex];
+    const spec = this.findCommand();
     if (client.resumable !== null && !this.beginNumbered(client.resumable, undefined)) return;
     if (spec === undefined) this.reject(args.excess);
     else this.deny(spec, args.excess);
+  }
+
+  /** Sets `commandIndex`. Returns undefined if the listener doesn't have the current command. */
+  private findCommand(): CommandSpec | undefined {
+    const index = findCommandIndex(this.args);
+    const spec = this.commandTable[index];
+    this.commandIndex = spec === undefined ? UNKNOWN_COMMAND : index;
+    return spec;
   }
 
   /** Puts the current command back into the parser, so that it runs once the wait is over. */
@@ -898,7 +927,11 @@ export class CommandRunner
 
   forgetMessages(): void {
     const { server, client } = this;
-    server.messages.leave(client);
+    if (this.routing.mode !== 'sentinel') server.messages.leave(client);
+    else if (client.subscriptions !== null) {
+      server.sentinelEvents.removeAll(client.subscriptions);
+      client.subscriptions = null;
+    }
     if (client.tracking !== null) server.tracking.remove(client.tracking);
     client.tracking = null;
   }

@@ -26,9 +26,13 @@ import type { BlockingRequest } from '../../../gateway/port.js';
 import type { ByteStream, StreamHandler } from '../../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
-import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
+import {
+  CommandRunner,
+  type CommandRunnerDeps,
+  type CommandSource,
+  type Listener,
+} from './command-runner.js';
 import { clientIdOf, type ClientConnection, type ClientState } from '../client-state.js';
-import type { ListenerRouting } from '../listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './parser.js';
 import type { UnwrittenPops } from './unwritten-pops.js';
@@ -111,12 +115,12 @@ export class Connection
   constructor(
     private readonly stream: ByteStream,
     private readonly deps: ConnectionDeps,
-    routing: ListenerRouting,
+    readonly listener: Listener,
   ) {
     const { limits, turns, gateway, clock } = deps;
     this.id = clientIdOf(deps.directory.nodeId, stream.id);
     this.parser = new RespParser(limits);
-    this.runner = new CommandRunner(deps, routing, this.parser, this);
+    this.runner = new CommandRunner(deps, listener, this.parser, this);
     this.flow = new StreamFlowControl({ stream, owner: this, turns, gateway, clock }, limits);
     this.account = gateway.memory.account(this);
     this.connectedMs = clock.monoMs();

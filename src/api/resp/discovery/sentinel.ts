@@ -23,6 +23,8 @@ const ELECTION_MS_MAX = 1_000;
 /** How long a client or a shutdown waits for a new primary. */
 const FIND_MS_MAX = 1_500;
 const RETRY_MS = 50;
+/** Clients' questions start at most one survey in this time, however many there are. */
+const SHARE_MS = 10;
 /** After a switch, clients have this long to leave a node that is shutting down. */
 const LEAVE_MS = 250;
 /**
@@ -40,7 +42,7 @@ export interface SentinelDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  /** Sends a message to this node's subscribers only. */
+  /** Sends a message to the subscribers of this node's Sentinel listeners. */
   readonly publish: (channel: Uint8Array, message: Uint8Array) => void;
   readonly disconnectClients: () => void;
 }
@@ -55,6 +57,9 @@ export class Sentinel {
   private surveyedMs: MonoMs = -Infinity;
   private vacantSinceMs: MonoMs | null = null;
   private cutOffPolls = 0;
+  /** The questions that wait for the next shared survey. */
+  private readonly questions: ((primary: NodeId) => void)[] = [];
+  private sharedMs: MonoMs = -Infinity;
   private cancelAnnouncement: CancelTimer | null = null;
   private resignation: 'none' | 'running' | 'over' = 'none';
 
@@ -73,9 +78,20 @@ export class Sentinel {
   find(done: (primary: NodeId) => void, untilMs = this.deps.clock.monoMs() + FIND_MS_MAX): void {
     const { health, clock, timers } = this.deps;
     if (health.isCutOff()) return timers.soon(() => done(0));
-    this.survey((primary) => {
+    this.shareSurvey((primary) => {
       if (primary !== 0 || clock.monoMs() >= untilMs) done(primary);
       else timers.after(RETRY_MS, () => this.find(done, untilMs));
+    });
+  }
+
+  /** The survey starts after the call, so its result is never older than the question. */
+  private shareSurvey(done: (primary: NodeId) => void): void {
+    const { clock, timers } = this.deps;
+    if (this.questions.push(done) > 1) return;
+    timers.after(Math.max(0, this.sharedMs + SHARE_MS - clock.monoMs()), () => {
+      const questions = this.questions.splice(0);
+      this.sharedMs = clock.monoMs();
+      this.survey((primary) => questions.forEach((answer) => answer(primary)));
     });
   }
 

@@ -12,6 +12,7 @@ import {
   type CommandContext,
   type CommandServer,
   type ConnectionLogin,
+  type ListenerCommands,
 } from '../command-context.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
@@ -65,6 +66,10 @@ export abstract class QueuedContext extends DirectReplies {
 
   get routing(): ListenerRouting {
     return this.caller.routing;
+  }
+
+  get commandTable(): ListenerCommands {
+    return this.caller.commandTable;
   }
 
   get client(): ClientState {

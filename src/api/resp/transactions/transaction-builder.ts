@@ -253,7 +253,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   private get spec(): CommandSpec {
-    return this.server.commands[this.commandIndex] as CommandSpec;
+    return this.caller.commandTable[this.commandIndex] as CommandSpec;
   }
 
   // Commands for shards.

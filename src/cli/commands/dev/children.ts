@@ -108,7 +108,7 @@ export class NodeProcess {
  */
 function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[] {
   const words = ['server', '--data', node.directory];
-  const { grpc, peer, resp, moved, http } = node.addresses;
+  const { grpc, peer, resp, moved, sentinel, http } = node.addresses;
   words.push(
     '--grpc',
     grpc,
@@ -118,6 +118,9 @@ function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[
     resp,
     '--resp',
     `${moved},routing=moved`,
+    '--resp',
+    // It has no data, and only this machine can reach it.
+    `${sentinel},routing=sentinel,auth=off`,
     '--http',
     http,
   );

@@ -40,6 +40,7 @@ export interface RunningNode {
   readonly resp: string;
   /** The RESP listener that redirects as Redis Cluster does. */
   readonly moved: string;
+  readonly sentinel: string;
   readonly http: string;
   readonly data: string;
 }

@@ -8,6 +8,8 @@ import type { DevListener, DevOptions } from './plan.js';
 
 /** The listener for Redis Cluster clients uses the node's RESP port plus this offset. */
 const MOVED_PORT_OFFSET = 100;
+/** The same for Sentinel clients. */
+const SENTINEL_PORT_OFFSET = 150;
 /** `--join` accepts at most 64 addresses. */
 const NODES_MAX = 64;
 
@@ -24,6 +26,7 @@ interface Flags {
   readonly basePeer: number;
   readonly baseResp: number;
   readonly baseMoved?: number;
+  readonly baseSentinel?: number;
   readonly baseHttp: number;
   readonly data: string;
   readonly fresh?: boolean;
@@ -70,6 +73,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
       'first port for Redis Cluster clients (default: the RESP port + 100)',
       port,
     )
+    .option('--base-sentinel <PORT>', 'first port for Sentinel clients (default: the RESP port + 150)', port)
     .option('--base-http <PORT>', 'first port for the console, the HTTP API and metrics', port, 7700)
     .option(
       '--base-process <PORT>',
@@ -96,6 +100,7 @@ function optionsFrom(flags: Flags): DevOptions {
     peer: flags.basePeer,
     resp: flags.baseResp,
     moved: flags.baseMoved ?? flags.baseResp + MOVED_PORT_OFFSET,
+    sentinel: flags.baseSentinel ?? flags.baseResp + SENTINEL_PORT_OFFSET,
     http: flags.baseHttp,
   };
   return {

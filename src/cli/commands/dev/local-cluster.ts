@@ -224,6 +224,7 @@ class LocalCluster {
         grpc: node.addresses.grpc,
         resp: node.addresses.resp,
         moved: node.addresses.moved,
+        sentinel: node.addresses.sentinel,
         http: node.addresses.http,
         data: node.directory,
       })),
@@ -365,10 +366,11 @@ class LocalCluster {
   }
 
   private printAddresses(): void {
-    const list = (name: 'resp' | 'moved' | 'grpc'): string =>
+    const list = (name: 'resp' | 'moved' | 'sentinel' | 'grpc'): string =>
       this.nodes.map((node) => node.addresses[name]).join(', ');
     this.deps.print(`quorate: any Redis client: ${list('resp')}`);
     this.deps.print(`quorate: Redis Cluster clients: ${list('moved')}`);
+    this.deps.print(`quorate: Sentinel clients (master name mymaster): ${list('sentinel')}`);
     this.deps.print(`quorate: the SDK and gRPC clients: ${list('grpc')}`);
     this.deps.print(`quorate: the console: http://${this.nodes[0]?.addresses.http}/`);
   }

@@ -1,8 +1,8 @@
 /** Pure functions that compute a local cluster's shape and each node's ports and directory. */
 import path from 'node:path';
 
-/** The listeners of each node. `resp` forwards commands; `moved` redirects clients, as Redis Cluster does. */
-export const DEV_LISTENERS = ['grpc', 'peer', 'resp', 'moved', 'http'] as const;
+/** The listeners of each node. `resp` forwards commands; `moved` and `sentinel` answer as Redis Cluster and Sentinel. */
+export const DEV_LISTENERS = ['grpc', 'peer', 'resp', 'moved', 'sentinel', 'http'] as const;
 export type DevListener = (typeof DEV_LISTENERS)[number];
 
 /** A local cluster's size. It can't be changed once the data directory exists. */

@@ -23,7 +23,14 @@ const POSITION = {
   ...{ version: 2 ** 33, timeMs: 2 ** 41, keys: 5, memoryBytes: 900, stateHash: 'ab' },
 };
 
-const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: '[::1]:3', respMoved: '[::1]:5', http: 'h:4' };
+const ADDRESSES = {
+  grpc: 'h:1',
+  peer: 'h:2',
+  resp: '[::1]:3',
+  respMoved: '[::1]:5',
+  respSentinel: '[::1]:6',
+  http: 'h:4',
+};
 const PROFILE = { weight: 50, labels: ['zone=a', 'host=h1'], bootNumber: 2 ** 40, nonce: 'n' };
 const INSTANCE = {
   instanceId: 'i1',

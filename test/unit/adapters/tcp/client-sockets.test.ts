@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { expect, it, vi } from 'vitest';
 
-import { ClientSockets } from '../../../../src/adapters/tcp/admission.js';
+import { ClientSockets, type ClientProtocol } from '../../../../src/adapters/tcp/admission.js';
 import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/platform/resources.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
 
@@ -22,7 +22,7 @@ function createWorld(clientsMax: number) {
   const clock = { monoMs: () => world.nowMs, wallMs: () => 0 };
   const metrics = new MetricsRegistry();
   const clients = new ClientSockets({ clientsMax, openFilesMax: 100, metrics, logger, clock });
-  const admit = (protocol: 'resp' | 'grpc') => {
+  const admit = (protocol: ClientProtocol) => {
     const socket = new FakeSocket();
     return { socket, admitted: clients.admit(protocol, socket as unknown as Socket, WORDS) };
   };
@@ -48,6 +48,13 @@ it('E149 a flood on one protocol leaves capacity for the other, and together the
     true,
     false,
   ]);
+});
+
+it('a flood of Sentinel clients leaves capacity for the other Redis clients, and both for gRPC', () => {
+  const { admit } = createWorld(16);
+  const flood = (protocol: ClientProtocol): number =>
+    Array.from({ length: 100 }, () => admit(protocol)).filter(({ admitted }) => admitted).length;
+  expect([flood('sentinel'), flood('resp'), flood('grpc')]).toEqual([4, 10, 2]);
 });
 
 it('rejections are logged once a minute', () => {

@@ -26,6 +26,7 @@ export class FakeDirectory implements ClusterDirectory {
         peer: `10.0.0.${node}:7650`,
         resp: `10.0.0.${node}:7379`,
         respMoved: `10.0.0.${node}:7479`,
+        respSentinel: `10.0.0.${node}:7529`,
         http: `10.0.0.${node}:7700`,
       });
     }

@@ -122,7 +122,7 @@ test('without a placement, each error names the command that adds one', () => {
 });
 
 test('the keys of a placed prefix work together, in commands, transactions and scripts', () => {
-  const { ask, gateway } = placed([BULL]);
+  const { harness, ask, gateway } = placed([BULL]);
   expect(ask('WATCH bull:w; MULTI; SET bull:a 1; RENAME bull:a bull:{b}; EXEC')).toMatch(
     /\*2\|\+OK\|\+OK\|$/,
   );
@@ -132,7 +132,8 @@ test('the keys of a placed prefix work together, in commands, transactions and s
   expect(ask(`EVAL ${SCAN} 1 bull:a bul*`)).toMatch(/^-ERR 'scan' in a script/);
   expect(gateway.atomicCount).toBe(0);
   expect(ask('MSET x 1 bull:c 2; MGET bull:c x; DBSIZE')).toBe('+OK|*2|$1|2|$1|1|:3|');
-  expect(ask('CLUSTER KEYSLOT bull:c; CLUSTER COUNTKEYSINSLOT 5000')).toBe(':5000|:2|');
+  const slots = 'CLUSTER KEYSLOT bull:c\r\nCLUSTER COUNTKEYSINSLOT 5000\r\n';
+  expect(harness.ask(harness.connect(true, 'moved'), slots)).toBe(':5000\r\n:2\r\n');
 });
 
 test('a placed database is like one Redis, and the others stay spread', () => {

@@ -367,10 +367,10 @@ export class RespHarness {
     });
   }
 
-  connect(takes = true, routing: RespRouting = 'forward'): FakeStream {
+  connect(takes = true, routing: RespRouting = 'forward', auth?: 'off'): FakeStream {
     const stream = new FakeStream(this.nextId++);
     stream.takes = takes;
-    const handler = this.server.accept(stream, routing);
+    const handler = this.server.accept(stream, routing, auth);
     if (stream.ended && takes) handler.onClose();
     else stream.handler = handler;
     return stream;

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { ControlClient, ControlFailure } from '../../../../src/ports/index.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 
-const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', http: 'h:4' };
+const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', respSentinel: '', http: 'h:4' };
 
 interface Reply {
   readonly failure?: ControlFailure;

@@ -100,7 +100,14 @@ export const BOOT_NUMBER = 2 ** 34 + 1;
 export const REJECTION = new QuorateError('NODE_REMOVED', 'node 3 was removed');
 
 function addresses(host: string): MetaState['nodes'][number]['addresses'] {
-  return { grpc: `${host}:1`, peer: `${host}:2`, resp: `${host}:3`, respMoved: `${host}:4`, http: '' };
+  return {
+    grpc: `${host}:1`,
+    peer: `${host}:2`,
+    resp: `${host}:3`,
+    respMoved: `${host}:4`,
+    respSentinel: `${host}:5`,
+    http: '',
+  };
 }
 
 export const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');

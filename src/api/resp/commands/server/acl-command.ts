@@ -40,7 +40,7 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
-import { commandIn } from './command-command.js';
+import { commandIn, commandsOf } from './command-command.js';
 
 const WORD_BYTES_MAX = 4096;
 const PASSWORD_BITS_MAX = 4096;
@@ -170,7 +170,7 @@ function runCategories(c: CommandContext): void {
   if (c.args.count > 3) return replyTooManyArguments(c);
   const category = textOf(c.args, 2).toLowerCase();
   if (!CATEGORIES.includes(category)) return c.replyErrorBytes(`ERR Unknown category '${quoted(c.args, 2)}'`);
-  const all = c.server.commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
+  const all = commandsOf(c).flatMap(({ command, subcommands }) => [command, ...subcommands]);
   replyTexts(
     c,
     all.filter(({ categories }) => categories.includes(category)).map(({ name }) => name),
@@ -182,7 +182,7 @@ function runDryRun(c: CommandContext): void {
   const principal = c.server.access.principal(textOf(args, 2));
   if (principal === undefined) return c.replyErrorBytes(`ERR User '${quoted(args, 2)}' not found`);
   const tried = argumentsFrom(args, 3);
-  const command = commandIn(tried);
+  const command = commandIn(c, tried);
   if (command === undefined) return c.replyErrorBytes(`ERR Command '${quoted(args, 3)}' not found`);
   if (!command.fitsArity(tried.count)) return c.replyError(wrongArityText(command.name));
   const verdict = command.check(principal.permissions, tried);

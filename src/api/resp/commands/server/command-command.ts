@@ -1,13 +1,6 @@
 /** The COMMAND command, which describes the supported commands for clients that look them up. */
 import type { ByteWriter } from '../../../../base/index.js';
-import {
-  COMMANDS,
-  findCommandIndex,
-  firstKeyAt,
-  lastKeyAt,
-  type Command,
-  type KeySpec,
-} from '../../../../kv/index.js';
+import { findCommandIndex, firstKeyAt, lastKeyAt, type Command, type KeySpec } from '../../../../kv/index.js';
 import {
   argumentsFrom,
   isWord,
@@ -74,8 +67,13 @@ export const COMMAND_COMMAND: NodeCommand = {
   run: runInfo,
 };
 
+/** The commands of the client's listener. */
+export function commandsOf({ commandTable }: CommandContext): CommandSpec[] {
+  return commandTable.filter((spec) => spec !== undefined);
+}
+
 function runCount(c: CommandContext): void {
-  writeInt(c.beginReply(), c.server.commands.length);
+  writeInt(c.beginReply(), commandsOf(c).length);
   c.endReply(Outcome.ok);
 }
 
@@ -83,7 +81,7 @@ function runCount(c: CommandContext): void {
 
 function runList(c: CommandContext): void {
   const { args } = c;
-  let all = c.server.commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
+  let all = commandsOf(c).flatMap(({ command, subcommands }) => [command, ...subcommands]);
   if (args.count > 2) {
     const filter = args.count === 5 && isWord(args, 2, 'filterby') ? filterOf(args) : null;
     if (filter === null) return c.replyError(SYNTAX_ERROR);
@@ -108,12 +106,14 @@ function filterOf(args: Arguments): ((command: Command) => boolean) | null {
 type Described = Pick<CommandSpec, 'command' | 'subcommands' | 'docs'>;
 
 /** The commands and subcommands that are named from argument 2 onward, or all commands. Unknown ones are undefined. */
-function namedCommands({ args, server }: CommandContext): readonly (Described | undefined)[] {
-  if (args.count <= 2) return server.commands;
+function namedCommands(c: CommandContext): readonly (Described | undefined)[] {
+  const { args } = c;
+  const commands = commandsOf(c);
+  if (args.count <= 2) return commands;
   return Array.from({ length: args.count - 2 }, (_, i) => {
     const name = textOf(args, i + 2).toLowerCase();
     const [container] = name.split('|');
-    const spec = server.commands.find((candidate) => candidate.name === container);
+    const spec = commands.find((candidate) => candidate.name === container);
     return spec === undefined || spec.name === name
       ? spec
       : subcommandsOf(spec).find(({ command }) => command.name === name);
@@ -245,14 +245,14 @@ function writeDocs(w: ByteWriter, version: RespVersion, commands: readonly Descr
 // Keys.
 
 /** The command or subcommand that the arguments name, or undefined if there is none. */
-export function commandIn(args: Arguments): Command | undefined {
-  const command = COMMANDS[findCommandIndex(args)]?.resolve(args);
+export function commandIn({ commandTable }: CommandContext, args: Arguments): Command | undefined {
+  const command = commandTable[findCommandIndex(args)]?.command.resolve(args);
   return command !== undefined && command.subcommands.length > 0 && args.count > 1 ? undefined : command;
 }
 
 function runGetKeys(c: CommandContext, withFlags: boolean): void {
   const args = argumentsFrom(c.args, ASKED_AT);
-  const command = commandIn(args);
+  const command = commandIn(c, args);
   if (command === undefined) return c.replyError('ERR Invalid command specified');
   if (command.keys.length === 0) return c.replyError('ERR The command has no key arguments');
   if (!command.fitsArity(args.count))

@@ -2,13 +2,15 @@
  * The INFO command, which reports this node's statistics in Redis' sections, plus one section that is specific to
  * Quorate.
  */
-import type { ByteWriter } from '../../../../base/index.js';
+import type { ByteWriter, NodeId } from '../../../../base/index.js';
 import { Outcome, textOf, writeError, writeVerbatim } from '../../../../protocol/index.js';
 import { REDIS_VERSION } from '../../../../kv/index.js';
 import type { CommandContext, CommandServer, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
+import { certainReplicas } from '../../replica-count.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';
 import { clientTypeOf } from '../client-list.js';
+import { sentinelRows } from '../sentinel-command.js';
 
 // The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks, no Redis
 // allocator and no master-replica replication. Fields about these features have the values that Redis
@@ -64,7 +66,7 @@ const INFO_SECTIONS: readonly InfoSectionSpec[] = [
   { name: 'Keyspace', isShownByDefault: true, rows: keyspaceRows },
 ];
 
-function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
+function serverRows({ c, facts }: Pick<InfoSource, 'c' | 'facts'>): readonly InfoRow[] {
   const { clock, runId } = c.server;
   const { host, port } = listenerOf(c);
   return [
@@ -72,7 +74,7 @@ function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['redis_git_sha1', '00000000'],
     ['redis_git_dirty', 0],
     ['redis_build_id', '0000000000000000'],
-    ['redis_mode', c.routing.mode === 'moved' ? 'cluster' : 'standalone'],
+    ['redis_mode', c.routing.redisMode],
     ['quorate_version', facts.version],
     ['quorate_node_id', facts.nodeId],
     ['quorate_cluster_id', facts.clusterId],
@@ -308,11 +310,12 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
 
 /**
  * Reports every node as a master, because clients look for a master to send writes to, and every node accepts writes.
+ * Replicas are counted, but not listed (replica-count.ts).
  */
-function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
+function replicationRows({ c, facts }: InfoSource): readonly InfoRow[] {
   return [
     ['role', 'master'],
-    ['connected_slaves', 0],
+    ['connected_slaves', certainReplicas(c.server.directory)],
     ['master_failover_state', 'no-failover'],
     ['master_replid', hexadecimalId(facts.clusterId)],
     ['master_replid2', NO_ID],
@@ -325,7 +328,7 @@ function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
   ];
 }
 
-function cpuRows({ facts }: InfoSource): readonly InfoRow[] {
+function cpuRows({ facts }: Pick<InfoSource, 'facts'>): readonly InfoRow[] {
   const { systemCpuSeconds, userCpuSeconds } = facts.processStats;
   return [
     ['used_cpu_sys', systemCpuSeconds.toFixed(6)],
@@ -402,13 +405,24 @@ const UNCOUNTED = 'TRYAGAIN no replica of some shard reported its keys in time';
 /** The arguments that select every section. */
 const EVERYTHING: ReadonlySet<string> = new Set(['all', 'everything']);
 
-function runInfo(c: CommandContext): void {
+type IsWanted = (name: string, isShownByDefault: boolean) => boolean;
+
+function namedSections(c: CommandContext): Set<string> {
   const wanted = new Set<string>();
   for (let i = 1; i < c.args.count; i++) wanted.add(textOf(c.args, i).toLowerCase());
+  return wanted;
+}
+
+function filterOf(wanted: ReadonlySet<string>): IsWanted {
   const isEverything = [...wanted].some((word) => EVERYTHING.has(word));
   const isDefault = wanted.size === 0 || wanted.has(DEFAULT);
-  const isWanted = (name: string, isShownByDefault: boolean): boolean =>
+  return (name, isShownByDefault) =>
     isEverything || (isDefault && isShownByDefault) || wanted.has(name.toLowerCase());
+}
+
+function runInfo(c: CommandContext): void {
+  const wanted = namedSections(c);
+  const isWanted = filterOf(wanted);
   const { version } = c.client;
   const write = (w: ByteWriter, databases: readonly DatabaseFacts[] | null): Outcome => {
     if (databases === null && wanted.has(KEYSPACE)) {
@@ -429,21 +443,50 @@ function runInfo(c: CommandContext): void {
   const reply = c.replyOnceDone();
 }
 
-function describe(
-  c: CommandContext,
-  databases: readonly DatabaseFacts[],
-  isWanted: (name: string, isShownByDefault: boolean) => boolean,
-): string {
+function describe(c: CommandContext, databases: readonly DatabaseFacts[], isWanted: IsWanted): string {
   const source = describeServer(c, databases);
   const texts: string[] = [];
   const add = (name: string, rows: readonly InfoRow[]): void => {
-    texts.push(`# ${name}\r\n${rows.map(([key, value]) => `${key}:${value}\r\n`).join('')}`);
+    texts.push(sectionText(name, rows));
   };
   for (const { name, isShownByDefault, rows } of INFO_SECTIONS) {
     if (isWanted(name, isShownByDefault)) add(name, rows(source));
   }
   for (const { name, rows } of source.facts.sections) if (isWanted(name, true)) add(name, rows);
   return texts.join('\r\n');
+}
+
+function sectionText(name: string, rows: readonly InfoRow[]): string {
+  return `# ${name}\r\n${rows.map(([key, value]) => `${key}:${value}\r\n`).join('')}`;
+}
+
+/** INFO on a Sentinel listener, which says nothing about the data or its clients. */
+export function runSentinelInfo(c: CommandContext): void {
+  const { server } = c;
+  const isWanted = filterOf(namedSections(c));
+  const write = (w: ByteWriter, primary: NodeId): Outcome => {
+    const source = { c, facts: server.node.facts() };
+    const sections: Record<string, readonly InfoRow[]> = {
+      Server: serverRows(source),
+      Clients: [
+        ['connected_clients', server.sentinelClientCount],
+        ['maxclients', server.settings.sentinelConnectionsMax],
+        ['blocked_clients', 0],
+      ],
+      Stats: [
+        ['pubsub_channels', countOf(server.sentinelEvents.names('channel'))],
+        ['pubsub_patterns', countOf(server.sentinelEvents.names('pattern'))],
+      ],
+      CPU: cpuRows(source),
+      Sentinel: sentinelRows(c, primary),
+    };
+    const shown = Object.entries(sections).filter(([name]) => isWanted(name, true));
+    writeVerbatim(w, c.client.version, shown.map(([name, rows]) => sectionText(name, rows)).join('\r\n'));
+    return Outcome.ok;
+  };
+  if (!isWanted('Sentinel', true)) return c.endReply(write(c.beginReply(), 0));
+  const reply = c.replyOnceDone();
+  server.sentinel.find((primary) => reply((w) => write(w, primary)));
 }
 
 export const INFO_COMMAND: NodeCommand = {

@@ -23,6 +23,7 @@ import {
   type Subcommand,
 } from '../../command-context.js';
 import { holdReplies } from '../../pubsub/hold-replies.js';
+import { certainReplicas } from '../../replica-count.js';
 
 const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
@@ -53,17 +54,8 @@ function runWait(c: CommandContext): void {
   const timeoutMs = parseInteger(args.bytes, args.start(2), args.end(2));
   if (Number.isNaN(timeoutMs)) return c.replyError('ERR timeout is not an integer or out of range');
   if (timeoutMs < 0) return c.replyError('ERR timeout is negative');
-  writeInt(c.beginReply(), certainReplicas(c));
+  writeInt(c.beginReply(), certainReplicas(c.server.directory));
   c.endReply(Outcome.ok);
-}
-
-/**
- * The number of replicas besides the leader that are guaranteed to have an acknowledged write. It is the minimum over
- * all shards.
- */
-function certainReplicas({ server }: CommandContext): number {
-  const { shards } = server.directory.map();
-  return shards.length === 0 ? 0 : Math.min(...shards.map(({ replicas }) => Math.floor(replicas.length / 2)));
 }
 
 /**
@@ -83,11 +75,11 @@ function runWaitAof(c: CommandContext): void {
   const w = c.beginReply();
   writeArray(w, 2);
   writeInt(w, isSynced ? 1 : 0);
-  writeInt(w, isSynced ? certainReplicas(c) : 0);
+  writeInt(w, isSynced ? certainReplicas(server.directory) : 0);
   c.endReply(Outcome.ok);
 }
 
-/** ROLE always replies `master`, because clients look for a master to send writes to, and every node accepts writes. */
+/** ROLE replies `master`, because every node accepts writes. It lists no replicas (replica-count.ts). */
 function runRole(c: CommandContext): void {
   const w = c.beginReply();
   writeArray(w, 3);
@@ -191,7 +183,7 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     ...SERVER,
     name: 'role',
     since: '2.8.12',
-    summary: "Get this node's role, which is always master because every node accepts writes",
+    summary: "Get this listener's role: master, because every node accepts writes, or sentinel",
     run: runRole,
   },
   {

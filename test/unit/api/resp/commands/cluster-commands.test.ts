@@ -6,6 +6,7 @@
 import { beforeEach, describe, expect, it, test } from 'vitest';
 import { clusterNodeId } from '../../../../../src/api/resp/commands/cluster-topology.js';
 import { Consistency, NO_SLOTS, slotOfKey, type SlotRange } from '../../../../../src/base/index.js';
+import { FakeBuses } from '../fake-bus.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
 const SLOT_DOWN = '-CLUSTERDOWN Hash slot not served\r\n';
@@ -13,12 +14,15 @@ const CROSSSLOT = /^-CROSSSLOT Keys in request don't hash to the same slot\. .*:
 /** First slots of the four shards: 0, 4096, 8192, 12288. */
 const SHARD_SLOTS = 4096;
 
+let buses: FakeBuses;
 let harness: RespHarness;
 let moved: FakeStream;
 let forward: FakeStream;
 
 beforeEach(() => {
-  harness = new RespHarness();
+  buses = new FakeBuses();
+  for (const node of [1, 2]) buses.bus(node);
+  harness = new RespHarness({}, undefined, buses.bus(3));
   moved = harness.connect(true, 'moved');
   forward = harness.connect(true, 'forward');
 });
@@ -163,12 +167,11 @@ describe('CLUSTER', () => {
   const slotEntry = (first: number, last: number, node: number, port: number, none = '*0\r\n'): string =>
     `*3\r\n:${first}\r\n:${last}\r\n*4\r\n${bulk(`10.0.0.${node}`)}:${port}\r\n${bulk(idOf(node))}${none}`;
 
-  it('SLOTS lists ranges in order, with the leader of each and its listener of the same kind', () => {
+  it('SLOTS lists ranges in order, with the leader of each and its cluster listener', () => {
     const slots = (port: number, none?: string): string =>
       `*4\r\n${slotEntry(0, 4095, 1, port, none)}${slotEntry(4096, 8191, 2, port, none)}` +
       `${slotEntry(8192, 12287, 3, port, none)}${slotEntry(12288, 16383, 1, port, none)}`;
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe(slots(7479));
-    expect(ask(forward, 'CLUSTER', 'SLOTS')).toBe(slots(7379));
     ask(moved, 'HELLO', '3');
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe(slots(7479, '%0\r\n'));
   });
@@ -228,7 +231,19 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'NODES')).toBe(`=${text.length + 4}\r\ntxt:${text}\r\n`);
     harness.directory.setAddresses(2, { respMoved: '' });
     expect(ask(moved, 'CLUSTER', 'NODES')).not.toContain(idOf(2));
-    expect(ask(forward, 'CLUSTER', 'NODES')).toContain(`${idOf(2)} 10.0.0.2:7379@7650 master`);
+  });
+
+  it('NODES and SHARDS show an unreachable node as failed once it leads nothing', () => {
+    buses.cut(2);
+    expect(ask(moved, 'CLUSTER', 'NODES')).toContain(':7479@7650 master - 0 0 12 disconnected 4096-8191\n');
+    harness.directory.leaders.set(2, 3);
+    expect(ask(moved, 'CLUSTER', 'NODES')).toContain('10.0.0.2:7479@7650 master,fail - 0 0 0 disconnected\n');
+    expect(ask(moved, 'CLUSTER', 'SHARDS').match(/online|fail/g)).toEqual(['online', 'fail', 'online']);
+  });
+
+  it('REPLICAS lists none, since every node is a master', () => {
+    expect(ask(moved, 'CLUSTER', 'REPLICAS', idOf(1))).toBe('*0\r\n');
+    expect(ask(moved, 'CLUSTER', 'REPLICAS', 'x')).toBe('-ERR Unknown node x\r\n');
   });
 
   it('NODES writes a range of one slot as one number', () => {
@@ -265,7 +280,6 @@ describe('CLUSTER', () => {
 
   it('MYID is what NODES calls myself', () => {
     expect(ask(moved, 'CLUSTER', 'MYID')).toBe(bulk(idOf(3)));
-    expect(ask(forward, 'CLUSTER', 'MYID')).toBe(bulk(idOf(3)));
   });
 
   it('KEYSLOT hashes the tag, or the key', () => {
@@ -280,7 +294,7 @@ describe('CLUSTER', () => {
     for (let i = 0; i < 50; i++) ask(forward, 'SET', `other:${i}`, 'v');
     expect(ask(moved, 'CLUSTER', 'COUNTKEYSINSLOT', String(slot(tag)))).toBe(':2500\r\n');
     const other = slot('other:0');
-    expect(ask(forward, 'CLUSTER', 'COUNTKEYSINSLOT', String(other))).toBe(':1\r\n');
+    expect(ask(moved, 'CLUSTER', 'COUNTKEYSINSLOT', String(other))).toBe(':1\r\n');
     expect(ask(moved, 'CLUSTER', 'COUNTKEYSINSLOT', '7')).toBe(':0\r\n');
   });
 
@@ -297,9 +311,20 @@ describe('CLUSTER', () => {
 
   it('HELP lists exactly what is served', () => {
     const help = ask(moved, 'CLUSTER', 'HELP');
-    const names = [...help.matchAll(/\+([A-Z]+)(?: <\w+>)?\r/g)].map((match) => String(match[1]));
+    const names = [...help.matchAll(/\+([A-Z]+)(?: <[\w-]+>)?\r/g)].map((match) => String(match[1]));
     expect(names.sort()).toEqual(
-      ['COUNTKEYSINSLOT', 'HELP', 'INFO', 'KEYSLOT', 'MYID', 'NODES', 'SHARDS', 'SLOTS'].sort(),
+      [
+        'COUNTKEYSINSLOT',
+        'HELP',
+        'INFO',
+        'KEYSLOT',
+        'MYID',
+        'MYSHARDID',
+        'NODES',
+        'REPLICAS',
+        'SHARDS',
+        'SLOTS',
+      ].sort(),
     );
     for (const name of names) expect(ask(moved, 'CLUSTER', name)).not.toContain('unknown subcommand');
     expect(help).toMatch(/^\*(\d+)\r\n(\+[^\r]*\r\n)+$/);
@@ -341,18 +366,10 @@ describe('READONLY', () => {
     ask(moved, name);
     expect(ask(moved, 'GET', keyOf(1))).toContain('-MOVED');
   });
-
-  it('changes nothing on a forward listener', () => {
-    harness.directory.replicasHere.add(1);
-    expect(ask(forward, 'READONLY')).toBe('+OK\r\n');
-    ask(forward, 'GET', keyOf(1));
-    expect(flags()).toEqual([Consistency.linearizable]);
-  });
 });
 
 test.each(['READONLY', 'READWRITE', 'ASKING'])('%s is accepted, and changes nothing by itself', (name) => {
   expect(ask(moved, name)).toBe('+OK\r\n');
-  expect(ask(forward, name)).toBe('+OK\r\n');
   expect(ask(moved, name, '1')).toBe(
     `-ERR wrong number of arguments for '${name.toLowerCase()}' command\r\n`,
   );
