@@ -35,7 +35,7 @@ export interface CheckpointFacts {
   readonly written: number;
   /** Whether the last `writeCheckpoints` failed. */
   readonly hasFailed: boolean;
-  /** When the last checkpoint was written, or when the node started. It stands still until `writeCheckpoints` has succeeded. */
+  /** When the last checkpoint was written, or when the node started. It does not advance until `writeCheckpoints` has succeeded. */
   readonly lastAtMs: WallMs;
   /** The number of log entries after the latest checkpoints. */
   readonly newerEntries: number;

@@ -28,7 +28,7 @@ export const Fact = {
 export type Fact = (typeof Fact)[keyof typeof Fact];
 
 /** Why some subscribers weren't counted. */
-export const Uncounted = { tooMany: 0, unanswered: 1, otherApi: 2 } as const;
+export const Uncounted = { tooMany: 0, timedOut: 1, otherApi: 2 } as const;
 const UNCOUNTED_ERRORS = [
   "ERR there are too many subscriptions to count this channel's for a script, so nothing was applied. Pass the channel as an argument, or don't use the result of PUBLISH",
   "TRYAGAIN a node didn't count its subscribers in time, so nothing was applied",

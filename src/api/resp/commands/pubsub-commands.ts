@@ -42,8 +42,8 @@ import {
 const CHANNEL_TOO_LONG = `ERR channel is longer than ${MAPPED_NAME_BYTES_MAX} bytes`;
 const LISTING_TOO_LARGE = `ERR the list of matching names is larger than ${LISTING_BYTES_MAX} bytes`;
 const OVERLOADED = 'TRYAGAIN too much Pub/Sub work is queued on this node';
-const UNANSWERED = "TRYAGAIN a node with subscribers didn't answer in time";
-const LISTING_ERRORS = { tooLarge: LISTING_TOO_LARGE, overloaded: OVERLOADED, unanswered: UNANSWERED };
+const TIMED_OUT = "TRYAGAIN a node with subscribers didn't answer in time";
+const LISTING_ERRORS = { tooLarge: LISTING_TOO_LARGE, overloaded: OVERLOADED, timedOut: TIMED_OUT };
 
 /** Returns the arguments starting at `first`, with one character per byte. */
 function namesOf(args: Arguments, first: number): string[] {
@@ -226,7 +226,7 @@ function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
     server.messages.countSubscribers(c.routing.scope, kind, names, (counts) => {
       const w = new ByteWriter(256);
       if (counts === null) {
-        putErrorText(w, UNANSWERED);
+        putErrorText(w, TIMED_OUT);
         return respond(w.view());
       }
       putArray(w, names.length * 2);

@@ -64,7 +64,7 @@ const IDLE_SWEEPS = 20;
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
 
 /** The names that were found, or why the listing failed. */
-export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded' | 'unanswered';
+export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded' | 'timedOut';
 
 type Reply = (write: WriteFields) => void;
 
@@ -193,7 +193,7 @@ export class ClusterMessages {
     const replies: Uint8Array[] = [];
     const take = (r: ByteReader): void => void replies.push(r.bytes(r.remaining));
     this.query(scope, kind, null, take, (isComplete) => {
-      if (!isComplete) return done('unanswered');
+      if (!isComplete) return done('timedOut');
       if (replies.some(({ length }) => length > REPLY_BYTES_MAX)) return done('tooLarge');
       if (this.listings.isFull) return done('overloaded');
       const bytes = replies.reduce((sum, { length }) => sum + length, 0);

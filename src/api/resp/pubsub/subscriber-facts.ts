@@ -77,7 +77,7 @@ export class SubscriberFacts {
         facts.bytes(r.view(r.remaining));
       },
       done: (silent) =>
-        silent.some((node) => bus.isUp(node)) ? done(uncountedFact(Uncounted.unanswered)) : finish(),
+        silent.some((node) => bus.isUp(node)) ? done(uncountedFact(Uncounted.timedOut)) : finish(),
     });
   }
 
