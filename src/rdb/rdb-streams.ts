@@ -14,8 +14,8 @@
  *   block:     a listpack of  live count | deleted count | field count | shared field… | 0 | entry…
  *   entry:     flags | milliseconds | sequence | (value… or count | (field | value)…) | items in this entry
  *
- * An entry's ID is relative to its block's ID. An active time alone is no reason to write a version above 2, which Redis 7.0
- * couldn't load. Whoever loads version 2 uses the time seen instead.
+ * An entry's ID is relative to its block's ID. An active time alone is no reason to write a version above 2,
+ * which Redis 7.0 couldn't load. Whoever loads version 2 uses the time seen instead.
  */
 import {
   ByteReader,

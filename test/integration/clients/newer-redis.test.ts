@@ -39,7 +39,7 @@ it('the reported version is the latest one whose data commands are all supported
 });
 
 const FILL = `XADD s 1 f v; XADD s 2 f v; XADD s 9000000000000 f v; XGROUP CREATE s g 0; XGROUP CREATE s h 0
-  XREADGROUP GROUP g a STREAMS s >; XREADGROUP GROUP h b STREAMS s >`;
+  XREADGROUP GROUP g a STREAMS s >; XREADGROUP GROUP h b STREAMS s >; XREADGROUP GROUP h inactive STREAMS s >`;
 const PRODUCERS =
   'XCFGSET s IDMP-MAXSIZE 7; XADD s IDMP p b * f v; XADD s IDMP p a * f v; XADD s IDMP q a * f v';
 const RELEASES = 'XNACK s g FATAL IDS 1 9000000000000; XNACK s g FAIL IDS 1 1';
@@ -55,7 +55,6 @@ it.for([PRODUCERS, RELEASES, `${PRODUCERS}; ${RELEASES}`])(
       '0',
       reply.slice(reply.indexOf('\n') + 1, -2),
     ];
-    // A transaction has one time, so each consumer's two times are equal.
     await redis.ask(`MULTI; ${FILL}; ${changes}; EXEC`.split(/[;\n]\s*/).map((line) => line.split(' ')));
     const harness = new RespHarness();
     const client = harness.connect();

@@ -214,7 +214,7 @@ describe('rights', () => {
     for (const command of ['GET b', 'PING', 'PING xx'])
       expect(server.say(client, command)).toMatch(/^-NOPERM .* command/);
     expect(server.say(client, "EVAL return(redis.call('get','a')) 1 a")).toBe('$-1\r\n');
-    expect(server.say(client, "EVAL return(redis.call('get','b')) 1 b")).toContain("can't run");
+    expect(server.say(client, "EVAL return(redis.call('get','b')) 1 b")).toContain('no permissions to run');
     expect(server.access.principal('app')?.permissions.allows(commandNamed('get'))).toBe(false);
     server.say(server.admin, 'ACL SETUSER app -@read');
     expect(server.say(client, 'GET a')).toMatch(/^-NOPERM/);
@@ -245,7 +245,7 @@ describe('rights', () => {
     const client = server.app(`${DATA} -del ~{a}own &own`);
     const script = (call: string): string => `EVAL return(redis.call(${call})) 1 {a}own`;
     expect(server.say(client, script("'set',KEYS[1],1"))).toBe(OK);
-    expect(server.say(client, script("'get','{a}other'"))).toContain("can't access at least one of the keys");
+    expect(server.say(client, script("'get','{a}other'"))).toContain('No permissions to access a key');
     expect(server.say(client, script("'keys','*'"))).toContain("can't access");
     expect(server.say(client, script("'publish','other',1"))).toContain("can't publish");
     expect(server.say(client, 'MULTI', script("'del',KEYS[1]"), 'EXEC')).toContain("can't run this command");

@@ -1,4 +1,4 @@
-/** The `cjson`, `cmsgpack`, `struct` and `bit` libraries. Most expected values come from Redis 7.0. */
+/** The `cjson`, `cmsgpack`, `struct` and `bit` libraries. Most expected values come from Redis. */
 import { describe, expect, it } from 'vitest';
 import { evalLua, runLua } from './run-lua.js';
 

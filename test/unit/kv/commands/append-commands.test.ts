@@ -1,4 +1,4 @@
-/** APPEND, SETRANGE, GETRANGE, STRLEN and GETDEL. The replies were compared with Redis 7.0. */
+/** APPEND, SETRANGE, GETRANGE, STRLEN and GETDEL. The replies were compared with Redis. */
 import { describe, expect, test } from 'vitest';
 import { APPLY_VALUE_BYTES_MAX, GROWN_VALUE_BYTES_MAX } from '../../../../src/protocol/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';

@@ -1,4 +1,4 @@
-/** GETEX and EXPIRETIME. The replies were compared with Redis 7.0. */
+/** GETEX and EXPIRETIME. The replies were compared with Redis. */
 import { describe, expect, test } from 'vitest';
 import { cmd, KvDriver } from '../kv-driver.js';
 
