@@ -23,6 +23,9 @@ import { ACROSS_SHARDS } from './fan-out/locate.js';
  */
 export const AWAITS_OUTCOME = CommandFlag.write;
 
+/** Marks a blocking command's try that must not overtake the clients that wait. See `CommandFlag.newPop`. */
+export const NEW_POP = CommandFlag.newPop;
+
 /** Marks a linearizable read that must go through the shard's log, as a write does. */
 export const READS_IN_LOG = CommandFlag.readInLog;
 
@@ -61,7 +64,7 @@ export class Request {
    */
   slots: readonly Slot[] | null = null;
   /**
-   * For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`, or `READS_IN_LOG`. A follower or stale
+   * For a write, any of `AWAITS_OUTCOME` and `NEW_POP`. For a read, the result of `readFlags`, or `READS_IN_LOG`. A follower or stale
    * read sees the writes submitted before it, and may also see writes submitted after it.
    */
   flags = 0;

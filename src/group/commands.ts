@@ -8,8 +8,8 @@ import { putFailed, Tag } from '../protocol/index.js';
 // the listener through the gateway and the forwarder to the replica.
 //
 //   bits 0 to 2   the requested `Consistency`; ignored for writes
-//   bits 3 to 6   `CommandFlag`
-//   from bit 7    for stale reads, the maximum staleness in milliseconds
+//   bits 3 to 7   `CommandFlag`
+//   from bit 8    for stale reads, the maximum staleness in milliseconds
 //
 // The listener sets what the client requested. The gateway adds the flags that keep a connection's commands in order.
 //
@@ -30,11 +30,16 @@ export const CommandFlag = {
    * writes that are waiting for memory.
    */
   alone: 0x40,
+  /**
+   * Marks a blocking command whose client hasn't been woken, and so goes after the clients that wait for its keys. Its
+   * result may be `KvError.othersWaiting` (gateway/blocking/waiters-first.ts).
+   */
+  newPop: 0x80,
 } as const;
 export type CommandFlag = (typeof CommandFlag)[keyof typeof CommandFlag];
 
 const CONSISTENCY_MASK = 0x07;
-const STALENESS_UNIT = 0x80;
+const STALENESS_UNIT = 0x100;
 
 /** Builds the flags for a read. `maxStalenessMs` applies only to `Consistency.stale`. */
 export function readFlags(consistency: Consistency, maxStalenessMs = 0): number {

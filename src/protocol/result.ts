@@ -136,6 +136,8 @@ export const KvError = {
   notResent: 71,
   /** From the gateway: the request needs a single shard, but some of its keys have moved to another. Not applied. */
   severalShards: 80,
+  /** From the leader's gateway: clients that have waited longer get the elements. Not applied, and never sent to a client. */
+  othersWaiting: 81,
   /** A cross-shard transaction has locked one of the request's keys. Not applied. */
   locked: 90,
   /** The request has keys in several shards, and exceeds a limit for cross-shard requests. Not applied. */

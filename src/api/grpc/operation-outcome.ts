@@ -128,6 +128,7 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     reason: 'INVALID_ARGUMENT',
     message: 'CROSSSLOT the keys have just moved to different shards; nothing was applied',
   },
+  [KvError.othersWaiting]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.locked]: {
     reason: 'OVERLOADED',
     message: 'a key is locked by a cross-shard transaction; nothing was applied',

@@ -8,11 +8,13 @@
  *
  *   start --> check --nothing--> parked --woken--> try --something--> reply
  *               \--ready--> try     ^---nothing-----'
+ *                            \--others are waiting--> parked
  *
  * Invariants:
  * - At most one round of checks or tries is in flight, and the client has no other pending request.
  * - A try that may take elements is always awaited, even past the timeout. So is a read of several ready streams,
  *   which could otherwise time out on every attempt.
+ * - Only a woken client's try may go before the clients that wait (waiters-first.ts).
  * - An outage never causes an error. The client keeps waiting, past its timeout if its keys haven't been seen empty.
  */
 import {
@@ -55,7 +57,14 @@ import type { BlockingRequest, ClientQueue } from '../client-queue.js';
 import { ACROSS_SHARDS, locate, slotAt } from '../fan-out/locate.js';
 import { streamTables } from '../fan-out/joiner.js';
 import { joinTables, resultOf, tablesOf } from '../fan-out/results.js';
-import { AWAITS_OUTCOME, Request, type GatewayClient, type Pop, type ShardDispatcher } from '../request.js';
+import {
+  AWAITS_OUTCOME,
+  NEW_POP,
+  Request,
+  type GatewayClient,
+  type Pop,
+  type ShardDispatcher,
+} from '../request.js';
 import type { ResultStreams } from '../streams/result-streams.js';
 import { WAITER_RENEWAL_MS } from './waiter-messages.js';
 import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
@@ -64,6 +73,10 @@ import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
 export const BLOCKED_KEYS_MAX = 4096;
 /** A check or try gets at least this long, however short the command's timeout is. */
 const ROUND_MS_MIN = 1000;
+/** How often a client that `isBehindOthers` checks its keys once its timeout has passed. */
+const RECHECK_MS = 20;
+/** A line gets past hundreds of unresponsive clients in this time. Those that are still ahead are taking the elements. */
+const BEHIND_OTHERS_MS_MAX = 1000;
 /** While a waiter isn't parked, for example during an outage, the client polls with a check at this interval. */
 const POLL_MS = 250;
 /** The limit on polling by all of a node's blocked clients. The interval is stretched to stay within it. */
@@ -211,6 +224,15 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
    * so a key of the wrong type causes the usual WRONGTYPE error.
    */
   private hasSeenNothing = false;
+  /**
+   * True if the client has joined the line without seeing its keys empty. The clients ahead of it may never take the
+   * elements, so its timeout waits for a check that finds none.
+   */
+  private isBehindOthers = false;
+  /** The other keys that the last check found ready, for the case that the first one has waiters. */
+  private otherReadyKeys: number[] = [];
+  /** Whether the try in flight follows a wake-up. */
+  private isWoken = false;
   private isOver = false;
   /**
    * Undefined until something ends the command, such as its timeout. It then holds the result. If a try in flight takes
@@ -276,8 +298,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.isKept = bytes > SMALL_INPUT_BYTES;
     if (this.isKept) deps.input.keep(this, bytes);
     this.plan();
-    if (this.parts.length === 1 && (queue.isBusyWorker || !command.isWrite) && !this.needsIds)
-      this.send(null);
+    const expectsElements = !command.isWrite || (queue.isBusyWorker && !this.isMoveAcrossShards);
+    if (this.parts.length === 1 && expectsElements && !this.needsIds) this.send(null);
     else this.check();
     return null;
   }
@@ -393,6 +415,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return usesAllKeys && locate(deps.map(), database, command, args) === ACROSS_SHARDS;
   }
 
+  /** The leader can't tell such a move's try from other transactions, so the client always joins the line first. */
+  private get isMoveAcrossShards(): boolean {
+    return this.command.keys.length > 1 && this.isTransaction;
+  }
+
   private get isPlanCurrent(): boolean {
     const map = this.deps.map();
     if (this.routingVersion === map.routingVersion) return true;
@@ -468,6 +495,19 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.setTimer();
   }
 
+  /** Waits behind the clients that are in line, although a key may have elements. */
+  private joinLine(): void {
+    this.hasSeenNothing = this.isBehindOthers = true;
+    this.block(false);
+  }
+
+  private onOthersWaiting(): void {
+    this.round = null;
+    const keyAt = this.otherReadyKeys.shift();
+    if (keyAt === undefined || this.ending !== undefined) this.joinLine();
+    else this.try([keyAt]);
+  }
+
   /** Parks the waiters. With `renews`, waiters that are already parked are renewed. */
   private park(renews: boolean): void {
     this.plan();
@@ -476,6 +516,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       if (renews || part.waiter.state === 'idle')
         this.deps.waiters.park(part.waiter, this.readinessCheckOf(part).subarray(CALL_HEAD_BYTES));
     }
+  }
+
+  private get canPark(): boolean {
+    return this.parts.every(({ waiter }) => this.deps.waiters.leaderOf(waiter.shard) !== 0);
   }
 
   private get isParked(): boolean {
@@ -489,14 +533,18 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
 
   /** Programs take nil to mean that the queue is empty, so a command can't time out before it has seen that. */
   private get timeoutAtMs(): MonoMs {
-    return this.hasSeenNothing && this.round?.readsSeveral !== true ? this.endMs : Infinity;
+    const knowsEnough = this.hasSeenNothing && !this.isBehindOthers;
+    return knowsEnough && this.round?.readsSeveral !== true ? this.endMs : Infinity;
   }
 
   /** A single timer covers whichever comes first: the timeout, the next check or the waiter renewal. */
   private setTimer(isRenewal = false): void {
     const { clock, timers } = this.deps;
     const pollMs = Math.max(POLL_MS, (1000 * this.all.waiting.size) / CHECKS_PER_SECOND_MAX);
-    const delayMs = Math.min(isRenewal ? WAITER_RENEWAL_MS : pollMs, this.timeoutAtMs - clock.monoMs());
+    const nowMs = clock.monoMs();
+    const isInLine = this.isBehindOthers && this.parts.every(({ waiter }) => waiter.state !== 'idle');
+    const recheckMs = isInLine ? Math.max(this.endMs - nowMs, RECHECK_MS) : Infinity;
+    const delayMs = Math.min(isRenewal ? WAITER_RENEWAL_MS : pollMs, recheckMs, this.timeoutAtMs - nowMs);
     this.cancelTimer?.();
     this.cancelTimer = timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer(isRenewal));
   }
@@ -514,7 +562,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     } else if (!this.isParked || this.waitsForIdleEntries) {
       this.park(true);
       this.check();
-    } else {
+    } else if (nowMs >= this.endMs) this.check();
+    else {
       if (isRenewal) this.park(true);
       this.setTimer(true);
     }
@@ -526,7 +575,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const keyAt = this.parts.find((part) => part.waiter === waiter)?.keys[keyIndex];
     this.deps.dispatcher.forget(this);
     if (hasFailed || keyAt === undefined) this.check();
-    else this.try([keyAt]);
+    else this.try([keyAt], true);
   }
 
   onWaiterLost(hasNewLeader: boolean): void {
@@ -562,9 +611,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   /** Like `send`, but first checks that the client may still run the command. */
-  private try(keys: readonly number[] | null): void {
+  private try(keys: readonly number[] | null, isWoken = false): void {
     const { client, command } = this;
     this.round = null;
+    this.isWoken = isWoken;
     const denial = client.denialOf?.(command, this.args) ?? '';
     if (denial !== '') this.finish(errorOf(denial));
     else if (this.isBlocked && client.isPaused?.(command) === true) this.block(true);
@@ -644,7 +694,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const { dispatcher, limits } = this.deps;
     const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + ROUND_MS_MIN);
     const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
-    const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
+    // A client that polls for idle entries is in the line itself, and would wait for its own turn.
+    const hasTurn = this.isWoken || (this.isBlocked && this.waitsForIdleEntries) || slot === ACROSS_SHARDS;
+    const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME | (hasTurn ? 0 : NEW_POP) : 0;
     const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);
     request.toSlot(slot).with(flags, this.isBlocked ? null : this.span);
     if (this.isTaking) [request.commandNumber, request.shape] = [this.commandNumber, this.shape | SHAPE_TRY];
@@ -660,6 +712,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     }
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
+    if (bytes[start] === Tag.error && bytes[start + 1] === KvError.othersWaiting)
+      return this.onOthersWaiting();
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
     const mayContinue = isError && round.kind === 'check' && this.mayBlock && isTransient(bytes, start);
@@ -710,6 +764,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   private onChecked({ results, missing }: Round): void {
     const ready: number[] = [];
     const replied: Part[] = [];
+    let hasElements = false;
     for (const [index, part] of this.parts.entries()) {
       const result = results[index];
       if (result?.[0] !== Tag.array) continue;
@@ -723,13 +778,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
           (this.resolvedIds ??= new Map()).set(keyAt, result.subarray(start + HEAD_BYTES, r.position));
           part.check = EMPTY_BYTES;
         } else if (tag === Tag.int) {
+          if (new ByteReader(result, start + 1, r.position).u64() === 0) continue;
+          hasElements = true;
           // If the waiter is parked, don't try yet. The leader wakes it after the clients that have waited longer.
-          if (
-            new ByteReader(result, start + 1, r.position).u64() > 0 &&
-            (!part.waiter.isParked || this.waitsForIdleEntries) &&
-            !this.isFollowingKeys
-          )
-            ready.push(keyAt);
+          if ((!part.waiter.isParked || this.waitsForIdleEntries) && !this.isFollowingKeys) ready.push(keyAt);
         } else if (!this.hasSeenNothing && !part.hasSeenNothing) ready.push(keyAt);
         else if (tag === Tag.error) return this.finish(result.subarray(start, r.position));
       }
@@ -737,12 +789,18 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (ready.length === 0) {
       for (const part of replied) part.hasSeenNothing = true;
       this.hasSeenNothing ||= replied.length === this.parts.length;
+      const isLineLong = this.isParked && this.deps.clock.monoMs() - this.startMs >= BEHIND_OTHERS_MS_MAX;
+      if (replied.length === this.parts.length && (!hasElements || isLineLong)) this.isBehindOthers = false;
       return this.block(replied.length === 0);
     }
     if (missing > 0) this.deps.dispatcher.forget(this);
+    if (hasElements && !this.hasSeenNothing && this.isMoveAcrossShards && this.canPark)
+      return this.joinLine();
     ready.sort((a, b) => a - b);
     const canRunWhole = this.parts.length === 1 || this.wait.condition === 'group';
-    if (canRunWhole && !this.hasSeenNothing && this.resolvedIds === null) this.try(null);
+    const runsWhole = canRunWhole && !this.hasSeenNothing && this.resolvedIds === null;
+    this.otherReadyKeys = runsWhole ? [] : ready.slice(1);
+    if (runsWhole) this.try(null);
     else this.try(this.command.isWrite ? ready.slice(0, 1) : ready);
   }
 

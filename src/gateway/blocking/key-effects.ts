@@ -7,12 +7,14 @@ import {
   databaseOf,
   EncodedArguments,
   forEachNested,
+  isWord,
   keyCountOfScriptAt,
   Op,
   partAt,
   readKey,
   readOp,
   readValue,
+  textOf,
 } from '../../protocol/index.js';
 import { firstKeyAt, lastKeyAt, readCall, type Command, type KeySpec } from '../../kv/index.js';
 
@@ -79,6 +81,8 @@ export function commandEffectsOf(command: Command): CommandEffects {
 export class EffectReader {
   /** Whether the last write is or contains a script. */
   hasScript = false;
+  /** The consumer group that the last write reads, or ''. */
+  group = '';
   private isNested = false;
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly args = new EncodedArguments();
@@ -88,6 +92,7 @@ export class EffectReader {
   read(bytes: Uint8Array, start: number, end: number): void {
     const op = bytes[start];
     this.hasScript = false;
+    this.group = '';
     this.isNested = op !== Op.call;
     try {
       if (op !== Op.prepare && op !== Op.decide) this.readRequest(bytes, start, end);
@@ -145,14 +150,22 @@ export class EffectReader {
       args.bytes[args.start(2)] !== ZERO
     )
       return;
+    if (command.name === 'xreadgroup') this.group = groupIn(args);
+    const taking = this.isNested ? Effect.removes : Effect.tries;
     for (let i = 0; i < keys.length; i++) {
       const spec = keys[i] as KeySpec;
-      const effects = isBlocking && i === 0 && !this.isNested ? Effect.tries : (bySpec[i] as number);
+      const effects = isBlocking && command.isWrite && i === 0 ? taking : (bySpec[i] as number);
       if (effects === 0) continue;
       for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
         visitor.onKey(hashOfKey(database, args.bytes, args.start(at), args.end(at)), effects);
     }
   }
+}
+
+function groupIn(args: EncodedArguments): string {
+  for (let at = 1; at + 1 < args.count; at++)
+    if (isWord(args, at, 'group')) return textOf(args, at + 1, Infinity);
+  return '';
 }
 
 /** FNV-1a, truncated to a small integer. */

@@ -8,7 +8,7 @@
  * applied state whenever the key or the waiters change, so a wake-up can't be lost to a race. A woken waiter leaves all
  * of its lines, and claims the elements that its client will take. Claimed elements aren't offered to other waiters.
  * The claim ends when the client's node withdraws or resubmits the waiter, or after `CLAIM_MS`. Meanwhile, waiters-first.ts
- * keeps later writes from removing the elements.
+ * keeps later writes and new pops from removing the elements.
  */
 import {
   ANY_STALENESS_MS,
@@ -35,7 +35,7 @@ import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
 import { hashOfKey } from './key-effects.js';
 import { WAITER_RENEWAL_MS, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
-import { WaitersFirst, type AwaitedKeys } from './waiters-first.js';
+import { WaitersFirst, type Arrival, type AwaitedKeys, type Turn } from './waiters-first.js';
 
 /** If a woken client hasn't reported back after this time, its elements are offered to the next clients. */
 export const CLAIM_MS = 100;
@@ -107,11 +107,16 @@ interface Line {
   expired: number;
   /** False for XREAD, whose try is a read. The leader doesn't see such a try. */
   readonly isTaking: boolean;
+  /** The consumer group, if the waiters read one. Otherwise '', or XREAD's stream ID. */
+  readonly operand: string;
   /** The waiters that have a claim, by whether their try has been submitted. */
   readonly untried: Set<ParkedWaiter>;
   triedCount: number;
   /** The number of checks in flight. */
   checkCount: number;
+  /** The number of the last check that has finished, and whether it found no elements. */
+  lastCheck: number;
+  isEmpty: boolean;
   /**
    * True if the last check found elements while some tries were submitted but still had their claims. Those tries may
    * have run already, in which case the elements are for the next waiters.
@@ -332,7 +337,9 @@ class ShardLines implements CommandSink, AwaitedKeys {
   private readonly byHash = new Map<number, Set<Line>>();
   private readonly due = new Set<Line>();
   private readonly checking = new Map<number, Line>();
-  private lastToken = 0;
+  /** Checks are numbered, and the number is their token. */
+  private lastCheck = 0;
+  private lastRank = 0;
   private feed: FeedReader | null;
   private position: FeedPosition | null = null;
   private isScheduled = false;
@@ -372,6 +379,7 @@ class ShardLines implements CommandSink, AwaitedKeys {
     const operand = text(at + 2);
     const name = `${database} ${text(at + 1)} ${operand.length} ${operand}${text(at)}`;
     const line = this.byName.get(name) ?? this.createLine(name, database, args, at);
+    this.lastRank = Math.max(this.lastRank, waiter.rank);
     const { waiters } = line;
     const index = indexAfter(waiters, waiter.rank);
     // A command may name a key twice.
@@ -394,9 +402,12 @@ class ShardLines implements CommandSink, AwaitedKeys {
       claimed: 0,
       expired: 0,
       isTaking: textOf(args, at + 1) !== 'stream',
+      operand: textOf(args, at + 2, Infinity),
       untried: new Set(),
       triedCount: 0,
       checkCount: 0,
+      lastCheck: 0,
+      isEmpty: false,
       mayHaveUnclaimed: false,
     };
     this.byName.set(name, line);
@@ -454,10 +465,9 @@ class ShardLines implements CommandSink, AwaitedKeys {
     for (const line of this.due) {
       if (this.checking.size >= CHECKS_MAX) return;
       this.due.delete(line);
-      this.lastToken = (this.lastToken + 1) % 2 ** 30;
-      this.checking.set(this.lastToken, line);
+      this.checking.set(++this.lastCheck, line);
       line.checkCount++;
-      this.replica.submitRead(line.check, 0, line.check.length, this, this.lastToken, APPLIED_STATE);
+      this.replica.submitRead(line.check, 0, line.check.length, this, this.lastCheck, APPLIED_STATE);
     }
   }
 
@@ -511,6 +521,8 @@ class ShardLines implements CommandSink, AwaitedKeys {
     this.checking.delete(token);
     if (line !== undefined) {
       line.checkCount--;
+      line.lastCheck = Math.max(line.lastCheck, token);
+      line.isEmpty = supply === 0;
       line.mayHaveUnclaimed = supply !== 0 && line.triedCount > 0;
       this.onChecked(line, supply);
       this.gate.releaseSoon();
@@ -557,13 +569,37 @@ class ShardLines implements CommandSink, AwaitedKeys {
     }
   }
 
-  onAdded(hash: number): void {
+  check(hash: number): void {
     for (const line of this.linesOf(hash)) if (line.waiters.length > 0) this.update(line);
+  }
+
+  arrive(group: string): Arrival {
+    return { group, lastRank: this.lastRank, lastCheck: this.lastCheck };
+  }
+
+  turnOf(hash: number, { group, lastRank, lastCheck }: Arrival, hasAddInFlight: boolean): Turn {
+    let turn: Turn = 'now';
+    for (const line of this.linesOf(hash)) {
+      if (!line.isTaking || line.operand !== group) continue;
+      // A pop can't overtake anyone on a key that will be empty when the pop is applied.
+      const staysEmpty = line.isEmpty && !hasAddInFlight && line.checkCount === 0 && !this.due.has(line);
+      if (!staysEmpty && (line.waiters[0]?.rank ?? Infinity) <= lastRank) {
+        if (line.lastCheck > lastCheck) return 'inLine';
+        turn = 'soon';
+      }
+      if (turn === 'now' && hasRankUpTo(line.untried, lastRank)) turn = 'soon';
+    }
+    return turn;
   }
 
   private linesOf(hash: number): Iterable<Line> {
     return this.byHash.get(hash) ?? [];
   }
+}
+
+function hasRankUpTo(waiters: Iterable<ParkedWaiter>, rank: number): boolean {
+  for (const waiter of waiters) if (waiter.rank <= rank) return true;
+  return false;
 }
 
 /** The index of the first waiter with a higher rank. */

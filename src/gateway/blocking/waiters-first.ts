@@ -10,15 +10,19 @@
  * Nearly every script of a job queue declares the key that its workers wait for. So that they still share log entries, a
  * script waits for another script only if that was in flight from the same connection when it arrived.
  *
+ * A *new pop* is the try of a client that hasn't been woken. It waits until the clients that were in line when it arrived
+ * have sent their tries, and no other write waits for it. If the elements aren't enough for those clients, it gets
+ * `othersWaiting` without entering the log, and its client joins the line.
+ *
  * Invariants:
  * - A connection's commands leave in order.
  * - Later writes to a key wait behind a held removal, so that new adds can't starve it. Blocking commands don't.
- * - No write is held for longer than `HOLD_MS_MAX`.
+ * - No write is held for longer than `HOLD_MS_MAX`. A new pop waits only for a check of its keys, and for claims.
  */
 import { assert, copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../../base/index.js';
-import type { CommandSink, Replica, WriteGate } from '../../group/index.js';
+import { CommandFlag, hasFlag, type CommandSink, type Replica, type WriteGate } from '../../group/index.js';
 import { commandOfCall } from '../../kv/index.js';
-import { Op, PartFlag, partFlagsOf } from '../../protocol/index.js';
+import { KvError, Op, PartFlag, partFlagsOf, Tag } from '../../protocol/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import { commandEffectsOf, Effect, EffectReader, type EffectVisitor } from './key-effects.js';
@@ -29,6 +33,20 @@ export const HOLD_MS_MAX = 250;
 const HELD_BYTES_MAX = 8 * 1024 * 1024;
 const HELD_OVERHEAD_BYTES = 256;
 const NO_QUEUE = 0;
+const OTHERS_WAITING = Uint8Array.of(Tag.error, KvError.othersWaiting);
+
+/** The state of a shard's lines when a new pop arrived. */
+export interface Arrival {
+  /** The consumer group that the pop reads, or ''. It doesn't compete with the readers of other groups. */
+  readonly group: string;
+  /** The waiters up to this rank were there first. */
+  readonly lastRank: number;
+  /** The checks up to this number had begun. */
+  readonly lastCheck: number;
+}
+
+/** When a new pop may enter the log. With `inLine`, its client has to wait until it is woken. */
+export type Turn = 'now' | 'soon' | 'inLine';
 
 /** The keys that clients wait for in one shard. Keys are identified by `hashOfKey`. */
 export interface AwaitedKeys {
@@ -42,8 +60,10 @@ export interface AwaitedKeys {
   readonly mayBeServing: boolean;
   /** A blocking command from this node is entering the log. */
   onTry(hash: number, node: NodeId): void;
-  /** An add has finished, so the key must be checked. */
-  onAdded(hash: number): void;
+  /** Checks the key soon, if it has waiters. */
+  check(hash: number): void;
+  arrive(group: string): Arrival;
+  turnOf(hash: number, arrival: Arrival, hasAddInFlight: boolean): Turn;
 }
 
 export interface WaitersFirstDeps {
@@ -100,6 +120,10 @@ interface Held {
   readonly sinceMs: MonoMs;
 }
 
+interface NewPop extends Omit<Held, 'sinceMs'> {
+  readonly arrival: Arrival;
+}
+
 /** The latest adds to one key. Writes finish in order, so waiting for these also waits for the earlier ones. */
 interface Adds {
   inFlight: number;
@@ -111,6 +135,7 @@ interface Adds {
 export class WaitersFirst implements WriteGate, EffectVisitor {
   private held: Held[] = [];
   private heldBytes = 0;
+  private newPops: NewPop[] = [];
   /** The connections that have held commands, and the keys that a removal is held for. */
   private readonly heldQueues = new Set<number>();
   private readonly heldKeys = new Set<number>();
@@ -128,7 +153,7 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
   ) {}
 
   isNeededFor(bytes: Uint8Array, start: number, end: number, queueId: number): boolean {
-    if (this.held.length > 0 && this.heldBytes + end - start > HELD_BYTES_MAX) this.releaseAll();
+    if (this.held.length > 0 && this.heldBytes + end - start > HELD_BYTES_MAX) this.release(Infinity);
     this.uses = null;
     // While nothing is happening, only adds matter. Most commands, such as SET, are then let through unread.
     if (bytes[start] === Op.call && this.adds.size + this.held.length === 0 && !this.keys.mayBeServing) {
@@ -144,6 +169,7 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
     // A step of a cross-shard transaction must not wait behind a connection that happens to have the same queue id.
     const isStep = op >= Op.prepare && op <= Op.forget;
     const write = new Write(this, sink, isStep ? NO_QUEUE : queueId, this.uses ?? [], this.effects.hasScript);
+    if (hasFlag(flags, CommandFlag.newPop)) return this.takeNewPop(write, command, token, flags);
     this.noteEarlierAdds(write);
     // A transaction that has locked the key already keeps others from it, including the woken clients.
     const holdsLocks = isStep && (partFlagsOf(command, 0, command.length) & PartFlag.holdsLocks) !== 0;
@@ -206,13 +232,45 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
     );
   }
 
+  // New pops.
+
+  private takeNewPop(write: Write, command: Uint8Array, token: number, flags: number): void {
+    const arrival = this.keys.arrive(this.effects.group);
+    if (this.turnOf(write, arrival) === 'now') return this.send(write, command, token, flags);
+    this.newPops.push({ write, command: copyBytes(command), token, flags, arrival });
+    for (const { hash } of write.uses) this.keys.check(hash);
+  }
+
+  private turnOf({ uses }: Write, arrival: Arrival): Turn {
+    let turn: Turn = 'now';
+    for (const { hash, effects } of uses) {
+      if (effects !== Effect.tries) continue;
+      const ofKey = this.keys.turnOf(hash, arrival, this.adds.has(hash));
+      if (ofKey === 'inLine') return ofKey;
+      if (ofKey === 'soon') turn = ofKey;
+    }
+    return turn;
+  }
+
+  private releaseNewPops(isForced: boolean): void {
+    const { newPops } = this;
+    this.newPops = [];
+    for (const pop of newPops) {
+      const { write, command, token, flags, arrival } = pop;
+      const turn = isForced ? 'now' : this.turnOf(write, arrival);
+      if (turn === 'now') this.send(write, command, token, flags);
+      else if (turn === 'soon') this.newPops.push(pop);
+      else write.inner.onResult(token, OTHERS_WAITING, 0, OTHERS_WAITING.length);
+    }
+  }
+
   // Sending.
 
   private send(write: Write, command: Uint8Array, token: number, flags: number): void {
     const { queueId } = write;
     let isAdd = false;
     for (const { hash, effects } of write.uses) {
-      if (effects === Effect.tries)
+      if (effects === Effect.tries && !hasFlag(flags, CommandFlag.newPop))
         this.keys.onTry(hash, Math.floor(queueId / QUEUE_ID_COUNT) || this.deps.nodeId);
       if ((effects & Effect.adds) === 0) continue;
       isAdd = true;
@@ -249,22 +307,24 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
       const adds = this.adds.get(hash) as Adds;
       if (adds.lastByQueue.get(write.queueId) === write) adds.lastByQueue.delete(write.queueId);
       if (--adds.inFlight === 0) this.adds.delete(hash);
-      this.keys.onAdded(hash);
+      this.keys.check(hash);
     }
     this.releaseSoon();
   }
 
   /** Call this whenever a key may have stopped serving, or has lost its waiters. */
   releaseSoon(): void {
-    if (this.isScheduled || this.held.length === 0) return;
+    if (this.isScheduled || this.held.length + this.newPops.length === 0) return;
     this.isScheduled = true;
     this.deps.timers.soon(() => {
       this.isScheduled = false;
+      this.releaseNewPops(false);
       this.release(-Infinity);
     });
   }
 
   releaseAll(): void {
+    this.releaseNewPops(true);
     this.release(Infinity);
   }
 

@@ -153,7 +153,8 @@ export class Waiters implements BusListener {
     this.followLeaders();
   }
 
-  private leaderOf(shard: GroupId): NodeId {
+  /** Returns 0 if the leader is unknown or unreachable. */
+  leaderOf(shard: GroupId): NodeId {
     const node = this.deps.directory.leaderOf(shard);
     return node !== 0 && this.deps.bus.reaches(node) ? node : 0;
   }

@@ -73,6 +73,7 @@ import { Mark, PendingState, PendingTable } from '../pending/pending-table.js';
 import {
   AWAITS_OUTCOME,
   internalClient,
+  NEW_POP,
   Request,
   type GatewayClient,
   type ShardDispatcher,
@@ -503,7 +504,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const deadline = table.deadlineOf(pendingIndex);
     const sequence = table.sequenceOf(pendingIndex);
     const writeFlags = table.has(pendingIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
-    const flags = table.isWrite(pendingIndex) ? writeFlags : table.flagsOf(pendingIndex);
+    const flags = table.isWrite(pendingIndex)
+      ? writeFlags | (table.flagsOf(pendingIndex) & NEW_POP)
+      : table.flagsOf(pendingIndex);
     const client = table.clientOf(pendingIndex);
     const span = this.spans?.take(table.handleOf(pendingIndex)) ?? null;
     const request = new Request().reset(bytes, 0, bytes.length, table.tokenOf(pendingIndex), deadline);
@@ -856,7 +859,7 @@ function isReroutable(bytes: Uint8Array, start: number, end: number): boolean {
 }
 
 function flagsOf({ bytes, start, flags }: Request): number {
-  return isWriteOp(bytes[start] as number) ? CommandFlag.write : flags;
+  return isWriteOp(bytes[start] as number) ? CommandFlag.write | (flags & NEW_POP) : flags;
 }
 
 function marksOf(taking: Taking, flags: number): number {

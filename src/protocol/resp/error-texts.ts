@@ -91,6 +91,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
     'TRYAGAIN the command was interrupted, and later commands of the connection may have run; nothing was applied',
   [KvError.severalShards]:
     'CROSSSLOT the keys have just moved to different shards; nothing was applied. Give them a common hash tag, or see: quorate place --help',
+  [KvError.othersWaiting]: FAILURE_TEXTS.UNAVAILABLE,
   [KvError.locked]:
     'TRYAGAIN a key is locked by a transaction across shards; nothing was applied. If this persists, run: quorate doctor',
   [KvError.tooLargeAcrossShards]:

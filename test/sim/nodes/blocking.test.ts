@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
+import { CLAIM_MS } from '../../../src/gateway/blocking/wait-queues.js';
 import { HOLD_MS_MAX } from '../../../src/gateway/blocking/waiters-first.js';
 import type { ByteStream } from '../../../src/ports/index.js';
 import { whatIsAwake } from '../checks/converge.js';
@@ -225,6 +226,91 @@ test.each([[['LPUSH q x', 'EXPIRE q 60']], [["EVAL redis.call('exists',KEYS[1]) 
     expect((world.lastIndex as number) - before).toBeLessThan(10);
   },
 );
+
+test('BL10 a new pop gets the element after those of the waiting clients, from its first key that has one', () => {
+  const world = new BlockingWorld(1, 23);
+  const [leader, follower] = world.roles;
+  const waiter = world.block(follower, 'BLPOP high 0');
+  const sender = new Client(world, leader)
+    .send('RPUSH low 3')
+    .send('RPUSH high 1 2')
+    .send('BLPOP high low 0');
+  world.run(90);
+  expect([waiter.replies, sender.replies]).toEqual([['[high 1]'], ['1', '2', '[high 2]']]);
+});
+
+test('BL10 the readers of one consumer group do not hold up those of another', () => {
+  const world = new BlockingWorld(1, 24);
+  const [leader, paused] = world.roles;
+  for (const group of ['g1', 'g2']) world.call(leader, `XGROUP CREATE s ${group} $ MKSTREAM`);
+  world.block(paused, 'XREADGROUP GROUP g1 c BLOCK 0 STREAMS s >');
+  world.cluster.pause(paused);
+  const sender = new Client(world, leader)
+    .send('XADD s 1-0 f v')
+    .send('XREADGROUP GROUP g2 c BLOCK 0 STREAMS s >');
+  world.run(CLAIM_MS / 2);
+  expect(sender.replies).toEqual(['1-0', '[[s [[1-0 [f v]]]]]']);
+});
+
+test.each([1, 2, 50])(
+  'BL11 a short timeout outlasts %i unresponsive clients that were in line first',
+  (count) => {
+    const world = new BlockingWorld(1, 25);
+    const [leader, paused, other] = world.roles;
+    for (let i = 0; i < count; i++) new Client(world, paused).send('BLPOP q 0');
+    world.run(100);
+    world.cluster.pause(paused);
+    const sender = new Client(world, other).send('RPUSH q job').send('BLPOP q 0.01');
+    world.run(CLAIM_MS * (2 + Math.log2(count)));
+    expect([...sender.replies, world.call(leader, 'LLEN q')]).toEqual(['1', '[q job]', '0']);
+  },
+);
+
+test('BL11 a short timeout ends soon after the clients ahead have taken the elements', () => {
+  const world = new BlockingWorld(1, 26);
+  const [, follower, other] = world.roles;
+  const waiters = [0, 1].map(() => world.block(follower, 'BLPOP q 0'));
+  const sender = new Client(world, other).send('RPUSH q job').send('BLPOP q 0.01');
+  world.run(90);
+  expect([...waiters, sender].map(({ replies }) => replies)).toEqual([['[q job]'], [], ['1', NIL]]);
+});
+
+test('BL11 a client behind others gets no nil during an outage while its key has an element', () => {
+  const world = new BlockingWorld(1, 28);
+  const [leader, paused, other] = world.roles;
+  for (let i = 0; i < 2; i++) world.block(paused, 'BLPOP q 0');
+  world.cluster.pause(paused);
+  const sender = new Client(world, other).send('RPUSH q job').send('BLPOP q 0.01');
+  world.run(CLAIM_MS / 2);
+  for (const machine of [leader, paused]) world.cluster.crash(machine, 'kill');
+  world.run(3000);
+  expect(sender.replies.splice(0)).toEqual(['1']);
+  world.cluster.start(leader);
+  expect(world.reply(sender, 20_000)).toBe('[q job]');
+});
+
+test.each([
+  ['a backlog', 1000, 1],
+  ['bursts', 25, 40],
+])('workers that queue behind each other share log entries during %s', (_, jobsPerPush, pushCount) => {
+  const world = new BlockingWorld(1, 27);
+  const served = Array.from({ length: 50 }, () => 0);
+  served.forEach((_, i) => {
+    const worker: Client = new Client(world, world.machines[i % 3] as Machine, () => {
+      served[i] = (served[i] as number) + 1;
+      worker.send('BLPOP q 0');
+    }).send('BLPOP q 0');
+  });
+  world.run(100);
+  const before = world.lastIndex as number;
+  let pushesLeft = pushCount;
+  const push = (): void => void (pushesLeft-- > 0 && producer.send(`RPUSH q${' job'.repeat(jobsPerPush)}`));
+  const producer: Client = new Client(world, world.roles[1], push);
+  push();
+  world.until('served', 5000, () => (served.reduce((a, b) => a + b) === 1000 ? null : 'jobs are left'));
+  expect((world.lastIndex as number) - before).toBeLessThan(250);
+  expect(Math.min(...served)).toBeGreaterThan(10);
+});
 
 test('E208 a push at any moment after the command is sent serves the client', () => {
   const world = new BlockingWorld(1, 3);

@@ -8,6 +8,20 @@ import { HttpWorld } from '../worlds/http-world.js';
 const FOREVER = { wait: Infinity };
 
 test(
+  'BL10 a caller that pushes and then pops queues behind the call that waits',
+  playing(async (cache, world) => {
+    const permits = cache.list('permits');
+    for (let round = 0; round < 5; round++) {
+      const waiting = permits.popLeft(FOREVER);
+      await world.sleep(100);
+      const [, again] = await Promise.all([permits.pushRight(['token']), permits.popLeft({ wait: 50 })]);
+      expect(again).toBeUndefined();
+      expect(await waiting).toBe('token');
+    }
+  }),
+);
+
+test(
   'every waiting method outlasts the default deadline, and returns what arrives',
   playing(async (cache, world) => {
     const scored = (member: string, score: number) => ({ member, score });
