@@ -129,12 +129,13 @@ export class KeyChanges implements BusListener {
     this.reportLoss();
   }
 
-  private lastVersionOf(shard: GroupId): number | undefined {
+  /** The version of the last change that has arrived from the shard, if it is known. */
+  versionOf(shard: GroupId): number | undefined {
     return this.versions.get(shard) ?? (shard > this.lastOldShard ? 0 : undefined);
   }
 
   private onStart(shard: GroupId, from: number, newest: number): void {
-    const last = this.lastVersionOf(shard);
+    const last = this.versionOf(shard);
     if (last !== undefined && from <= last && last <= newest) return;
     // The stream doesn't continue from the last reported change. Either changes were missed, or the shard lost its
     // latest changes in a recovery (`newest` < `last`), or this node has just started listening. A node that has just
@@ -144,7 +145,7 @@ export class KeyChanges implements BusListener {
   }
 
   private onChanges(shard: GroupId, from: number, r: ByteReader, isLedHere: boolean): void {
-    const last = this.lastVersionOf(shard) ?? -1;
+    const last = this.versionOf(shard) ?? -1;
     if (last < from) this.reportLoss();
     let version = from;
     while (r.remaining > 0) {

@@ -30,6 +30,9 @@ const BUCKETS = 32;
 /** See `ClientQueue.id`. */
 export const QUEUE_ID_COUNT = 65_536;
 
+/** See `ClientQueue.resultShard`. */
+export const SEVERAL_SHARDS = -1;
+
 /** A request with `Request.mayBlock`, from its start to its result. */
 export interface BlockingRequest {
   /** False for a command that has no timeout, such as LMPOP. It is never blocked. */
@@ -65,6 +68,8 @@ export class ClientQueue {
   ordered = 0;
   /** The highest `HeldRequest.sequence` of any request that has its result. */
   lastRepliedSequence = 0;
+  /** The shard that ran the request whose result is being delivered. A transaction has `SEVERAL_SHARDS`. */
+  resultShard: GroupId = SEVERAL_SHARDS;
   /** The newest request's index in the table of pending commands, or -1. The table maintains it. */
   newestIndex = -1;
   /**

@@ -39,6 +39,7 @@ import { Redirects } from './pubsub/redirects.js';
 import { Subscriptions } from './pubsub/subscriptions.js';
 import { KeysMemory } from './scans/all-keys-scan.js';
 import { Tracking } from './pubsub/tracking.js';
+import { CatchUps } from './pubsub/write-invalidations.js';
 import { forwardScriptKeys } from './pubsub/script-keys.js';
 
 export interface RespLimits {
@@ -219,7 +220,12 @@ class Server implements RespServer, ConnectionDeps {
       this.messages.subscriptions.deliverBatch(messages, onCount);
     // A change to the directory may include a change to the `notify.keyspaceEvents` setting.
     directory.onChange(() => this.messages.notifications.update());
-    this.tracking = new Tracking(changes, timers, deps.metrics);
+    this.tracking = new Tracking(
+      changes,
+      timers,
+      deps.metrics,
+      new CatchUps({ changes, gateway, clock, timers }),
+    );
     this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });
     this.pause = new ClientPause({ clock, timers, onEnd: () => this.resumeClients() });
     const { pause, connections } = this;

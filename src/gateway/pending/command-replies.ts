@@ -16,9 +16,10 @@ import {
 import { putFailed, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusyShards } from '../busy-shards.js';
+import { SEVERAL_SHARDS } from '../client-queue.js';
 import type { GatewayClient, Pop } from '../request.js';
 import type { CommandSpans } from './command-spans.js';
-import { Mark, type PendingTable } from './pending-table.js';
+import { Mark, PendingState, type PendingTable } from './pending-table.js';
 
 /** Paused front ends resume when usage drops to this fraction of the limit. */
 const RESUME_RATIO = 0.8;
@@ -73,6 +74,8 @@ export class CommandReplies {
     const token = table.tokenOf(pendingIndex);
     const { queue } = client;
     queue.lastRepliedSequence = Math.max(queue.lastRepliedSequence, table.sequenceOf(pendingIndex));
+    queue.resultShard =
+      table.stateOf(pendingIndex) === PendingState.sent ? table.shardOf(pendingIndex) : SEVERAL_SHARDS;
     this.deps.spans?.onReply(table.handleOf(pendingIndex), bytes, start);
     release(pendingIndex);
     client.onResult(token, bytes, start, end, pop);

@@ -79,6 +79,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { runScriptArena } = await import('./script-arena.js');
       return throwing(runScriptArena);
     }
+    case 'order': {
+      const { ORDER_RUNS } = await import('./order-arena.js');
+      return throwing(ORDER_RUNS[arena.run]);
+    }
     case 'backup': {
       const { runBackups } = await import('../transactions/backup-run.js');
       return throwing(runBackups);

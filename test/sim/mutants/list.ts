@@ -9,6 +9,7 @@ import { SLOT_MIGRATION_MUTANTS } from './slot-migration-mutants.js';
 import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
+import { ORDER_MUTANTS } from './order-mutants.js';
 import { RESUMABLE_MUTANTS } from './resumable-mutants.js';
 import { SCRIPT_MUTANTS } from './script-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
@@ -27,6 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SLOT_MIGRATION_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
+  ...ORDER_MUTANTS,
   ...RESUMABLE_MUTANTS,
   ...SCRIPT_MUTANTS,
   ...TIER_MUTANTS,

@@ -61,6 +61,8 @@ function submitScript(c: CommandContext, command: Command): void {
     const shard = slot === ACROSS_SHARDS ? ANY_SHARD : server.directory.map().shardIdOfSlot(slot);
     (c.client.scriptShards ??= new Set()).add(shard);
   }
+  if (c.client.tracking !== null && !runsAsRead(command, script))
+    server.tracking.onScriptWrite(c.client.tracking);
   c.submit(slot, keyCountOf(args), script.name);
 }
 

@@ -34,6 +34,7 @@ import {
   allowStreams,
   encodeCall,
   isWord,
+  keepResult,
   KvError,
   kvErrorText,
   markAsNoTouch,
@@ -71,6 +72,7 @@ import type { MonitoringClient } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
 import type { CommandResender, ScanQuerySender } from './pending-replies.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
+import type { WriteInvalidations } from '../pubsub/write-invalidations.js';
 import { ReplyQueue, type ReplyQueueDeps } from './reply-queue.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import { WatchedKeys } from '../transactions/client-transaction.js';
@@ -634,6 +636,7 @@ export class CommandRunner
     }
     replies.beginTransaction(sequence, reply, builder.isBlocking);
     const token = replies.addPart();
+    this.client.tracking?.writes?.onSent(token);
     if (hasRun) return this.replay(resumable, token, builder.shape);
     if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
@@ -845,7 +848,8 @@ export class CommandRunner
   }
 
   private submitCommand(request: Request): void {
-    const { resumable } = this.client;
+    const { resumable, tracking } = this.client;
+    if (tracking !== null) tracking.writes?.onSent(request.token);
     if (resumable === null || this.prepareNumbered(resumable, request, this.shape))
       this.server.gateway.submit(this, request);
   }
@@ -892,6 +896,12 @@ export class CommandRunner
     scratch.reset();
     const slot = scan.encodeQuery(cursor, scratch);
     putDatabase(scratch.buffer, 0, scan.database);
+    const { tracking } = this.client;
+    // No other command runs during a scan.
+    if (tracking !== null && this.server.commands[this.commandIndex]?.isWrite === true) {
+      this.server.tracking.onFlush(tracking);
+      tracking.writes?.onSent(token);
+    }
     const deadline = clock.monoMs() + limits.requestTimeoutMs;
     gateway.submit(this, request.reset(scratch.buffer, 0, scratch.length, token, deadline).toSlot(slot));
   }
@@ -903,6 +913,9 @@ export class CommandRunner
     }
     if (this.client.resumable !== null && start < end && !this.client.resumable.onResult(bytes, start))
       return this.source.interrupt();
+    const { tracking } = this.client;
+    if (tracking?.writes?.mustHold(token, bytes, start, end) === true)
+      return this.holdResult(tracking.writes, token, keepResult(bytes, start, end), pop);
     const nowMs = this.server.clock.monoMs();
     if (this.waitingFor === 'blockingCommand') {
       this.waitingFor = 'nothing';
@@ -913,10 +926,16 @@ export class CommandRunner
     if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
     if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
     else this.replies.onPopResult(token, bytes, start, end, nowMs, pop);
-    const { tracking } = this.client;
     if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes, start);
     if (this.deferred.length > 0) this.startDeferred();
     this.source.onResult();
+  }
+
+  /** As a part of `onResult`, the closure would allocate a context for every result. */
+  private holdResult(writes: WriteInvalidations, token: number, result: Uint8Array, pop?: Pop): void {
+    writes.hold(token, this.queue.resultShard, result.length, () =>
+      this.onResult(token, result, 0, result.length, pop),
+    );
   }
 
   // Replies that don't come from a shard.

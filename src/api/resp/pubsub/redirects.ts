@@ -68,6 +68,7 @@ export class Redirects implements BusListener {
         return client.isClosed || connection.hasEnded;
       },
       invalidate: (w, keys) => pushInvalidation(w, client, receiver, keys),
+      afterInvalidations: (done) => done(),
     };
   }
 
@@ -126,7 +127,14 @@ export class Redirects implements BusListener {
         if (keys !== null) w.bytes(keys);
         this.deps.bus.send(node, BusTopic.invalidation, w.buffer, 0, w.length);
       };
-      this.remote.set(id, { id, isClosed: false, invalidate });
+      // The query takes the same link as the invalidations.
+      const afterInvalidations = (done: () => void): void =>
+        this.deps.bus.request([node], BusTopic.redirectQuery, (w) => w.u64(id), {
+          timeoutMs: REPLY_MS_MAX,
+          endsOnLoss: true,
+          done: () => done(),
+        });
+      this.remote.set(id, { id, isClosed: false, invalidate, afterInvalidations });
     }
   }
 }

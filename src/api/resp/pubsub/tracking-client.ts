@@ -10,6 +10,7 @@ import {
   type RespVersion,
 } from '../../../protocol/index.js';
 import type { PushReceiver } from './subscriptions.js';
+import type { WriteInvalidations } from './write-invalidations.js';
 
 /** The channel on which a RESP2 client receives invalidations. */
 const CHANNEL = '__redis__:invalidate';
@@ -26,6 +27,8 @@ export interface Redirect {
   readonly isClosed: boolean;
   /** See `TrackingClient.invalidate`. */
   invalidate(w: ByteWriter, keys: Uint8Array | null): void;
+  /** Calls `done`, possibly at once, when the connection has the invalidations so far, or they may have been lost. */
+  afterInvalidations(done: () => void): void;
 }
 
 export interface TrackingOptions {
@@ -92,6 +95,12 @@ export class TrackingClient {
   isReady = false;
   /** True if the redirect target has closed and the client has been notified. */
   isRedirectBroken = false;
+
+  /** Whether the client has ever had something to cache, and whether a script may have read undeclared keys for it. */
+  hasCached = false;
+  hasScriptReads = false;
+  /** Null until the client writes to a key that it may have cached. */
+  writes: WriteInvalidations | null = null;
 
   /** Null unless NOLOOP is on. */
   ownWrites: OwnWrites | null = null;

@@ -5,7 +5,8 @@
  * Invariant: a client with a stale copy of a value always gets an invalidation. To ensure that, a read is recorded
  * before it is sent to its shard, and the invalidation waits for the read's reply (reply-queue.ts). Whenever changes
  * may have been missed, clients get an invalidation of all keys. The same happens if sending individual invalidations
- * would take too much work in one event loop turn.
+ * would take too much work in one event loop turn. A write's reply waits for the invalidations that it causes for its
+ * own client (write-invalidations.ts).
  */
 import { ByteWriter, countLimitHit, type MetricsRegistry, readU32 } from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
@@ -16,12 +17,15 @@ import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
 import { TurnBudget, unitsToSend } from './sliced-work.js';
 import { nameOfBytes } from './subscriptions.js';
 import { encodeKeys, type TrackingClient, POSITIVE } from './tracking-client.js';
+import { WriteInvalidations, type CatchUps } from './write-invalidations.js';
 
 /** FLUSHALL empties the shards one by one. This delay lets clients get a single invalidation for all of them. */
 const FLUSH_DELAY_MS = 20;
 /** The base cost of looking up a key or adding it to a set, in units of work (sliced-work.ts). */
 const KEY_UNITS = 32;
 const WRITTEN_KEYS_BYTES_MAX = 1024 * 1024;
+/** A write with more keys is treated like a script, so that its keys needn't be looked up. */
+const CHECKED_ARGUMENTS_MAX = 256;
 const NOBODY: ReadonlySet<TrackingClient> = new Set();
 const ABSOLUTE_EXPIRIES = ['exat', 'pxat'];
 
@@ -40,6 +44,7 @@ export class Tracking implements KeyChangeListener {
   /** The audiences that have changed keys. */
   private readonly changedAudiences = new Set<PrefixAudience>();
   private isFlushScheduled = false;
+  private readonly beforeFlush: (() => void)[] = [];
   private isTrimScheduled = false;
   /** Counts the reasons to invalidate all keys. What a client has read after the last one is still valid. */
   private lossCount = 0;
@@ -57,6 +62,7 @@ export class Tracking implements KeyChangeListener {
     private readonly changes: KeyChanges,
     private readonly timers: Timers,
     private readonly metrics: MetricsRegistry,
+    private readonly catchUps: CatchUps,
   ) {
     this.budget = new TurnBudget(timers);
     changes.listen(this);
@@ -115,12 +121,62 @@ export class Tracking implements KeyChangeListener {
     this.changes.catchUp();
     // Whether a script reads depends on its text (commands/script-commands.ts).
     if (command.readsKeys && !command.categories.includes('scripting')) this.onRead(client, command, args);
+    if (command.isWrite && command.keys.length > 0) this.onWrite(client, command, args);
+    else if (command.isWrite && command.id !== 0) this.onFlush(client);
+  }
+
+  /** Notes which of a write's keys the client may have cached. */
+  private onWrite(client: TrackingClient, command: Command, args: Arguments): void {
+    const { noLoop, redirect, isBroadcast, prefixes } = client.options;
+    if (noLoop || !client.hasCached) return;
+    if (client.hasScriptReads) return this.onScriptWrite(client);
+    // Any invalidation of the key will do, provided that it follows the write's reply. These don't.
+    const needsOwnChange = redirect !== null || command.flags.includes('blocking');
+    for (const spec of command.keys) {
+      if (!spec.isWritten) continue;
+      const [first, last] = [firstKeyAt(spec, args), lastKeyAt(spec, args)];
+      if (last - first > CHECKED_ARGUMENTS_MAX) return this.onScriptWrite(client);
+      for (let at = first; at <= last; at += spec.step) {
+        const key = trackedNameOf(args.bytes, args.start(at), args.end(at));
+        const isCached = isBroadcast
+          ? prefixes.some((each) => key.startsWith(each))
+          : this.keys.has(key, client);
+        if (isCached && !this.writesOf(client).expect(needsOwnChange ? null : key)) return;
+      }
+    }
+  }
+
+  /** The client's next request may change keys that it doesn't name. */
+  onScriptWrite(client: TrackingClient): void {
+    if (!client.options.noLoop) this.onFlush(client);
+  }
+
+  /** The client's next request changes whole databases. As in Redis, NOLOOP doesn't hide that. */
+  onFlush(client: TrackingClient): void {
+    if (client.hasCached) this.writesOf(client).expect(null);
+  }
+
+  private writesOf(client: TrackingClient): WriteInvalidations {
+    return (client.writes ??= new WriteInvalidations(this.catchUps, {
+      afterInvalidations: (done) => {
+        const { redirect } = client.options;
+        const next = redirect === null ? done : (): void => redirect.afterInvalidations(done);
+        if (this.isFlushScheduled && client.cachesSince < this.lossCount) this.beforeFlush.push(next);
+        else next();
+      },
+      invalidateAll: () => {
+        if (this.clients.has(client)) client.invalidate(this.w, null);
+      },
+    }));
   }
 
   /** Tracks the keys in a command's arguments. */
   onRead(client: TrackingClient, { keys, id }: Command, args: Arguments): void {
     if (!client.remembersReads) return;
-    if (id === 0 && keys.length > 0) this.onCaching(client);
+    if (id === 0 && keys.length > 0) {
+      client.hasScriptReads = true;
+      this.onCaching(client);
+    }
     for (const spec of keys) {
       for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         this.keys.add(trackedNameOf(args.bytes, args.start(at), args.end(at)), client);
@@ -131,6 +187,7 @@ export class Tracking implements KeyChangeListener {
   }
 
   private onCaching(client: TrackingClient): void {
+    client.hasCached = true;
     client.cachesSince = Math.min(client.cachesSince, this.lossCount);
   }
 
@@ -269,16 +326,17 @@ export class Tracking implements KeyChangeListener {
   onKeyChangesEnd(): void {
     for (const { clients, changed } of this.changedAudiences) {
       const keys = this.encode(this.ofAudience, changed);
-      changed.clear();
       for (const client of clients) {
         const { ownWrites, changedByOthers } = client;
-        if (ownWrites === null) this.sendInvalidation(client, keys);
+        if (ownWrites === null) this.sendInvalidation(client, keys, changed);
         else if (changedByOthers.size > 0)
-          this.sendInvalidation(client, this.encode(this.ofOneClient, changedByOthers));
+          this.sendInvalidation(client, this.encode(this.ofOneClient, changedByOthers), changedByOthers);
         if (changedByOthers.size > 0) changedByOthers.clear();
       }
+      changed.clear();
     }
     this.changedAudiences.clear();
+    this.catchUps.checkSoon();
   }
 
   /** Returns null if the turn's budget is spent. */
@@ -290,14 +348,22 @@ export class Tracking implements KeyChangeListener {
   }
 
   /** If `keys` is null or the budget is spent, the client gets an invalidation of all keys shortly afterward. */
-  private sendInvalidation(client: TrackingClient, keys: ByteWriter | null): void {
+  private sendInvalidation(
+    client: TrackingClient,
+    keys: ByteWriter | null,
+    names: ReadonlySet<string>,
+  ): void {
     if (keys === null || this.budget.isSpent) return this.scheduleFlush();
     this.budget.charge(unitsToSend(keys.length));
     client.invalidate(this.w, keys);
+    if (client.writes?.awaitsKeys !== true) return;
+    this.budget.charge(KEY_UNITS * names.size);
+    for (const name of names) client.writes.onInvalidated(name);
   }
 
   onChangesLost(): void {
     this.scheduleFlush();
+    this.catchUps.checkSoon();
   }
 
   /** As in Redis, tracking doesn't distinguish between databases. */
@@ -309,6 +375,7 @@ export class Tracking implements KeyChangeListener {
       if (authors.has(client)) return this.keys.add(key, client);
       if (isCut) client.invalidate(this.w, null);
       else client.invalidate(this.w, encodeKeys(this.ofOneClient, [key]));
+      client.writes?.onInvalidated(key);
       this.budget.charge(KEY_UNITS + unitsToSend(key.length));
     });
   }
@@ -328,6 +395,8 @@ export class Tracking implements KeyChangeListener {
     this.isFlushScheduled = true;
     this.timers.after(FLUSH_DELAY_MS, () => {
       this.isFlushScheduled = false;
+      // The replies go first, because a client with pending replies would get the invalidation twice.
+      for (const deliver of this.beforeFlush.splice(0)) deliver();
       for (const client of this.clients) {
         if (client.cachesSince >= this.lossCount) continue;
         client.invalidate(this.w, null);
@@ -378,6 +447,11 @@ class TrackedKeys {
   /** Whether a key must be evicted before another can be added. */
   get isFull(): boolean {
     return this.bytes > this.bytesMax;
+  }
+
+  has(key: string, client: TrackingClient): boolean {
+    const present = this.clients.get(key);
+    return present === client || (present instanceof Set && present.has(client));
   }
 
   add(key: string, client: TrackingClient): void {

@@ -25,7 +25,8 @@ it('the first message of each topic, and the reply to it, match the golden file'
     first,
     `CLIENT KILL ID 7\r\nHELLO 3\r\nCLIENT TRACKING on REDIRECT ${w.node(2).clientId(second)}\r\n`,
   );
-  w.ask(1, first, 'GET k\r\nSET k 2\r\n');
+  w.ask(1, first, 'GET k\r\n');
+  w.ask(1, w.connect(1), 'SET k 2\r\n');
   second.closed();
   w.ask(2, w.connect(2), 'MONITOR\r\n');
   w.ask(1, first, 'PING\r\n');

@@ -3,6 +3,7 @@
  * recorded-replies.test.ts compares the replies themselves with Redis'.
  */
 import { describe, expect, it } from 'vitest';
+import { CATCH_UP_MS_MAX } from '../../../../../src/api/resp/pubsub/write-invalidations.js';
 import { multibulk, type FakeStream } from '../resp-harness.js';
 import { HarnessCluster, newsOf } from './harness-cluster.js';
 
@@ -264,4 +265,74 @@ it("on the leader's node, a finished write is reported before the reply to the n
   node.send(node.connect(), 'SET k 1\r\n');
   node.gateway.deliverAll();
   expect(node.ask(client, 'PING\r\n')).toBe(`${invalidate('k')}+PONG\r\n`);
+});
+
+describe("PS7 a client's own write", () => {
+  /** Runs the nodes, but delivers nothing over the bus. */
+  function withoutBus(w: HarnessCluster, client: FakeStream, commands: string): string {
+    const news = newsOf(client);
+    w.node(2).send(client, commands);
+    for (const id of [2, 1, 2]) w.node(id).settle();
+    return news();
+  }
+
+  it.each(['', 'BCAST'])(
+    'is answered once its invalidation is there, without another request (%j)',
+    (mode) => {
+      const { w, client } = tracking(mode);
+      w.ask(2, client, 'GET a\r\n');
+      const { gateway } = w.node(2);
+      const before = gateway.submitted;
+      expect(withoutBus(w, client, 'SET a 1\r\n')).toBe('');
+      const news = newsOf(client);
+      w.settle();
+      expect(news()).toBe(`+OK\r\n${invalidate('a')}`);
+      w.advance(CATCH_UP_MS_MAX);
+      expect([news(), gateway.submitted - before]).toEqual(['', 1]);
+    },
+  );
+
+  it.each([
+    ['', 'SET b 1\r\n'],
+    ['BCAST PREFIX a', 'SET b 1\r\n'],
+    ['NOLOOP', 'SET a 1\r\n'],
+  ])('does not wait if it causes no invalidation (%j)', (mode, write) => {
+    const { w, client } = tracking(mode);
+    w.ask(2, client, 'GET a\r\n');
+    expect(withoutBus(w, client, write)).toBe('+OK\r\n');
+  });
+
+  it('causes no invalidation if it changes nothing', () => {
+    const { w, client } = tracking();
+    w.ask(2, client, 'GET a\r\n');
+    const news = newsOf(client);
+    w.ask(2, client, 'DEL a\r\n');
+    for (const ms of [10, CATCH_UP_MS_MAX]) w.advance(ms);
+    expect(news()).toBe(':0\r\n');
+  });
+
+  it('invalidates everything if its change does not arrive', () => {
+    const { w, client } = tracking();
+    w.ask(2, client, 'GET a\r\n');
+    const news = newsOf(client);
+    withoutBus(w, client, 'SET a 1\r\n');
+    for (const ms of [10, CATCH_UP_MS_MAX]) {
+      w.node(2).time.advance(ms);
+      w.node(2).settle();
+    }
+    expect(news()).toBe(`${ALL}+OK\r\n${ALL}`);
+  });
+
+  it.each([
+    ['FLUSHALL\r\n', '+OK\r\n'],
+    ['MULTI\r\nFLUSHDB\r\nEXEC\r\n', '+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n'],
+  ])('is followed by one full invalidation if it is %j', (write, replies) => {
+    const { w, client } = tracking();
+    w.ask(2, client, 'MSET a 1 b 1 c 1\r\nGET a\r\n');
+    w.advance(10);
+    const news = newsOf(client);
+    expect(w.ask(2, client, write)).not.toBe(replies);
+    w.advance(20);
+    expect(news()).toBe(replies + ALL);
+  });
 });

@@ -1,0 +1,56 @@
+/** Mutants that serve or notify clients in the wrong order. */
+import type { Mutant } from './mutant.js';
+
+const POPS = { kind: 'order', run: 'pops' } as const;
+const INVALIDATIONS = { kind: 'order', run: 'invalidations' } as const;
+
+export const ORDER_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'new-pop-passes-woken',
+    rule: 'a new blocking pop waits for the tries of the woken clients',
+    arena: POPS,
+    file: 'src/gateway/blocking/wait-queues.ts',
+    find: "if (turn === 'now' && hasRankUpTo(line.untried, lastRank)) turn = 'soon';",
+    replace: '',
+  },
+  {
+    name: 'new-pop-passes-line',
+    rule: 'a new blocking pop queues behind the clients that are still in line',
+    arena: POPS,
+    file: 'src/gateway/blocking/wait-queues.ts',
+    find: 'line.isEmpty && !hasAddInFlight && ',
+    replace: 'line.isEmpty && ',
+  },
+  {
+    name: 'move-passes-line',
+    rule: 'a blocking move across shards joins the line first',
+    arena: POPS,
+    file: 'src/gateway/blocking/blocked-command.ts',
+    find: 'return this.command.keys.length > 1 && this.isTransaction;',
+    replace: 'return false;',
+  },
+  {
+    name: 'reply-before-invalidation',
+    rule: "a write's reply waits until its client's invalidations are queued",
+    arena: INVALIDATIONS,
+    file: 'src/api/resp/pubsub/write-invalidations.ts',
+    find: 'if (hasRun && write.keys?.size !== 0) {',
+    replace: 'if (hasRun && write.keys === null) {',
+  },
+  {
+    name: 'unfinished-write-ignored',
+    rule: "a cross-shard write's reply waits for the changes of all its shards",
+    arena: INVALIDATIONS,
+    file: 'src/api/resp/pubsub/write-invalidations.ts',
+    find: 'if (prepared.oldestMs <= lastMs) return this.ask(shard);',
+    replace: '',
+  },
+  {
+    name: 'missing-changes-ignored',
+    rule: "a client drops its cache if its write's changes don't arrive",
+    arena: INVALIDATIONS,
+    file: 'src/api/resp/pubsub/write-invalidations.ts',
+    find: 'if (!hasCaughtUp && ',
+    replace: 'if (false && ',
+  },
+];
