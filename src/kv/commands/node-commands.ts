@@ -28,7 +28,7 @@ object -2 - - - -
 xgroup -2 - - - -
 xinfo -2 - - - -
 wait 3 blocking connection request_policy:all_shards,response_policy:agg_min -
-waitaof 4 blocking connection - -
+waitaof 4 blocking connection request_policy:all_shards,response_policy:agg_min -
 discard 1 noscript,loading,stale,fast,allow_busy transaction - -
 exec 1 noscript,loading,stale,skip_slowlog transaction - -
 multi 1 noscript,loading,stale,fast,allow_busy transaction - -
@@ -217,10 +217,10 @@ cluster|reset -2 admin,noscript,stale - - -
 cluster|saveconfig 2 admin,stale,no_async_loading - - -
 cluster|set-config-epoch 3 admin,stale,no_async_loading - - -
 cluster|setslot -4 admin,stale,no_async_loading - - -
-cluster|shards 2 stale - nondeterministic_output -
+cluster|shards 2 loading,stale - nondeterministic_output -
 cluster|slaves 3 admin,stale - nondeterministic_output -
 cluster|slot-stats -4 loading,stale - nondeterministic_output,request_policy:all_shards -
-cluster|slots 2 stale - nondeterministic_output -
+cluster|slots 2 loading,stale - nondeterministic_output -
 cluster|syncslots -3 admin,stale,no_async_loading - nondeterministic_output -
 readonly 1 loading,stale,fast connection - -
 readwrite 1 loading,stale,fast connection - -
