@@ -8,7 +8,6 @@ import {
   isWord,
   lengthOf,
   LimitError,
-  parseDigits,
   patternAt,
   putArray,
   putBytes,

@@ -27,7 +27,6 @@ import {
   beginCall,
   integerAt,
   isWord,
-  lengthOf,
   patternAt,
   putArray,
   putBytes,

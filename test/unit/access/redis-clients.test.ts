@@ -246,9 +246,9 @@ describe('rights', () => {
     const script = (call: string): string => `EVAL return(redis.call(${call})) 1 {a}own`;
     expect(server.say(client, script("'set',KEYS[1],1"))).toBe(OK);
     expect(server.say(client, script("'get','{a}other'"))).toContain('No permissions to access a key');
-    expect(server.say(client, script("'keys','*'"))).toContain("can't access");
-    expect(server.say(client, script("'publish','other',1"))).toContain("can't publish");
-    expect(server.say(client, 'MULTI', script("'del',KEYS[1]"), 'EXEC')).toContain("can't run this command");
+    expect(server.say(client, script("'keys','*'"))).toContain('No permissions to access a key');
+    expect(server.say(client, script("'publish','other',1"))).toContain('No permissions to access a channel');
+    expect(server.say(client, 'MULTI', script("'del',KEYS[1]"), 'EXEC')).toContain('no permissions to run');
     expect(server.say(server.admin, script("'del',KEYS[1]"))).toBe(':1\r\n');
   });
 

@@ -99,7 +99,10 @@ function isBlockingPop(name: string): boolean {
   const lowercase = name.toLowerCase();
   const command = COMMANDS.find((each) => each.name === lowercase);
   return (
-    command?.definition != null && command.flags.includes('blocking') && command.definition.group !== 'stream'
+    command !== undefined &&
+    command.definition !== null &&
+    command.flags.includes('blocking') &&
+    command.definition.group !== 'stream'
   );
 }
 
