@@ -473,7 +473,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     what: 'The [Pub/Sub messages](redis-compatibility.md#pubsub) that a node has yet to deliver',
     value: { fixed: `${QUEUED_MESSAGES_BYTES_MAX} bytes`, why: MEMORY },
     effect:
-      "`PUBLISH` fails with `TRYAGAIN`, and other nodes' messages are dropped (`quorate_published_lost_total`)",
+      "`PUBLISH` fails with `TRYAGAIN`. A script's message or a keyspace notification disconnects the subscribers",
   },
   {
     name: 'tracked_keys',

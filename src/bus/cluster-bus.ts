@@ -36,8 +36,14 @@ export const BusTopic = {
   scriptsFlushed: 19,
   // api/function-lease.ts
   functionsChanged: 40,
-  // api/resp/pubsub/cluster-messages.ts
+  // publications.ts
   publish: 3,
+  published: 50,
+  // skip-permits.ts
+  skipPermit: 51,
+  // subscriber-checks.ts
+  subscriberCheck: 52,
+  // api/resp/pubsub/cluster-messages.ts
   subscriptionsQuery: 5,
   // api/resp/pubsub/subscriber-facts.ts
   subscriberFacts: 42,
@@ -47,6 +53,7 @@ export const BusTopic = {
   // key-changes.ts
   keyChangesFrom: 7,
   keyChanges: 8,
+  keyChangesAgain: 53,
   // api/resp/pubsub/keyspace-notifications.ts
   keyMisses: 43,
   // api/resp/pubsub/script-keys.ts
@@ -320,7 +327,7 @@ interface Waiter {
  * leader reads its change feed only while some node wants key changes.
  *
  *   interests        u32 number | u8 interests      sent to all other nodes whenever a node's interests change
- *   interestsKnown   u32 number                     the acknowledgment
+ *   interestsKnown   u32 number | u8 interests      the acknowledgment, with the interests of its sender
  *
  * A node keeps resending its interests until every other node has acknowledged them. The node confirms a client's
  * subscription only after those acknowledgments, or after `WAIT_TRIES_MAX` retries. So by then, all reachable nodes are
@@ -362,6 +369,11 @@ export class Interests implements BusListener {
     return nodes;
   }
 
+  /** Whether another node has this interest, or hasn't told its interests since the link to it came up. */
+  mayWant(node: NodeId, interest: Interest): boolean {
+    return !this.knownBy.has(node) || ((this.interestsOf.get(node) ?? 0) & interest) !== 0;
+  }
+
   has(interest: Interest): boolean {
     return (this.own & interest) !== 0;
   }
@@ -389,15 +401,19 @@ export class Interests implements BusListener {
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const r = this.reader.reset(bytes, start, end);
     const number = r.u32();
+    const interests = r.u8();
+    const isNews = !this.knownBy.has(from) || interests !== this.interestsOf.get(from);
+    this.interestsOf.set(from, interests);
     if (topic === BusTopic.interestsKnown) {
       this.knownBy.set(from, number);
+      if (isNews) this.changed();
       this.settle();
       return;
     }
-    this.interestsOf.set(from, r.u8());
     this.changed();
     this.w.reset();
     this.w.u32(number);
+    this.w.u8(this.own);
     this.bus.send(from, BusTopic.interestsKnown, this.w.buffer, 0, this.w.length);
   }
 

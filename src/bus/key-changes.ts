@@ -2,7 +2,15 @@
  * Key changes on the cluster bus. `KeyChangeStreams` sends the changes of the shards that this node leads, and
  * `KeyChanges` receives the changes of all shards.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, hasSlots, type GroupId, type NodeId } from '../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  hasSlots,
+  type GroupId,
+  type NodeId,
+  type Term,
+} from '../base/index.js';
 import type { FeedReader, Replica } from '../group/index.js';
 import {
   EventKind,
@@ -15,6 +23,7 @@ import {
 import type { CancelTimer, Timers } from '../ports/index.js';
 import type { ClusterDirectory } from '../topology/index.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
+import { ShardPositions } from './shard-positions.js';
 
 const CHECK_MS = 1_000;
 /** Once nothing on this node needs changes anymore, the node withdraws its interest after this many checks. */
@@ -39,6 +48,8 @@ export interface KeyChangeListener {
   onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
   /** Changes were missed, or may have been. */
   onChangesLost?(): void;
+  /** Changes of this shard were left out, and will never be reported. It precedes the shard's later changes. */
+  onChangesSkipped?(shard: GroupId): void;
 }
 
 export interface KeyChangesDeps {
@@ -54,26 +65,26 @@ export interface KeyChangesDeps {
  * Receives the key changes of all shards, for keyspace notifications, near caches and watches. Each shard's leader
  * sends them (`KeyChangeStreams`) for as long as this node is interested.
  *
- *   keyChangesFrom   u32 shard | u64 from | u64 newest    starts a stream: the changes after version `from` follow
- *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 `Prior` and database | u16 length | key)…
+ *   keyChangesFrom    u32 shard | u64 from | u64 newest | u64 its term | u8 1 if it answers `keyChangesAgain`
+ *   keyChanges        u32 shard | u64 from | (u8 kind | u8 name | u8 `Prior` and database | u16 length | key)…
+ *   keyChangesAgain   u32 shard | u64 version
+ *
+ * `keyChangesFrom` starts a stream: the changes after version `from` follow.
  *
  * With `HAS_FIELDS`, the key is followed by a u16 length and a list of hash fields.
  *
  * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
  * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
- * and any key may have changed. The version skips ahead only at a slot migration event, which marks a transfer of keys
+ * and the leader is asked to go back. If it can't, `onChangesSkipped` is called. The version skips ahead only at a slot migration event, which marks a transfer of keys
  * between shards. That event carries its u64 version in the key field, and isn't passed to listeners.
  */
 export class KeyChanges implements BusListener {
   private readonly listeners: KeyChangeListener[] = [];
   private readonly users = new Set<KeyChangeListener>();
   /** The version of the last change that was reported for each shard. */
-  private readonly versions = new Map<GroupId, number>();
-  /**
-   * The highest ID among the shards that had slots when this node started listening. A shard with a higher ID got
-   * its slots later, so all of its changes are reported, starting with the first.
-   */
-  private lastOldShard = Infinity;
+  readonly versions: ShardPositions;
+  /** The shards whose leaders have been asked to go back. */
+  private readonly behind = new Set<GroupId>();
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private cancelCheck: CancelTimer | null = null;
   private idleChecks = 0;
@@ -82,8 +93,11 @@ export class KeyChanges implements BusListener {
    * know that their writes have succeeded. `KeyChangeStreams` sets it.
    */
   catchUp: () => void = () => undefined;
+  /** Like `keyChangesAgain`, for a shard that this node leads. `KeyChangeStreams` sets it. */
+  rewind: (shard: GroupId, version: number) => void = () => undefined;
 
   constructor(private readonly deps: KeyChangesDeps) {
+    this.versions = new ShardPositions(deps.directory, deps.timers);
     deps.bus.listen([BusTopic.keyChangesFrom, BusTopic.keyChanges], this);
   }
 
@@ -97,9 +111,7 @@ export class KeyChanges implements BusListener {
    * interest. Otherwise calls `done` once they have.
    */
   want(user: KeyChangeListener, done: () => void): boolean {
-    const { shards } = this.deps.directory.map();
-    if (this.cancelCheck === null)
-      this.lastOldShard = shards.length === 0 ? Infinity : Math.max(...shards.map(({ id }) => id));
+    this.versions.begin();
     this.users.add(user);
     this.idleChecks = 0;
     this.cancelCheck ??= this.deps.timers.after(CHECK_MS, () => this.check());
@@ -110,18 +122,18 @@ export class KeyChanges implements BusListener {
     this.users.delete(user);
   }
 
-  onMessage(_from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
-    this.take(topic, bytes, start, end, false);
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    this.take(topic, bytes, start, end, from);
   }
 
-  /** Handles a message from a shard's leader, which may be on this node. */
-  take(topic: number, bytes: Uint8Array, start: number, end: number, isLedHere = true): void {
+  /** Handles a message from a shard's leader. 0 stands for this node. */
+  take(topic: number, bytes: Uint8Array, start: number, end: number, leader: NodeId = 0): void {
     if (!this.deps.interests.has(Interest.keyChanges)) return;
     const r = this.reader.reset(bytes, start, end);
     const shard = r.u32();
     const from = r.u64();
-    if (topic === BusTopic.keyChangesFrom) this.onStart(shard, from, r.u64());
-    else this.onChanges(shard, from, r, isLedHere);
+    if (topic === BusTopic.keyChangesFrom) this.onStart(shard, leader, from, r.u64(), r.u64(), r.u8() === 1);
+    else this.onChanges(shard, leader, from, r);
   }
 
   /** Messages from a node were lost, possibly including changes of the shards that it leads. */
@@ -131,22 +143,45 @@ export class KeyChanges implements BusListener {
 
   /** The version of the last change that has arrived from the shard, if it is known. */
   versionOf(shard: GroupId): number | undefined {
-    return this.versions.get(shard) ?? (shard > this.lastOldShard ? 0 : undefined);
+    return this.versions.of(shard);
   }
 
-  private onStart(shard: GroupId, from: number, newest: number): void {
-    const last = this.versionOf(shard);
-    if (last !== undefined && from <= last && last <= newest) return;
-    // The stream doesn't continue from the last reported change. Either changes were missed, or the shard lost its
-    // latest changes in a recovery (`newest` < `last`), or this node has just started listening. A node that has just
-    // started skips the changes up to `newest`.
-    this.versions.set(shard, last === undefined ? newest : from);
+  private onStart(
+    shard: GroupId,
+    leader: NodeId,
+    from: number,
+    newest: number,
+    term: Term,
+    isAnswer: boolean,
+  ): void {
+    const start = this.versions.onAnnounced(shard, term, newest);
+    const hasGap = start === 'continues' && from > (this.versions.of(shard) ?? 0);
+    this.behind.delete(shard);
+    if (start === 'continues' && !hasGap) return;
     this.reportLoss();
+    if (hasGap && !isAnswer) return this.askAgain(shard, leader);
+    this.versions.set(shard, newest);
+    if (start !== 'begins') for (const listener of this.listeners) listener.onChangesSkipped?.(shard);
   }
 
-  private onChanges(shard: GroupId, from: number, r: ByteReader, isLedHere: boolean): void {
-    const last = this.versionOf(shard) ?? -1;
-    if (last < from) this.reportLoss();
+  private askAgain(shard: GroupId, leader: NodeId): void {
+    const { bus, timers } = this.deps;
+    const version = this.versions.of(shard) ?? Number.MAX_SAFE_INTEGER;
+    this.behind.add(shard);
+    if (leader === 0) return timers.soon(() => this.rewind(shard, version));
+    const w = new ByteWriter(12);
+    w.u32(shard);
+    w.u64(version);
+    bus.send(leader, BusTopic.keyChangesAgain, w.view());
+  }
+
+  private onChanges(shard: GroupId, leader: NodeId, from: number, r: ByteReader): void {
+    const last = this.versions.of(shard);
+    if (last === undefined || last < from) {
+      this.reportLoss();
+      if (!this.behind.has(shard)) this.askAgain(shard, leader);
+      return;
+    }
     let version = from;
     while (r.remaining > 0) {
       const kind = r.u8() as EventKind;
@@ -174,7 +209,7 @@ export class KeyChanges implements BusListener {
       }
     }
     if (version > last) this.versions.set(shard, version);
-    for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard, isLedHere);
+    for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard, leader === 0);
   }
 
   private reportLoss(): void {
@@ -184,12 +219,18 @@ export class KeyChanges implements BusListener {
 
   private check(): void {
     this.cancelCheck = null;
-    const { interests, timers } = this.deps;
+    const { interests, timers, directory } = this.deps;
     this.idleChecks = this.users.size > 0 ? 0 : this.idleChecks + 1;
     if (this.idleChecks >= IDLE_CHECKS) {
       interests.remove(Interest.keyChanges);
-      this.versions.clear();
+      this.versions.end();
+      this.behind.clear();
       return;
+    }
+    // A request or its answer may have been lost.
+    for (const shard of this.behind) {
+      const leader = directory.leaderOf(shard);
+      if (leader !== 0) this.askAgain(shard, leader === directory.nodeId ? 0 : leader);
     }
     // Changes can go missing without `onGap` being called. If the link to a leader breaks, commands are relayed through
     // another node, but changes aren't. Also, a stalled leader keeps its links open but sends no changes.
@@ -204,7 +245,8 @@ export class KeyChanges implements BusListener {
       const { id } = shard;
       // Skip a shard that a split is still filling, because it has no changes yet. A shard that was merged into another
       // has no slots either, but isn't skipped, because its last changes may still be unsent.
-      if (!hasSlots(shard) && (this.versions.get(id) ?? 0) === 0) return false;
+      if (!hasSlots(shard) && (this.versions.of(id) ?? 0) === 0) return false;
+      if (this.behind.has(id)) return true;
       const leader = directory.leaderOf(id);
       return leader === 0 || (leader !== directory.nodeId && !(bus.isUp(leader) && isHeard(leader)));
     });
@@ -222,7 +264,7 @@ export interface KeyChangeStreamsDeps {
   readonly interests: Interests;
   readonly timers: Timers;
   /** Receives the changes locally if this node is interested in them too. */
-  readonly changes: Pick<KeyChanges, 'take' | 'catchUp'>;
+  readonly changes: Pick<KeyChanges, 'take' | 'catchUp' | 'rewind'>;
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'feed'>>;
 }
 
@@ -239,10 +281,10 @@ interface Stream {
  * feeds aren't read.
  *
  * A new leader starts by resending changes that the previous leader has probably sent already, and receivers drop the
- * duplicates by version. Nothing is lost when leadership moves or a leader is killed, unless a very large number of
- * keys changed just before.
+ * duplicates by version. A receiver that lacks older ones asks for them, so nothing is lost as long as the change feed
+ * has it.
  */
-export class KeyChangeStreams {
+export class KeyChangeStreams implements BusListener {
   private readonly streams = new Map<GroupId, Stream>();
   /** The nodes that have been sent each stream's starting position. 0 stands for this node. */
   private receivers = new Set<NodeId>();
@@ -256,6 +298,8 @@ export class KeyChangeStreams {
 
   constructor(private readonly deps: KeyChangeStreamsDeps) {
     deps.interests.onChange(() => this.update());
+    deps.bus.listen([BusTopic.keyChangesAgain], this);
+    deps.changes.rewind = (shard, version) => this.rewind(0, shard, version);
     deps.changes.catchUp = () => {
       if (this.hasNews) this.sendDue();
     };
@@ -281,16 +325,36 @@ export class KeyChangeStreams {
     for (const stream of this.streams.values()) if (!led.has(stream.group)) this.close(stream);
     const { receivers } = this;
     this.receivers = wanting;
-    for (const node of wanting) {
-      if (receivers.has(node)) continue;
-      for (const stream of this.streams.values()) {
-        this.sendStart(stream, stream.reader.newest?.version ?? stream.position.version, [node]);
-      }
-    }
+    const added = [...wanting].filter((node) => !receivers.has(node));
+    if (added.length > 0) for (const stream of this.streams.values()) this.sendStart(stream, added);
   }
 
   poll(): void {
     this.update();
+  }
+
+  /** The node gets the streams' positions again at the next poll, so that it notices if it lacks their last changes. */
+  onDropped(to: NodeId): void {
+    this.receivers.delete(to);
+  }
+
+  onMessage(from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const r = new ByteReader(bytes, start, end);
+    this.rewind(from, r.u32(), r.u64());
+  }
+
+  /** Continues a stream from this version, if the feed still has the changes after it. */
+  private rewind(node: NodeId, shard: GroupId, version: number): void {
+    const stream = this.streams.get(shard);
+    const newest = stream?.reader.newest ?? null;
+    if (stream === undefined || newest === null) return;
+    const position = stream.reader.after(version);
+    if (position !== null && position.version <= version && version < stream.position.version) {
+      stream.position = position;
+      stream.isDue = true;
+      this.schedule();
+    }
+    this.sendStart(stream, [node], true);
   }
 
   stop(): void {
@@ -303,14 +367,13 @@ export class KeyChangeStreams {
     const reader = replica.feed.open(() => this.onMore(group));
     if (reader === null) return false;
     const position = reader.recent(REPEATED_MAX);
-    const newest = reader.newest;
-    if (position === null || newest === null) {
+    if (position === null) {
       reader.close();
       return false;
     }
     const stream = { group, reader, position, isDue: true };
     this.streams.set(group, stream);
-    this.sendStart(stream, newest.version, this.receivers);
+    this.sendStart(stream, this.receivers);
     this.schedule();
     return true;
   }
@@ -364,18 +427,21 @@ export class KeyChangeStreams {
         stream.position = reply.newest;
         stream.isDue = true;
         this.schedule();
-        return this.sendStart(stream, reply.newest.version, this.receivers);
+        return this.sendStart(stream, this.receivers);
       case 'ahead':
       case 'unavailable':
     }
   }
 
   /** Notifies the nodes that the changes after the stream's position will follow. */
-  private sendStart(stream: Stream, newest: number, nodes: Iterable<NodeId>): void {
+  private sendStart(stream: Stream, nodes: Iterable<NodeId>, isAnswer = false): void {
+    const { version, term } = stream.reader.newest ?? stream.position;
     this.w.reset();
     this.w.u32(stream.group);
     this.w.u64(stream.position.version);
-    this.w.u64(newest);
+    this.w.u64(version);
+    this.w.u64(term);
+    this.w.u8(isAnswer ? 1 : 0);
     this.send(BusTopic.keyChangesFrom, nodes);
   }
 

@@ -3,29 +3,33 @@
  * (docs/decisions/0043-messages-between-clients.md). Every replica produces the same messages when it applies an entry,
  * and the leader sends them.
  *
- *   shardMessages       u32 shard | u64 term | u64 index | u32 ordinal | u8 1 for a repeat | messages (protocol/messages.ts)
+ *   shardMessages       u32 shard | u64 the sender's term | u64 the batch's number | messages (protocol/messages.ts)
  *   shardMessagesSync   a request: u8 1 if the receiver must first sync with the nodes that it sends messages to
  *                       | u64 receipt
  *   its reply           u32 how many clients got the message with that receipt
  *
- * A `shardMessages` without messages only announces the leader's position. After a full batch, the leader waits for the
+ * A `shardMessages` without messages only announces the newest number. After a full batch, the leader waits for the
  * receivers to answer a sync, so that a script's messages fill neither a link nor a turn of the event loop.
  *
  * Invariants:
- * - A node delivers a shard's messages in the order of their positions in the log, and each of them at most once.
- * - A *repeat* comes from an entry of an earlier term, so an earlier leader may have sent it. A node delivers it only if
- *   it has followed the shard since an earlier position, and therefore knows that it has missed the message.
+ * - A node delivers a shard's batches in the order of their numbers, and each at most once. If it leaves one out, it calls
+ *   `onMissed` before it delivers a later one.
+ * - A leader announces the newest number whenever a node may lack batches that no later one would reveal: in each term, and
+ *   after a frame was lost. It first repeats the batches that it has kept.
  */
 import { ByteReader, ByteWriter, type GroupId, type MonoMs, type NodeId, type Term } from '../base/index.js';
 import type { Replica } from '../group/index.js';
-import { MESSAGE_BATCH_BYTES, readReceipts, type MessagePosition } from '../protocol/index.js';
+import { MESSAGE_BATCH_BYTES, readReceipts } from '../protocol/index.js';
 import { SCRIPT_MESSAGES_BYTES_MAX } from '../kv/index.js';
 import type { Clock, Timers } from '../ports/index.js';
+import type { ClusterDirectory } from '../topology/index.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
+import type { Contacts } from './contacts.js';
+import { ShardPositions } from './shard-positions.js';
 
-/** A follower keeps messages for this long, in case it becomes the leader. That is longer than a failover takes. */
+/** A replica keeps messages for this long, in case it has to repeat them. That is longer than a failover takes. */
 const KEPT_MS = 10_000;
-/** The limit on the messages that all of a node's followers keep. */
+/** The limit on the messages that all of a node's replicas keep. */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const KEPT_OVERHEAD_BYTES = 256;
 /** The memory that the batches of the largest script can take. */
@@ -35,18 +39,19 @@ const SYNC_MS_MAX = 1_000;
 const LEADER_SYNC_MS_MAX = 30_000;
 /** Nobody asks about a receipt if the publisher has disconnected, so the oldest are dropped beyond this number. */
 const DELIVERIES_MAX = 16_384;
-/** The position after all messages of an entry. */
-const END_OF_ENTRY = 0xffff_ffff;
 const NO_MESSAGES = new Uint8Array(0);
 
 export interface PublishingReplica extends Pick<Replica, 'group' | 'appliedIndex'> {
   readonly raft: Pick<Replica['raft'], 'role' | 'term' | 'termAt'>;
+  readonly machine: Pick<Replica['machine'], 'publishedBatches'>;
 }
 
 export interface ShardMessagesDeps {
   readonly nodeId: NodeId;
   readonly bus: MessageBus;
   readonly interests: Interests;
+  readonly contacts: Pick<Contacts, 'audience'>;
+  readonly directory: Pick<ClusterDirectory, 'map'>;
   readonly clock: Pick<Clock, 'monoMs'>;
   readonly timers: Timers;
   readonly replicas: () => Iterable<PublishingReplica>;
@@ -54,7 +59,9 @@ export interface ShardMessagesDeps {
 
 interface Kept {
   readonly shard: GroupId;
-  readonly position: MessagePosition;
+  readonly number: number;
+  /** The replica's applied index, which is the same for the batches of one entry. */
+  readonly index: number;
   readonly messages: Uint8Array;
   readonly sinceMs: MonoMs;
 }
@@ -71,6 +78,9 @@ export class ShardMessages implements BusListener {
    * passes their number to `onCount`, now or later. Returns false if it drops the batch instead.
    */
   deliver: (messages: Uint8Array, onCount: (receipt: number, count: number) => void) => boolean = () => false;
+  /** Called with the reason when this node's subscribers may have missed messages. */
+  onMissed: (why: string) => void = () => undefined;
+  readonly positions: ShardPositions;
   /** The batches and syncs that wait for the receivers of a full batch, oldest first. */
   private readonly backlog = new Set<{ readonly bytes: number; readonly run: () => void }>();
   private backlogBytes = 0;
@@ -79,8 +89,8 @@ export class ShardMessages implements BusListener {
   private readonly silent = new Set<NodeId>();
   /** The messages with a receipt that nobody has asked about yet, oldest first. */
   private readonly deliveries = new Map<number, Delivery>();
-  /** For each shard, the position up to which this node has delivered or missed the messages. */
-  private readonly positions = new Map<GroupId, MessagePosition>();
+  /** The other nodes with subscribers that have been sent all batches, as far as this node knows. */
+  private receivers = new Set<NodeId>();
   /** Oldest first. */
   private kept: Kept[] = [];
   private keptBytes = 0;
@@ -90,6 +100,7 @@ export class ShardMessages implements BusListener {
 
   constructor(private readonly deps: ShardMessagesDeps) {
     const { bus, interests } = deps;
+    this.positions = new ShardPositions(deps.directory, deps.timers);
     bus.listen([BusTopic.shardMessages], this);
     bus.handle(BusTopic.shardMessagesSync, (r, reply) => {
       const done = (count: number): void => reply((w) => w.u32(count));
@@ -97,7 +108,8 @@ export class ShardMessages implements BusListener {
       else this.takeCount(r.u64(), done);
     });
     interests.onChange(() => {
-      if (!interests.has(Interest.messages)) this.positions.clear();
+      if (interests.has(Interest.messages)) this.positions.begin();
+      else this.positions.end();
       this.announcedIn = new WeakMap();
       this.announce();
     });
@@ -117,28 +129,42 @@ export class ShardMessages implements BusListener {
   // Sending.
 
   /** Takes the messages that a local replica has just applied. `messages` must not change. */
-  onPublished(replica: PublishingReplica, position: MessagePosition, messages: Uint8Array): void {
-    if (!this.isWanted) return;
-    this.onRole(replica);
-    if (replica.raft.role === 'leader') return this.send(replica, position, messages);
+  onPublished(replica: PublishingReplica, number: number, messages: Uint8Array): void {
+    const { interests, contacts } = this.deps;
+    if (!interests.has(Interest.messages) && contacts.audience().length === 0) return;
+    if (replica.raft.role === 'leader') {
+      this.announceShard(replica, number - 1);
+      this.send(replica, number, messages);
+    }
     // The newest script's messages are kept as a whole.
     const last = this.kept.at(-1);
     const mayContinueScript =
-      position.ordinal > 0 && last !== undefined && last.messages.length >= MESSAGE_BATCH_BYTES;
+      last?.shard === replica.group &&
+      last.index === replica.appliedIndex &&
+      last.messages.length >= MESSAGE_BATCH_BYTES;
     const bytesMax = KEPT_BYTES_MAX + (mayContinueScript ? BURST_BYTES_MAX : 0);
     while (this.keptBytes > bytesMax) this.keepOnly(this.kept.slice(Math.ceil(this.kept.length / 2)));
-    this.kept.push({ shard: replica.group, position, messages, sinceMs: this.deps.clock.monoMs() });
+    const { group: shard, appliedIndex: index } = replica;
+    this.kept.push({ shard, number, index, messages, sinceMs: this.deps.clock.monoMs() });
     this.keptBytes += KEPT_OVERHEAD_BYTES + messages.buffer.byteLength;
   }
 
   /** A new leader doesn't know what the previous one has sent, so it begins with the messages that it has kept. */
   onRole(replica: PublishingReplica): void {
-    const { group, raft } = replica;
+    const { raft } = replica;
     if (raft.role !== 'leader' || this.repeatedIn.get(replica) === raft.term) return;
     this.repeatedIn.set(replica, raft.term);
-    const own = this.kept.filter(({ shard }) => shard === group);
-    if (own.length > 0) this.keepOnly(this.kept.filter(({ shard }) => shard !== group));
-    for (const { position, messages } of own) this.send(replica, position, messages);
+    this.repeat(replica);
+  }
+
+  private repeat(replica: PublishingReplica, only?: readonly NodeId[]): void {
+    for (const { shard, number, messages } of this.kept)
+      if (shard === replica.group) this.send(replica, number, messages, only);
+  }
+
+  /** The node gets the kept batches and the announcements again at the next poll. */
+  onDropped(to: NodeId): void {
+    this.receivers.delete(to);
   }
 
   poll(nowMs: MonoMs): void {
@@ -155,26 +181,55 @@ export class ShardMessages implements BusListener {
     );
   }
 
-  /**
-   * Tells the nodes where the shards that this node leads are. A leader first applies all entries of earlier terms.
-   * Otherwise a node that has just started to follow the shard would get the messages of a log that is being replayed.
-   */
+  /** Tells the nodes where the shards that this node leads are. */
   private announce(): void {
+    const wanting = this.deps.interests.nodesWanting(Interest.messages);
+    const added = wanting.filter((node) => !this.receivers.has(node));
+    if (added.length > 0 || wanting.length !== this.receivers.size) this.receivers = new Set(wanting);
+    if (added.length > 0) this.announcedIn = new WeakMap();
     if (!this.isWanted) return;
     for (const replica of this.deps.replicas()) {
-      const { raft, appliedIndex: index } = replica;
-      const { term } = raft;
-      if (raft.role !== 'leader' || this.announcedIn.get(replica) === term || raft.termAt(index) !== term)
-        continue;
-      this.announcedIn.set(replica, term);
-      this.onRole(replica);
-      this.send(replica, { term, index, ordinal: END_OF_ENTRY }, NO_MESSAGES);
+      const newest = replica.machine.publishedBatches;
+      if (replica.raft.role !== 'leader' || newest === undefined) continue;
+      if (added.length > 0) this.repeat(replica, added);
+      this.announceShard(replica, newest);
     }
   }
 
-  private send({ group, raft }: PublishingReplica, position: MessagePosition, messages: Uint8Array): void {
-    const isRepeat = position.term < raft.term;
-    this.inOrder(messages.length, () => this.sendNow(group, position, isRepeat, messages));
+  /**
+   * A leader first applies all entries of earlier terms. Otherwise a node that has just started to follow the shard would
+   * get the messages of a log that is being replayed.
+   */
+  private announceShard(replica: PublishingReplica, newest: number): void {
+    const { raft, appliedIndex } = replica;
+    this.onRole(replica);
+    if (this.announcedIn.get(replica) === raft.term || raft.termAt(appliedIndex) !== raft.term) return;
+    this.announcedIn.set(replica, raft.term);
+    this.send(replica, newest, NO_MESSAGES);
+  }
+
+  /** Sends a batch to the given nodes, or else to all that have subscribers, including this one. */
+  private send(
+    replica: PublishingReplica,
+    number: number,
+    messages: Uint8Array,
+    only?: readonly NodeId[],
+  ): void {
+    const { bus, nodeId } = this.deps;
+    const { term } = replica.raft;
+    // A node that is added while the batch waits must get the repeats first.
+    const nodes = only ?? [...this.receivers, nodeId];
+    this.inOrder(messages.length, () => {
+      const w = new ByteWriter(32 + messages.length);
+      w.u32(replica.group);
+      w.u64(term);
+      w.u64(number);
+      w.bytes(messages);
+      for (const node of nodes) {
+        if (node === nodeId) this.onMessage(nodeId, BusTopic.shardMessages, w.buffer, 0, w.length);
+        else if (this.receivers.has(node)) bus.send(node, BusTopic.shardMessages, w.buffer, 0, w.length);
+      }
+    });
   }
 
   private inOrder(messageBytes: number, run: () => void): void {
@@ -184,7 +239,7 @@ export class ShardMessages implements BusListener {
     this.sendBacklog();
   }
 
-  /** A backlog beyond its limit doesn't wait, even though a slow node may then miss messages. */
+  /** A backlog beyond its limit doesn't wait, even though a slow node may then have to close its subscribers. */
   private sendBacklog(): void {
     const { backlog } = this;
     let sentBytes = 0;
@@ -210,32 +265,23 @@ export class ShardMessages implements BusListener {
     });
   }
 
-  private sendNow(group: GroupId, position: MessagePosition, isRepeat: boolean, messages: Uint8Array): void {
-    const { bus, interests, nodeId } = this.deps;
-    const w = new ByteWriter(32 + messages.length);
-    w.u32(group);
-    w.u64(position.term);
-    w.u64(position.index);
-    w.u32(position.ordinal);
-    w.u8(isRepeat ? 1 : 0);
-    w.bytes(messages);
-    for (const node of interests.nodesWanting(Interest.messages))
-      bus.send(node, BusTopic.shardMessages, w.buffer, 0, w.length);
-    this.onMessage(nodeId, BusTopic.shardMessages, w.buffer, 0, w.length);
-  }
-
   // Receiving.
 
   onMessage(_from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
     if (!this.deps.interests.has(Interest.messages)) return;
     const r = new ByteReader(bytes, start, end);
     const shard = r.u32();
-    const position = { term: r.u64(), index: r.u64(), ordinal: r.u32() };
-    const isRepeat = r.u8() === 1;
-    const last = this.positions.get(shard);
-    if (last === undefined ? isRepeat : !isAfter(position, last)) return;
-    this.positions.set(shard, position);
-    if (r.remaining === 0) return;
+    const [term, number] = [r.u64(), r.u64()];
+    const { positions } = this;
+    const isAnnouncement = r.remaining === 0;
+    const isUnknown = isAnnouncement && positions.onAnnounced(shard, term, number) === 'missed';
+    // Before the first announcement, a batch may be older than this node's subscribers.
+    const last = positions.of(shard) ?? Infinity;
+    if (isUnknown || number > last + (isAnnouncement ? 0 : 1))
+      this.onMissed(`messages that were published in shard ${shard} didn't reach this node`);
+    if (number <= last) return;
+    positions.set(shard, number);
+    if (isAnnouncement) return;
     const messages = bytes.subarray(r.position, end);
     // Reading the whole batch here rejects a malformed one, which would otherwise throw in a later turn.
     const expected = new Map<number, Delivery>();
@@ -299,9 +345,4 @@ export class ShardMessages implements BusListener {
     if (delivery?.count === null) delivery.onCount = done;
     else done(delivery?.count ?? 0);
   }
-}
-
-/** The term comes first, because a shard that was recovered from a lagging replica uses indexes again. */
-function isAfter(a: MessagePosition, b: MessagePosition): boolean {
-  return (a.term - b.term || a.index - b.index || a.ordinal - b.ordinal) > 0;
 }

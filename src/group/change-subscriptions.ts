@@ -44,6 +44,8 @@ export interface FeedReader {
   readonly newest: FeedPosition | null;
   /** Returns the position before the last `count` retained events, or null if the feed is unavailable. */
   recent(count: number): FeedPosition | null;
+  /** Like `recent`, but returns the position after this version, or the oldest one if that is later. */
+  after(version: number): FeedPosition | null;
   /** Returns the current state, for a reader that is new or too far behind. Returns null if the feed is unavailable. */
   takeState(): FeedState | null;
   close(): void;
@@ -89,6 +91,10 @@ class Reader implements FeedReader {
 
   recent(count: number): FeedPosition | null {
     return this.subscriptions.recent(count);
+  }
+
+  after(version: number): FeedPosition | null {
+    return this.subscriptions.after(version);
   }
 
   takeState(): FeedState | null {
@@ -214,6 +220,16 @@ export class ChangeSubscriptions {
 
   recent(count: number): FeedPosition | null {
     return this.readable?.recent(count) ?? null;
+  }
+
+  after(version: number): FeedPosition | null {
+    const feed = this.readable;
+    if (feed === null) return null;
+    return version >= feed.version
+      ? feed.newest
+      : version <= feed.oldest.version
+        ? feed.oldest
+        : feed.after(version);
   }
 
   takeState(): FeedState | null {

@@ -46,6 +46,7 @@ type OptionalMember =
   | 'clusterVersion'
   | 'feed'
   | 'onPublished'
+  | 'publishedBatches'
   | 'itemOf'
   | 'sweep'
   | 'visitHuge'

@@ -24,7 +24,6 @@ import {
   type Term,
   type WallMs,
 } from '../base/index.js';
-import type { MessagePosition } from '../protocol/index.js';
 import type { Logger } from '../ports/index.js';
 import type {
   ChangeResult,
@@ -102,7 +101,7 @@ export interface ReplicaHost extends HostServices {
   /** The replica is the leader, and one of its followers is suspect and must be replaced. */
   onSuspectFollower(replica: Replica): void;
   /** The replica has applied a request that published messages. See `MessageListener`. */
-  onPublished?(replica: Replica, position: MessagePosition, messages: Uint8Array): void;
+  onPublished?(replica: Replica, number: number, messages: Uint8Array): void;
 }
 
 export interface ReplicaOptions {
@@ -228,7 +227,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
     this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));
     if (this.machine.onPublished !== undefined)
-      this.machine.onPublished = (position, messages) => host.onPublished?.(this, position, messages);
+      this.machine.onPublished = (number, messages) => host.onPublished?.(this, number, messages);
   }
 
   // ---- state ---------------------------------------------------------------------------------------------------

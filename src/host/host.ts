@@ -26,7 +26,6 @@ import {
   type ReplicaHost,
   CommandStages,
 } from '../group/index.js';
-import type { MessagePosition } from '../protocol/index.js';
 import type {
   Clock,
   Logger,
@@ -460,8 +459,8 @@ export class Host implements ReplicaHost {
     this.options.onSuspectFollower(replica);
   }
 
-  onPublished(replica: Replica, position: MessagePosition, messages: Uint8Array): void {
-    this.options.onPublished?.(replica, position, messages);
+  onPublished(replica: Replica, number: number, messages: Uint8Array): void {
+    this.options.onPublished?.(replica, number, messages);
   }
 
   private header(): RaftFrameHeader {

@@ -256,6 +256,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly feed: ChangeFeed;
   /** Called during `apply`, before the result of the request that published the messages. */
   onPublished: MessageListener | null;
+  /** The number of the last batch of messages, or 0. */
+  readonly publishedBatches: number;
   /**
    * Finds the item that a feed event wrote, given the event's key hash and version. Returns false if a later change has
    * replaced the item. Fills `into`, which is valid until the state changes. The event must be newer than the last

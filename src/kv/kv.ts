@@ -101,8 +101,6 @@ interface RunningEntry {
   at: number;
   /** The keys of the requests before this position have been prefetched. */
   prefetchedTo: number;
-  /** The next `MessagePosition.ordinal`. */
-  publishedCount: number;
   /** The shard's budget and rules before the entry. */
   readonly budget: Budget;
   readonly rules: ShardRules;
@@ -193,6 +191,10 @@ class ShardKv implements Kv, LocalState {
     return this.state.ownership.lastSlot;
   }
 
+  get publishedBatches(): number {
+    return this.state.publishedBatches;
+  }
+
   get lastVersion(): number {
     return this.state.lastVersion;
   }
@@ -240,7 +242,6 @@ class ShardKv implements Kv, LocalState {
       position: 0,
       at: ENTRY_HEADER_BYTES,
       prefetchedTo: 0,
-      publishedCount: 0,
       budget: state.budget,
       rules: state.rules,
     };
@@ -295,7 +296,7 @@ class ShardKv implements Kv, LocalState {
           if (!runner.start(data, start, end, debt, out, isSkipped)) return false;
         }
         sliceSteps = runner.sliceSteps;
-        if (state.messages.length > 0) this.publish(entry);
+        if (state.messages.length > 0) this.publish();
         results?.onResult(entry.position, out.buffer, 0, out.length);
         releaseResult(out);
       }
@@ -316,11 +317,11 @@ class ShardKv implements Kv, LocalState {
     return databases.unsummedTable === null;
   }
 
-  private publish(entry: RunningEntry): void {
-    const { index, term } = entry;
-    for (const messages of this.state.messages.splice(0)) {
-      const ordinal = entry.publishedCount++;
-      this.onPublished?.({ term, index, ordinal }, messages);
+  private publish(): void {
+    const { state } = this;
+    for (const messages of state.messages.splice(0)) {
+      state.publishedBatches++;
+      this.onPublished?.(state.publishedBatches, messages);
     }
   }
 

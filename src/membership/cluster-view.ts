@@ -189,20 +189,23 @@ const SILENT_MS_MAX = 5000;
  * are stronger evidence (host/quiescence.ts).
  */
 export class MemberLiveness {
-  private readonly heardAtMs = new Map<NodeId, MonoMs>();
+  private readonly lastHeardMs = new Map<NodeId, MonoMs>();
 
   constructor(private readonly deps: MemberLivenessDeps) {}
 
   /** Called for every frame received from the node. */
   onHeard(node: NodeId): void {
-    this.heardAtMs.set(node, this.deps.clock.monoMs());
+    this.lastHeardMs.set(node, this.deps.clock.monoMs());
   }
 
   isAlive(node: NodeId, silentMsMax = SILENT_MS_MAX): boolean {
     const { nodeId, host, clock } = this.deps;
     if (node === nodeId || !host.isNodeDown(node)) return true;
-    const heardAtMs = this.heardAtMs.get(node);
-    return heardAtMs !== undefined && clock.monoMs() - heardAtMs < silentMsMax;
+    return clock.monoMs() - this.heardAtMs(node) < silentMsMax;
+  }
+
+  heardAtMs(node: NodeId): MonoMs {
+    return this.lastHeardMs.get(node) ?? -Infinity;
   }
 
   /** The members that this node hasn't received anything from recently. */

@@ -210,8 +210,10 @@ export class ClusterNode {
       directory,
       nodes: () => book.nodes(),
       replicas: () => host.all(),
+      witnesses: () =>
+        view.state.metaGroup.replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node),
     });
-    const { bus, interests, changes, shardMessages } = messaging;
+    const { bus, interests, changes, contacts, checks, publications, shardMessages } = messaging;
     this.shardMessages = shardMessages;
 
     const routing = createGateway({
@@ -283,6 +285,8 @@ export class ClusterNode {
       ...frontEnd,
       bus,
       interests,
+      checks,
+      publications,
       shardMessages,
       entropy,
       input: ports.input,
@@ -344,6 +348,7 @@ export class ClusterNode {
       firstElections,
       relays,
       bus,
+      contacts,
       gossip,
       forwardServer,
       dispatcher,
@@ -426,8 +431,7 @@ export class ClusterNode {
         this.replicas.lifecycle.onRemoved(replica, version);
       },
       onSuspectFollower: (replica) => this.replicas.repair.onSuspect(replica),
-      onPublished: (replica, position, messages) =>
-        this.shardMessages.onPublished(replica, position, messages),
+      onPublished: (replica, number, messages) => this.shardMessages.onPublished(replica, number, messages),
       onMachineFailed: (replica, halt) => this.replicas.halted.onFailure(replica, halt),
     });
   }

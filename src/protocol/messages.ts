@@ -6,7 +6,7 @@
  *
  * A receipt is a random number by which the publisher's node later asks how many clients got the message.
  */
-import type { ByteReader, ByteWriter, LogIndex, Term } from '../base/index.js';
+import type { ByteReader, ByteWriter } from '../base/index.js';
 import type { Arguments } from './arguments.js';
 
 const Flag = { shardChannel: 1, receipt: 2 } as const;
@@ -14,16 +14,11 @@ const Flag = { shardChannel: 1, receipt: 2 } as const;
 /** A script's messages are divided into batches. A batch ends once it has this size. */
 export const MESSAGE_BATCH_BYTES = 1024 * 1024;
 
-/** Where in a shard's log some messages were published. It is the same on every replica. */
-export interface MessagePosition {
-  readonly term: Term;
-  readonly index: LogIndex;
-  /** Counts the batches of messages that the entry has published, from 0. */
-  readonly ordinal: number;
-}
-
-/** Receives a batch of messages once its request has taken effect. The listener may keep `messages`. */
-export type MessageListener = (position: MessagePosition, messages: Uint8Array) => void;
+/**
+ * Receives a batch of messages once its request has taken effect. The listener may keep `messages`. A shard's batches have
+ * consecutive numbers from 1, which are the same on every replica.
+ */
+export type MessageListener = (number: number, messages: Uint8Array) => void;
 
 export interface PublishedMessage {
   readonly toShardChannel: boolean;

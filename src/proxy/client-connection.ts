@@ -120,10 +120,15 @@ export class ClientConnection implements StreamHandler, Application {
     const { reader, host } = this;
     this.flush();
     reader.skipsPops ||= this.isGone && (reader.upstream?.undeliveredPop ?? 0) !== 0;
+    const hasMissedMessages = reader.upstream?.hasMissedMessages === true;
+    if (hasMissedMessages && reader.lastReply === null) {
+      host.onAborted('missed_messages');
+      reader.end();
+    }
     reader.read(host.isStopping);
     const { upstream, lastReply } = reader;
     const mayFinish = this.isGone || upstream === null || upstream.undeliveredPop === 0;
-    if (upstream?.isBlocked === true && (this.hasInputEnded || host.isStopping)) {
+    if (upstream?.isBlocked === true && (this.hasInputEnded || host.isStopping || hasMissedMessages)) {
       // As in Redis, the commands behind a blocked command don't run.
       reader.end();
       if (upstream.cancelBlocked() && mayFinish) this.finish();

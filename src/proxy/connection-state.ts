@@ -11,6 +11,7 @@ const DENIED = /^(NOPERM|TRYAGAIN|OUTCOMEUNKNOWN|ERR (value|command) (is longer|
 /** The only errors that don't fail an open transaction. */
 const HARMLESS = /^ERR (MULTI calls can not be nested|WATCH inside MULTI)/;
 const NAME_OVERHEAD_BYTES = 64;
+const INVALIDATIONS = '__redis__:invalidate';
 
 export interface StateListener {
   /** Called for each HELLO and CLIENT command that has succeeded. */
@@ -49,6 +50,12 @@ export class ConnectionState {
 
   get isSubscribed(): boolean {
     return this.subscriptionBytes > 0;
+  }
+
+  /** Whether the application relies on messages that a new link wouldn't get. A full invalidation makes up for lost ones. */
+  get needsEveryMessage(): boolean {
+    const isRedirectTarget = this.subscriptions.get('subscribe')?.has(INVALIDATIONS) === true;
+    return this.isMonitor || this.subscriptionBytes > (isRedirectTarget ? sizeOfName(INVALIDATIONS) : 0);
   }
 
   get getsPushes(): boolean {
@@ -211,7 +218,7 @@ export class ConnectionState {
       const before = names.size;
       if (isRemoval) names.delete(name);
       else names.add(name);
-      this.subscriptionBytes += (names.size - before) * (name.length + NAME_OVERHEAD_BYTES);
+      this.subscriptionBytes += (names.size - before) * sizeOfName(name);
     }
   }
 
@@ -221,6 +228,10 @@ export class ConnectionState {
     this.subscriptions.set(command, names);
     return names;
   }
+}
+
+function sizeOfName(name: string): number {
+  return name.length + NAME_OVERHEAD_BYTES;
 }
 
 /** Whether this is a valid CLIENT REPLY command. */

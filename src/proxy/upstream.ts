@@ -8,6 +8,7 @@
  * - A command that may have run is sent again only with the token under which it may have run.
  * - No command is sent on a link until the whole state has been restored.
  * - A login, a blocking command or a command with a client ID is alone in the queue.
+ * - Once a subscriber's link is lost, the application gets no more messages, and is closed after its commands in flight.
  * - A pop isn't acknowledged on any link until its reply has reached the application.
  */
 import { Backoff, ByteWriter, type Counter } from '../base/index.js';
@@ -59,7 +60,14 @@ const FLUSH_RESP2 = bytesOf('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\
 /** Stands for a reply that was passed on in parts. */
 const STREAMED = bytesOf('+\r\n');
 
-export type CloseReason = 'state_lost' | 'partial_reply' | 'killed' | 'slow_reader' | 'memory' | 'shutdown';
+export type CloseReason =
+  | 'missed_messages'
+  | 'state_lost'
+  | 'partial_reply'
+  | 'killed'
+  | 'slow_reader'
+  | 'memory'
+  | 'shutdown';
 
 /** The application's side of the connection. */
 export interface Application {
@@ -109,6 +117,8 @@ export class Upstream implements LinkListener, StateListener {
   /** The number of the first pop whose reply may not have reached the application, or 0. */
   undeliveredPop = 0;
   idleMs = 0;
+  /** True if the application may have missed messages. */
+  hasMissedMessages = false;
 
   private phase: 'down' | 'greeting' | 'restoring' | 'ready' | 'closed' = 'down';
   private link: Link | null = null;
@@ -155,7 +165,13 @@ export class Upstream implements LinkListener, StateListener {
   private readonly redirectSources = new Set<Upstream>();
   private owesFlush = false;
 
-  constructor(private readonly deps: UpstreamDeps) {}
+  /** Lets the nodes recognize a resent PUBLISH. */
+  private readonly publisher: string;
+
+  constructor(private readonly deps: UpstreamDeps) {
+    const { entropy } = deps.ports;
+    this.publisher = String((entropy.u32() >>> 12) * 2 ** 32 + entropy.u32() + 1);
+  }
 
   get isClosed(): boolean {
     return this.phase === 'closed';
@@ -186,6 +202,7 @@ export class Upstream implements LinkListener, StateListener {
       this.queue.length === 0 &&
       !this.isCanceling &&
       !this.isReferenced &&
+      !this.hasMissedMessages &&
       !this.state.getsPushes
     );
   }
@@ -394,7 +411,8 @@ export class Upstream implements LinkListener, StateListener {
     } else if (this.isPush(bytes, start)) {
       const isTargetMoving =
         this.redirectTarget?.isClosed === false && hasText(bytes, start, BROKEN_REDIRECT);
-      if (this.passed.bytes === 0 && !isTargetMoving) this.application?.push(bytes, start, end);
+      if (this.passed.bytes === 0 && !isTargetMoving && !this.hasMissedMessages)
+        this.application?.push(bytes, start, end);
     } else if (expected.length > 0) {
       const next = expected[0] as Expected;
       if (--next.count === 0) expected.shift();
@@ -542,6 +560,8 @@ export class Upstream implements LinkListener, StateListener {
       String(this.queue.received),
       'SENT',
       String(this.mayHaveRun),
+      'PUBLISHER',
+      this.publisher,
     ];
     if (session !== null) begin.push('TOKEN', session.token, 'ATTEMPT', String(++session.attempt));
     if (state.isWatching) begin.push('WATCHLOST');
@@ -609,6 +629,7 @@ export class Upstream implements LinkListener, StateListener {
   private disconnect(): void {
     if (this.link === null) return;
     if (this.phase === 'ready') {
+      this.noteMissedMessages();
       this.flushCache();
       if (this.expected.length > 0) this.deps.nodes.onListing(null);
     }
@@ -618,6 +639,12 @@ export class Upstream implements LinkListener, StateListener {
     this.sentOnEarlierLinks = this.mayHaveRun;
     this.sent = this.queue.received;
     for (const source of this.redirectSources) if (source.phase !== 'greeting') source.onLost(TARGET_MOVED);
+  }
+
+  private noteMissedMessages(): void {
+    if (this.hasMissedMessages || !this.state.needsEveryMessage) return;
+    this.hasMissedMessages = true;
+    this.deps.ports.logger.warn('closing a subscriber that may have missed messages', { why: this.problem });
   }
 
   private forgetLink(): void {

@@ -174,6 +174,10 @@ export interface ClientConnection {
   readonly blocking: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
   /** Closes the connection for CLIENT KILL. A resumable client is told not to resume. */
   kill(): void;
+  /** Sends no more messages, and closes the connection once the commands in progress have their replies. */
+  onMissedMessages(): void;
+  /** Drops the commands in progress, and closes the connection after the replies that are ready. */
+  interrupt(reason: 'missed_messages'): void;
   /** Closes the connection now. */
   destroy(): void;
 }

@@ -108,9 +108,11 @@ export function dispatch(c: CommandContext, spec: CommandSpec, command: Command)
   const run = spec.node === undefined ? undefined : spec.functionOf(command);
   c.server.scratch.reset();
   if (run === undefined) return sendToShards(c, command);
-  if (c.client.resumable?.mayHaveRun === true) {
-    if (spec.node?.publishes) return replyZero(c);
-    if (UNREPEATABLE.has(command.name)) return c.replyError(NOT_REPEATED);
+  const { resumable } = c.client;
+  if (resumable?.mayHaveRun === true) {
+    // Without a publisher ID, the nodes couldn't recognize a message that they have delivered.
+    const isUnrepeatable = spec.node?.publishes ? resumable.publisher === 0 : UNREPEATABLE.has(command.name);
+    if (isUnrepeatable) return c.replyError(NOT_REPEATED);
   }
   try {
     run(c);
@@ -156,10 +158,6 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
 function replyForNoShard(c: CommandContext, join: Join): void {
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   if (join !== 'sum') return c.replyOk();
-  replyZero(c);
-}
-
-function replyZero(c: CommandContext): void {
   writeInt(c.beginReply(), 0);
   c.endReply(Outcome.ok);
 }

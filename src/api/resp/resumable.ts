@@ -20,6 +20,7 @@ import {
 import { CONNECTION_WINDOW, isWriteOp, Outcome, Tag } from '../../protocol/index.js';
 import type { Command } from '../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import type { MessageOrigin } from './pubsub/resent-messages.js';
 
 /** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for receipts. */
 const REPLAYED_BYTES_MAX = 256 * 1024;
@@ -33,8 +34,9 @@ export function shapeOfCommand({ id }: Command): number {
   return id + 1;
 }
 
-export function shapeOfTransaction(resultCount: number): number {
-  return FIRST_TRANSACTION_SHAPE + resultCount;
+/** `hasMessages` is true if the shard publishes the transaction's messages (transactions/ordered-messages.ts). */
+export function shapeOfTransaction(resultCount: number, hasMessages: boolean): number {
+  return FIRST_TRANSACTION_SHAPE + 2 * resultCount + Number(hasMessages);
 }
 
 export interface ResumableDeps {
@@ -48,6 +50,8 @@ export interface ResumePosition {
   readonly released: number;
   readonly sent: number;
   readonly waitedMs: number;
+  /** Identifies the connection's messages on all its nodes, or is 0. */
+  readonly publisher: number;
 }
 
 export class Resumable {
@@ -65,6 +69,10 @@ export class Resumable {
   /** The shards may drop the receipts up to this number. It is below `acknowledged` only after the option ACKED. */
   private released: number;
   private readonly sent: number;
+  readonly publisher: number;
+  /** The command that published last, and how many messages it has published. */
+  private publishingNumber = 0;
+  private publishedCount = 0;
   /** No later command gets a receipt until the client has acknowledged this one. */
   private barrier = 0;
   private lastWrite = 0;
@@ -78,12 +86,13 @@ export class Resumable {
   constructor(
     private readonly deps: ResumableDeps,
     private readonly queue: ClientQueue,
-    { received, released, sent, waitedMs }: ResumePosition,
+    { received, released, sent, waitedMs, publisher }: ResumePosition,
     session: ConnectionSession | null,
   ) {
     this.number = this.acknowledged = received;
     this.released = released;
     this.sent = sent;
+    this.publisher = publisher;
     this.waitedMs = waitedMs;
     this.waitedNumber = received + 1;
     // The first command is answered before a later one can interrupt the connection again, so the client always advances.
@@ -150,6 +159,14 @@ export class Resumable {
     this.receipt = this.session?.receiptOf(number);
     this.mayHaveRun = number <= this.sent || this.receipt !== undefined;
     return number - this.released <= CONNECTION_WINDOW;
+  }
+
+  /** Identifies the next message that the current command publishes. */
+  nextMessageOrigin(): MessageOrigin | null {
+    const { publisher, number, acknowledged } = this;
+    if (number !== this.publishingNumber) this.publishedCount = 0;
+    this.publishingNumber = number;
+    return publisher === 0 ? null : { publisher, number, ordinal: this.publishedCount++, acknowledged };
   }
 
   /** The current command will be read again. */

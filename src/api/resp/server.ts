@@ -12,7 +12,14 @@ import {
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespListener, type RespRouting } from '../../settings/index.js';
 import { Request, SCRATCH_BYTES_KEPT_MAX, type CommandGateway } from '../../gateway/port.js';
-import type { Interests, KeyChanges, MessageBus, ShardMessages } from '../../bus/index.js';
+import type {
+  Interests,
+  KeyChanges,
+  MessageBus,
+  Publications,
+  ShardMessages,
+  SubscriberChecks,
+} from '../../bus/index.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 import type { LimitHits } from '../limit-hits.js';
 import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
@@ -34,7 +41,6 @@ import { TransactionBuilder } from './transactions/transaction-builder.js';
 import { MonitorFeed } from './stats/monitor-feed.js';
 import { ServerStatistics, type Totals, type TrafficTotals } from './stats/statistics.js';
 import { ClusterMessages } from './pubsub/cluster-messages.js';
-import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
 import { Redirects } from './pubsub/redirects.js';
 import { Subscriptions } from './pubsub/subscriptions.js';
 import { KeysMemory } from './scans/all-keys-scan.js';
@@ -77,6 +83,8 @@ export interface RespServerDeps {
   readonly changes: KeyChanges;
   /** The server sets its functions. */
   readonly observers: KeyObservers;
+  readonly checks: SubscriberChecks;
+  readonly publications: Publications;
   readonly shardMessages: ShardMessages;
   /** The `notify.keyspaceEvents` setting. */
   readonly keyspaceEvents: () => string;
@@ -210,14 +218,10 @@ class Server implements RespServer, ConnectionDeps {
     });
     this.monitors = new MonitorFeed(clock, timers, bus, interests);
     this.scriptObserver = createScriptObserver(this.monitors, directory);
-    const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
-      new KeyspaceNotifications(deps, subscriptions);
-    this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
+    this.messages = new ClusterMessages(deps, this.connections);
     this.shardScripts = new ShardScripts({ gateway, directory, clock });
     this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();
     this.shardMessages = deps.shardMessages;
-    this.shardMessages.deliver = (messages, onCount) =>
-      this.messages.subscriptions.deliverBatch(messages, onCount);
     // A change to the directory may include a change to the `notify.keyspaceEvents` setting.
     directory.onChange(() => this.messages.notifications.update());
     this.tracking = new Tracking(
@@ -245,7 +249,7 @@ class Server implements RespServer, ConnectionDeps {
       if (client !== null) this.tracking.onScriptKey(client, use);
     });
     this.health = new NodeHealth(deps.health, directory, bus);
-    this.sentinelEvents = new Subscriptions(timers, this.messages.subscriptions.lost);
+    this.sentinelEvents = new Subscriptions(timers);
     this.sentinel = new Sentinel({
       ...deps,
       health: this.health,

@@ -165,6 +165,8 @@ export class ShardState {
   readonly connections: ConnectionSessions;
   /** The history of the last applied entry that had a timestamp (`historyOfTerm`). */
   history = 0;
+  /** How many batches of Pub/Sub messages the shard has published. Nodes detect gaps with it (bus/shard-messages.ts). */
+  publishedBatches = 0;
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;

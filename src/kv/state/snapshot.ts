@@ -11,6 +11,7 @@
  *   if it no longer has its initial ownership:  u8 20 | the keys that it owns (base/ownership.ts)
  *                 | its state in a slot migration between shards (slot-migration-state.ts)
  *   if it ever lost writes:  u8 30 | u64 history (base/ids.ts)
+ *   if it ever published messages:  u8 40 | u64 the number of their batches
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
  *   if it has work debt:  u8 10 | u64 steps | u64 earned steps (work-budget.ts)
@@ -105,6 +106,7 @@ const CHUNK_OWNERSHIP = 20;
 const CHUNK_LINKS = 23;
 const CHUNK_TRANSACTION = 24;
 const CHUNK_HISTORY = 30;
+const CHUNK_PUBLISHED = 40;
 const CHUNK_FENCES = 32;
 const CHUNK_RECEIPTS = 33;
 const CHUNK_FENCES_MAX = 2048;
@@ -143,7 +145,8 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeWorkDebt(state),
       ...encodeTransactions(state).reverse(),
       ...encodeLinks(state),
-      ...encodeHistory(state),
+      ...encodeNumber(CHUNK_PUBLISHED, state.publishedBatches),
+      ...encodeNumber(CHUNK_HISTORY, state.history),
       ...encodeOwnership(state),
       ...encodeReadOnly(state),
       encodeHeader(state),
@@ -311,6 +314,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_HISTORY) {
       this.state.history = reader.u64();
       rejectIf(reader.remaining !== 0, 'the history number has the wrong length');
+    } else if (kind === CHUNK_PUBLISHED) {
+      this.state.publishedBatches = reader.u64();
+      rejectIf(reader.remaining !== 0, 'the number of published batches has the wrong length');
     } else if (kind === CHUNK_LINKS) {
       this.state.links = new KeyLinks(readLinks(reader));
       rejectIf(reader.remaining !== 0, 'the links record has the wrong length');
@@ -585,11 +591,11 @@ function encodeOwnership({ ownership, slotMigration }: ShardState): Uint8Array[]
   return [w.take()];
 }
 
-function encodeHistory({ history }: ShardState): Uint8Array[] {
-  if (history === 0) return [];
+function encodeNumber(kind: number, value: number): Uint8Array[] {
+  if (value === 0) return [];
   const w = new ByteWriter(16);
-  w.u8(CHUNK_HISTORY);
-  w.u64(history);
+  w.u8(kind);
+  w.u64(value);
   return [w.take()];
 }
 

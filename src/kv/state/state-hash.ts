@@ -40,6 +40,7 @@ export function hashState(state: ShardState, digest: Digest): void {
   }
   mixOwnership(state, digest);
   if (state.history !== 0) digest.integer(state.history);
+  if (state.publishedBatches !== 0) digest.integer(state.publishedBatches);
   if (state.links.list.length > 0) {
     digest.word(state.links.digest.a);
     digest.word(state.links.digest.b);

@@ -16,6 +16,7 @@ import type { FirstElections, Memory } from '../../replicas/index.js';
 
 export interface PeerEventsDeps extends ForwardFramesDeps {
   readonly host: Host;
+  readonly contacts: { onEnded(node: NodeId): void };
   readonly book: PeerRegistry;
   readonly liveness: MemberLiveness;
   readonly registration: NodeRegistration;
@@ -46,7 +47,9 @@ export class PeerEvents implements PeerHandlers {
   }
 
   onEnded(node: NodeId): void {
-    if (!this.isStopped) this.deps.host.onNodeEnded(node);
+    if (this.isStopped) return;
+    this.deps.host.onNodeEnded(node);
+    this.deps.contacts.onEnded(node);
   }
 
   onRejected(_by: NodeId, reason: string): void {

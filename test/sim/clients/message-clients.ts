@@ -69,16 +69,21 @@ export class NearCache {
 /** Subscribes to a channel on which numbers are published. */
 export class NumberSubscriber {
   readonly receivedNumbers: number[] = [];
+  private readonly connection: PushConnection;
 
   constructor(world: PlainWorld, machine: Machine, channel: string) {
-    const connection = new PushConnection(world, machine, (reply) => {
+    this.connection = new PushConnection(world, machine, (reply) => {
       if (reply.kind !== 'array') return;
       const [type, , message] = reply.items;
       if (type?.kind === 'bulk' && type.text === 'message' && message?.kind === 'bulk') {
         this.receivedNumbers.push(Number(message.text));
       }
     });
-    connection.send('SUBSCRIBE', channel);
+    this.connection.send('SUBSCRIBE', channel);
+  }
+
+  get isClosed(): boolean {
+    return this.connection.isClosed;
   }
 }
 

@@ -75,6 +75,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { runResumable } = await import('../resumable/run.js');
       return throwing(arena.scenario === undefined ? runResumable : RESUMABLE_SCENARIOS[arena.scenario]);
     }
+    case 'subscribers': {
+      const { SUBSCRIBER_SCENARIOS } = await import('../subscribers/scenarios.js');
+      return throwing(SUBSCRIBER_SCENARIOS[arena.scenario]);
+    }
     case 'scripts': {
       const { runScriptArena } = await import('./script-arena.js');
       return throwing(runScriptArena);

@@ -12,6 +12,7 @@ import { NODE_MUTANTS } from './node-mutants.js';
 import { ORDER_MUTANTS } from './order-mutants.js';
 import { RESUMABLE_MUTANTS } from './resumable-mutants.js';
 import { SCRIPT_MUTANTS } from './script-mutants.js';
+import { SUBSCRIBER_MUTANTS } from './subscriber-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
 import { TRANSACTION_MUTANTS } from './transaction-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
@@ -31,6 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ORDER_MUTANTS,
   ...RESUMABLE_MUTANTS,
   ...SCRIPT_MUTANTS,
+  ...SUBSCRIBER_MUTANTS,
   ...TIER_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...UPGRADE_MUTANTS,

@@ -20,6 +20,7 @@
  *   (`transactions/scenarios.ts`).
  * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`), or else
  *   behind the proxy under random faults (`resumable/run.ts`).
+ * - `subscribers`: Complete nodes with publishers and subscribers, in a scripted scenario (`subscribers/scenarios.ts`).
  * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
  * - `order`: Complete nodes whose clients check the order of blocking pops and of invalidations (`order-arena.ts`).
  * - `placement`: Complete nodes whose placement change is interrupted under writes (`slot-migrations/placement-run.ts`).
@@ -31,6 +32,7 @@ import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { RESUMABLE_SCENARIOS } from '../resumable/scenarios.js';
+import type { SUBSCRIBER_SCENARIOS } from '../subscribers/scenarios.js';
 import type { LEASE_SCENARIOS } from './lease-arena.js';
 import type { ORDER_RUNS } from './order-arena.js';
 import type { WitnessScenario } from './witness-arena.js';
@@ -49,6 +51,7 @@ export type ArenaOptions =
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'resumable'; readonly scenario?: keyof typeof RESUMABLE_SCENARIOS }
+  | { readonly kind: 'subscribers'; readonly scenario: keyof typeof SUBSCRIBER_SCENARIOS }
   | { readonly kind: 'scripts' }
   | { readonly kind: 'order'; readonly run: keyof typeof ORDER_RUNS }
   | { readonly kind: 'backup' }

@@ -104,7 +104,7 @@ test('a near cache is emptied within seconds when its node loses contact with mo
   expect(cache.values.size).toBe(0);
 });
 
-test('subscribers receive each message at most once and in order, and miss none while the links are up', () => {
+test('subscribers receive each message at most once and in order, and stay connected only if they miss none', () => {
   const world = new PlainWorld(SHARDS, 8, { network: { idleMs: NOTICED_MS } });
   const subscribers = [0, 1, 2].map((i) => new NumberSubscriber(world, machineAt(world, i), 'numbers'));
   world.run(500);
@@ -123,12 +123,12 @@ test('subscribers receive each message at most once and in order, and miss none 
   world.run(5_000);
   world.network.heal();
   world.run(3_000);
-  const healed = publisher.sent;
-  world.run(2_000);
   publisher.stop();
   world.run(1_000);
-  for (const { receivedNumbers } of subscribers) {
-    expect(receivedNumbers).toEqual([...new Set(receivedNumbers)].sort((a, b) => a - b));
-    expect(receivedNumbers.filter((number) => number > healed)).toHaveLength(publisher.sent - healed);
+  expect(publisher.acknowledged).toHaveLength(publisher.sent);
+  expect(subscribers.map(({ isClosed }) => isClosed)).toContain(true);
+  for (const { receivedNumbers, isClosed } of subscribers) {
+    const length = isClosed ? receivedNumbers.length : publisher.sent;
+    expect(receivedNumbers).toEqual(Array.from({ length }, (_, i) => i + 1));
   }
 });

@@ -144,24 +144,33 @@ describe('the state that carries over', () => {
     expect([...client.take(1), ...client.ask('GET n')]).toEqual(['[OK 1]', '1']);
   });
 
-  it.each([2, 3])('E409 includes subscriptions in RESP%i', (version) => {
+  it.each([2, 3])(
+    'PS8 excludes subscriptions in RESP%i, which end after the commands in flight',
+    (version) => {
+      const { world, client } = start();
+      const frames = version === 2 ? client.replies : client.pushes;
+      client.ask(`HELLO ${version}`);
+      client.send('SUBSCRIBE x y', 'UNSUBSCRIBE', 'PSUBSCRIBE p*', 'SSUBSCRIBE s');
+      world.run(500);
+      expect(frames.splice(0)).toHaveLength(6);
+      world.loseReplies(client, ['SUBSCRIBE a b', ...(version === 3 ? ['INCR n'] : [])], 40);
+      world.failOver();
+      client.untilClosed();
+      expect(frames.join('')).toBe('[subscribe a 2][subscribe b 3]');
+      if (version === 3) expect(client.replies).toEqual(['1']);
+      expect(world.metric('closed_clients_total')).toBe(1);
+    },
+  );
+
+  it('includes a first SUBSCRIBE that has no reply yet', () => {
     const { world, client } = start();
-    const frames = version === 2 ? client.replies : client.pushes;
-    client.ask(`HELLO ${version}`);
-    client.send('SUBSCRIBE x y', 'UNSUBSCRIBE', 'PSUBSCRIBE p*', 'SSUBSCRIBE s');
-    world.run(500);
-    expect(frames.splice(0)).toHaveLength(6);
-    world.loseReplies(client, ['SUBSCRIBE a b'], 40);
+    world.loseReplies(client, ['SUBSCRIBE a']);
     world.failOver();
-    world.run(3000);
-    world.ask(...['x', 'b', 'p1'].map((channel) => ['PUBLISH', channel, 'm']), ['SPUBLISH', 's', 'm']);
-    world.run(500);
-    expect(frames.join('')).toBe(
-      '[subscribe a 2][subscribe b 3][message b m][pmessage p* p1 m][smessage s m]',
-    );
+    world.ask(['PUBLISH', 'a', 'm']);
+    expect(client.take(2)).toEqual(['[subscribe a 1]', '[message a m]']);
   });
 
-  it('includes MONITOR and CLIENT REPLY', () => {
+  it('includes CLIENT REPLY, but not MONITOR', () => {
     const { world, client } = start();
     const monitor = world.connect();
     monitor.ask('MONITOR');
@@ -171,8 +180,7 @@ describe('the state that carries over', () => {
     world.run(3000);
     client.send('INCR n', 'CLIENT REPLY ON', 'GET n');
     expect(client.take(3)).toEqual(['2', 'OK', '4']);
-    world.run(1000);
-    expect(monitor.replies.join()).toMatch(/"GET" "n"/i);
+    expect(monitor.isClosed).toBe(true);
   });
 
   it('E409 includes tracking and CLIENT CACHING, and the cache is flushed', () => {

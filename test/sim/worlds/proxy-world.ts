@@ -3,7 +3,7 @@ import { must } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
 import type { ProxyOptions } from '../../../src/proxy/index.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
-import type { Machine } from '../world/cluster.js';
+import type { ClusterOptions, Machine } from '../world/cluster.js';
 import { startSimProxy, type SimProxy } from '../world/proxy.js';
 import { PlainWorld } from './plain-world.js';
 
@@ -17,8 +17,8 @@ export class ProxyWorld extends PlainWorld {
   /** The links on which the proxy has begun a resumable connection. */
   readonly links: { readonly address: string; readonly stream: ByteStream }[] = [];
 
-  constructor(options: Partial<ProxyOptions> = {}, seed = 1) {
-    super(2, seed);
+  constructor(options: Partial<ProxyOptions> = {}, seed = 1, feed?: ClusterOptions['feed']) {
+    super(2, seed, { feed });
     const { addresses } = this.cluster;
     let turn = 0;
     this.sidecar = startSimProxy(

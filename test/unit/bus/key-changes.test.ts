@@ -5,7 +5,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { BusTopic, Interests } from '../../../src/bus/cluster-bus.js';
 import { KeyChanges } from '../../../src/bus/key-changes.js';
-import { ByteWriter } from '../../../src/base/index.js';
+import { ByteWriter, HISTORY_TERMS } from '../../../src/base/index.js';
 import { EventKind, EventName } from '../../../src/kv/index.js';
 import { LoopWorld } from '../../support/loop/world.js';
 import { FakeBuses } from '../api/resp/fake-bus.js';
@@ -34,16 +34,20 @@ beforeEach(() => {
     onKeyChange: (_kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number) =>
       void heard.push(`${database}:${Buffer.from(bytes.subarray(start, end)).toString()}`),
     onChangesLost: () => void heard.push('lost'),
+    onChangesSkipped: () => void heard.push('skipped'),
   };
+  changes.rewind = (_shard, version) => void heard.push(`again from ${version}`);
   changes.listen(listener);
   changes.want(listener, () => undefined);
 });
 
-function start(from: number, newest: number): void {
+function start(from: number, newest: number, term = 1, isAnswer = false): void {
   const w = new ByteWriter();
   w.u32(SHARD);
   w.u64(from);
   w.u64(newest);
+  w.u64(term);
+  w.u8(Number(isAnswer));
   changes.take(BusTopic.keyChangesFrom, w.buffer, 0, w.length);
 }
 
@@ -88,10 +92,31 @@ test('a missing change is detected, whether a leader starts too late or a messag
   start(10, 10);
   news();
   start(12, 12);
-  expect(news()).toEqual(['lost']);
-  send(12, 13);
+  world.run(1);
+  expect(news()).toEqual(['lost', 'again from 10']);
+  start(10, 12, 1, true);
+  send(10, 12);
   send(14, 15);
-  expect(news()).toEqual(['0:13', 'lost', '0:15']);
+  world.run(1);
+  expect(news()).toEqual(['0:11', '0:12', 'lost', 'again from 12']);
+  start(15, 15, 1, true);
+  send(15, 16);
+  expect(news()).toEqual(['lost', 'skipped', '0:16']);
+});
+
+test("a leader that hasn't applied all changes yet causes neither a gap nor duplicates", () => {
+  start(10, 20);
+  news();
+  start(12, 15, 2);
+  send(12, 21);
+  expect(news()).toEqual(['0:21']);
+});
+
+test('a position that arrives after new subscribers have stopped waiting for it may hide changes', () => {
+  world.run(4_000);
+  news();
+  start(10, 10);
+  expect(news()).toEqual(['lost', 'skipped']);
 });
 
 test('a slot migration counts as neither a change nor a gap, although versions jump', () => {
@@ -112,8 +137,8 @@ test('a shard that was recovered without its last changes starts over', () => {
   start(10, 10);
   send(10, 20);
   news();
-  start(15, 15);
-  expect(news()).toEqual(['lost']);
+  start(15, 15, HISTORY_TERMS);
+  expect(news()).toEqual(['lost', 'skipped']);
   send(15, 16);
   expect(news()).toEqual(['0:16']);
 });

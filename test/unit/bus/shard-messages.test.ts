@@ -6,7 +6,6 @@ import {
   type ShardMessagesDeps,
 } from '../../../src/bus/shard-messages.js';
 import { ClientSubscriptions, Subscriptions } from '../../../src/api/resp/pubsub/subscriptions.js';
-import type { Counter } from '../../../src/base/index.js';
 import type { Timers } from '../../../src/ports/index.js';
 
 test('a follower keeps only the newest message beyond its limit, however large the messages are', () => {
@@ -17,26 +16,30 @@ test('a follower keeps only the newest message beyond its limit, however large t
     nodeId: 1,
     bus: { listen: ignore, handle: ignore, request: ignore, send },
     interests: { onChange: ignore, has: () => false, nodesWanting: () => [2] },
+    contacts: { audience: () => [2] },
+    replicas: () => [],
     clock: { monoMs: () => 0 },
   } as unknown as ShardMessagesDeps);
-  const replicaAs = (role: 'follower' | 'leader'): PublishingReplica => ({
+  const replicaAs = (role: 'follower' | 'leader', appliedIndex: number): PublishingReplica => ({
     group: 1,
-    appliedIndex: 0,
+    appliedIndex,
+    machine: {},
     raft: { role, term: 1, termAt: () => 1 },
   });
   const large = new Uint8Array(5 * 1024 * 1024);
   for (let index = 1; index <= 11; index++) {
     const published = index <= 8 ? new Uint8Array(1) : large;
-    messages.onPublished(replicaAs('follower'), { term: 1, index, ordinal: 0 }, published);
+    messages.onPublished(replicaAs('follower', index - 1), index, published);
   }
-  messages.onRole(replicaAs('leader'));
+  messages.poll(0);
+  messages.onRole(replicaAs('leader', 11));
   expect(sentLengths.map((length) => length > large.length)).toEqual([true]);
 });
 
 test('E330 a batch is delivered completely, over many turns, and before a later message', () => {
   const turns: (() => void)[] = [];
   const timers = { soon: (run: () => void) => void turns.push(run) } as Timers;
-  const subscriptions = new Subscriptions(timers, {} as Counter);
+  const subscriptions = new Subscriptions(timers);
   const received: number[] = [];
   const push = (bytes: Uint8Array, end: number): void => void received.push(bytes[end - 3] as number);
   subscriptions.add(new ClientSubscriptions({ push }), 'channel', 'c');

@@ -10,6 +10,7 @@ import {
   putArray,
   putBytes,
   putErrorText,
+  putFailed,
   putInt,
   quoted,
   writeArray,
@@ -44,6 +45,9 @@ const LISTING_TOO_LARGE = `ERR the list of matching names is larger than ${LISTI
 const OVERLOADED = 'TRYAGAIN too much Pub/Sub work is queued on this node';
 const TIMED_OUT = "TRYAGAIN a node with subscribers didn't answer in time";
 const LISTING_ERRORS = { tooLarge: LISTING_TOO_LARGE, overloaded: OVERLOADED, timedOut: TIMED_OUT };
+const NOT_PUBLISHED = `${OVERLOADED}; nothing was published`;
+const NOT_CONFIRMED =
+  "some subscribers may not have got the message, because this node can't reach the majority; publish through another node";
 
 /** Returns the arguments starting at `first`, with one character per byte. */
 function namesOf(args: Arguments, first: number): string[] {
@@ -73,16 +77,19 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
     return c.replyError(`ERR too many subscriptions: the limit is ${bytesMax} bytes per client`);
   }
   const { messages } = server;
-  client.subscriptions ??= new ClientSubscriptions(c.receiver, c.routing.mode === 'moved');
+  const subscriptions = (client.subscriptions ??= new ClientSubscriptions(
+    c.receiver,
+    c.routing.mode === 'moved',
+  ));
   const counts: number[] = [];
   const names = namesOf(args, 1);
   for (const name of names) {
-    subscriptionsOf(c).add(client.subscriptions, kind, name);
-    counts.push(client.subscriptions.countShownFor(kind));
+    subscriptionsOf(c).add(subscriptions, kind, name);
+    counts.push(subscriptions.countShownFor(kind));
   }
-  // Anything that is published after the reply must reach the client, so the reply waits until all nodes have
-  // acknowledged that this node has subscribers.
-  if (!isSentinel) holdReplies(c, (done) => messages.announce(done));
+  // Anything that is published after the reply must reach the client, so the reply waits until no node can
+  // leave this one out unnoticed.
+  if (!isSentinel) holdReplies(c, (done) => messages.announce(c.id, subscriptions, done));
   const w = beginChanges(c);
   names.forEach((name, i) => writeChange(w, c, SUBSCRIBED[kind], name, counts[i] as number));
   c.endReply(Outcome.ok);
@@ -145,23 +152,29 @@ function runPublish(c: CommandContext, kind: 'channel' | 'shardChannel'): void {
   const { messages } = server;
   if (args.end(1) - args.start(1) > KEY_BYTES_MAX)
     return c.replyError(`ERR channel is longer than ${KEY_BYTES_MAX} bytes`);
-  if (messages.subscriptions.isOverloaded) {
-    c.server.limitHits.count('queued_messages');
-    return c.replyError(`${OVERLOADED}; nothing was published`);
-  }
+  const origin = c.client.resumable?.nextMessageOrigin() ?? null;
   // A subscriber gets the reply before its own message, so the reply takes its place first.
   if (c.hasPendingWrites() || c.client.subscriptions !== null) {
     const [channel, message] = [copyOf(args, 1), copyOf(args, 2)];
     return c.replyLater((respond) => {
-      const count = messages.publish(kind, channel, message, (later) => respond(intResult(later)));
-      if (count !== DELIVERED_LATER) respond(intResult(count));
+      if (isOverloaded(server)) return respond(errorResult(NOT_PUBLISHED));
+      const count = messages.publish(kind, origin, channel, message, (later) => respond(countResult(later)));
+      if (count !== DELIVERED_LATER) respond(countResult(count));
     });
   }
+  if (isOverloaded(server)) return c.replyError(NOT_PUBLISHED);
   let reply: (result: Uint8Array) => void;
-  const count = messages.publish(kind, viewOf(args, 1), viewOf(args, 2), (later) => reply(intResult(later)));
+  const count = messages.publish(kind, origin, viewOf(args, 1), viewOf(args, 2), (later) =>
+    reply(countResult(later)),
+  );
   if (count === DELIVERED_LATER) return c.replyLater((respond) => (reply = respond));
   writeInt(c.beginReply(), count);
   c.endReply(Outcome.ok);
+}
+
+function isOverloaded({ messages, limitHits }: CommandContext['server']): boolean {
+  if (messages.isOverloaded) limitHits.count('queued_messages');
+  return messages.isOverloaded;
 }
 
 function viewOf(args: Arguments, index: number): Uint8Array {
@@ -172,9 +185,16 @@ function copyOf(args: Arguments, index: number): Uint8Array {
   return copyBytes(args.bytes, args.start(index), args.end(index));
 }
 
-function intResult(value: number): Uint8Array {
+function countResult(count: number | null): Uint8Array {
   const w = new ByteWriter(9);
-  putInt(w, value);
+  if (count === null) putFailed(w, 'OUTCOME_UNKNOWN', NOT_CONFIRMED, 0);
+  else putInt(w, count);
+  return w.view();
+}
+
+function errorResult(text: string): Uint8Array {
+  const w = new ByteWriter(128);
+  putErrorText(w, text);
   return w.view();
 }
 

@@ -40,6 +40,7 @@ function optionsOf(args: Arguments, allowed: readonly string[]) {
     sent: 0,
     attempt: 0,
     waited: 0,
+    publisher: 0,
     token: '',
     watchlost: false,
   };
@@ -77,8 +78,17 @@ function replyAfterFence(c: CommandContext): (outcome: FenceOutcome) => void {
 
 function runBegin(c: CommandContext): void {
   const { client, routing } = c;
-  const options = optionsOf(c.args, ['received', 'acked', 'sent', 'token', 'attempt', 'waited', 'watchlost']);
-  const { received, sent, token, attempt, waited: waitedMs } = options;
+  const options = optionsOf(c.args, [
+    'received',
+    'acked',
+    'sent',
+    'token',
+    'attempt',
+    'waited',
+    'publisher',
+    'watchlost',
+  ]);
+  const { received, sent, token, attempt, waited: waitedMs, publisher } = options;
   if (routing.mode === 'moved') reject('ERR resumable connections need a listener without routing=moved');
   if (client.resumable !== null) reject('ERR the connection is already resumable');
   if (client.wantedReplies !== 'on') reject('ERR a resumable connection needs CLIENT REPLY ON');
@@ -87,7 +97,7 @@ function runBegin(c: CommandContext): void {
   const session = token === '' ? null : sessionOf(c, token, attempt);
   if (options.watchlost) client.transaction.breakWatch();
   const released = Math.min(options.acked, received);
-  c.makeResumable?.({ received, released, sent, waitedMs }, session);
+  c.makeResumable?.({ received, released, sent, waitedMs, publisher }, session);
   if (session === null) return c.replyOk();
   const reply = replyAfterFence(c);
   session.resume(released, (outcome) => {
@@ -154,7 +164,7 @@ export const SESSION_COMMAND: NodeCommand = {
       },
     },
     helpSubcommand('session', [
-      'BEGIN [RECEIVED <n>] [ACKED <n>] [SENT <n>] [TOKEN <token> ATTEMPT <n>] [WAITED <ms>] [WATCHLOST]',
+      'BEGIN [RECEIVED <n>] [ACKED <n>] [SENT <n>] [TOKEN <token> ATTEMPT <n>] [WAITED <ms>] [PUBLISHER <id>] [WATCHLOST]',
       '    Make the connection resumable, or resume a session. Applications use quorate proxy instead.',
       'ACK <n>',
       '    Acknowledge the replies up to this number.',

@@ -285,7 +285,12 @@ export class Connection
     this.deps.turns.schedule(this);
   }
 
-  interrupt(reason: 'resumable' | 'partition' = 'resumable'): void {
+  onMissedMessages(): void {
+    this.deps.metrics.cutOff('missed_messages');
+    this.runner.expel();
+  }
+
+  interrupt(reason: 'resumable' | 'partition' | 'missed_messages' = 'resumable'): void {
     if (this.phase === 'ended' || this.phase === 'closed') return;
     const { output } = this.runner.replies;
     this.deps.metrics.cutOff(reason);

@@ -1,37 +1,37 @@
 /**
  * Cluster-wide Pub/Sub. A message that is published on one node reaches the subscribers on every node, and the
  * publisher gets their count. PUBSUB also covers all nodes. A Redis Cluster client gets only this node's answer,
- * because it queries each node itself. Nodes send each other these requests:
+ * because it queries each node itself. A subscriber that may have missed a message is disconnected
+ * (docs/decisions/0159-subscribers-miss-nothing.md).
  *
- *   publish              u8 kind | u32 length + channel | message
- *   its reply            u32 how many clients got it
+ *   a message (bus/publications.ts)   u8 kind | its origin (resent-messages.ts) | u32 length + channel | message
+ *
+ * Nodes also send each other these requests:
+ *
  *   subscriptionsQuery   u8 kind | u8 1 if names follow | (u32 length + name)…
  *   its reply            (u32 length + name | u32 subscribers)…
  *
- * The kinds are 0 for channels, 1 for patterns and 2 for shard channels. Only nodes with subscribers are contacted. A
+ * The kinds are 0 for channels, 1 for patterns and 2 for shard channels. Only nodes with subscribers are asked. A
  * node that becomes unreachable during a request counts as having none.
  */
-import {
-  ByteReader,
-  ByteWriter,
-  type Counter,
-  type Glob,
-  type MetricsRegistry,
-  type NodeId,
-} from '../../../base/index.js';
-import type { CancelTimer, Timers } from '../../../ports/index.js';
+import { ByteReader, ByteWriter, type Glob, type MetricsRegistry, type MonoMs } from '../../../base/index.js';
+import type { CancelTimer, Clock, Logger, Timers } from '../../../ports/index.js';
 import {
   BusTopic,
   Interest,
   LINKED_REPLY_MS_MAX,
   type Interests,
   type MessageBus,
+  type Publications,
+  type ShardMessages,
+  type SubscriberChecks,
   type WriteFields,
 } from '../../../bus/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
-import type { ClientState } from '../client-state.js';
+import type { ClientConnection, ClientState } from '../client-state.js';
 import type { Scope } from '../listener-routing.js';
-import type { KeyspaceNotifications } from './keyspace-notifications.js';
+import { KeyspaceNotifications, type KeyspaceNotificationsDeps } from './keyspace-notifications.js';
+import { putOrigin, readOrigin, ResentMessages, type MessageOrigin } from './resent-messages.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import { SubscriberFacts } from './subscriber-facts.js';
 import {
@@ -39,12 +39,12 @@ import {
   DELIVERED_LATER,
   nameOfBytes,
   Subscriptions,
+  type ClientSubscriptions,
   type SubscriptionKind,
 } from './subscriptions.js';
 
 const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
 const SWEEP_MS = 500;
-const REPLY_MS_MAX = 2_000;
 /** The size limit of one node's list of subscriptions. A longer reply has been cut short. */
 const REPLY_BYTES_MAX = LISTING_BYTES_MAX;
 /** The fixed cost of listing one name, in units of work (sliced-work.ts). */
@@ -57,11 +57,27 @@ const NAME_BYTES = 16;
  */
 const IDLE_SWEEPS = 20;
 
-/**
- * How many bytes of published messages another node may leave unacknowledged. Beyond this limit, messages to that node
- * are dropped. Otherwise a slow node would fill the link, which commands also use.
- */
-const PENDING_BYTES_MAX = 4 * 1024 * 1024;
+/** A subscription that can't be confirmed within this time ends its connection. */
+const CONFIRM_MS_MAX = 6_000;
+
+export interface ClusterMessagesDeps extends KeyspaceNotificationsDeps {
+  readonly checks: SubscriberChecks;
+  readonly publications: Publications;
+  readonly shardMessages: ShardMessages;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+}
+
+/** A subscription whose reply is held back. */
+interface Unconfirmed {
+  readonly id: number;
+  readonly subscriptions: ClientSubscriptions;
+  readonly sinceMs: MonoMs;
+  /** Whether the reachable nodes have acknowledged this node's interests. */
+  isAnnounced: boolean;
+  readonly done: () => void;
+}
 
 /** The names that were found, or why the listing failed. */
 export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded' | 'timedOut';
@@ -73,101 +89,167 @@ export class ClusterMessages {
   readonly facts: SubscriberFacts;
   /** Listings have their own queue, so that they don't delay messages. */
   private readonly listings: JobQueue;
-  private readonly lost: Counter;
   readonly notifications: KeyspaceNotifications;
-  /** The size of each node's unacknowledged messages. */
-  private readonly pendingBytes = new Map<NodeId, number>();
+  private readonly bus: MessageBus;
+  private readonly interests: Interests;
+  private readonly timers: Timers;
+  private readonly resent = new ResentMessages();
+  private readonly unconfirmed = new Set<Unconfirmed>();
   private cancelSweep: CancelTimer | null = null;
   private idleSweeps = 0;
 
   constructor(
-    private readonly bus: MessageBus,
-    private readonly interests: Interests,
-    private readonly timers: Timers,
-    /** Creates the keyspace notifications for this node's subscribers. */
-    createNotifications: (subscriptions: Subscriptions) => KeyspaceNotifications,
-    metrics: MetricsRegistry,
+    private readonly deps: ClusterMessagesDeps,
+    private readonly connections: ReadonlyMap<number, ClientConnection>,
   ) {
-    this.lost = metrics.counter(
-      'published_lost_total',
-      'Published messages that were dropped because a node is too slow to receive or deliver them',
-    );
-    this.subscriptions = new Subscriptions(timers, this.lost);
+    const { bus, timers, metrics, checks, publications, shardMessages } = deps;
+    this.bus = bus;
+    this.interests = deps.interests;
+    this.timers = timers;
+    this.subscriptions = new Subscriptions(timers);
     this.listings = new JobQueue(timers);
     metrics.gaugeValue(
       'subscriptions',
       "Pub/Sub subscriptions of this node's clients",
       () => this.subscriptions.count,
     );
-    this.notifications = createNotifications(this.subscriptions);
-    bus.handle(BusTopic.publish, (r, reply) => this.onPublish(r, reply));
+    this.notifications = new KeyspaceNotifications(deps, this.subscriptions, (why) =>
+      this.closeSubscribers(why, true),
+    );
+    checks.onMissed = shardMessages.onMissed = (why) => this.closeSubscribers(why, false);
+    checks.onChecked = () => this.confirm();
+    publications.deliver = (r, done) => this.onPublish(r, done);
+    shardMessages.deliver = (messages, onCount) => {
+      if (!this.subscriptions.isOverloaded) return this.subscriptions.deliverBatch(messages, onCount);
+      this.closeSubscribers('too many messages are queued on this node', false);
+      return false;
+    };
     bus.handle(BusTopic.subscriptionsQuery, (r, reply) => this.onQuery(r, reply));
-    this.facts = new SubscriberFacts(bus, interests, this.subscriptions);
+    this.facts = new SubscriberFacts(bus, deps.interests, this.subscriptions);
+  }
+
+  /** If true, PUBLISH must be rejected. */
+  get isOverloaded(): boolean {
+    return this.subscriptions.isOverloaded || this.deps.publications.isFull;
   }
 
   /**
-   * Announces that this node has subscribers. Returns true if all other nodes are already sending it messages.
-   * Otherwise calls `done` once they are.
+   * Announces that the connection with this ID has subscribed. Returns true if it will get all messages from now on, or
+   * else be closed. Otherwise calls `done` once that is so, or closes the connection.
    */
-  announce(done: () => void): boolean {
+  announce(id: number, subscriptions: ClientSubscriptions, done: () => void): boolean {
     this.scheduleSweep();
-    const isKnown = this.interests.add(Interest.messages, done);
+    const waiter = { id, subscriptions, sinceMs: this.deps.clock.monoMs(), isAnnounced: false, done };
+    const onKnown = (): void => {
+      waiter.isAnnounced = true;
+      if (this.mayConfirm) this.release(waiter);
+    };
+    const isKnown = this.interests.add(Interest.messages, onKnown);
     // This node may ask the others for two things: published messages, and key changes (for keyspace notifications).
-    // Every announcement lists all that the node wants, so `done` needs to wait for only one of the two.
-    return this.notifications.update(isKnown ? done : () => undefined) && isKnown;
+    // Every announcement lists all that the node wants, so it is enough to wait for one of the two.
+    waiter.isAnnounced = this.notifications.update(isKnown ? onKnown : () => undefined) && isKnown;
+    if (waiter.isAnnounced && this.mayConfirm) return (subscriptions.hasStarted = true);
+    this.unconfirmed.add(waiter);
+    return false;
+  }
+
+  private get mayConfirm(): boolean {
+    const { checks, shardMessages } = this.deps;
+    return checks.isCovered && shardMessages.positions.hasStarted && this.notifications.hasStarted;
+  }
+
+  private confirm(): void {
+    if (this.unconfirmed.size === 0 || !this.mayConfirm) return;
+    for (const waiter of this.unconfirmed) if (waiter.isAnnounced) this.release(waiter);
+  }
+
+  private release(waiter: Unconfirmed): void {
+    if (!this.unconfirmed.delete(waiter)) return;
+    waiter.subscriptions.hasStarted = waiter.subscriptions.count > 0;
+    waiter.done();
+  }
+
+  private closeSubscribers(why: string, onlyKeyspace: boolean): void {
+    if (this.subscriptions.count === 0) return;
+    let count = 0;
+    for (const connection of this.connections.values()) {
+      const { subscriptions } = connection.client;
+      if (subscriptions?.hasStarted !== true || (onlyKeyspace && subscriptions.keyspaceCount === 0)) continue;
+      this.subscriptions.removeAll(subscriptions);
+      connection.onMissedMessages();
+      count++;
+    }
+    if (count > 0) this.deps.logger.warn('closing subscribers that may have missed messages', { count, why });
+  }
+
+  /** Clients ignore an error for SUBSCRIBE or exit on it, but they reconnect after a close. */
+  private closeUnconfirmed(): void {
+    const latestMs = this.deps.clock.monoMs() - CONFIRM_MS_MAX;
+    let count = 0;
+    for (const waiter of this.unconfirmed) {
+      if (waiter.sinceMs > latestMs) break;
+      this.unconfirmed.delete(waiter);
+      const connection = this.connections.get(waiter.id);
+      if (connection?.hasEnded !== false) continue;
+      connection.interrupt('missed_messages');
+      count++;
+    }
+    if (count > 0)
+      this.deps.logger.warn("closing new subscribers, because other nodes' messages can't reach this node", {
+        count,
+      });
   }
 
   /**
    * Sends a message to the subscribers on all nodes, and returns how many received it. If it returns `DELIVERED_LATER`,
-   * `done` gets that count later, never inside this call.
+   * `done` gets that count later, never inside this call. It gets null if the message may not have reached all of them.
    */
   publish(
     kind: 'channel' | 'shardChannel',
+    origin: MessageOrigin | null,
+    channel: Uint8Array,
+    message: Uint8Array,
+    done: (count: number | null) => void,
+  ): number {
+    let count: number | null = 0;
+    // Local delivery and the other nodes' responses can finish in any order.
+    let missing = 0;
+    const add = (more: number | null): void => {
+      count = count === null || more === null ? null : count + more;
+      if (--missing === 0) done(count);
+    };
+    const encode = (): Uint8Array => {
+      const w = new ByteWriter(48 + channel.length + message.length);
+      w.u8(KINDS.indexOf(kind));
+      putOrigin(w, origin);
+      w.u32(channel.length);
+      w.bytes(channel);
+      w.bytes(message);
+      return w.view();
+    };
+    if (this.deps.publications.publish(encode, add)) missing++;
+    const here = this.deliver(kind, origin, channel, message, add);
+    if (here === DELIVERED_LATER) missing++;
+    else count = here;
+    return missing === 0 ? here : DELIVERED_LATER;
+  }
+
+  /** Like `Subscriptions.deliver`, but a resent message is delivered only once. */
+  private deliver(
+    kind: 'channel' | 'shardChannel',
+    origin: MessageOrigin | null,
     channel: Uint8Array,
     message: Uint8Array,
     done: (count: number) => void,
   ): number {
-    let count = 0;
-    // Local delivery and the other nodes' responses can finish in any order.
-    let missing = 0;
-    const add = (more: number): void => {
-      count += more;
-      if (--missing === 0) done(count);
-    };
-    const here = this.subscriptions.deliver(kind, channel, message, add);
-    if (here === DELIVERED_LATER) missing++;
-    else count = here;
-    const wanting = this.interests.nodesWanting(Interest.messages);
-    const isSlow = (node: NodeId): boolean => (this.pendingBytes.get(node) ?? 0) > PENDING_BYTES_MAX;
-    const nodes = wanting.some(isSlow) ? wanting.filter((node) => !isSlow(node)) : wanting;
-    this.lost.inc(wanting.length - nodes.length);
-    if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
-    const write = (w: ByteWriter): void => {
-      w.u8(KINDS.indexOf(kind));
-      w.u32(channel.length);
-      w.bytes(channel);
-      w.bytes(message);
-    };
-    missing++;
-    const bytes = channel.length + message.length;
-    for (const node of nodes) this.addPending(node, bytes);
-    this.bus.request(nodes, BusTopic.publish, write, {
-      timeoutMs: REPLY_MS_MAX,
-      endsOnLoss: true,
-      onReply: (r, from) => {
-        count += r.u32();
-        this.addPending(from, -bytes);
-      },
-      done: (silent) => {
-        for (const node of silent) this.addPending(node, -bytes);
-        add(0);
-      },
-    });
-    return DELIVERED_LATER;
-  }
-
-  private addPending(node: NodeId, bytes: number): void {
-    this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) + bytes);
+    const { subscriptions } = this;
+    if (origin === null || subscriptions.count === 0)
+      return subscriptions.deliver(kind, channel, message, done);
+    const record = this.resent.add(origin);
+    if (typeof record === 'number') return record;
+    const count = subscriptions.deliver(kind, channel, message, (later) => done((record.count = later)));
+    if (count !== DELIVERED_LATER) record.count = count;
+    return count;
   }
 
   /** Counts the subscribers of these names. `done` gets null if a reachable node didn't answer. */
@@ -254,12 +336,11 @@ export class ClusterMessages {
 
   // Requests from other nodes.
 
-  private onPublish(r: ByteReader, reply: Reply): void {
+  /** The sender's window limits how many of its messages wait here, so they are never dropped. */
+  private onPublish(r: ByteReader, done: (count: number) => void): void {
     const kind = KINDS[r.u8()] === 'shardChannel' ? 'shardChannel' : 'channel';
-    const channel = r.view(r.u32());
-    const onDelivered = (count: number): void => reply((w) => w.u32(count));
-    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining), onDelivered);
-    if (count !== DELIVERED_LATER) onDelivered(count);
+    const count = this.deliver(kind, readOrigin(r), r.view(r.u32()), r.view(r.remaining), done);
+    if (count !== DELIVERED_LATER) done(count);
   }
 
   /** An overloaded node doesn't respond, and the requester eventually times out. */
@@ -294,6 +375,8 @@ export class ClusterMessages {
   private sweep(): void {
     this.cancelSweep = null;
     this.notifications.update();
+    this.confirm();
+    this.closeUnconfirmed();
     this.idleSweeps = this.subscriptions.count > 0 ? 0 : this.idleSweeps + 1;
     if (this.idleSweeps >= IDLE_SWEEPS) this.interests.remove(Interest.messages);
     if (this.interests.has(Interest.messages)) this.scheduleSweep();

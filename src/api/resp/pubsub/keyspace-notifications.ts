@@ -17,6 +17,7 @@
  * get only the notifications of the shards that this node leads.
  *
  * A missing key is no change, so the node that looked it up sends it: `keyMisses` has (u8 database | u16 length | key)…
+ * An empty one means that misses were dropped.
  */
 import {
   ByteReader,
@@ -59,7 +60,7 @@ import type { Subscriptions } from './subscriptions.js';
  */
 const CHANGE_UNITS = 1024;
 const FIELD_BYTE_UNITS = 16;
-/** Further misses in one turn are dropped, so that they can't fill the links. */
+/** Further misses in one turn are dropped, so that they can't fill the links, and their subscribers are closed. */
 const MISSES_BYTES_MAX = 256 * 1024;
 /** Stands for an event kind in a batch. */
 const MISS = 0;
@@ -239,11 +240,14 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
   /** The current batch of changes. See `readChange`. */
   private readonly batch = new ByteWriter(64);
   private readonly misses = new ByteWriter(64);
+  private hasDroppedMisses = false;
   private readonly batches: JobQueue;
 
   constructor(
     private readonly deps: KeyspaceNotificationsDeps,
     private readonly subscriptions: Subscriptions,
+    /** Called with the reason when the subscribers of notifications may have missed some. */
+    private readonly onMissed: (why: string) => void,
   ) {
     this.batches = new JobQueue(deps.timers);
     deps.changes.listen(this);
@@ -257,12 +261,24 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
    * `done` is called once they have.
    */
   update(done: () => void = () => undefined): boolean {
-    const { changes, keyspaceEvents } = this.deps;
+    const { changes } = this.deps;
     this.updateObservers();
-    if (this.subscriptions.keyspaceCount > 0 && /[KESTIV]/.test(keyspaceEvents()))
-      return changes.want(this, done);
+    if (this.isActive) return changes.want(this, done);
     changes.release(this);
     return true;
+  }
+
+  /** Whether the shards' leaders have told where their changes begin, if any are needed. */
+  get hasStarted(): boolean {
+    return !this.isActive || this.deps.changes.versions.hasStarted;
+  }
+
+  private get isActive(): boolean {
+    return this.subscriptions.keyspaceCount > 0 && /[KESTIV]/.test(this.deps.keyspaceEvents());
+  }
+
+  onChangesSkipped(shard: GroupId): void {
+    if (this.isActive) this.onMissed(`changes of shard ${shard} didn't reach this node`);
   }
 
   private updateObservers(): void {
@@ -277,7 +293,7 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
   private readonly onMiss = (name: string, args: Arguments, keyAt: number, database: number): void => {
     const { misses } = this;
     if (!isReportedMiss(name, args, keyAt)) return;
-    if (misses.length > MISSES_BYTES_MAX) return this.subscriptions.lost.inc();
+    if (misses.length > MISSES_BYTES_MAX) return void (this.hasDroppedMisses = true);
     if (misses.length === 0) this.deps.timers.soon(() => this.sendMisses());
     misses.u8(database);
     misses.u16(args.end(keyAt) - args.start(keyAt));
@@ -286,8 +302,9 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
 
   private sendMisses(): void {
     const { bus, interests } = this.deps;
-    const misses = this.misses.take();
+    const misses = this.hasDroppedMisses ? EMPTY_BYTES : this.misses.take();
     this.misses.reset();
+    this.hasDroppedMisses = false;
     for (const node of interests.nodesWanting(Interest.keyChanges))
       bus.send(node, BusTopic.keyMisses, misses);
     this.takeMisses(new ByteReader(misses), true);
@@ -298,6 +315,7 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
   }
 
   private takeMisses(r: ByteReader, areFromHere: boolean): void {
+    if (r.remaining === 0 && this.isActive) this.onMissed('too many keys were not found at once');
     while (r.remaining > 0) {
       const database = r.u8();
       const key = r.view(r.u16());
@@ -321,7 +339,7 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
     const events = this.deps.keyspaceEvents();
     if (!notificationsOf(kind, name, prior).some(({ eventClass }) => wantsKeyspaceEvents(events, eventClass)))
       return;
-    if (this.batches.isFull) return this.subscriptions.lost.inc();
+    if (this.batches.isFull) return this.onOverload();
     this.batch.u8(kind);
     this.batch.u8(name);
     this.batch.u8(prior);
@@ -340,8 +358,10 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
   }
 
   private *notify(changes: Uint8Array, events: string, isLedHere: boolean): Job {
-    const deliver = (channel: Uint8Array, message: Uint8Array): void =>
-      void this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
+    const deliver = (channel: Uint8Array, message: Uint8Array): void => {
+      if (this.subscriptions.isOverloaded) this.onOverload();
+      else this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
+    };
     const send = ({ database, key }: Change, name: Uint8Array): void => {
       if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
       if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
@@ -365,6 +385,10 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
       }
       if (budget.charge(CHANGE_UNITS + change.key.length + FIELD_BYTE_UNITS * change.fields.length)) yield;
     }
+  }
+
+  private onOverload(): void {
+    if (this.subscriptions.keyspaceCount > 0) this.onMissed('too many messages are queued on this node');
   }
 
   private channel(type: string, database: number, last: Uint8Array): Uint8Array {

@@ -5,7 +5,7 @@
  * which each connection's `PushReceiver` sets. Messages are delivered in order. If there are many patterns or
  * subscribers, delivery is spread over several event loop turns (sliced-work.ts).
  */
-import { assert, ByteReader, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
+import { assert, ByteReader, ByteWriter, copyBytes, Glob } from '../../../base/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/port.js';
 import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
@@ -41,6 +41,10 @@ export class ClientSubscriptions {
   };
   /** The approximate memory that the names use. */
   bytes = 0;
+  /** The number of subscriptions that may match keyspace notifications. */
+  keyspaceCount = 0;
+  /** True once the client has got a confirmation or a message. From then on, it must not miss any. */
+  hasStarted = false;
 
   /** `isClusterClient` is true if the client uses a `moved` listener, which serves Redis Cluster clients. */
   constructor(
@@ -121,15 +125,11 @@ export class Subscriptions {
   private readonly deliveries: JobQueue;
   private lastMessage = 0;
 
-  /** `lost` counts the messages that are dropped because too many are waiting. */
-  constructor(
-    timers: Timers,
-    readonly lost: Counter,
-  ) {
+  constructor(timers: Timers) {
     this.deliveries = new JobQueue(timers);
   }
 
-  /** Whether so many messages are waiting that `deliver` drops new ones. */
+  /** Whether so many messages are waiting that no more may be added. */
   get isOverloaded(): boolean {
     return this.deliveries.isFull;
   }
@@ -146,7 +146,9 @@ export class Subscriptions {
     }
     audience.clients.set(client, this.lastMessage);
     this.count++;
-    if (mayMatchKeyspace(kind, name)) this.keyspaceCount++;
+    if (!mayMatchKeyspace(kind, name)) return;
+    this.keyspaceCount++;
+    client.keyspaceCount++;
   }
 
   remove(client: ClientSubscriptions, kind: SubscriptionKind, name: string): void {
@@ -157,7 +159,10 @@ export class Subscriptions {
     audience.clients.delete(client);
     if (audience.clients.size === 0) this.audiences[kind].delete(name);
     this.count--;
-    if (mayMatchKeyspace(kind, name)) this.keyspaceCount--;
+    if (client.count === 0) client.hasStarted = false;
+    if (!mayMatchKeyspace(kind, name)) return;
+    this.keyspaceCount--;
+    client.keyspaceCount--;
   }
 
   /** Removes all of a client's subscriptions. */
@@ -193,10 +198,6 @@ export class Subscriptions {
     skipsClusterClients = false,
   ): number {
     if (this.count === 0) return 0;
-    if (this.isOverloaded) {
-      this.lost.inc();
-      return 0;
-    }
     const delivery: Delivery = {
       number: ++this.lastMessage,
       kind,
@@ -216,10 +217,6 @@ export class Subscriptions {
   /** See `ShardMessages.deliver`. The whole batch is one job, so its messages wait in their encoded form. */
   deliverBatch(messages: Uint8Array, onCount: (receipt: number, count: number) => void): boolean {
     if (this.count === 0) return false;
-    if (this.isOverloaded) {
-      for (const r = new ByteReader(messages); r.remaining > 0; readMessage(r)) this.lost.inc();
-      return false;
-    }
     this.deliveries.add(this.runBatch(copyBytes(messages), ++this.lastMessage, onCount), messages.length);
     return true;
   }
@@ -299,12 +296,13 @@ export class Subscriptions {
     const units = unitsToSend(length);
     budget.charge(units);
     // Clients may leave or join during the loop. One that leaves and joins again must not get the message twice.
-    for (const [{ receiver, isClusterClient }, since] of clients) {
-      if (since >= number || (isClusterClient && delivery.skipsClusterClients)) {
+    for (const [client, since] of clients) {
+      if (since >= number || (client.isClusterClient && delivery.skipsClusterClients)) {
         if (budget.charge(1)) yield;
         continue;
       }
-      receiver.push(buffer, length);
+      client.hasStarted = true;
+      client.receiver.push(buffer, length);
       delivery.count++;
       if (budget.charge(units)) yield;
     }

@@ -73,6 +73,7 @@ export class RespMetrics extends FrontEndMetrics {
       | 'output_soft_limit'
       | 'half_reply'
       | 'client_memory'
+      | 'missed_messages'
       | 'resumable'
       | 'partition',
   ): void {

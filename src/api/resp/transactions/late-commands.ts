@@ -32,7 +32,7 @@ export interface LateCommand {
 
 export class LateCommands extends QueuedContext implements CommandContext {
   readonly commands: LateCommand[] = [];
-  /** Set if the commands are PUBLISH commands whose messages the shard has published (ordered-messages.ts). */
+  /** Set if the commands are PUBLISH commands whose messages the shard has published (ordered-messages.ts). A resent transaction has no receipts. */
   published: { readonly slot: Slot; readonly receipts: readonly number[] } | null = null;
   private running!: LateCommand;
   private startedCount = 0;
@@ -100,7 +100,7 @@ export class LateCommands extends QueuedContext implements CommandContext {
     const bytes = args.end(args.count - 1) - command.position;
     const resolved = command.spec.command.resolve(args);
     if (this.published !== null)
-      this.countReceivers(this.published.slot, this.published.receipts[this.startedCount - 1] as number);
+      this.countReceivers(this.published.slot, this.published.receipts[this.startedCount - 1] ?? 0);
     else if (this.isStillAllowed(resolved)) dispatch(this, command.spec, resolved);
     else this.replyError(NO_LONGER_ALLOWED);
     if (this.finished !== null) this.keep(command.index, this.finished);

@@ -146,9 +146,16 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     }
     if (this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
     const isUnreplayable = this.hasScan || (this.readsReplica && !this.reply.isWrite);
-    this.shape = isUnreplayable ? UNREPLAYABLE_SHAPE : shapeOfTransaction(this.slots.length);
-    const isSubmitted = this.slot !== NO_SLOT && this.client.resumable?.receipt === undefined;
-    if (this.late !== null && this.rejection === '' && isSubmitted) this.addMessages(this.late);
+    const resultCount = this.slots.length;
+    const { late, slot } = this;
+    const receipt = this.client.resumable?.receipt;
+    if (late !== null && this.rejection === '' && slot !== NO_SLOT) {
+      if (receipt === undefined) this.addMessages(late);
+      else if (receipt.shape === shapeOfTransaction(resultCount, true))
+        late.published = { slot, receipts: [] };
+    }
+    const hasMessages = late !== null && late.published !== null;
+    this.shape = isUnreplayable ? UNREPLAYABLE_SHAPE : shapeOfTransaction(resultCount, hasMessages);
     this.finish();
     this.endTransaction();
     return true;

@@ -22,6 +22,10 @@ export class FakeBuses {
     return bus;
   }
 
+  get members(): NodeId[] {
+    return [...this.nodes.keys()];
+  }
+
   others(node: NodeId): NodeId[] {
     if (this.cutOff.has(node)) return [];
     return [...this.nodes.keys()].filter((other) => other !== node && !this.cutOff.has(other));
@@ -60,10 +64,11 @@ export class FakeBuses {
 
 export class FakeBus implements MessageBus {
   private readonly listeners = new Map<number, BusListener>();
+  private readonly all = new Set<BusListener>();
   private requests: BusRequests | null = null;
 
   constructor(
-    private readonly buses: FakeBuses,
+    readonly buses: FakeBuses,
     readonly node: NodeId,
   ) {}
 
@@ -83,6 +88,7 @@ export class FakeBus implements MessageBus {
   };
 
   listen(topics: readonly number[], listener: BusListener): void {
+    this.all.add(listener);
     for (const topic of topics) this.listeners.set(topic, listener);
   }
 
@@ -103,11 +109,11 @@ export class FakeBus implements MessageBus {
   }
 
   linkUp(node: NodeId): void {
-    for (const listener of new Set(this.listeners.values())) listener.onLinkUp?.(node);
+    for (const listener of this.all) listener.onLinkUp?.(node);
   }
 
   linkDown(node: NodeId): void {
-    for (const listener of new Set(this.listeners.values())) {
+    for (const listener of this.all) {
       listener.onGap?.(node);
       listener.onLinkDown?.(node);
     }

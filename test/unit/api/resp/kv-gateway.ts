@@ -48,6 +48,7 @@ import { Waiters } from '../../../../src/gateway/blocking/waiters.js';
 import type { Clock, Timers } from '../../../../src/ports/index.js';
 import { encodeEntry, hashWithoutLinks } from '../../kv/kv-driver.js';
 import { DirectTransactions } from '../../../support/direct-transactions.js';
+import type { PublishingReplica } from '../../../../src/bus/shard-messages.js';
 import type { FakeBus } from './fake-bus.js';
 
 const NODE = { id: 1, state: 'up' } as NodeEntry;
@@ -82,6 +83,7 @@ export class KvGateway implements ShardDispatcher {
   waiting: Waiting[] = [];
   nowMs = 1_700_000_000_000;
   /** Each node's listener for the messages that a shard publishes. */
+  private readonly publishing: PublishingReplica[] = [];
   readonly messageListeners: ((shard: number, ...published: Parameters<MessageListener>) => void)[] = [];
 
   private readonly ranges: readonly ShardRange[];
@@ -132,6 +134,15 @@ export class KvGateway implements ShardDispatcher {
   /** The shards' leader replicas, as seen by change feed readers. */
   replicas(): { group: number; serves: boolean; feed: ChangeSubscriptions }[] {
     return this.feeds.map((feed, i) => ({ group: i + 1, serves: true, feed }));
+  }
+
+  get publishingReplicas(): PublishingReplica[] {
+    const raft = { role: 'leader', term: 1, termAt: () => 1 } as const;
+    return this.machines.map((machine, i) => {
+      if (this.publishing[i]?.machine !== machine)
+        this.publishing[i] = { group: i + 1, appliedIndex: 0, raft, machine };
+      return this.publishing[i];
+    });
   }
 
   /** A shard, as seen by its leader's wait queues. */

@@ -30,7 +30,7 @@ import { clientIdOf } from '../../../../src/api/resp/client-state.js';
 import type { WaitQueues } from '../../../../src/gateway/blocking/wait-queues.js';
 import { Interests } from '../../../../src/bus/cluster-bus.js';
 import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js';
-import { ShardMessages } from '../../../../src/bus/shard-messages.js';
+import { createPubSub } from '../../../../src/bus/create-bus.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { LimitHits } from '../../../../src/api/limit-hits.js';
 import { compiledScripts } from '../../../support/script-engine.js';
@@ -43,6 +43,7 @@ import { createScriptStore, emptyView } from '../script-store.js';
 
 export class ManualTime implements Clock, Timers {
   mono = 5_000;
+  onAdvance = (): void => undefined;
   private turn: (() => void)[] = [];
   private timers: { at: number; run: (() => void) | null }[] = [];
 
@@ -76,6 +77,7 @@ export class ManualTime implements Clock, Timers {
 
   advance(ms: number): void {
     this.mono += ms;
+    this.onAdvance();
     const due = this.timers.filter((timer) => timer.at <= this.mono);
     this.timers = this.timers.filter((timer) => timer.at > this.mono);
     for (const timer of due) timer.run?.();
@@ -313,17 +315,23 @@ export class RespHarness {
       timers: this.time,
       replicas: () => (this.leads ? gateway.replicas() : []),
     });
-    const shardMessages = new ShardMessages({
+    const { contacts, checks, publications, shardMessages } = createPubSub({
       nodeId: bus.node,
+      bootNumber: 1,
       bus,
       interests,
+      directory,
       clock: this.time,
       timers: this.time,
-      replicas: () => [],
+      replicas: () => (this.leads ? gateway.publishingReplicas : []),
+      witnesses: () => bus.buses.members,
+      members: () => bus.buses.members.filter((node) => node !== bus.node),
+      heardAtMs: () => this.time.mono,
     });
-    gateway.messageListeners.push((group, position, messages) => {
-      const raft = { role: 'leader', term: 1, termAt: () => 1 } as const;
-      if (this.leads) shardMessages.onPublished({ group, raft, appliedIndex: 0 }, position, messages);
+    this.time.onAdvance = () => contacts.poll(this.time.mono);
+    gateway.messageListeners.push((group, number, messages) => {
+      const replica = gateway.publishingReplicas[group - 1];
+      if (this.leads && replica !== undefined) shardMessages.onPublished(replica, number, messages);
     });
     const access = (this.access = createAccess(this.time, this.metrics, this.auditFiles));
     const deps = { clock: this.time, entropy: this.entropy, passwords: access.passwords, isRedisName };
@@ -353,6 +361,8 @@ export class RespHarness {
       bus,
       interests,
       changes: this.changes,
+      checks,
+      publications,
       shardMessages,
       // The shards belong to the first server that uses the gateway.
       observers: gateway.observers.onScriptKey === null ? gateway.observers : new KeyObservers(),

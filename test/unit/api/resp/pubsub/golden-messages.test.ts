@@ -14,7 +14,8 @@ const golden = JSON.parse(
 ) as Record<string, string>;
 
 it('the first message of each topic, and the reply to it, match the golden file', () => {
-  const w = new HarnessCluster(2);
+  const w = new HarnessCluster(3);
+  w.buses.sent.length = 0;
   const [first, second] = [w.connect(1), w.connect(2)];
   w.ask(2, second, 'HELLO 3\r\nSUBSCRIBE c\r\nCLIENT TRACKING on\r\n');
   w.ask(1, first, 'PUBLISH c message\r\nPUBSUB NUMSUB c\r\nSELECT 3\r\nSET k 1\r\n');
@@ -33,7 +34,7 @@ it('the first message of each topic, and the reply to it, match the golden file'
   const third = w.connect(2);
   w.ask(2, third, multibulk('EVAL', "redis.call('PUBLISH', 'c', 'message')", '1', 'k'));
   w.ask(2, third, 'PUBLISH c message\r\n');
-  w.ask(1, first, 'SENTINEL MASTERS\r\n');
+  w.ask(1, w.node(1).connect(true, 'sentinel'), 'SENTINEL MASTERS\r\n');
   w.advance(0);
   for (const id of [1, 2]) w.node(id).keyspaceEvents = 'Em';
   for (const id of [1, 2]) w.ask(id, w.connect(id), 'SUBSCRIBE c __keyevent@0__:keymiss\r\n');
@@ -50,12 +51,24 @@ it('the first message of each topic, and the reply to it, match the golden file'
     first,
     multibulk('FUNCTION', 'LOAD', "#!lua name=l\nredis.register_function('f', function() end)"),
   );
+  // A stream that begins after a gap.
+  w.buses
+    .bus(2)
+    .receive(
+      1,
+      BusTopic.keyChangesFrom,
+      Buffer.from('00000001' + '0000000000000063'.repeat(3) + '00', 'hex'),
+    );
+  w.buses.cut(3);
+  w.ask(1, w.connect(1), 'PUBLISH c message\r\n');
+  for (let i = 0; i < 5; i++) w.advance(500);
   const names = Object.entries(BusTopic);
   const nameOf = (topic: number): string =>
     names.find(([, number]) => number === topic)?.[0] ?? String(topic);
-  const { reply, publish, subscriptionsQuery, scriptQuery, clientsRequest, redirectQuery } = BusTopic;
+  const { reply, subscriptionsQuery, scriptQuery, clientsRequest, redirectQuery } = BusTopic;
   const requestTopics: number[] = [
-    publish,
+    BusTopic.skipPermit,
+    BusTopic.subscriberCheck,
     subscriptionsQuery,
     scriptQuery,
     clientsRequest,
@@ -67,12 +80,16 @@ it('the first message of each topic, and the reply to it, match the golden file'
   ];
   // A request and its reply begin with the same number.
   const requests = new Map<string, string>();
-  const sent = w.buses.sent.map(({ topic, bytes }) => {
-    const hex = Buffer.from(bytes).toString('hex');
-    const number = hex.slice(0, 8);
-    if (requestTopics.includes(topic)) requests.set(number, nameOf(topic));
-    return [topic === reply ? `${requests.get(number)}Reply` : nameOf(topic), hex] as const;
-  });
+  const isAnnouncement = ({ topic, bytes }: (typeof w.buses.sent)[number]): boolean =>
+    topic === BusTopic.shardMessages && bytes.length === 20;
+  const sent = w.buses.sent
+    .filter((each) => !isAnnouncement(each))
+    .map(({ topic, bytes }) => {
+      const hex = Buffer.from(bytes).toString('hex');
+      const number = hex.slice(0, 8);
+      if (requestTopics.includes(topic)) requests.set(number, nameOf(topic));
+      return [topic === reply ? `${requests.get(number)}Reply` : nameOf(topic), hex] as const;
+    });
   // Only the first message of each topic counts.
   expect(Object.fromEntries(sent.reverse())).toEqual(golden);
 });

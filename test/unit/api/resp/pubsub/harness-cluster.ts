@@ -17,6 +17,9 @@ export class HarnessCluster {
       for (const shard of harness.directory.leaders.keys()) harness.directory.leaders.set(shard, 1);
       return harness;
     });
+    for (const id of this.buses.members)
+      for (const other of this.buses.others(id)) this.buses.bus(id).linkUp(other);
+    this.settle();
   }
 
   node(id: NodeId): RespHarness {

@@ -2,7 +2,8 @@
  * Messages that are published on one node reach subscribers on all nodes. recorded-replies.test.ts compares the replies
  * themselves with Redis.
  */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Subscriptions } from '../../../../../src/api/resp/pubsub/subscriptions.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 import { HarnessCluster, newsOf } from './harness-cluster.js';
 
@@ -53,14 +54,30 @@ describe('messages between nodes', () => {
     expect(w.ask(2, asker, 'PUBSUB NUMPAT\r\nPUBSUB SHARDCHANNELS\r\n')).toBe(`:2\r\n${multibulk('s')}`);
   });
 
-  it('are not waited for when the link to a subscriber breaks', () => {
+  it('are confirmed without an unreachable node only once the majority knows', () => {
+    const w = new HarnessCluster(3);
+    const publisher = w.connect(1);
+    const publish = (waitMs: number): string => {
+      const news = newsOf(publisher);
+      expect(w.ask(1, publisher, 'PUBLISH c lost\r\n')).toBe('');
+      for (let ms = 0; ms < waitMs; ms += 100) w.advance(100);
+      return news();
+    };
+    w.buses.cut(2);
+    expect(publish(2_100)).toBe(':0\r\n');
+    w.buses.cut(3);
+    expect(publish(5_500)).toMatch(/^-OUTCOMEUNKNOWN/);
+  });
+
+  it('wait for room in the window of a slow node, and none is dropped', () => {
     const w = new HarnessCluster(2);
     const [subscriber, publisher] = [w.connect(2), w.connect(1)];
     w.ask(2, subscriber, 'SUBSCRIBE c\r\n');
-    w.node(1).send(publisher, 'PUBLISH c lost\r\n');
-    w.buses.cut(2);
+    w.buses.sent.length = 0;
+    w.node(1).ask(publisher, multibulk('PUBLISH', 'c', 'x'.repeat(2 ** 20)).repeat(6));
+    expect(w.buses.sent).toHaveLength(4);
     w.settle();
-    expect(publisher.text).toBe(':0\r\n');
+    expect(publisher.text).toBe(':1\r\n'.repeat(6));
   });
 
   it('are not sent to nodes without subscribers', () => {
@@ -140,6 +157,19 @@ describe('a subscriber that does not read', () => {
 });
 
 describe('subscriptions', () => {
+  it("end after the commands in flight if a script's message doesn't fit in the queue", () => {
+    const harness = new RespHarness();
+    const [subscriber, publisher] = [harness.connect(), harness.connect()];
+    harness.ask(subscriber, 'HELLO 3\r\nSUBSCRIBE c\r\n');
+    const news = newsOf(subscriber);
+    const isOverloaded = vi.spyOn(Subscriptions.prototype, 'isOverloaded', 'get').mockReturnValue(true);
+    onTestFinished(() => isOverloaded.mockRestore());
+    harness.send(subscriber, 'INCR n\r\n');
+    harness.ask(publisher, multibulk('EVAL', "redis.call('PUBLISH', 'c', 'm')", '1', 'k'));
+    expect([news(), subscriber.ended, publisher.ended]).toEqual([':1\r\n', true, false]);
+    expect(harness.counter('connections_cut_off_total', { reason: 'missed_messages' })).toBe(1);
+  });
+
   it('of one client take bounded memory', () => {
     const harness = new RespHarness();
     const stream = harness.connect();
