@@ -507,6 +507,12 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     effect: 'Further commands poll their keys, and may be served out of order',
   },
   {
+    name: 'watch_markers',
+    what: 'The missing keys and streams that clients watch in one shard, at 384 bytes plus the name each. Once half is in use, a user may have 1 MiB',
+    value: { fixed: `${kv.MARKER_BYTES_MAX} bytes`, why: MEMORY },
+    effect: '`WATCH` fails with `TRYAGAIN`, and the next `EXEC` with `EXECABORT`',
+  },
+  {
     name: 'cross_shard_transactions',
     what: "A shard's unfinished [cross-shard transactions](../decisions/0116-transactions-across-shards.md)",
     value: {

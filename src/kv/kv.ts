@@ -227,6 +227,7 @@ class ShardKv implements Kv, LocalState {
     if (isReadable && historyOfTerm(term) > state.history) {
       state.history = historyOfTerm(term);
       state.skipVersions(state.lastVersion);
+      state.watches.onRewind(state.timestampMs);
     }
     const count = isReadable ? readU32(data, ENTRY_HEADER_BYTES - 4) : 0;
     if (!hasOnlyMarks(data, count)) this.changeCount++;
@@ -473,7 +474,8 @@ class ShardKv implements Kv, LocalState {
   }
 
   get heldBytes(): number {
-    return this.memoryBytes + this.state.sessions.longBytes + this.state.connections.longBytes;
+    const { sessions, connections, watches } = this.state;
+    return this.memoryBytes + sessions.longBytes + connections.longBytes + watches.bytes;
   }
 
   get pinnedBytes(): number {

@@ -8,7 +8,8 @@
  *
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
  *   transaction, readTransaction:
- *                       u32 watchCount | (u8 database | u64 version | key)… | u32 count | (u32 length | request)…
+ *                       u32 watchCount | watched… | u32 count | (u32 length | request)…
+ *     watched:          u8 database | u64 version | key, or u8 64 + database | stamp (watch-encoding.ts) | key
  *   eval, evalRead:     script | [u32 2^32 - 1 | value function name] | u32 keyCount | u32 argumentCount
  *                       | value key… | value argument… | [value ACL rules | [value facts (scripts/script-facts.ts)]]
  *   storeScript:        script
@@ -492,8 +493,12 @@ export function hasSession(bytes: Uint8Array, commandStart: number): boolean {
 
 // Transactions. Nested commands have no flags, because only the transaction itself has a session.
 
-/** u8 database | u64 version. */
-const WATCHED_FIXED_BYTES = 9;
+/** Added to the database of a watched key that has a stamp instead of a version. */
+const STAMPED = 64;
+const VERSION_BYTES = 8;
+export const STAMP_BYTES = 21;
+/** The command that manages a marker (watch-encoding.ts). */
+export const MARKER_COMMAND_ID = 127;
 /** Each nested command is prefixed with its u32 length. */
 export const NESTED_LENGTH_BYTES = 4;
 /**
@@ -522,6 +527,45 @@ export function putWatchedKey(w: ByteWriter, database: number, version: number, 
   putKey(w, key, 0, key.length);
 }
 
+/** A key of WATCH. Unlike a version, its stamp also shows changes that were undone again. */
+export interface StampedKey {
+  readonly database: number;
+  readonly stamp: Uint8Array;
+  readonly key: Uint8Array;
+}
+
+/** Like `putWatchedKey`. */
+export function putStampedKey(w: ByteWriter, { database, stamp, key }: StampedKey): void {
+  w.u8(STAMPED + database);
+  w.bytes(stamp);
+  putKey(w, key);
+}
+
+/** Whether a watched key that begins with this byte has a stamp. */
+export function isStamped(firstByte: number | undefined): boolean {
+  return firstByte !== undefined && firstByte >= STAMPED && firstByte < STAMPED + DATABASE_COUNT;
+}
+
+/** Returns views of the reader's bytes. Throws `ShortBytesError`. */
+export function readStampedKey(r: ByteReader): StampedKey {
+  const firstByte = r.u8();
+  if (!isStamped(firstByte)) throw malformed('a key without a stamp');
+  const stamp = r.view(STAMP_BYTES);
+  return { database: firstByte - STAMPED, stamp, key: r.buffer.subarray(readKey(r), r.position) };
+}
+
+/** Skips a watched key of either form, like `readKey`. */
+export function skipWatchedKey(reader: ByteReader): number {
+  reader.skip(isStamped(reader.u8()) ? STAMP_BYTES : VERSION_BYTES);
+  return readKey(reader);
+}
+
+/** Whether the request manages a marker. That changes no data, so it may run wherever a read may. */
+export function isMarkerCall(bytes: Uint8Array, start: number, end: number): boolean {
+  const at = operandsAt(bytes, start);
+  return bytes[start] === Op.call && at + 2 <= end && bytes[at + 1] === MARKER_COMMAND_ID && bytes[at] === 0;
+}
+
 /**
  * Appends a writer token (see `WRITER_DATABASE`). It counts as a watched key, and must come before all other watched
  * keys.
@@ -536,7 +580,7 @@ export function putWriter(w: ByteWriter, writer: number): void {
  */
 export function isClientWrite(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start] as number;
-  if (op !== Op.transaction) return isWriteOp(op) && op < Op.reap;
+  if (op !== Op.transaction) return isWriteOp(op) && op < Op.reap && !isMarkerCall(bytes, start, end);
   const at = operandsAt(bytes, start);
   return at + 4 >= end || readU32(bytes, at) === 0 || bytes[at + 4] !== WRITER_DATABASE;
 }
@@ -571,11 +615,12 @@ export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number):
   if (at + 4 > end) return end;
   let watched = readU32(bytes, at);
   at += 4;
-  for (; watched > 0 && at + WATCHED_FIXED_BYTES + 2 <= end; watched--) {
-    at += WATCHED_FIXED_BYTES;
+  for (; watched > 0; watched--) {
+    at += 1 + (isStamped(bytes[at]) ? STAMP_BYTES : VERSION_BYTES);
+    if (at + 2 > end) return end;
     at += 2 + (((bytes[at] as number) << 8) | (bytes[at + 1] as number));
   }
-  return watched === 0 && at + 4 <= end ? at + 4 : end;
+  return at + 4 <= end ? at + 4 : end;
 }
 
 // Scripts (docs/decisions/0041-scripts.md). A script sent without its text must either be stored in the shard, or

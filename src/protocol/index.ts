@@ -9,3 +9,4 @@ export * from './resp/sliced-encoder.js';
 export * from './result.js';
 export * from './slot-migration-encoding.js';
 export * from './transaction-encoding.js';
+export * from './watch-encoding.js';

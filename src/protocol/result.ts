@@ -144,6 +144,10 @@ export const KvError = {
   tooLargeAcrossShards: 91,
   /** The shard has too many unfinished cross-shard transactions. Not applied. */
   transactionsFull: 92,
+  /** The shard can't know whether a watched key has changed. Not applied. */
+  watchLost: 100,
+  /** The shard or the user has too many markers for WATCH. Not applied. */
+  markersFull: 101,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

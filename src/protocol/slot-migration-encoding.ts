@@ -20,9 +20,10 @@
  *
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
  *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
- *             | fences (connection-encoding.ts)
+ *             | fences (connection-encoding.ts) | epochs (watch-encoding.ts)
  *   counts:   u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
+ *   marker:   a record whose key is followed by u64 id | u32 owner | u8 isSet (state/key-watches.ts)
  *   offer:    a record whose key is followed by u64 version | u32 digest | u32 digest
  *   edit:     u8 `Edit` | its operands
  *             or, as a short form of `insert`: u8 length (below `Edit.insert`) | the bytes to insert into the tree
@@ -40,6 +41,7 @@ import {
 import { beginCommand, DATABASE_COUNT, malformed, Op, putKey, readKey } from './command-encoding.js';
 import { Tag } from './result.js';
 import { putFences, readFences, type Fence } from './connection-encoding.js';
+import { putWatchEpochs, readWatchEpochs, type WatchEpochs } from './watch-encoding.js';
 
 /** Counts the keys that move to another shard. */
 export class KeyCounts {
@@ -100,11 +102,12 @@ export interface Summary {
   readonly links: readonly LinkedKeys[];
   /** The fences of resumable connections, which the target must enforce too. */
   readonly fences: readonly Fence[];
+  readonly watchEpochs: WatchEpochs;
 }
 
 export function putSummary(
   w: ByteWriter,
-  { lastVersion, timestampMs, clockUs, keyCounts, links, fences }: Summary,
+  { lastVersion, timestampMs, clockUs, keyCounts, links, fences, watchEpochs }: Summary,
 ): void {
   w.u64(lastVersion);
   w.u64(timestampMs);
@@ -112,6 +115,7 @@ export function putSummary(
   keyCounts.encode(w);
   putLinks(w, links);
   putFences(w, fences);
+  putWatchEpochs(w, watchEpochs);
 }
 
 /** @throws ShortBytesError */
@@ -126,6 +130,7 @@ export function readSummary(r: ByteReader): Summary {
     keyCounts: KeyCounts.read(r),
     links: readLinks(r),
     fences: readFences(r),
+    watchEpochs: readWatchEpochs(r),
   };
 }
 
@@ -133,9 +138,17 @@ export function readSummary(r: ByteReader): Summary {
 
 /**
  * A large collection is stored as trees, and is sent in several records. `newTrees` starts the target shard's copy of
- * the collection, and `editTrees` modifies that copy. The last two kinds never reach a log (state/kept-copy.ts).
+ * the collection, and `editTrees` modifies that copy. `offer` and `listed` never reach a log (state/kept-copy.ts).
  */
-export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3, offer: 4, listed: 5 } as const;
+export const RecordKind = {
+  remove: 0,
+  put: 1,
+  newTrees: 2,
+  editTrees: 3,
+  offer: 4,
+  listed: 5,
+  marker: 6,
+} as const;
 export const RECORD_LENGTH_BYTES = 4;
 
 /**

@@ -1,7 +1,17 @@
 /** A connection's state as of its last reply, and the commands that restore it on another node. */
 import { ByteWriter } from '../base/index.js';
 import { Kind, loginOf, optionAt, REJECTED, type CommandQueue } from './commands.js';
-import { contentOf, elementsOf, ERROR, hasText, shrink, trim, writeCommand, type Words } from './frames.js';
+import {
+  bytesOf,
+  contentOf,
+  elementsOf,
+  ERROR,
+  hasText,
+  shrink,
+  trim,
+  writeCommand,
+  type Words,
+} from './frames.js';
 
 /**
  * Errors that say nothing against the command itself. The commands that depend on it must not run, so such a MULTI
@@ -12,6 +22,7 @@ const DENIED = /^(NOPERM|TRYAGAIN|OUTCOMEUNKNOWN|ERR (value|command) (is longer|
 const HARMLESS = /^ERR (MULTI calls can not be nested|WATCH inside MULTI)/;
 const NAME_OVERHEAD_BYTES = 64;
 const INVALIDATIONS = '__redis__:invalidate';
+const SESSION_WATCH = bytesOf('*3\r\n$7\r\nSESSION\r\n$5\r\nWATCH\r\n');
 
 export interface StateListener {
   /** Called for each HELLO and CLIENT command that has succeeded. */
@@ -23,7 +34,8 @@ export class ConnectionState {
   version = 2;
   name = '';
   isMonitor = false;
-  isWatching = false;
+  /** The number of WATCH commands in effect, including those that failed. */
+  watchCount = 0;
   isInTransaction = false;
   /** True if a SELECT was denied. The connection must end, or later commands would use the wrong database. */
   isBroken = false;
@@ -36,6 +48,9 @@ export class ConnectionState {
   /** The names, by the command that subscribes to them. */
   private readonly subscriptions = new Map<string, Set<string>>();
   private subscriptionBytes = 0;
+  /** A SESSION WATCH command for each of them that succeeded. */
+  private readonly watches = new ByteWriter();
+  private stampedCount = 0;
   private hasTransactionFailed = false;
   private readonly queued = new ByteWriter();
   private queuedCount = 0;
@@ -45,7 +60,7 @@ export class ConnectionState {
   constructor(private readonly listener: StateListener) {}
 
   get bytes(): number {
-    return this.queued.length + this.subscriptionBytes;
+    return this.queued.length + this.watches.length + this.subscriptionBytes;
   }
 
   get isSubscribed(): boolean {
@@ -91,7 +106,8 @@ export class ConnectionState {
       this.endTransaction();
     } else if (this.isInTransaction && hasText(bytes, start, '+QUEUED')) this.enqueue(queue, words);
     else if (kind === Kind.multi) this.isInTransaction = true;
-    else if (kind === Kind.watch || kind === Kind.unwatch) this.isWatching = kind === Kind.watch;
+    else if (kind === Kind.watch) this.addWatch(bytes, start, end);
+    else if (kind === Kind.unwatch) this.unwatch();
     else if (words !== undefined) {
       this.apply(words, bytes.subarray(start, end));
       if (kind === Kind.subscription) isWanted = true;
@@ -124,12 +140,15 @@ export class ConnectionState {
       return { checked: commands.length - 1, ignored: 2 };
     }
     w.bytes(this.queued.view());
-    return { checked: commands.length + this.queuedCount, ignored: 0 };
+    // If a watch can't be restored, only its EXEC fails.
+    w.bytes(this.watches.view());
+    return { checked: commands.length + this.queuedCount, ignored: this.stampedCount };
   }
 
   trim(isIdle: boolean): void {
     shrink(this.queued);
     if (isIdle) trim(this.queued);
+    trim(this.watches);
   }
 
   private onError(kind: Kind, words: Words | undefined, error: string): void {
@@ -139,8 +158,21 @@ export class ConnectionState {
     } else if (kind === Kind.discard && isDenied) this.endTransaction();
     else if (this.isInTransaction) this.hasTransactionFailed ||= !HARMLESS.test(error);
     else if (kind === Kind.multi) this.isInTransaction = this.hasTransactionFailed = isDenied;
-    else if (kind === Kind.watch) this.isWatching ||= !/^(NOAUTH|ERR wrong number)/.test(error);
+    else if (kind === Kind.watch) this.watchCount += Number(!/^(NOAUTH|ERR wrong number)/.test(error));
     else if (words?.[0] === 'select') this.isBroken ||= isDenied;
+  }
+
+  /** The reply is a string with the keys' stamps, and so can serve as an argument. */
+  private addWatch(bytes: Uint8Array, start: number, end: number): void {
+    this.watches.bytes(SESSION_WATCH);
+    this.watches.bytes(bytes, start, end);
+    this.stampedCount++;
+    this.watchCount++;
+  }
+
+  private unwatch(): void {
+    this.watches.reset();
+    this.watchCount = this.stampedCount = 0;
   }
 
   private enqueue(queue: CommandQueue, words: Words | undefined): void {
@@ -158,7 +190,8 @@ export class ConnectionState {
   }
 
   private endTransaction(): void {
-    this.isInTransaction = this.hasTransactionFailed = this.isWatching = false;
+    this.isInTransaction = this.hasTransactionFailed = false;
+    this.unwatch();
     this.queued.reset();
     this.queuedCount = 0;
     if (this.queuedSettings.size > 0) this.queuedSettings.clear();

@@ -59,6 +59,7 @@ const FLUSH_RESP3 = bytesOf('>2\r\n$10\r\ninvalidate\r\n_\r\n');
 const FLUSH_RESP2 = bytesOf('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n');
 /** Stands for a reply that was passed on in parts. */
 const STREAMED = bytesOf('+\r\n');
+const OK = bytesOf('+OK\r\n');
 
 export type CloseReason =
   | 'missed_messages'
@@ -302,6 +303,7 @@ export class Upstream implements LinkListener, StateListener {
     const { link } = this;
     if (this.isClosed) return;
     if (link !== null && this.isSettled && (!this.isCanceling || this.acknowledged === this.queue.received)) {
+      if (!this.isCanceling && this.state.watchCount > 0) link.add(['RESET']);
       if (!this.isCanceling) link.add(['SESSION', 'RELEASE']);
       link.end();
       this.deps.ports.timers.after(CONNECT_MS_MAX, () => link.destroy());
@@ -453,6 +455,7 @@ export class Upstream implements LinkListener, StateListener {
     const { queue, state } = this;
     const heldBytesMax = this.deps.isMemoryLow ? LOW_MEMORY_BYTES : this.deps.options.heldReplyBytesMax;
     if (end <= heldBytesMax || this.expected.length > 0 || this.sent === queue.received) return false;
+    if (queue.firstKind === Kind.watch) return false;
     if (bytes[0] === ERROR || this.isPush(bytes, 0) || state.needsReply(queue.firstKind)) return false;
     this.onRest(bytes, 0, end, false);
     return true;
@@ -497,6 +500,8 @@ export class Upstream implements LinkListener, StateListener {
     if (details?.onReply !== undefined) details.onReply(bytes.subarray(start, end));
     else if (isWanted && details?.reply !== undefined)
       application?.write(details.reply, 0, details.reply.length);
+    else if (isWanted && queue.firstKind === Kind.watch && bytes[start] !== ERROR)
+      application?.write(OK, 0, OK.length);
     else if (isWanted) {
       if (queue.firstKind === Kind.pop && hasValue(bytes, start)) this.notePop();
       application?.write(bytes, start, end);
@@ -513,7 +518,9 @@ export class Upstream implements LinkListener, StateListener {
   // Connecting.
 
   private connectIfNeeded(): void {
-    if (this.queue.length > 0 || this.session !== null || this.getsPushes) this.connect();
+    // A watch needs a node that renews its markers.
+    if (this.queue.length > 0 || this.session !== null || this.getsPushes || this.state.watchCount > 0)
+      this.connect();
   }
 
   private connect(): void {
@@ -564,7 +571,7 @@ export class Upstream implements LinkListener, StateListener {
       this.publisher,
     ];
     if (session !== null) begin.push('TOKEN', session.token, 'ATTEMPT', String(++session.attempt));
-    if (state.isWatching) begin.push('WATCHLOST');
+    if (state.watchCount > 0) begin.push('WATCHES', String(state.watchCount));
     this.ask(link, [...begin, ...this.reportProgress()], (reply) => this.onBegun(reply));
   }
 

@@ -23,6 +23,7 @@ const MARK_CALL_MS = 3000;
 const STUCK_MS = 3000;
 
 const WAITS_FOR_LEADER = 'waiting to catch up with its leader';
+const WAITS_FOR_WATCH = 'waiting for a client to end its WATCH of a missing key or a stream';
 const WAITS_FOR_REPLY = 'waiting for a client to acknowledge a reply, which can take up to 11 minutes';
 const RETENTION_TEXTS: Readonly<Record<Retention, string>> = {
   searching: 'looking for expired keys',
@@ -32,6 +33,8 @@ const RETENTION_TEXTS: Readonly<Record<Retention, string>> = {
   pop: 'waiting for a pop to be acknowledged',
   reply: WAITS_FOR_REPLY,
   expiredSession: WAITS_FOR_REPLY,
+  watch: WAITS_FOR_WATCH,
+  expiredWatch: WAITS_FOR_WATCH,
 };
 
 export interface ReplicaErasureDeps extends Pick<
@@ -145,7 +148,8 @@ export class ReplicaErasure {
       const retention = check(host.trustedWallMs());
       if (retention === null) return false;
       this.report(RETENTION_TEXTS[retention], false);
-      if (retention === 'expiredSession') yield (resume) => this.appendEntry(resume);
+      if (retention === 'expiredSession' || retention === 'expiredWatch')
+        yield (resume) => this.appendEntry(resume);
       if (retention !== 'searching') return true;
       yield (resume) => timers.after(SEARCH_PAUSE_MS, resume);
     }

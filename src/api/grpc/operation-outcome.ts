@@ -124,6 +124,8 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   [KvError.connectionEnded]: ONLY_FOR_REDIS,
   [KvError.connectionsFull]: ONLY_FOR_REDIS,
   [KvError.notResent]: ONLY_FOR_REDIS,
+  [KvError.watchLost]: ONLY_FOR_REDIS,
+  [KvError.markersFull]: ONLY_FOR_REDIS,
   [KvError.severalShards]: {
     reason: 'INVALID_ARGUMENT',
     message: 'CROSSSLOT the keys have just moved to different shards; nothing was applied',

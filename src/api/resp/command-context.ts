@@ -42,6 +42,7 @@ import type { ClusterMessages } from './pubsub/cluster-messages.js';
 import type { PushReceiver, Subscriptions } from './pubsub/subscriptions.js';
 import type { Tracking } from './pubsub/tracking.js';
 import type { ListenerRouting } from './listener-routing.js';
+import type { MarkerKeeper } from './transactions/watched-keys.js';
 import type { ResumePosition } from './resumable.js';
 
 /** Changes a connection's user. */
@@ -72,6 +73,7 @@ export interface CommandServer {
   readonly entropy: Entropy;
   readonly input: InputBudget;
   readonly keysMemory: KeysMemory;
+  readonly markers: MarkerKeeper;
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;
   /** The buffer for encoding a command for a shard. It is empty when the command function starts. */
@@ -147,6 +149,8 @@ export interface CommandContext {
   sharesScript?(slot: Slot, script: Script): boolean;
   /** Runs the commands that were queued since MULTI, and sends their replies. */
   runTransaction(): void;
+  /** Returns an error text if the user may not run this command, and otherwise ''. Not available in a transaction. */
+  denialOf?(command: Command, args: Arguments): string;
   /** Sets `ClientState.resumable`. Not available in a transaction. */
   makeResumable?(position: ResumePosition, session: ConnectionSession | null): void;
   /** Starts sending all clients' commands to this client. */

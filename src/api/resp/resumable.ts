@@ -81,6 +81,7 @@ export class Resumable {
   /** How long the command `waitedNumber` had been waiting before it was resent. */
   private waitedMs: number;
   private waitedNumber: number;
+  private awaited: { readonly number: number; readonly run: () => void } | null = null;
   private cancelRenewal: CancelTimer | null = null;
 
   constructor(
@@ -127,6 +128,7 @@ export class Resumable {
     this.acknowledged = Math.max(this.acknowledged, number);
     this.released = Math.max(this.released, released);
     this.session?.acknowledge(released);
+    if (this.awaited !== null && this.awaited.number <= number) this.endAwaiting();
     return true;
   }
 
@@ -152,6 +154,17 @@ export class Resumable {
   }
 
   // Other commands.
+
+  /** Calls `run` once the current command is acknowledged, or when this is called again. */
+  afterAcknowledgment(run: () => void): void {
+    this.endAwaiting();
+    this.awaited = { number: this.number, run };
+  }
+
+  private endAwaiting(): void {
+    this.awaited?.run();
+    this.awaited = null;
+  }
 
   /** Numbers the next command. Returns false if too many are unacknowledged. */
   beginCommand(): boolean {

@@ -37,6 +37,7 @@ import { RequestClock, type KeyObservers, type ScriptObserver } from '../../kv/i
 import { ResultEncoder } from '../../protocol/index.js';
 import { createScriptObserver } from './connection/command-observer.js';
 import { ShardScripts, type ScriptStore } from '../script-store.js';
+import { MarkerKeeper } from './transactions/watched-keys.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
 import { MonitorFeed } from './stats/monitor-feed.js';
 import { ServerStatistics, type Totals, type TrafficTotals } from './stats/statistics.js';
@@ -147,6 +148,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly entropy: Entropy;
   readonly input: InputBudget;
   readonly keysMemory: KeysMemory;
+  readonly markers: MarkerKeeper;
   readonly limits: RespLimits;
   readonly limitHits: LimitHits;
   readonly scripts: ScriptStore;
@@ -200,6 +202,7 @@ class Server implements RespServer, ConnectionDeps {
     this.entropy = deps.entropy;
     this.input = deps.input;
     this.keysMemory = new KeysMemory(gateway.memory);
+    this.markers = new MarkerKeeper(deps);
     this.limits = deps.limits;
     this.limitHits = deps.limitHits;
     this.scripts = deps.scripts;

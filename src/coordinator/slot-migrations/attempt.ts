@@ -40,6 +40,7 @@ import {
   encodeSetOwnership,
   forEachRecord,
   KeyCounts,
+  latestEpochsOf,
   LIST_COPY_END,
   readBatch,
   readOwnershipStatus,
@@ -390,6 +391,7 @@ export class Attempt {
       lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
       timestampMs: Math.max(0, ...summaries.map(({ timestampMs }) => timestampMs)),
       clockUs: Math.max(0, ...summaries.map(({ clockUs }) => clockUs)),
+      watchEpochs: latestEpochsOf(summaries.map(({ watchEpochs }) => watchEpochs)),
     };
     const { list: links } = NO_LINKS.with(
       summaries.flatMap((summary) => summary.links),
@@ -404,7 +406,15 @@ export class Attempt {
       const keyCounts = shard.last?.summary?.keyCounts ?? new KeyCounts();
       const last = shard.isTarget
         ? { ...floor, keyCounts, links, fences }
-        : { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts, links: [], fences: [] };
+        : {
+            lastVersion: 0,
+            timestampMs: 0,
+            clockUs: 0,
+            keyCounts,
+            links: [],
+            fences: [],
+            watchEpochs: latestEpochsOf([]),
+          };
       this.receive(shard, shard.records.splice(0), last, (orphans) => {
         shard.isPrepared = true;
         received.add(orphans);

@@ -11,9 +11,9 @@ import {
   keyCountOfScriptAt,
   Op,
   partAt,
-  readKey,
   readOp,
   readValue,
+  skipWatchedKey,
   textOf,
 } from '../../protocol/index.js';
 import { firstKeyAt, lastKeyAt, readCall, type Command, type KeySpec } from '../../kv/index.js';
@@ -109,11 +109,7 @@ export class EffectReader {
     if (bytes[start] !== Op.transaction) return this.readCommand(bytes, start, end);
     const reader = this.reader.reset(bytes, start, end);
     readOp(reader);
-    for (let watched = reader.u32(); watched > 0; watched--) {
-      reader.u8();
-      reader.u64();
-      readKey(reader);
-    }
+    for (let watched = reader.u32(); watched > 0; watched--) skipWatchedKey(reader);
     reader.u32();
     forEachNested(bytes, reader.position, end, this.readCommand);
   };

@@ -34,6 +34,7 @@ import {
   finishTransaction,
   isCall,
   isScript,
+  isStamped,
   isStreamed,
   isTransaction,
   isWriteOp,
@@ -41,13 +42,16 @@ import {
   NESTED_LENGTH_BYTES,
   putDatabase,
   putErrorText,
+  putStampedKey,
   putValue,
   putWatchedKey,
   readDigest,
   readKey,
   readOp,
+  readStampedKey,
   readValue,
   slicedLike,
+  STAMP_BYTES,
   Tag,
   WRITER_DATABASE,
   type Script,
@@ -76,7 +80,7 @@ import { joinResults, problemOf, resultOf, textOfProblem } from './results.js';
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
 /** The fixed fields of a transaction, and of each of its watched keys. */
 const TRANSACTION_HEAD_BYTES = 12;
-const WATCHED_HEAD_BYTES = 11;
+const WATCHED_HEAD_BYTES = 3 + STAMP_BYTES;
 const LAST_ID = encodeUtf8('$');
 
 /** How a request was originally routed. */
@@ -136,6 +140,8 @@ export interface Key {
   readonly bytes: Uint8Array;
   /** For a watched key, the version that it must still have. */
   readonly version?: number;
+  /** For a key of WATCH, this replaces `version`. */
+  readonly stamp?: Uint8Array;
 }
 
 /** A parsed request without a session: a single command (a call), a script or a transaction. */
@@ -493,7 +499,10 @@ export function transactionOf(
   for (const { request } of commands) capacity += NESTED_LENGTH_BYTES + request.length;
   const w = writerIn(origin?.memory, capacity);
   beginTransaction(w, watched.length);
-  for (const { database, version = 0, bytes } of watched) putWatchedKey(w, database, version, bytes);
+  for (const { database, version = 0, stamp, bytes } of watched) {
+    if (stamp === undefined) putWatchedKey(w, database, version, bytes);
+    else putStampedKey(w, { database, stamp, key: bytes });
+  }
   const commandsAt = beginNestedCommands(w);
   const digests = new Set<string>();
   for (let { request } of commands) {
@@ -575,6 +584,11 @@ function parseTransaction(request: Uint8Array, reader: ByteReader): Parsed {
   const keys: Key[] = [];
   const watchCount = reader.u32();
   for (let left = watchCount; left > 0; left--) {
+    if (isStamped(request[reader.position])) {
+      const { database, stamp, key } = readStampedKey(reader);
+      keys.push({ database, stamp, bytes: key });
+      continue;
+    }
     const database = reader.u8();
     const version = reader.u64();
     keys.push({ database, version, bytes: request.subarray(readKey(reader), reader.position) });

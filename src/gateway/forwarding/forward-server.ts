@@ -11,7 +11,15 @@ import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.
 import { isInLog, type Replica, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { BUFFERED_RESULT_BYTES_MAX, completesWrites } from '../../kv/index.js';
-import { isCoordinatorOp, isWriteOp, keepResult, Op, putFailed, Tag } from '../../protocol/index.js';
+import {
+  isCoordinatorOp,
+  isMarkerCall,
+  isWriteOp,
+  keepResult,
+  Op,
+  putFailed,
+  Tag,
+} from '../../protocol/index.js';
 import type { Tracer } from '../../ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
@@ -248,7 +256,8 @@ export class ForwardServer {
       this.deps.metrics.overloaded('forward').inc();
       return 'OVERLOADED';
     }
-    return isWriteOp(op) && !completesWrites(op) ? this.deps.writeRejection() : null;
+    const rejection = isWriteOp(op) && !completesWrites(op) ? this.deps.writeRejection() : null;
+    return rejection === null || isMarkerCall(bytes, start, end) ? null : rejection;
   }
 
   scheduleFlush(): void {

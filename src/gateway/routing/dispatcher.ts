@@ -49,6 +49,7 @@ import {
   hasTag,
   isCall,
   isClientWrite,
+  isMarkerCall,
   isCoordinatorOp,
   isScript,
   isStepOfRead,
@@ -115,6 +116,7 @@ const SHARD_LIMITS = new Map<number | ErrorReason, string>([
   [KvError.repliesFull, 'kept_replies'],
   [KvError.popsFull, 'unacknowledged_pops'],
   [KvError.transactionsFull, 'cross_shard_transactions'],
+  [KvError.markersFull, 'watch_markers'],
   ['SHARD_FULL', 'shard_bytes'],
   ['MEMORY_SHARE_EXCEEDED', 'data_memory'],
   ['OUT_OF_MEMORY', 'data_memory'],
@@ -426,7 +428,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (deps.isRestoring() && !isCoordinatorOp(op))
       return this.reject(pendingIndex, 'RESTORING', 'the cluster is being restored from a backup');
     const rejection = isWrite && !completesWrites(op) ? deps.writeRejection() : null;
-    if (rejection !== null && !isStepOfRead(bytes, start, end))
+    if (rejection !== null && !isStepOfRead(bytes, start, end) && !isMarkerCall(bytes, start, end))
       return this.reject(pendingIndex, rejection, 'this node is low on disk space');
     const readOnlyReason = isWrite ? deps.readOnlyReason() : null;
     if (readOnlyReason !== null && isClientWrite(bytes, start, end))

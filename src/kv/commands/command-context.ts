@@ -45,7 +45,7 @@ import {
   type StoredItem,
   type ValueType,
 } from '../../store/index.js';
-import { EventKind, EventName } from '../feed/feed-events.js';
+import { EventKind, EventName, keepsEntries } from '../feed/feed-events.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
@@ -616,7 +616,7 @@ export class CommandContext implements CollectionHost {
    * @throws PREFIX_FULL, `lackOfMemory` if the collection has grown and doesn't fit. The stored collection is then
    * unchanged.
    */
-  save(collection: Collection, event: EventName): void {
+  save(collection: Collection, event: EventName, isWatched = !keepsEntries(event)): void {
     if (!collection.isChanged) return;
     const { state } = this;
     const { draft, found } = state;
@@ -634,7 +634,7 @@ export class CommandContext implements CollectionHost {
       const hasNewTrees = !exists || found.forest === null || found.type !== draft.type;
       if (draft.forest !== null && (state.rules.hasTier || hasNewTrees))
         this.checkMemoryOfTrees(draft.valueEnd - (exists && !found.isCold ? this.foundLength : 0));
-      state.putDraft(null, event);
+      state.putDraft(null, event, isWatched || !exists);
       this.storedVersion = state.lastVersion;
     }
     state.reportFields();
@@ -653,7 +653,7 @@ export class CommandContext implements CollectionHost {
     collection.exists = exists;
     collection.isChanged = true;
     this.lookedUp = collection;
-    this.save(collection, collection.isEmpty ? EventName.ofKind : event);
+    this.save(collection, collection.isEmpty ? EventName.ofKind : event, true);
   }
 
   /**

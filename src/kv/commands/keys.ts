@@ -23,7 +23,7 @@ import {
   SYNTAX_ERROR,
   type Arguments,
 } from '../../protocol/index.js';
-import { chargeOfItem, Item, typeNameOf, valueTypeWithCode, watchedVersionOf } from '../../store/index.js';
+import { chargeOfItem, Item, typeNameOf, valueTypeWithCode } from '../../store/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { stepsForWrite, type RemainingWork } from '../../compute/index.js';
 import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
@@ -302,27 +302,6 @@ function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContex
     if (c.find(keyAt, false)) put(c);
     else putNil(c.out);
   };
-}
-
-function runKeyVersion(c: CommandContext): void {
-  const { state, out } = c;
-  state.countReads(false);
-  if (c.find(1, false)) return putInt(out, watchedVersionOf(state.found, state.timestampMs));
-  putArray(out, 1);
-  putInt(out, state.lastVersion);
-}
-
-/** The change feed isn't replicated, so a request that writes can't consult it. */
-function runKeyMissingSince(c: CommandContext): void {
-  const { state, local } = c;
-  const version = integerAt(c.args, 2, NOT_AN_INTEGER);
-  state.countReads(false);
-  if (c.find(1, false)) return putInt(c.out, 0);
-  if (local === null) return putInt(c.out, version === state.lastVersion ? 1 : 0);
-  const { feed } = local.state;
-  state.work.spend(Math.min(feed.eventCount, Math.abs(state.lastVersion - version)));
-  const keyBytes = c.keyBytes.subarray(c.keyStart, c.keyEnd);
-  putInt(c.out, feed.mayHaveCreated(version, state.database, keyBytes, state.lookupHash) ? 0 : 1);
 }
 
 function putKeyInfo(c: CommandContext): void {
@@ -635,24 +614,6 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     since: '4.0.0',
     summary: 'Get the bytes that a key counts against the memory limit',
     run: runMemoryUsage,
-  },
-  {
-    ...READ,
-    id: 124,
-    name: 'key-version',
-    isInternal: true,
-    summary: "KEY: the key's version, or [the shard's version] if the key is missing",
-    run: runKeyVersion,
-  },
-  {
-    ...READ,
-    id: 127,
-    name: 'key-missing-since',
-    arity: 3,
-    isInternal: true,
-    summary:
-      'KEY VERSION: 1 if the key is known to have been missing since the shard had this version, or else 0',
-    run: runKeyMissingSince,
   },
   {
     ...READ,

@@ -108,6 +108,7 @@ session|health 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connec
 session|help 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|nodes 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|release 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|watch 3 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 acl -2 - - - -
 acl|cat -2 noscript,loading,stale - - -
 acl|deluser -3 admin,noscript,loading,stale - request_policy:all_nodes,response_policy:all_succeeded -

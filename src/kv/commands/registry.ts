@@ -68,6 +68,7 @@ import { STREAM_REFERENCE_COMMANDS } from './stream-references.js';
 import { STREAM_COMMANDS } from './streams.js';
 import { STRING_COMMANDS } from './strings.js';
 import { READINESS_COMMAND } from './waiting.js';
+import { WATCH_COMMANDS } from './watching.js';
 import { KEY_IMAGE_COMMANDS } from './key-images.js';
 
 const DEFINITIONS: readonly CommandDefinition[] = [
@@ -91,6 +92,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...STREAM_GROUP_COMMANDS,
   ...STREAM_INFO_COMMANDS,
   ...KEY_COMMANDS,
+  ...WATCH_COMMANDS,
   ...DUMP_COMMANDS,
   ...COPY_COMMANDS,
   ...KEY_IMAGE_COMMANDS,

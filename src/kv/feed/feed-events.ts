@@ -59,6 +59,11 @@ export const EVENT_CLASSES = 'glhszzt$$';
 export const Prior = { sameType: 0, nothing: 1, otherType: 2, expired: 3 } as const;
 export type Prior = (typeof Prior)[keyof typeof Prior];
 
+/** For a stream that is changed in place: whether its entries stay the same, so that WATCH ignores the change. */
+export function keepsEntries(name: EventName): boolean {
+  return name === EventName.silent || (name >= EventName.xsetid && name <= EventName['xgroup-setid']);
+}
+
 /** Whether the event is the first of a RENAME or MOVE. If the source is in the same shard, its removal comes next. */
 export function isMoveTarget(name: number): boolean {
   return name === EventName.rename_to || name === EventName.move_to;

@@ -11,7 +11,6 @@
 import {
   copyInto,
   assert,
-  hasKey,
   type ByteWriter,
   type LogIndex,
   type MapVersion,
@@ -240,35 +239,11 @@ export class ChangeFeed {
    */
   mayHaveChanged(version: number, locks: readonly number[]): boolean {
     if (version === this.version) return false;
+    if (version > this.version || version < this.baseVersion) return true;
     const { window } = this;
     const wanted = new Set(locks);
-    return this.mayHaveEventAfter(
-      version,
-      (n) => window.kindAt(n) >= EventKind.flushed || wanted.has(lockOf(window.hashAt(n))),
-    );
-  }
-
-  /**
-   * Whether the key may have existed in the database after `version`, because it was written or swapped in, or because
-   * another shard owned it. Also true if the events after `version` are no longer retained.
-   */
-  mayHaveCreated(version: number, database: number, key: Uint8Array, hash: number): boolean {
-    const { window } = this;
-    for (const each of this.recordedSlotMigrations)
-      if (each.version > version && !hasKey(each.before, database, key, 0, key.length)) return true;
-    return this.mayHaveEventAfter(version, (n) => {
-      const kind = window.kindAt(n);
-      if (kind === EventKind.set) return window.hashAt(n) === hash && window.databaseAt(n) === database;
-      if (kind !== EventKind.swapped) return false;
-      return window.databaseAt(n) === database || window.firstKeyByteAt(n) === database;
-    });
-  }
-
-  private mayHaveEventAfter(version: number, isWanted: (n: number) => boolean): boolean {
-    if (version === this.version) return false;
-    if (version > this.version || version < this.baseVersion) return true;
-    const { count } = this.window;
-    for (let n = count - this.countAfter(version); n < count; n++) if (isWanted(n)) return true;
+    for (let n = window.count - this.countAfter(version); n < window.count; n++)
+      if (window.kindAt(n) >= EventKind.flushed || wanted.has(lockOf(window.hashAt(n)))) return true;
     return false;
   }
 
@@ -482,14 +457,6 @@ class FeedWindow {
 
   kindAt(n: number): number {
     return ((this.slots[this.slotAt(n) + 2] as number) >>> KEY_LENGTH_BITS) & 0xf;
-  }
-
-  databaseAt(n: number): number {
-    return ((this.slots[this.slotAt(n) + 2] as number) >>> (KEY_LENGTH_BITS + KIND_BITS)) & 0xf;
-  }
-
-  firstKeyByteAt(n: number): number {
-    return this.keys[(this.slots[this.slotAt(n) + 1] as number) >>> PRIOR_BITS] as number;
   }
 
   /** Number of bytes that `write` appends for the n-th event. */

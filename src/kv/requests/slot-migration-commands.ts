@@ -23,6 +23,7 @@ import {
   Edit,
   expectEnd,
   forEachRecord,
+  latestEpochsOf,
   malformed,
   putArray,
   putBytes,
@@ -53,6 +54,7 @@ import { KeySender } from '../state/key-sender.js';
 import type { ShardState } from '../state/shard-state.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../../compute/index.js';
 import { KeyLinks } from '../state/key-links.js';
+import { MARKER_LEASE_MS, readMarkerFields } from '../state/key-watches.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
 
 /**
@@ -62,6 +64,8 @@ import { LOCK_CONFLICT } from '../lock-table.js';
 const DROP_ITEMS_MAX = 256;
 const DROP_COLD_ITEMS_MAX = 64;
 const EDIT_STEPS = 40;
+const MARKER_STEPS = 100;
+const NEED_NO_MEMORY: readonly number[] = [RecordKind.remove, RecordKind.marker];
 
 export function runSetOwnership({ reader, out }: CommandContext, state: ShardState): void {
   const ownership = readOwnership(reader);
@@ -173,7 +177,7 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
 }
 
 /**
- * Whether the remaining records do more than remove keys.
+ * Whether the remaining records store any value.
  * @throws ShortBytesError
  */
 function needsMemory({ buffer, position, end }: ByteReader): boolean {
@@ -181,7 +185,7 @@ function needsMemory({ buffer, position, end }: ByteReader): boolean {
   let hasValue = false;
   forEachRecord(
     records,
-    (start) => (hasValue ||= records[start + RECORD_LENGTH_BYTES] !== RecordKind.remove),
+    (start) => (hasValue ||= !NEED_NO_MEMORY.includes(records[start + RECORD_LENGTH_BYTES] as number)),
   );
   return hasValue;
 }
@@ -198,7 +202,7 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
  */
 function prepare(
   state: ShardState,
-  { lastVersion, timestampMs, clockUs, keyCounts, links, fences }: Summary,
+  { lastVersion, timestampMs, clockUs, keyCounts, links, fences, watchEpochs }: Summary,
 ): void {
   const { slotMigration } = state;
   assert(
@@ -211,6 +215,7 @@ function prepare(
   state.clock.advanceTo(clockUs);
   state.addLinks(links);
   state.connections.inherit(fences);
+  state.watches.setEpochs(latestEpochsOf([state.watches, watchEpochs]));
   slotMigration.isPrepared = true;
   slotMigration.versionFloor = lastVersion;
   slotMigration.outgoing = keyCounts;
@@ -226,9 +231,11 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
   const database = r.u8();
   const keyStart = readKey(r);
   const { buffer, position: keyEnd } = r;
-  if (database >= DATABASE_COUNT || kind > RecordKind.editTrees) throw malformed('record');
+  if (database >= DATABASE_COUNT || (kind > RecordKind.editTrees && kind !== RecordKind.marker))
+    throw malformed('record');
   incoming.setKey(buffer, keyStart, keyEnd);
   if (!state.isIncoming(database, incoming)) throw malformed('a key that is not handed to this shard');
+  if (kind === RecordKind.marker) return receiveMarker(state, database, buffer.subarray(keyStart, keyEnd), r);
   incoming.hash = state.hash(buffer, keyStart, keyEnd);
   state.select(database);
   const exists = state.table.find(incoming.hash, buffer, keyStart, keyEnd, present, false);
@@ -260,6 +267,13 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
   } finally {
     forest.release();
   }
+}
+
+/** The limit on markers doesn't apply, because their watches have already begun. */
+function receiveMarker(state: ShardState, database: number, key: Uint8Array, r: ByteReader): void {
+  const { id, owner, isSet } = readMarkerFields(r);
+  state.work.shortenSlice(MARKER_STEPS);
+  state.watches.add({ id, database, key }, owner, isSet, state.timestampMs + MARKER_LEASE_MS);
 }
 
 function applyEdits({ work }: ShardState, { trees }: Forest, r: ByteReader): void {

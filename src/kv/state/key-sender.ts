@@ -46,6 +46,7 @@ import {
 import type { Databases } from './databases.js';
 import { COLD_WORK, loadValue, putOffer } from './kept-copy.js';
 import type { KeyLinks } from './key-links.js';
+import { putMarkerFields, type KeyWatches, type Marker } from './key-watches.js';
 
 /**
  * The work limits per batch, in items or records. The walk gets a millisecond or two for a batch of the usual size. Its
@@ -91,6 +92,7 @@ interface SendingShard {
   readonly clock: { readonly lastUs: number };
   readonly slotMigration: { readonly isSealed: boolean };
   readonly links: KeyLinks;
+  readonly watches: KeyWatches;
   hash(bytes: Uint8Array, start: number, end: number): number;
 }
 
@@ -169,6 +171,8 @@ export class KeySender {
   private readonly postponed = new Map<number, KeyName>();
   /** Set if the last batch had no space for keys that haven't been sent yet. */
   private isCopyDue = false;
+  /** The markers that haven't been sent. They are listed once the shard is sealed, when they no longer change. */
+  private markers: Marker[] | null = null;
   private copiedKeys = 0;
   private readonly item = new Item();
 
@@ -271,6 +275,7 @@ export class KeySender {
     // in the last batch, this batch omits the changes, so that the copy makes progress.
     changes.begin(this.isCopyDue && copyBytesMax > 0 ? 0 : CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
     this.sendChanges();
+    if (shard.slotMigration.isSealed) this.sendMarkers();
     const hasRoom = changes.out.length <= 2 * CHANGES_BYTES_MAX;
     this.isCopyDue = !hasRoom && this.isCopying;
     const work = Math.min(
@@ -297,6 +302,7 @@ export class KeySender {
         keyCounts: this.keyCounts,
         links: shard.links.list,
         fences: shard.connections.raisedFences,
+        watchEpochs: shard.watches,
       });
     for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);
     this.batch = w.view();
@@ -335,7 +341,8 @@ export class KeySender {
 
   private get state(): number {
     if (this.isCopying) return BatchState.copying;
-    if (this.changes.transfer !== null || !this.queue.isEmpty) return BatchState.behind;
+    if (this.changes.transfer !== null || !this.queue.isEmpty || (this.markers?.length ?? 0) > 0)
+      return BatchState.behind;
     return this.shard.slotMigration.isSealed ? BatchState.complete : BatchState.caughtUp;
   }
 
@@ -372,6 +379,20 @@ export class KeySender {
       else if (this.copy.transfer?.isOf(queue) === true) this.copy.transfer.isOutdated = true;
       else this.sendKey(changes, queue, queue.version);
       changes.workLeft--;
+    }
+  }
+
+  private sendMarkers(): void {
+    const { changes, item } = this;
+    const markers = (this.markers ??= [...this.shard.watches.all()]);
+    for (; !changes.isFull && markers.length > 0; changes.workLeft--) {
+      const marker = markers.pop() as Marker;
+      const { database, key } = marker;
+      item.setKey(key, 0, key.length);
+      if (!this.isOutgoing(database, item)) continue;
+      const at = beginRecord(changes.out, RecordKind.marker, database, key, 0, key.length);
+      putMarkerFields(changes.out, marker);
+      endRecord(changes.out, at);
     }
   }
 

@@ -45,7 +45,8 @@ type Fields =
   | 'budget'
   | 'readOnly'
   | 'scripts'
-  | 'transactions';
+  | 'transactions'
+  | 'watches';
 type Ownership =
   | 'ownership'
   | 'slotMigration'

@@ -8,8 +8,8 @@ import { SWEEP_MS, type Session } from '../sessions.js';
 import type { ShardState } from './shard-state.js';
 
 /**
- * Why values are still retained. `searching` means that the caller must ask again. `expiredSession` lasts until the
- * shard applies another entry.
+ * Why values are still retained. `searching` means that the caller must ask again. `expiredSession` and `expiredWatch`
+ * last until the shard applies another entry.
  */
 export type Retention =
   | 'searching'
@@ -18,7 +18,9 @@ export type Retention =
   | 'transaction'
   | 'pop'
   | 'reply'
-  | 'expiredSession';
+  | 'watch'
+  | 'expiredSession'
+  | 'expiredWatch';
 
 /** Returns null once everything that was retained at the start is gone. Call it only between entries. */
 export type RetentionCheck = (nowMs: number) => Retention | null;
@@ -62,6 +64,13 @@ function* checksFor(first: ShardState, sinceMs: number): Iterable<Check> {
     const sequences = [...undos.keys()];
     yield ({ sessions: { pops } }) =>
       sequences.some((sequence) => pops.bySession.get(session)?.undos.has(sequence)) ? 'pop' : null;
+  }
+  // A marker has the name of its key, which may have been deleted.
+  for (const { id } of first.watches.all()) {
+    yield ({ watches }, nowMs) => {
+      const marker = watches.withId(id);
+      return marker === undefined ? null : nowMs > marker.expiresMs ? 'expiredWatch' : 'watch';
+    };
   }
   // A prepared part may belong to a committed transaction, whose deletions this shard has yet to apply.
   for (const key of first.transactions.prepared.keys())

@@ -75,6 +75,7 @@ import {
   SCAN_START_STEPS,
   stepsForBytes,
   stepsForEdit,
+  stepsForLookup,
   stepsForRemoval,
   stepsForScannedItem,
   stepsForWrite,
@@ -97,6 +98,7 @@ import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
 import { ConnectionSessions, USER_SESSIONS_MAX } from '../connection-sessions.js';
 import { IdleTimes } from './idle-times.js';
+import { KeyWatches } from './key-watches.js';
 import { KeyObservers, type ScriptKeyUse } from './key-observers.js';
 
 /** The initial parameters of a shard's state. */
@@ -179,6 +181,7 @@ export class ShardState {
   /** Set only on the replica that sends keys to another shard in a slot migration. Not replicated. */
   sender: KeySender | null = null;
   readonly transactions = new ShardTransactions();
+  readonly watches: KeyWatches;
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
   /** Observes reads and writes to choose items to evict. Null while eviction is off. Not replicated. */
@@ -266,6 +269,7 @@ export class ShardState {
     this.workLimits = { version: 0, requestStepsMax, stepsPerElement, requestMemoryBytesMax };
     this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);
+    this.watches = new KeyWatches(this.hasher);
     this.prefetcher = new KeyPrefetcher(this.hasher);
     this.databases = new Databases(this.hasher);
     this.table = this.databases.toWrite(0);
@@ -411,6 +415,9 @@ export class ShardState {
     this.ownership = ownership;
     slotMigration.endAttempt(resumes(ownership, former));
     this.dropSender();
+    // A marker sees only this shard's changes, so it must not outlast its key's stay here.
+    for (const marker of this.watches.all())
+      if (!hasKey(ownership, marker.database, marker.key, 0, marker.key.length)) this.watches.remove(marker);
     if (former.next !== null)
       for (const { ttlMs, usage } of this.rules.list) if (ttlMs !== Infinity) usage.scanAgain();
     if (!gainsKeys && !losesKeys) return;
@@ -448,6 +455,7 @@ export class ShardState {
     this.connections.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
     this.keptVersions.onTime(timestampMs);
+    this.watches.onTime(timestampMs);
     this.timestampMs = timestampMs;
   }
 
@@ -632,9 +640,9 @@ export class ShardState {
 
   /**
    * Stores `draft` under a new version. Its key must be the key of the last `find`. Throws `PREFIX_FULL` before it
-   * changes anything. For `moved`, see `ShardRules.beforePut`.
+   * changes anything. For `moved`, see `ShardRules.beforePut`. `isWatched` is false for a change that WATCH ignores.
    */
-  putDraft(moved: StoredItem | null = null, name: EventName = EventName.ofKind): void {
+  putDraft(moved: StoredItem | null = null, name: EventName = EventName.ofKind, isWatched = true): void {
     const { draft, evictor, table } = this;
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
@@ -643,11 +651,18 @@ export class ShardState {
       (name === EventName.ofKind || name === EventName['set expire']) &&
       isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
     this.onChange(EventKind.set, draft, isLease ? EventName.lease : name, this.priorOfDraft);
+    if (this.watches.clear.size > 0 && isWatched)
+      this.watches.onWrite(this.database, draft, this.undoableVersion);
     const before = table.itemCount;
     if (draft.valueBytes === this.entryData) draft.isValueRetainable = true;
     this.work.spend(stepsForWrite(draft));
     table.putAtLookup(draft);
     if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
+  }
+
+  /** The version of the latest change, or 0 if it can't be rolled back. */
+  private get undoableVersion(): number {
+    return this.journal === null ? 0 : this.lastVersion;
   }
 
   private get priorOfDraft(): Prior {
@@ -737,6 +752,7 @@ export class ShardState {
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, found.expiryMs === 0 ? EventName.persist : EventName.ofKind);
+    if (this.watches.clear.size > 0) this.watches.onWrite(this.database, found, this.undoableVersion);
     // The table may keep a reference to a large value instead of copying it. The value has its own buffer, which is
     // not written to while the new item borrows it.
     found.isValueRetainable = this.table.canEdit(found);
@@ -838,7 +854,17 @@ export class ShardState {
     const other = new Item();
     other.setKey(Uint8Array.of(b), 0, 1);
     this.work.spend(CLEAR_STEPS + RULE_STEPS * this.rules.list.length);
-    this.onDatabaseChange(EventKind.swapped, a, other, exchange);
+    this.watches.countSwap(a, b, 1);
+    this.onDatabaseChange(EventKind.swapped, a, other, () => {
+      exchange();
+      this.watches.countSwap(a, b, -1);
+    });
+    const exists = (key: Uint8Array): boolean => {
+      const hash = this.hash(key, 0, key.length);
+      this.work.shortenSlice(stepsForLookup(key.length, false));
+      return [a, b].some((each) => this.findStored(each, hash, key, 0, key.length) && this.isLive(0));
+    };
+    this.watches.onSwap(a, b, exists, this.undoableVersion);
     this.swapVersion = this.lastVersion;
   }
 
@@ -899,6 +925,7 @@ export class ShardState {
     journal.savepointVersion = outerVersion;
     this.lastVersion = lastVersion;
     this.sender?.onRollBack(lastVersion);
+    this.watches.onRollBack(lastVersion);
     this.feed.fields?.dropAfter(lastVersion);
   }
 
@@ -911,6 +938,7 @@ export class ShardState {
     if (journal === null) return true;
     while (journal.commitNext()) if (work.shouldPause) return false;
     this.journal = null;
+    this.watches.onCommit();
     this.databases.releaseDetached();
     for (const index of this.rules.indexes) index.releaseSaved();
     return true;

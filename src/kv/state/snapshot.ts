@@ -14,6 +14,7 @@
  *   if it ever published messages:  u8 40 | u64 the number of their batches
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
+ *   if it has markers, or was ever swapped or rewound:  u8 34 | epochs | marker… (key-watches.ts)
  *   if it has work debt:  u8 10 | u64 steps | u64 earned steps (work-budget.ts)
  *   if its work limits were ever changed:  u8 31 | the limits (work-limits.ts)
  *   if a request has taken a tick:  u8 14 | u64 the latest tick (request-clock.ts)
@@ -109,6 +110,7 @@ const CHUNK_HISTORY = 30;
 const CHUNK_PUBLISHED = 40;
 const CHUNK_FENCES = 32;
 const CHUNK_RECEIPTS = 33;
+const CHUNK_WATCHES = 34;
 const CHUNK_FENCES_MAX = 2048;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
@@ -143,6 +145,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeClock(state),
       ...encodeWorkLimits(state),
       ...encodeWorkDebt(state),
+      ...state.watches.encode(CHUNK_WATCHES).reverse(),
       ...encodeTransactions(state).reverse(),
       ...encodeLinks(state),
       ...encodeNumber(CHUNK_PUBLISHED, state.publishedBatches),
@@ -322,6 +325,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
       rejectIf(reader.remaining !== 0, 'the links record has the wrong length');
     } else if (kind === CHUNK_TRANSACTION) {
       this.state.transactions.load(copyBytes(chunk, 1, chunk.length));
+    } else if (kind === CHUNK_WATCHES) {
+      this.state.watches.load(reader);
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
       this.state.debt.earnedSteps = reader.u64();

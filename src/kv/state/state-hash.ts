@@ -59,6 +59,14 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.word(state.transactions.sumA);
     digest.word(state.transactions.sumB);
   }
+  if (state.watches.hasEpochs) {
+    digest.integer(state.watches.rewoundMs);
+    for (const count of state.watches.swapCounts) digest.word(count | 0);
+  }
+  if (state.watches.bytes > 0) {
+    digest.word(state.watches.sumA);
+    digest.word(state.watches.sumB);
+  }
   digest.end();
   digest.a = (digest.a + state.sessions.sumA + state.connections.sumA + state.scripts.sumA) | 0;
   digest.b = (digest.b + state.sessions.sumB + state.connections.sumB + state.scripts.sumB) | 0;

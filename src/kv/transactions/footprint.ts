@@ -16,6 +16,7 @@ import {
   readKey,
   readOp,
   readValue,
+  skipWatchedKey,
   WRITER_DATABASE,
 } from '../../protocol/index.js';
 import { lockOf, type LockSet } from '../lock-table.js';
@@ -75,10 +76,9 @@ export class Footprint implements LockSet {
     const op = readOp(reader);
     if (op === Op.transaction || op === Op.readTransaction) {
       for (let left = reader.u32(); left > 0; left--) {
-        const database = reader.u8();
-        reader.u64();
-        const keyStart = readKey(reader);
-        if (database !== WRITER_DATABASE) this.addKey(bytes, keyStart, reader.position);
+        const isWriter = bytes[reader.position] === WRITER_DATABASE;
+        const keyStart = skipWatchedKey(reader);
+        if (!isWriter) this.addKey(bytes, keyStart, reader.position);
       }
       reader.u32();
       forEachNested(bytes, reader.position, end, this.addCommand);

@@ -1,5 +1,5 @@
 /**
- * Runs transactions (docs/decisions/0040-transactions.md). It compares the versions of the watched keys, and then runs
+ * Runs transactions (docs/decisions/0040-transactions.md). It checks the watched keys, and then runs
  * either all commands or none.
  *
  * All keys are checked first, so a transaction that is malformed or has a key from another shard changes nothing. As in
@@ -9,6 +9,7 @@
 import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
+import { hasChangedSince } from '../commands/watching.js';
 import {
   beginNested,
   checkKeys,
@@ -27,6 +28,7 @@ import {
   isCall,
   isNoTouch,
   isScript,
+  isStamped,
   isWriteOp,
   KvError,
   malformed,
@@ -39,8 +41,11 @@ import {
   putOk,
   readKey,
   readOp,
+  readStampedKey,
+  readWatchStamp,
   Rejection,
   REPLY_TOO_LARGE,
+  skipWatchedKey,
   Tag,
   WRITER_DATABASE,
 } from '../../protocol/index.js';
@@ -77,8 +82,11 @@ export function* runTransaction(
   // aborts the transaction, as if a watched key had changed. A cross-shard transaction runs twice, at prepare and at
   // commit. The second run has `ignoresLimits` set and skips the token check, which the first run passed.
   let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
+  let isKnown = true;
   for (let left = watched; left > 0; left--) {
-    if (!hasWatchedVersion(c)) isUnchanged = false;
+    const hasChanged = hasWatchedKeyChanged(c);
+    if (hasChanged === true) isUnchanged = false;
+    else if (hasChanged === null) isKnown = false;
     if (c.shouldPause()) yield;
   }
   const count = reader.u32();
@@ -101,6 +109,7 @@ export function* runTransaction(
   }
   expectEnd(reader);
   if (!isUnchanged) return putNil(out);
+  if (!isKnown) return putError(out, KvError.watchLost);
   if (!isRead && state.rules.hasLimits && !(yield* commandsFit(c, buffer, commandsAt, end)))
     return putError(out, KvError.prefixFull);
 
@@ -218,11 +227,7 @@ export function firstScriptAt(bytes: Uint8Array, start: number, end: number): nu
 
 function skipToCommands(reader: ByteReader): void {
   readOp(reader);
-  for (let left = reader.u32(); left > 0; left--) {
-    reader.u8();
-    reader.u64();
-    readKey(reader);
-  }
+  for (let left = reader.u32(); left > 0; left--) skipWatchedKey(reader);
   reader.u32();
 }
 
@@ -238,15 +243,22 @@ function readWriter(reader: ByteReader): number {
   return writer;
 }
 
-/** Reads a watched key, and compares its version. */
-function hasWatchedVersion(c: CommandContext): boolean {
+/** Reads a watched key, and returns whether it has changed, or null if that can't be known. */
+function hasWatchedKeyChanged(c: CommandContext): boolean | null {
   const { reader, state } = c;
+  if (isStamped(reader.buffer[reader.position])) {
+    const { database, stamp, key } = readStampedKey(reader);
+    state.select(database, true);
+    const exists = c.findKey(key, 0, key.length);
+    // In a second run, the key has been locked since the first one, but its marker may be gone.
+    return !c.ignoresLimits && hasChangedSince(c, exists, readWatchStamp(new ByteReader(stamp)));
+  }
   const database = reader.u8();
   if (database >= DATABASE_COUNT) throw malformed('database of a watched key');
   state.select(database, true);
   const expected = reader.u64();
   const exists = c.findKey(reader.buffer, readKey(reader), reader.position);
-  return (exists ? watchedVersionOf(state.found, state.timestampMs) : ABSENT) === expected;
+  return (exists ? watchedVersionOf(state.found, state.timestampMs) : ABSENT) !== expected;
 }
 
 /** Checks a nested call's keys. The reader must be positioned at the call's operands. */

@@ -97,6 +97,9 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.tooLargeAcrossShards]:
     'CROSSSLOT the keys are in several shards, and are too many or too large: at most 16 MiB of values can be transferred between shards. ' +
     'Nothing was applied. Give the keys a common hash tag, or see: quorate place --help',
+  [KvError.watchLost]: watchLostText('the shard lost writes, or the watch could not be renewed in time'),
+  [KvError.markersFull]:
+    'TRYAGAIN clients are watching too many missing keys and streams in this shard; watch fewer keys at a time',
   [KvError.transactionsFull]:
     'TRYAGAIN the shard has too many unfinished transactions across shards; nothing was applied',
   [KvError.notServedYet]:
@@ -161,4 +164,9 @@ export function worseFailure(a: ErrorReason, b: ErrorReason): ErrorReason {
 function rank(reason: ErrorReason): number {
   if (reason === 'OUTCOME_UNKNOWN') return 2;
   return ERROR_REASONS[reason].definite ? 0 : 1;
+}
+
+/** The reply to EXEC if it can't be known whether a watched key has changed. Nil would say that one has. */
+export function watchLostText(reason: string): string {
+  return `EXECABORT Transaction discarded because ${reason}, so the watched keys could not be checked. Nothing was applied; start again with WATCH`;
 }

@@ -122,12 +122,9 @@ test.each([1, 2].slice(0, seedsToPlay(2)))(
         // Each replica has its own random numbers for reads, whose results only their client sees.
         const isRandomRead = request === call && !command.isWrite && command.name.includes('rand');
         const twinResult = resultOf(twin, index, entry);
-        // The twin's change feed starts at its last checkpoint, so it may not know that a key has been missing.
-        const knowsLess = request === call && command.name === 'key-missing-since' && twinResult < result;
         const problem =
           (twinResult !== result &&
             !isRandomRead &&
-            !knowsLess &&
             `the results differ: ${JSON.stringify([result, twinResult]).slice(0, 300)}`) ||
           (twin.stateHash() !== kv.stateHash() && 'the states differ') ||
           (isError && kv.lastVersion !== lastVersion && 'an error changed the state') ||

@@ -61,7 +61,7 @@ export class SimTransactionClient {
   private acknowledgedBefore = 0;
   /** The register as it was read under WATCH. */
   private registerValue = 0;
-  /** The connection has sent WATCH, and no EXEC since. If the WATCH failed, the next transaction is aborted, too. */
+  /** The connection has sent WATCH, and no EXEC since. */
   private isWatching = false;
   private isStopped = false;
   /** True once the final read after `stop` has a reply. */

@@ -21,6 +21,7 @@
  * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`), or else
  *   behind the proxy under random faults (`resumable/run.ts`).
  * - `subscribers`: Complete nodes with publishers and subscribers, in a scripted scenario (`subscribers/scenarios.ts`).
+ * - `watch`: Complete nodes whose clients watch keys under random faults (`resumable/watch-run.ts`).
  * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
  * - `order`: Complete nodes whose clients check the order of blocking pops and of invalidations (`order-arena.ts`).
  * - `placement`: Complete nodes whose placement change is interrupted under writes (`slot-migrations/placement-run.ts`).
@@ -52,6 +53,7 @@ export type ArenaOptions =
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'resumable'; readonly scenario?: keyof typeof RESUMABLE_SCENARIOS }
   | { readonly kind: 'subscribers'; readonly scenario: keyof typeof SUBSCRIBER_SCENARIOS }
+  | { readonly kind: 'watch' }
   | { readonly kind: 'scripts' }
   | { readonly kind: 'order'; readonly run: keyof typeof ORDER_RUNS }
   | { readonly kind: 'backup' }

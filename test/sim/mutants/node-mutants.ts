@@ -145,8 +145,8 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'a transaction runs nothing when a watched key has changed',
     arena: { kind: 'node', faults: ['transfer'], swarm: { nodes: 3, replicas: 3, memory: null } },
     file: 'src/kv/transactions/transaction.ts',
-    find: ' : ABSENT) === expected;',
-    replace: ' : ABSENT) >= 0;',
+    find: 'if (hasChanged === true) isUnchanged = false;',
+    replace: 'if (hasChanged === true) continue;',
   },
   {
     name: 'half-a-transaction',

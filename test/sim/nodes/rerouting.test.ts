@@ -82,8 +82,6 @@ class ModelClient {
     }
     if (kind === 9) {
       const key = prng.pick(KEYS);
-      // A missing key would count as changed if it moved.
-      if (!values.has(key)) this.send(['INCR', key], this.increment(key));
       this.send(['WATCH', key], 'OK');
       this.send(['MULTI'], 'OK');
       this.send(['INCR', key], 'QUEUED');
@@ -329,7 +327,7 @@ test.each(['merge', 'split'] as const)(
   },
 );
 
-test('E304 WATCH of existing keys survives a placement, and shard channel subscriptions survive a merge', async () => {
+test('E304 WATCH survives a placement, and shard channel subscriptions survive a merge', async () => {
   const world = new SlotMigrationWorld(6);
   world.ask(['MSET', 'app:1', 'a', 'app:2', 'b']);
   const [quiet, disturbed, subscriber] = world.three.map((via) => new Client(world, via)) as [
@@ -342,7 +340,6 @@ test('E304 WATCH of existing keys survives a placement, and shard channel subscr
   disturbed.send(['WATCH', 'app:2']);
   subscriber.send(['SSUBSCRIBE', '{a}news']);
   world.run(50);
-  // The key's next shard knows nothing about this.
   world.ask(['SET', 'app:3', 'c']);
   world.ask(['DEL', 'app:3']);
   await world.json('place prefix app: --shard 2');

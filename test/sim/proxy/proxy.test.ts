@@ -127,9 +127,12 @@ describe('the state that carries over', () => {
     [['MULTI', 'INCR n', 'MULTI'], '[1 2]'],
     [['MULTI', 'INCR n', 'NOPE'], 'EXECABORT'],
     [['MULTI', 'SUBSCRIBE a b'], 'EXECABORT'],
-    [['WATCH n', 'MULTI'], '[]'],
+    [['WATCH n', 'WATCH first', 'MULTI'], '[1]'],
+    [['WATCH n', 'SET n 1', 'DEL n', 'MULTI'], '[]'],
+    [['WATCH first', 'INCR first', 'MULTI'], '[]'],
+    [[`WATCH ${'k'.repeat(70_000)}`, 'WATCH n', 'MULTI'], 'EXECABORT'],
     [['WATCH n', 'UNWATCH', 'MULTI'], '[1]'],
-  ])('E409 includes the transaction %j', (commands, reply) => {
+  ])('E409 includes transaction %#', (commands, reply) => {
     const { world, client } = start();
     client.ask(...commands);
     world.failOver();

@@ -176,7 +176,7 @@ class Application {
 }
 
 /** The cluster rejects the request if another migration is running. */
-function moveKeys({ prng, cluster, checkers }: ResumableWorld): void {
+export function moveKeys({ prng, cluster, checkers }: ResumableWorld): void {
   const shards = (checkers.truth.state?.shards ?? [])
     .filter(({ firstSlot, lastSlot }) => firstSlot < lastSlot)
     .sort((a, b) => a.firstSlot - b.firstSlot);
@@ -191,7 +191,7 @@ function moveKeys({ prng, cluster, checkers }: ResumableWorld): void {
 }
 
 /** Returns the function that ends the fault. */
-function beginFault(world: ResumableWorld, machine: Machine): () => void {
+export function beginFault(world: ResumableWorld, machine: Machine): () => void {
   const { prng, cluster, network } = world;
   const other = prng.pick(cluster.machines.filter((each) => each !== machine));
   const kind = prng.pick(['kill', 'power', 'stop', 'pause', 'isolate', 'cut', 'transfer'] as const);

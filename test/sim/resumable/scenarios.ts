@@ -182,7 +182,9 @@ function writeWaitsForRead(seed: number): void {
   for (const read of [`GET ${A}`, `MGET ${A} ${C}`, 'KEYS *', 'DBSIZE', `WATCH ${A}`]) {
     const client = connect(world).begin();
     const replies = client.exchange(read, `DEL ${A}`);
-    assert.deepEqual(connect(world).resume(client.token).exchange(read), replies);
+    // In the reply to WATCH, the time follows the database, the version and the kind of the key.
+    const timeless = (reply: string): string => (read.startsWith('WATCH') ? reply.slice(0, 10) : reply);
+    assert.deepEqual(connect(world).resume(client.token).exchange(read).map(timeless), replies.map(timeless));
   }
 }
 
@@ -489,7 +491,7 @@ function hostile(seed: number): void {
       client.stream.pause();
       if (prng.chance(0.2)) client.send(command());
       client.send(
-        `SESSION BEGIN TOKEN ${token} ATTEMPT ${attempt}${prng.pick(['', ' WATCHLOST', ' SENT 9'])}`,
+        `SESSION BEGIN TOKEN ${token} ATTEMPT ${attempt}${prng.pick(['', ' WATCHES 1', ' SENT 9'])}`,
       );
       for (const isQueued of inTransaction) {
         client.send(...(isQueued ? ['MULTI', command(), command(), 'EXEC'] : [command()]));

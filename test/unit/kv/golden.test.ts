@@ -32,8 +32,10 @@ import {
   operandsAt,
   PartFlag,
   putValue,
+  putWatchStamp,
   SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
+  StampKind,
   Tag,
 } from '../../../src/protocol/index.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
@@ -79,7 +81,7 @@ function commands(): Uint8Array[] {
   const versioned = calls('set v 1, incr v, incr a, get v, getdel v').map(cmd.versioned);
   const reads =
     calls(`get a, mget a absent, strlen d, getrange d -3 -1, substr a 0 4611686018427387904, digest a,
-    get-with-meta a, key-version b, lcs a b, lcs a b len, lcs a b idx minmatchlen 3 withmatchlen,
+    get-with-meta a, watch-stamp b, lcs a b, lcs a b len, lcs a b idx minmatchlen 3 withmatchlen,
     getbit bits 300, bitcount bits 2 -3 bit, bitpos bits 1 1 40 bit, bitfield_ro bits get u5 301,
     exists a absent, touch a, ttl b, pttl b, expiretime d, pexpiretime d, type a, dump a,
     object|encoding encoding a, object|freq freq a, object|idletime idletime a, object|refcount refcount a, object|help help,
@@ -112,6 +114,24 @@ function transactions(): Uint8Array[] {
     encodeEntry(NOW_MS, [writes, changed, unchanged, reads]),
     encodeEntry(NOW_MS + 9000, [changed, inSession]),
     encodeEntry(NOW_MS + 9000, [batch, links]),
+  ];
+}
+
+/** One marker is set, one is renewed, one is removed, and one key needs none. */
+function watches(): Uint8Array[] {
+  const exec = (key: string, value: number, kind: number): Uint8Array => {
+    const stamp = encoded((w) => putWatchStamp(w, { value, kind, watchedMs: NOW_MS, swapCount: 0 }));
+    return cmd.transaction(calls('incr n'), [[key, stamp]]);
+  };
+  return [
+    encodeEntry(NOW_MS, calls('watch-marker a 0 1 9, watch-marker b 0 2 9, watch-marker c 0 3 9, set d 1')),
+    encodeEntry(NOW_MS + 1000, [
+      ...calls('set a 1, del a, watch-marker b 1 2 0, watch-marker c 2 3 0, swapdb 1 2'),
+      exec('a', 1, StampKind.missing),
+      exec('b', 2, StampKind.missing),
+      exec('c', 3, StampKind.missing),
+      exec('d', 1, StampKind.version),
+    ]),
   ];
 }
 
@@ -334,6 +354,7 @@ function connections(): Uint8Array[] {
 const LOGS = {
   commands,
   transactions,
+  watches,
   scripts,
   sessions,
   pops,

@@ -19,6 +19,7 @@ import {
   KvError,
   Op,
   putDatabase,
+  putStampedKey,
   putWatchedKey,
   Tag,
   type SessionFields,
@@ -162,12 +163,15 @@ export const cmd = {
   /** A transaction, with the watched keys and their expected versions. */
   transaction: (
     commands: readonly Uint8Array[],
-    watched: readonly (readonly [key: Bytes, version: number, database?: number])[] = [],
+    watched: readonly (readonly [key: Bytes, versionOrStamp: number | Uint8Array, database?: number])[] = [],
     isRead = false,
   ) =>
     encode((w) => {
       beginTransaction(w, watched.length);
-      for (const [key, version, database = 0] of watched) putWatchedKey(w, database, version, toBytes(key));
+      for (const [key, stamp, database = 0] of watched) {
+        if (typeof stamp === 'number') putWatchedKey(w, database, stamp, toBytes(key));
+        else putStampedKey(w, { database, stamp, key: toBytes(key) });
+      }
       const at = beginNestedCommands(w);
       for (const command of commands) appendCommand(w, command, 0, command.length);
       finishTransaction(w, 0, at, commands.length, isRead);
@@ -321,3 +325,8 @@ export function loadedFrom(chunks: readonly Uint8Array[], options: Partial<KvOpt
 }
 
 export { call, decodeUtf8, Op, type Argument };
+
+/** The stamp in a result of `watch-stamp` or `watch-marker`. */
+export function stampOf(result: Shown): Uint8Array {
+  return Buffer.from((result as string).slice(1), 'latin1');
+}

@@ -46,7 +46,17 @@ import { Item } from '../../../src/store/table/item.js';
 import { KeptVersions } from '../../../src/store/types/kept-collections.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
-import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, toBytes, type Shown } from './kv-driver.js';
+import {
+  call,
+  chunksOf,
+  cmd,
+  encodeEntry,
+  KvDriver,
+  loadedFrom,
+  stampOf,
+  toBytes,
+  type Shown,
+} from './kv-driver.js';
 import { liveBlocks } from './types/types-driver.js';
 
 const ALL = { firstSlot: 0, lastSlot: 16_383 };
@@ -718,6 +728,7 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
     { database: 1, prefix: '', slot: 4096, isQueue: true },
   ]);
   source.apply(cmd.set('{a}1', 'v'), cmd.set('{a}2', 'v'), call('xadd', '{a}3', '1-1', 'f', 'v'));
+  source.apply(call('watch-marker', '{a}4', 0, 7, 9));
   pair.begin().copy();
   const firstBatch = toHex(pair.result(2 ** 20, 0));
   source.apply(call('del', '{a}1'), call('xadd', '{a}3', '2-1', 'f', 'v'));
@@ -756,4 +767,23 @@ test('the target’s snapshot loads if the source’s time expires the session o
   expect(pair.target.kv.timestampMs()).toBe(pair.source.nowMs);
   expect(pair.target.kv.figures().sessions).toBe(0);
   pair.checkReplicas();
+});
+
+test('X13 watches follow their keys, and an aborted attempt leaves no marker behind', () => {
+  const pair = new Pair();
+  const { source, target } = pair;
+  source.apply(call('swapdb', 0, 1), cmd.set('{a}existing', 'v'));
+  const execs = ['{a}existing', '{a}missing', '{a}changed', '{a}removed'].map((key, i) =>
+    cmd.transaction([], [[key, stampOf(source.run(call('watch-marker', key, 0, i + 1, 0)))]]),
+  );
+  pair.begin().catchUp().seal().prepare().abort().clean();
+  source.apply(
+    call('watch-marker', '{a}removed', 2, 4, 0),
+    cmd.set('{a}removed', 'v'),
+    call('del', '{a}removed'),
+  );
+  pair.begin().catchUp();
+  source.apply(cmd.set('{a}changed', 'v'), call('del', '{a}changed'));
+  pair.finish().checkReplicas();
+  expect(target.apply(...execs)).toEqual([[], [], null, '-watchLost']);
 });

@@ -19,6 +19,7 @@ import {
   type Subcommand,
 } from '../command-context.js';
 import { runHealth, runNodes } from './node-discovery.js';
+import { restoreWatch, resumeWatch } from './transaction-commands.js';
 
 const NUMBER_MAX = 2 ** 52;
 const ERRORS = {
@@ -42,13 +43,12 @@ function optionsOf(args: Arguments, allowed: readonly string[]) {
     waited: 0,
     publisher: 0,
     token: '',
-    watchlost: false,
+    watches: 0,
   };
   for (let at = 2; at < args.count; at++) {
     const name = textOf(args, at).toLowerCase() as keyof typeof options;
     if (!allowed.includes(name)) reject(SYNTAX_ERROR);
-    if (name === 'watchlost') options.watchlost = true;
-    else if (name !== 'token') options[name] = numberAt(args, ++at);
+    if (name !== 'token') options[name] = numberAt(args, ++at);
     else options.token = ++at < args.count ? textOf(args, at) : reject(SYNTAX_ERROR);
   }
   return options;
@@ -86,7 +86,7 @@ function runBegin(c: CommandContext): void {
     'attempt',
     'waited',
     'publisher',
-    'watchlost',
+    'watches',
   ]);
   const { received, sent, token, attempt, waited: waitedMs, publisher } = options;
   if (routing.mode === 'moved') reject('ERR resumable connections need a listener without routing=moved');
@@ -95,7 +95,7 @@ function runBegin(c: CommandContext): void {
   if (token === '' ? attempt !== 0 : attempt < 2 || attempt > ATTEMPT_MAX)
     reject(`ERR TOKEN and ATTEMPT must be given together, with an attempt from 2 to ${ATTEMPT_MAX}`);
   const session = token === '' ? null : sessionOf(c, token, attempt);
-  if (options.watchlost) client.transaction.breakWatch();
+  resumeWatch(c, options.watches);
   const released = Math.min(options.acked, received);
   c.makeResumable?.({ received, released, sent, waitedMs, publisher }, session);
   if (session === null) return c.replyOk();
@@ -154,6 +154,7 @@ export const SESSION_COMMAND: NodeCommand = {
     closingOnError('begin', runBegin),
     closingOnError('continue', runContinue),
     closingOnError('release', (c) => expectIdle(c, c.client.resumable?.release())),
+    { name: 'watch', run: restoreWatch },
     { name: 'end', run: runEnd },
     { name: 'health', run: runHealth },
     {
@@ -164,8 +165,10 @@ export const SESSION_COMMAND: NodeCommand = {
       },
     },
     helpSubcommand('session', [
-      'BEGIN [RECEIVED <n>] [ACKED <n>] [SENT <n>] [TOKEN <token> ATTEMPT <n>] [WAITED <ms>] [PUBLISHER <id>] [WATCHLOST]',
+      'BEGIN [RECEIVED <n>] [ACKED <n>] [SENT <n>] [TOKEN <token> ATTEMPT <n>] [WAITED <ms>] [PUBLISHER <id>] [WATCHES <n>]',
       '    Make the connection resumable, or resume a session. Applications use quorate proxy instead.',
+      'WATCH <stamps>',
+      '    Before BEGIN, restore a WATCH from its reply on an earlier connection.',
       'ACK <n>',
       '    Acknowledge the replies up to this number.',
       'CONTINUE [ACKED <n>] [WAITED <ms>]',

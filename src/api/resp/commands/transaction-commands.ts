@@ -2,88 +2,139 @@
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, the connection queues all other commands
  * (command-runner.ts). On EXEC, the code in transactions/ runs them.
  */
-import { copyBytes, encodeUtf8, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
-import type { CommandGateway } from '../../../gateway/port.js';
+import {
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  encodeUtf8,
+  ERROR_REASONS,
+  hashBytes,
+  ShortBytesError,
+  type Slot,
+} from '../../../base/index.js';
 import {
   beginCall,
+  EncodedArguments,
+  encodeMarkerCall,
   KEY_BYTES_MAX,
   lengthOf,
-  Outcome,
+  MarkerAction,
+  markerIdOf,
+  putFailed,
   putValue,
   reject,
+  STAMP_BYTES,
   Tag,
-  writeNullArray,
+  watchLostText,
+  writeBulk,
   writeSimple,
-  type Arguments,
-  type RespVersion,
-  type ResultEncoder,
+  type MarkerName,
+  type StampedKey,
 } from '../../../protocol/index.js';
 import { commandNamed, KEY_TOO_LONG } from '../../../kv/index.js';
 import { WATCHED_BYTES_MAX } from '../limits.js';
-import type { CommandContext, NodeCommand } from '../command-context.js';
+import type { CommandContext, CommandServer, NodeCommand } from '../command-context.js';
 import { MultiShardScan } from '../scans/multi-shard-scan.js';
-import { WatchedKeys, type MissingKey } from '../transactions/client-transaction.js';
+import { stampedKeysIn, WATCH_FAILED, WatchedKeys } from '../transactions/watched-keys.js';
 
 /** How many keys are read in parallel. */
 const CURSORS_MAX = 64;
-const KEY_VERSION = commandNamed('key-version');
-const KEY_MISSING_SINCE = commandNamed('key-missing-since');
-/** What precedes the number in an array of one integer, after the array's tag. */
-const ARRAY_LENGTH_AND_TAG_BYTES = 5;
+const WATCH = commandNamed('watch');
+const WATCH_STAMP = commandNamed('watch-stamp');
+/** A watched key is stored with its database, stamp and length. */
+const WATCHED_KEY_OVERHEAD_BYTES = 3 + STAMP_BYTES;
+const NOT_RESTORED = 'the watch could not be restored on another node';
 
-/** WATCH reads its keys' versions and stores them in the connection. Later commands wait until it has finished. */
+/**
+ * WATCH takes its keys' stamps and stores them in the connection. A key that needs a marker takes a second query. Later
+ * commands wait until it has finished.
+ */
 class WatchScan extends MultiShardScan {
   readonly keptBytes = 0;
-  private readonly keys: readonly Uint8Array[];
+  private readonly server: CommandServer;
+  private readonly userName: string;
+  /** Where this command's keys begin in `watched`, if the reply has to contain them. Otherwise -1. */
+  private readonly repliesFrom: number;
+  private readonly keys: Uint8Array[] = [];
   /**
    * Keys are read in parallel, one per cursor. This is the index of the key that each cursor is reading. After each
-   * read, the cursor skips ahead by `cursorCount` keys.
+   * key, the cursor skips ahead by `cursorCount` keys.
    */
   private readonly keyOfCursor: number[] = [];
+  /** The markers that may have been created, but aren't in `watched`, by cursor. */
+  private readonly creating = new Map<number, MarkerName>();
 
-  /** The keys start at argument 1. */
   constructor(
-    args: Arguments,
+    { args, server, client }: CommandContext,
     private readonly watched: WatchedKeys,
-    private readonly gateway: Pick<CommandGateway, 'placements'>,
   ) {
     super(Math.min(args.count - 1, CURSORS_MAX));
-    const keys: Uint8Array[] = [];
-    for (let i = 1; i < args.count; i++) keys.push(copyBytes(args.bytes, args.start(i), args.end(i)));
+    this.server = server;
+    this.userName = client.userName;
+    this.repliesFrom = client.resumable === null ? -1 : watched.size;
+    for (let i = 1; i < args.count; i++) this.keys.push(copyBytes(args.bytes, args.start(i), args.end(i)));
     for (let cursor = 0; cursor < this.cursorCount; cursor++) this.keyOfCursor.push(cursor);
-    this.keys = keys;
   }
 
   encodeQuery(cursor: number, w: ByteWriter): Slot {
     const key = this.keyAt(cursor);
-    beginCall(w, KEY_VERSION);
-    putValue(w, key);
-    return this.gateway.placements.slotOf(this.database, key);
+    const marker = this.creating.get(cursor);
+    if (marker === undefined) {
+      beginCall(w, WATCH_STAMP);
+      putValue(w, key);
+    } else {
+      const user = encodeUtf8(this.userName);
+      encodeMarkerCall(w, MarkerAction.create, marker, hashBytes(user, 0, user.length) >>> 0);
+    }
+    return this.server.gateway.placements.slotOf(this.database, key);
+  }
+
+  /** It doesn't matter to the client whether a marker was created, so WATCH never has an unknown outcome. */
+  override takeResult(cursor: number, reader: ByteReader, bytesMax: number): boolean {
+    const { buffer, position } = reader;
+    if (buffer[position] !== Tag.failed || buffer[position + 1] !== ERROR_REASONS.OUTCOME_UNKNOWN.number)
+      return super.takeResult(cursor, reader, bytesMax);
+    const w = new ByteWriter(64);
+    putFailed(w, 'UNAVAILABLE', "the key's shard did not respond", 0);
+    return super.takeResult(cursor, new ByteReader(w.view()), bytesMax);
   }
 
   protected takeReply(cursor: number, reader: ByteReader): boolean {
-    const { database, watched } = this;
+    const { database } = this;
     const key = this.keyAt(cursor);
-    if (reader.u8() === Tag.int) watched.add(database, reader.u64(), key);
-    else {
-      reader.skip(ARRAY_LENGTH_AND_TAG_BYTES);
-      watched.addMissing({ database, key, shardVersion: reader.u64() });
+    if (reader.u8() === Tag.nil) {
+      const { entropy } = this.server;
+      this.creating.set(cursor, { database, key, id: 1 + (entropy.u32() >>> 12) * 2 ** 32 + entropy.u32() });
+      return true;
     }
+    this.creating.delete(cursor);
+    this.watched.add({ database, key, stamp: reader.view(reader.u32()) });
     const next = (this.keyOfCursor[cursor] as number) + this.cursorCount;
     this.keyOfCursor[cursor] = next;
     return next < this.keys.length;
   }
 
-  protected takeRejection(_cursor: number, error: number): boolean {
+  protected takeRejection(cursor: number, error: number): boolean {
+    this.creating.delete(cursor);
     return this.rejectAs(error);
   }
 
   protected writeReply(w: ByteWriter): void {
-    writeSimple(w, 'OK');
+    const { bytes } = this.watched;
+    if (this.repliesFrom < 0) writeSimple(w, 'OK');
+    // If the watch is lost, this is empty, and the next node rejects it.
+    else writeBulk(w, bytes, Math.min(this.repliesFrom, bytes.length), bytes.length);
   }
 
   protected drop(): void {
-    this.watched.break();
+    this.watched.lose(WATCH_FAILED);
+  }
+
+  close(): void {
+    const { markers } = this.server;
+    for (const marker of this.creating.values()) markers.remove(marker);
+    this.creating.clear();
+    markers.keepRenewing();
   }
 
   private keyAt(cursor: number): Uint8Array {
@@ -91,84 +142,23 @@ class WatchScan extends MultiShardScan {
   }
 }
 
-/**
- * MULTI checks that the keys that were missing at WATCH haven't existed since. EXEC only sees that such a key is missing
- * again, although the client may have read it in between. If the check fails or can't be made, EXEC runs nothing.
- */
-class MissingKeysScan extends MultiShardScan {
-  readonly keptBytes = 0;
-  /** The number of keys that no cursor is going to query yet. */
-  private unassigned: number;
-
-  /** Each query takes the last of `keys`. */
-  constructor(
-    private readonly keys: MissingKey[],
-    private readonly watched: WatchedKeys,
-    private readonly gateway: Pick<CommandGateway, 'placements'>,
-  ) {
-    super(Math.min(keys.length, CURSORS_MAX));
-    this.unassigned = keys.length - this.cursorCount;
-  }
-
-  encodeQuery(_cursor: number, w: ByteWriter): Slot {
-    const { database, key, shardVersion } = this.keys.pop() as MissingKey;
-    this.database = database;
-    beginCall(w, KEY_MISSING_SINCE);
-    putValue(w, key);
-    putValue(w, encodeUtf8(String(shardVersion)));
-    return this.gateway.placements.slotOf(database, key);
-  }
-
-  /** The transaction is open in any case, so MULTI never replies with an error. */
-  override encode(w: ByteWriter, _version: RespVersion, _name: string, encoder: ResultEncoder): Outcome {
-    encoder.values = encoder.nulls = 0;
-    this.writeReply(w);
-    return Outcome.ok;
-  }
-
-  protected takeReply(_cursor: number, reader: ByteReader): boolean {
-    if (reader.u8() !== Tag.int || reader.u64() === 0) this.drop();
-    return !this.watched.isBroken && this.unassigned-- > 0;
-  }
-
-  protected takeRejection(_cursor: number, error: number): boolean {
-    return this.rejectAs(error);
-  }
-
-  protected writeReply(w: ByteWriter): void {
-    writeSimple(w, 'OK');
-  }
-
-  protected drop(): void {
-    this.watched.break();
-  }
-}
-
-/** A watched key is stored with its database, version and length, and if it is missing, with its shard's version. */
-const WATCHED_KEY_OVERHEAD_BYTES = 19;
-
 function runMulti(c: CommandContext): void {
   const { transaction } = c.client;
   if (transaction.isOpen) return c.replyError('ERR MULTI calls can not be nested');
   transaction.open();
-  const { watched } = transaction;
-  if (watched === null || watched.isBroken || !watched.hasMissingKeys) return c.replyOk();
-  c.startScan(new MissingKeysScan(watched.missingKeys(), watched, c.server.gateway));
+  c.replyOk();
 }
 
 function runExec(c: CommandContext): void {
   const { transaction } = c.client;
   if (!transaction.isOpen) return c.replyError('ERR EXEC without MULTI');
   const { isFailed, failureText, watched } = transaction;
-  if (!isFailed && !watched?.isBroken) {
+  if (!isFailed && !watched?.lostBecause) {
     transaction.beginRunning();
     return c.runTransaction();
   }
   transaction.end();
-  if (isFailed) return c.replyError(failureText);
-  // A WATCH failed, or a missing key may have existed since. Reply as if one of the keys had changed.
-  writeNullArray(c.beginReply(), c.client.version);
-  c.endReply(Outcome.ok);
+  c.replyError(isFailed ? failureText : watchLostText(watched?.lostBecause ?? ''));
 }
 
 function runDiscard(c: CommandContext): void {
@@ -180,23 +170,60 @@ function runDiscard(c: CommandContext): void {
 function runWatch(c: CommandContext): void {
   const { transaction } = c.client;
   if (transaction.isOpen) return c.replyError('ERR WATCH inside MULTI is not allowed');
-  const watched = (transaction.watched ??= new WatchedKeys(c.server.directory.map().routingVersion));
+  const watched = (transaction.watched ??= new WatchedKeys(c));
   const { args } = c;
   let bytes = watched.size;
   for (let i = 1; i < args.count; i++) {
-    // Many clients pipeline the transaction with the WATCH. If the WATCH fails, the transaction must not run.
     if (lengthOf(args, i) > KEY_BYTES_MAX) {
-      watched.break();
+      watched.lose(WATCH_FAILED);
       reject(KEY_TOO_LONG);
     }
     bytes += args.end(i) - args.start(i);
   }
   if (bytes <= WATCHED_BYTES_MAX) {
     transaction.keepWatched(bytes + WATCHED_KEY_OVERHEAD_BYTES * args.count, c.server.input);
-    return c.startScan(new WatchScan(args, watched, c.server.gateway));
+    return c.startScan(new WatchScan(c, watched));
   }
-  watched.break();
+  watched.lose(WATCH_FAILED);
   c.replyError(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);
+}
+
+/** SESSION WATCH: takes back what another node replied to WATCH. It needs the same permissions as that command. */
+export function restoreWatch(c: CommandContext): void {
+  const { args, server } = c;
+  const { transaction } = c.client;
+  const keys = parseStamps(args.bytes.subarray(args.start(2), args.end(2)));
+  const names = new ByteWriter();
+  for (const { key } of keys) putValue(names, key);
+  const denial = c.denialOf?.(WATCH, new EncodedArguments().read(names.buffer, 0, names.length)) ?? '';
+  if (denial !== '') reject(denial);
+  const watched = (transaction.watched ??= new WatchedKeys(c));
+  if (keys.reduce((bytes, { key }) => bytes + key.length, watched.size) > WATCHED_BYTES_MAX)
+    reject(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);
+  for (const key of keys) watched.add(key);
+  watched.restoredCount++;
+  transaction.keepWatched(watched.size, server.input);
+  c.replyOk();
+}
+
+function parseStamps(bytes: Uint8Array): StampedKey[] {
+  try {
+    const keys = [...stampedKeysIn(bytes)];
+    for (const { stamp } of keys) markerIdOf(stamp);
+    if (keys.length > 0) return keys;
+  } catch (error) {
+    if (!(error instanceof ShortBytesError)) throw error;
+  }
+  return reject('ERR the stamps are not those of a reply to WATCH');
+}
+
+/** SESSION BEGIN: `count` WATCH commands were in effect on the client's earlier connection. */
+export function resumeWatch(c: CommandContext, count: number): void {
+  if (count === 0) return;
+  const watched = (c.client.transaction.watched ??= new WatchedKeys(c));
+  if (watched.restoredCount !== count) watched.lose(NOT_RESTORED);
+  // The markers may be about to expire.
+  else c.server.markers.renew([watched]);
 }
 
 /** Inside a transaction, UNWATCH is queued and has no effect, because EXEC ends the watch anyway. */

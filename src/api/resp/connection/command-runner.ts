@@ -75,7 +75,7 @@ import type { PushReceiver } from '../pubsub/subscriptions.js';
 import type { WriteInvalidations } from '../pubsub/write-invalidations.js';
 import { ReplyQueue, type ReplyQueueDeps } from './reply-queue.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
-import { WatchedKeys } from '../transactions/client-transaction.js';
+import { WATCH_FAILED, WatchedKeys } from '../transactions/watched-keys.js';
 import type { TransactionCaller, TransactionServer } from '../transactions/queued-context.js';
 import { NO_SLOT, TransactionBuilder } from '../transactions/transaction-builder.js';
 import { Resumable, shapeOfCommand, UNREPLAYABLE_SHAPE, type ResumePosition } from '../resumable.js';
@@ -83,7 +83,6 @@ import { Resumable, shapeOfCommand, UNREPLAYABLE_SHAPE, type ResumePosition } fr
 /** The index in the command table that stands for an unknown command. */
 const UNKNOWN_COMMAND = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
-const NIL_RESULT = Uint8Array.of(Tag.nil);
 const NOT_RESENT = Uint8Array.of(Tag.error, KvError.notResent);
 const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 const NOT_KEPT_TEXT = kvErrorText(KvError.replyNotKept, 'exec');
@@ -567,8 +566,7 @@ export class CommandRunner
     if (user === null) return this.reject(text);
     if (name === 'multi') transaction.open();
     if (name === 'discard') transaction.end();
-    if (name === 'watch')
-      (transaction.watched ??= new WatchedKeys(this.server.directory.map().routingVersion)).break();
+    if (name === 'watch') (transaction.watched ??= new WatchedKeys(this)).lose(WATCH_FAILED);
     this.reject(text);
     if (node?.selectsDatabase && !transaction.isOpen) this.quit();
   }
@@ -638,7 +636,7 @@ export class CommandRunner
     const token = replies.addPart();
     this.client.tracking?.writes?.onSent(token);
     if (hasRun) return this.replay(resumable, token, builder.shape);
-    if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
+    if (slot === NO_SLOT) return this.onResult(token, OK_RESULT, 0, 1);
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
     allowSlices(encoded.buffer, 0);
     if (!reply.isWrite) allowStreams(encoded.buffer);
@@ -703,6 +701,8 @@ export class CommandRunner
     this.isClosed = true;
     this.client.resumable?.close();
     this.continuation = null;
+    // The client may resume its watch on another node.
+    if (this.client.resumable !== null) this.client.transaction.watched?.abandon();
     this.client.transaction.end();
     this.forgetMessages();
     this.client.isClosed = true;

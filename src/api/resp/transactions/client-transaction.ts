@@ -5,7 +5,6 @@
  *                                        \--a command is rejected--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
 import {
-  ByteReader,
   ByteWriter,
   isLarge,
   readU32,
@@ -13,8 +12,9 @@ import {
   type InputBudget,
   type KeptInput,
 } from '../../../base/index.js';
-import { putWatchedKey, readKey, type Arguments } from '../../../protocol/index.js';
+import type { Arguments } from '../../../protocol/index.js';
 import { ENCODING_SLACK_BYTES, IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
+import type { WatchedKeys } from './watched-keys.js';
 
 const TOO_MANY = `ERR a transaction can have at most ${QUEUED_COMMANDS_MAX} commands; split it into several transactions`;
 const TOO_LONG =
@@ -119,16 +119,11 @@ export class ClientTransaction implements KeptInput {
   }
 
   evictInput(): void {
-    this.breakWatch();
-  }
-
-  /** Drops the watched keys. EXEC then replies as if one of them had changed. */
-  breakWatch(): void {
-    this.watched = new WatchedKeys(this.watched?.routingVersion ?? 0);
-    this.watched.break();
+    this.watched?.lose('the node was low on memory for incoming requests');
   }
 
   unwatch(): void {
+    this.watched?.release();
     this.watched = null;
     this.releaseWatched();
   }
@@ -265,76 +260,5 @@ export class QueuedCommands implements Arguments {
     this.length = this.largestBytes = 0;
     if (this.w.buffer.length > bytesKeptMax) this.w = new ByteWriter(QUEUE_BYTES_INITIAL);
     else this.w.reset();
-  }
-}
-
-const WATCHED_BYTES_INITIAL = 64;
-/** The version of a key that doesn't exist. */
-const MISSING = 0;
-
-/** A watched key that didn't exist when its shard had `shardVersion`. */
-export interface MissingKey {
-  readonly database: number;
-  readonly key: Uint8Array;
-  readonly shardVersion: number;
-}
-
-/** A connection's watched keys and their versions, encoded as they appear in a transaction. */
-export class WatchedKeys {
-  count = 0;
-  /** True if a WATCH failed, or a missing key may have existed since. The next EXEC then runs nothing. */
-  isBroken = false;
-  private readonly encoded = new ByteWriter(WATCHED_BYTES_INITIAL);
-  /** For each missing key, in order: its shard's version at WATCH. */
-  private readonly missingSince: number[] = [];
-
-  /** `routingVersion` is that of the shard map at the first WATCH. */
-  constructor(readonly routingVersion: number) {}
-
-  /** The total size of all keys. */
-  get size(): number {
-    return this.encoded.length;
-  }
-
-  /** Makes the next EXEC run nothing. */
-  break(): void {
-    this.isBroken = true;
-  }
-
-  add(database: number, version: number, key: Uint8Array): void {
-    this.count++;
-    putWatchedKey(this.encoded, database, version, key);
-  }
-
-  addMissing({ database, key, shardVersion }: MissingKey): void {
-    this.add(database, MISSING, key);
-    this.missingSince.push(shardVersion);
-  }
-
-  get hasMissingKeys(): boolean {
-    return this.missingSince.length > 0;
-  }
-
-  missingKeys(): MissingKey[] {
-    const keys: MissingKey[] = [];
-    this.forEach((database, key, version) => {
-      if (version === MISSING)
-        keys.push({ database, key, shardVersion: this.missingSince[keys.length] as number });
-    });
-    return keys;
-  }
-
-  forEach(visit: (database: number, key: Uint8Array, version: number) => void): void {
-    const reader = new ByteReader(this.encoded.buffer, 0, this.encoded.length);
-    while (reader.remaining > 0) {
-      const database = reader.u8();
-      const version = reader.u64();
-      visit(database, reader.buffer.subarray(readKey(reader), reader.position), version);
-    }
-  }
-
-  /** Appends all keys to a transaction that has just begun. */
-  writeTo(w: ByteWriter): void {
-    w.bytes(this.encoded.buffer, 0, this.encoded.length);
   }
 }

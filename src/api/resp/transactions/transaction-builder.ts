@@ -30,12 +30,12 @@ import { needsScripts, SCRIPTS_DISABLED } from '../../../kv/index.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from '../command-context.js';
 import { dispatch } from '../dispatch.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
-import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
 import { orderMessages, writtenKeyOf, type WrittenKey } from './ordered-messages.js';
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
 import { ScanReply } from './scan-reply.js';
 import { TransactionReply } from './transaction-reply.js';
+import type { WatchedKeys } from './watched-keys.js';
 import { shapeOfTransaction, UNREPLAYABLE_SHAPE } from '../resumable.js';
 
 const TOO_LARGE = failureText('TOO_LARGE', 'when encoded, the transaction exceeds limits.commandBytesMax');
@@ -57,8 +57,6 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   isBlocking = false;
   /** Whether the transaction must go through the log, even if it only reads. */
   needsLog = false;
-  /** Whether EXEC must reply as if a watched key had changed. `slot` is then `NO_SLOT`. */
-  isAborted = false;
   /** Why the transaction can't run, or '' if it can. */
   rejection = '';
   /** See `Request.shape`. */
@@ -107,7 +105,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
-    this.needsLog = this.isAborted = this.hasScan = this.readsReplica = false;
+    this.needsLog = this.hasScan = this.readsReplica = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -116,9 +114,11 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.routingVersion = this.server.directory.map().routingVersion;
     this.encoded.reset();
     beginTransaction(this.encoded, watched?.count ?? 0);
-    watched?.writeTo(this.encoded);
+    if (watched !== null) this.encoded.bytes(watched.bytes);
     this.commandsAt = beginNestedCommands(this.encoded);
-    watched?.forEach((database, key) => this.include(this.server.gateway.placements.slotOf(database, key)));
+    if (watched !== null)
+      for (const { database, key } of watched.keys())
+        this.include(this.server.gateway.placements.slotOf(database, key));
     commands.rewind();
   }
 
@@ -161,13 +161,9 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     return true;
   }
 
-  /**
-   * Handles keys that are in several slots. If keys have moved since WATCH, the transaction is aborted as if a
-   * watched key had changed, because that is the failure that clients retry. Otherwise the error says what to do.
-   */
+  /** Handles keys that are in several slots. The error says what to do. */
   private rejectSeparateKeys(): void {
-    this.isAborted = this.watched !== null && this.watched.routingVersion !== this.routingVersion;
-    this.rejection = this.isAborted ? '' : `${this.rejection}. ${this.placementHint()}`;
+    this.rejection = `${this.rejection}. ${this.placementHint()}`;
     this.slot = NO_SLOT;
   }
 
@@ -175,7 +171,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private placementHint(): string {
     const { args, server, database } = this;
     const hint = new PlacementHint();
-    this.watched?.forEach((watchedIn, key) => hint.add(watchedIn, key));
+    for (const watched of this.watched?.keys() ?? []) hint.add(watched.database, watched.key);
     args.rewind();
     for (let left = args.length, budget = HINT_ARGUMENTS_MAX; left > 0; left--) {
       const spec = server.commands[args.moveToNext()] as CommandSpec;
@@ -259,6 +255,11 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.slots = [];
   }
 
+  /** Whether a placement may have separated the keys since WATCH. The client couldn't know, so they may be apart. */
+  private get haveKeysMoved(): boolean {
+    return this.watched !== null && this.watched.routingVersion !== this.routingVersion;
+  }
+
   private get spec(): CommandSpec {
     return this.caller.commandTable[this.commandIndex] as CommandSpec;
   }
@@ -332,7 +333,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { scratch, limits } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
     if (this.client.isNoTouch) markAsNoTouch(scratch.buffer);
-    if (keys > 0 && this.routing.mode === 'moved') {
+    if (keys > 0 && this.routing.mode === 'moved' && !this.haveKeysMoved) {
       if (this.firstKeySlot === NO_SLOT) this.firstKeySlot = slot;
       else if (this.firstKeySlot !== slot) this.rejection = SEVERAL_SLOTS;
     }

@@ -99,7 +99,11 @@ it('E276 the oldest watched keys give up their memory, and their transaction run
   expect(harness.input.bytes).toBeLessThanOrEqual(INPUT_BYTES_MAX / 2);
   const transaction = multibulk('MULTI') + multibulk('INCR', 'n') + multibulk('EXEC');
   const replies = clients.map((client) => harness.ask(client, transaction).replace('+OK\r\n+QUEUED\r\n', ''));
-  expect(replies).toEqual([...Array<string>(6).fill('*-1\r\n'), '*1\r\n:1\r\n', '*1\r\n:2\r\n']);
+  expect(replies).toEqual([
+    ...Array<unknown>(6).fill(expect.stringMatching(/^-EXECABORT /)),
+    '*1\r\n:1\r\n',
+    '*1\r\n:2\r\n',
+  ]);
   expect(harness.input.bytes).toBe(0);
 });
 

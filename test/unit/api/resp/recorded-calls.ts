@@ -27,7 +27,7 @@ export interface Example extends Call {
  * with an empty shard, so the first write gets version 1.
  */
 const INTERNAL_SCRIPTS = [
-  'set k v, get-with-meta k, get-with-meta absent, key-version k, key-version absent, key-missing-since absent 1, key-info k, scan-page 0 10, scan-page 0 10 k*, key-after 0',
+  'set k v, get-with-meta k, get-with-meta absent, watch-stamp k, watch-stamp absent, watch-marker absent 0 7 1, watch-marker k 0 8 1, watch-marker absent 1 7 0, watch-marker absent 2 7 0, key-info k, scan-page 0 10, scan-page 0 10 k*, key-after 0',
   'rpush {k}l v, xgroup create {k}s g $ mkstream, readiness {k}l list - {k}l zset - {k}s stream $ {k}s stream 0 {k}s group g',
   'set k v, scan-page 0 10 * -1 0 9000 4294967296 8192, flush-slots 0 16383 0',
   'set k v, rpush l a, scan 0, scan 0 TYPE list COUNT 100, scan 0 MATCH k*',

@@ -236,9 +236,11 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       for (const spec of command.keys)
         if (used.includes(firstKeyAt(spec, argumentsOfCall(example)))) unusedSpecs.delete(spec);
       const shard = shardFor(example);
-      const { lastVersion } = shard.kv;
+      // A marker changes the state, but no key.
+      const progress = (): unknown => (name === 'watch-marker' ? shard.kv.heldBytes : shard.kv.lastVersion);
+      const before = progress();
       shard.run(requestOf(example));
-      hasWritten ||= shard.kv.lastVersion !== lastVersion;
+      hasWritten ||= progress() !== before;
     }
     expect([...unusedSpecs], 'key specs whose key no example looks up').toEqual([]);
     expect(hasWritten, 'whether an example changes something').toBe(command.isWrite);

@@ -6,6 +6,7 @@ import {
   beginReceive,
   encodeSetOwnership,
   KeyCounts,
+  latestEpochsOf,
   WRITER_DATABASE,
 } from '../../../../src/protocol/index.js';
 import { encodeSetReadOnly } from '../../../../src/kv/index.js';
@@ -36,6 +37,7 @@ test('a part whose script met a key of another shard is not prepared, so a slot 
     keyCounts: new KeyCounts(),
     links: [],
     fences: [],
+    watchEpochs: latestEpochsOf([]),
   };
   shard.apply(
     encoded((w) => encodeSetOwnership(w, { ...own, epoch: 1, next: { ...own, lastSlot: 16_383 } })),

@@ -10,7 +10,16 @@ import { emptyRecordView } from '../../../../src/store/table/pages.js';
 import { TreeReader, type Tree } from '../../../../src/store/table/tree.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand } from '../../../support/script-engine.js';
-import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, restOf, type Shown } from '../kv-driver.js';
+import {
+  applyTo,
+  chunksOf,
+  cmd,
+  encodeEntry,
+  loadedFrom,
+  restOf,
+  stampOf,
+  type Shown,
+} from '../kv-driver.js';
 import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
 
 const TYPES = ['list', 'hash', 'set', 'zset'] as const;
@@ -61,7 +70,7 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
     ])
       expect(d.do(text), text).toBe('-wrongType');
     expect(d.do('mget k')).toEqual([null]);
-    const watched = [['k', Number(d.do('key-version k'))]] as const;
+    const watched = [['k', stampOf(d.do('watch-stamp k'))]] as const;
     expect(d.run(cmd.transaction([command('rpush k x')], watched))).toEqual([BigInt(count + 1)]);
     expect(d.run(cmd.transaction([command('rpush k x')], watched))).toBeNull();
     expect([d.do('set k v'), d.do('get k'), d.do('llen k')]).toEqual(['OK', '$v', '-wrongType']);

@@ -5,7 +5,7 @@ import { beginReadPart } from '../../../../src/protocol/transaction-encoding.js'
 import { KeyObservers } from '../../../../src/kv/index.js';
 import { readStamp } from '../../../../src/kv/transactions/parts.js';
 import { SLICE_STEPS } from '../../../../src/compute/work-budget.js';
-import { chunksOf, cmd, loadedFrom, type Shown } from '../kv-driver.js';
+import { chunksOf, cmd, loadedFrom, stampOf, type Shown } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';
 import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
 
@@ -154,7 +154,7 @@ test('WATCH and reads across shards notice a field that has expired, before it i
   const read = command('hlen h');
   const part = encoded((w) => (beginReadPart(w), appendCommand(w, read, 0, read.length)));
   for (let round = 0; round < 2; round++) {
-    const exec = cmd.transaction([], [['h', Number(d.do('key-version h'))]]);
+    const exec = cmd.transaction([], [['h', stampOf(d.do('watch-stamp h'))]]);
     expect(readStamp(new ByteReader(bytesOf((d.read(part) as Shown[])[1]))).untilMs).toBe(d.nowMs + 10);
     d.nowMs += 9;
     expect(d.run(exec)).toEqual([]);

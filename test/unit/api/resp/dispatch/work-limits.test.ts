@@ -63,7 +63,7 @@ describe('a command', () => {
 
   it('aborts the following transaction if it is a WATCH of too many keys', () => {
     expect(ask(`${repeated('WATCH', NAMES_MAX + 1)}MULTI\r\nSET a 1\r\nEXEC\r\n`)).toMatch(
-      /\+QUEUED\r\n\*-1\r\n$/,
+      /\+QUEUED\r\n-EXECABORT /,
     );
   });
 

@@ -210,18 +210,20 @@ describe('WATCH', () => {
     expect(isAbortedBy(['WATCH a'], 'SELECT 1', 'SET a 1', 'SWAPDB 1 2', 'FLUSHALL')).toBe(false);
   });
 
-  it('aborts if it cannot tell whether a missing key existed in between', () => {
+  it('X13 on a missing key is unaffected by more changes than the change feed keeps', () => {
     const harness = oneShard();
     const client = harness.connect();
-    ask(harness, client, 'WATCH a');
-    harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
-    expect(ask(harness, client, 'MULTI')).toBe('+OK|');
-    harness.gateway.failing.clear();
-    expect(ask(harness, client, 'INCR n', 'EXEC')).toBe('+QUEUED|*-1|');
-
     const pairs = Array.from({ length: DEFAULT_FEED.eventsMax + 1 }, (_, i) => `k${i} v`);
     ask(harness, client, 'WATCH a', `MSET ${pairs.join(' ')}`);
-    expect(ask(harness, client, 'MULTI', 'INCR n', 'EXEC')).toBe('+OK|+QUEUED|*-1|');
+    expect(ask(harness, client, 'MULTI', 'INCR n', 'EXEC')).toBe('+OK|+QUEUED|*1|:1|');
+  });
+
+  it('X2 notices a key that exists only between MULTI and EXEC', () => {
+    const harness = oneShard();
+    const client = harness.connect();
+    ask(harness, client, 'WATCH a', 'MULTI', 'INCR n');
+    ask(harness, harness.connect(), 'SET a 1', 'DEL a');
+    expect(ask(harness, client, 'EXEC')).toBe('*-1|');
   });
 
   it('ends with UNWATCH, DISCARD, RESET, and an EXEC that was aborted', () => {
@@ -233,17 +235,17 @@ describe('WATCH', () => {
     }
   });
 
-  it('aborts the following transaction when the versions could not be read', () => {
+  it('X13 that fails makes the following transaction fail with an error', () => {
     const harness = oneShard();
     const client = harness.connect();
     harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
     harness.send(client, multibulk('WATCH', 'a'));
     harness.settle();
     harness.gateway.failing.clear();
-    expect(ask(harness, client, 'MULTI', 'INCR n', 'EXEC', 'GET n')).toBe('+OK|+QUEUED|*-1|$-1|');
+    expect(ask(harness, client, 'MULTI', 'INCR n', 'EXEC', 'GET n')).toMatch(/\|-EXECABORT [^|]*\|\$-1\|$/);
     const long = 'k'.repeat(70_000);
-    expect(ask(harness, client, `WATCH ${long}`, 'MULTI', 'INCR n', 'EXEC')).toBe(
-      '-ERR key is longer than 65535 bytes|+OK|+QUEUED|*-1|',
+    expect(ask(harness, client, `WATCH ${long}`, 'MULTI', 'INCR n', 'EXEC')).toMatch(
+      /^-ERR key is longer than 65535 bytes\|\+OK\|\+QUEUED\|-EXECABORT /,
     );
   });
 
