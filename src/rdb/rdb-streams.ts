@@ -15,7 +15,7 @@
  *   entry:     flags | milliseconds | sequence | (value… or count | (field | value)…) | items in this entry
  *
  * An entry's ID is relative to its block's ID. An active time alone is no reason to write a version above 2,
- * which Redis 7.0 couldn't load. Whoever loads version 2 uses the time seen instead.
+ * which Redis 7.0 couldn't load. A server that loads version 2 uses the time seen instead.
  */
 import {
   ByteReader,

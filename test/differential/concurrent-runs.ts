@@ -11,6 +11,8 @@ export async function runConcurrentScripts(
   for (const [server, port] of Object.entries(ports)) {
     await send(port, [[['FLUSHALL']]]);
     for (const workload of workloadsOf(seed, 'concurrent:')) {
+      // Redis 8 may give consecutive scripts the same time. Quorate never does, and these checks rely on that.
+      if (server === 'redis' && workload.pipelines.flat(2).some((word) => /\bTIME\b/.test(word))) continue;
       const violation = workload.check(await send(port, workload.pipelines));
       if (violation !== null) violations.push(`seed ${seed}, ${server}, ${workload.name}: ${violation}`);
     }

@@ -26,7 +26,7 @@ import { chargeOfRecord, type Members, type ValueType } from '../../store/index.
 import { stepsForBytes, type Pausable, type RemainingWork } from '../../compute/index.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition, type Wait } from './command.js';
-import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
+import { countAt, cursorAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
 import { RankSet } from './rank-set.js';
 import { checkReplyBytes, putOrStream, type PutElement } from './streamed-result.js';
 
@@ -381,15 +381,6 @@ export function* runRandomMembers<M extends Members>(
 
 // Scans.
 
-const CURSOR_BYTES_MAX = 32;
-
-/** The cursor of a scan. As in Redis, white space and a plus sign may come before its digits. */
-export function cursorAt(args: Arguments, at: number, cursorMax: number): number {
-  const text = lengthOf(args, at) <= CURSOR_BYTES_MAX ? textOf(args, at) : '';
-  return /^[ \t-\r]*\+?\d+$/.test(text) && Number(text) <= cursorMax
-    ? Number(text)
-    : reject('ERR invalid cursor');
-}
 /** A page ends once it exceeds this size. Members with the same hash stay on one page, because the cursor is a hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 

@@ -27,6 +27,7 @@ import {
   beginCall,
   integerAt,
   isWord,
+  lengthOf,
   patternAt,
   putArray,
   putBytes,
@@ -49,7 +50,6 @@ import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { linkOfDatabases } from '../state/used-keys.js';
 import { baseTypeOf, typeCodeOf } from '../../store/index.js';
 import { stepsForLookup, type Pausable } from '../../compute/index.js';
-import { cursorAt } from './collections.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
@@ -361,6 +361,16 @@ export interface ScanOptions {
   pattern: Uint8Array | null;
   /** The type code to pass to `encodeScan`. */
   type: number;
+}
+
+const CURSOR_BYTES_MAX = 32;
+
+/** The cursor of a scan. As in Redis, white space and a plus sign may come before its digits. */
+export function cursorAt(args: Arguments, at: number, cursorMax: number): number {
+  const text = lengthOf(args, at) <= CURSOR_BYTES_MAX ? textOf(args, at) : '';
+  return /^[ \t-\r]*\+?\d+$/.test(text) && Number(text) <= cursorMax
+    ? Number(text)
+    : reject('ERR invalid cursor');
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Sends concurrent and pipelined scripts that use time and randomness to a Redis server and to Quorate. The replies of
- * both must have the same properties. `npm run fuzz -- differential` runs more seeds.
+ * Sends concurrent and pipelined scripts that use time and randomness to a Redis server and to Quorate. Only Quorate
+ * gives each script its own time. `npm run fuzz -- differential` runs more seeds.
  */
 import { afterEach, expect, it } from 'vitest';
 
@@ -12,7 +12,7 @@ const SEEDS = [1, 2, 3];
 const sandbox = new Sandbox();
 afterEach(() => sandbox.close());
 
-it('E251 concurrent scripts get their own time and random numbers, as in Redis', async (context) => {
+it('E251 concurrent scripts get their own time and random numbers', async (context) => {
   if (!hasRedis()) context.skip(NO_REDIS);
   const { ports } = await startServers(sandbox, 4);
   for (const seed of SEEDS) expect(await runConcurrentScripts(ports, seed)).toEqual([]);
