@@ -15,7 +15,7 @@
  * - A try that may take elements is always awaited, even past the timeout. So is a read of several ready streams,
  *   which could otherwise time out on every attempt.
  * - Only a woken client's try may go before the clients that wait (waiters-first.ts).
- * - An outage never causes an error. The client keeps waiting, past its timeout if its keys haven't been seen empty.
+ * - An outage never causes an error. The client keeps waiting, and gets nil at its timeout.
  */
 import {
   assert,
@@ -71,8 +71,8 @@ import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
 
 /** The maximum number of keys in one blocking command. */
 export const BLOCKED_KEYS_MAX = 4096;
-/** A check or try gets at least this long, however short the command's timeout is. */
-const ROUND_MS_MIN = 1000;
+/** A command gets at least this long to find out whether it has to block, however short its timeout is. */
+const FIRST_REPLY_MS = 1000;
 /** How often a client that `isBehindOthers` checks its keys once its timeout has passed. */
 const RECHECK_MS = 20;
 /** A line gets past hundreds of unresponsive clients in this time. Those that are still ahead are taking the elements. */
@@ -531,10 +531,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.wait.claimMs !== undefined;
   }
 
-  /** Programs take nil to mean that the queue is empty, so a command can't time out before it has seen that. */
   private get timeoutAtMs(): MonoMs {
-    const knowsEnough = this.hasSeenNothing && !this.isBehindOthers;
-    return knowsEnough && this.round?.readsSeveral !== true ? this.endMs : Infinity;
+    if (this.round?.readsSeveral === true) return Infinity;
+    if (this.hasSeenNothing && !this.isBehindOthers) return this.endMs;
+    const lineMs = this.isBehindOthers ? BEHIND_OTHERS_MS_MAX : 0;
+    return Math.max(this.endMs, this.startMs + lineMs + FIRST_REPLY_MS);
   }
 
   /** A single timer covers whichever comes first: the timeout, the next check or the waiter renewal. */
@@ -692,7 +693,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     index: number,
   ): void {
     const { dispatcher, limits } = this.deps;
-    const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + ROUND_MS_MIN);
+    const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + FIRST_REPLY_MS);
     const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
     // A client that polls for idle entries is in the line itself, and would wait for its own turn.
     const hasTurn = this.isWoken || (this.isBlocked && this.waitsForIdleEntries) || slot === ACROSS_SHARDS;

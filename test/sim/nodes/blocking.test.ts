@@ -275,7 +275,7 @@ test('BL11 a short timeout ends soon after the clients ahead have taken the elem
   expect([...waiters, sender].map(({ replies }) => replies)).toEqual([['[q job]'], [], ['1', NIL]]);
 });
 
-test('BL11 a client behind others gets no nil during an outage while its key has an element', () => {
+test('BL11 during an outage, a client behind others times out after two seconds, and takes nothing', () => {
   const world = new BlockingWorld(1, 28);
   const [leader, paused, other] = world.roles;
   for (let i = 0; i < 2; i++) world.block(paused, 'BLPOP q 0');
@@ -283,10 +283,11 @@ test('BL11 a client behind others gets no nil during an outage while its key has
   const sender = new Client(world, other).send('RPUSH q job').send('BLPOP q 0.01');
   world.run(CLAIM_MS / 2);
   for (const machine of [leader, paused]) world.cluster.crash(machine, 'kill');
-  world.run(3000);
+  world.run(1500);
   expect(sender.replies.splice(0)).toEqual(['1']);
+  expect(world.reply(sender, 1000)).toBe(NIL);
   world.cluster.start(leader);
-  expect(world.reply(sender, 20_000)).toBe('[q job]');
+  expect(world.reply(sender.send('BLPOP q 0'), 20_000)).toBe('[q job]');
 });
 
 test.each([
@@ -344,11 +345,10 @@ test('blocked clients on a paused node lose their turn to the next client', () =
   expect(world.reply(client, 1000)).toBe('[q job]');
 });
 
-test('without a quorum, no client gets an error, and only one that has seen its key empty gets nil', () => {
+test('without a quorum, clients get nil rather than an error at their timeouts, and the remaining clients are served later', () => {
   const world = new BlockingWorld(1, 6);
   const [leader, follower, third] = world.roles;
   world.call(leader, 'RPUSH busy 1');
-  world.call(leader, 'ZADD z 1 job');
   const busy = world.block(follower, 'BLPOP busy 0');
   expect(world.reply(busy)).toBe('[busy 1]');
   const before = [
@@ -361,12 +361,10 @@ test('without a quorum, no client gets an error, and only one that has seen its 
   busy.send('BLPOP busy 0');
   expect(world.reply(before[0], 1500)).toBe(NIL);
   expect(world.blockedAt(follower)).toBe(4);
-  const idle = world.block(follower, 'BLPOP empty 1');
+  expect(world.reply(during[0], 7000)).toBe(NIL);
   world.run(20_000);
-  expect([during[0].replies, idle.replies]).toEqual([[], []]);
   for (const machine of [leader, third]) world.cluster.start(machine);
   world.run(5000);
-  expect([during[0].replies, idle.replies]).toEqual([['[z job 1]'], [NIL]]);
   for (const key of ['m', 'q', 'busy']) world.call(leader, `RPUSH ${key} job`);
   expect([before[1], during[1], busy].map((client) => world.reply(client))).toEqual([
     'job',

@@ -312,17 +312,17 @@ test('E204 a client that half-closes is unblocked immediately, and its later com
 });
 
 test.each(['OVERLOADED', 'SHARD_LEADER_UNKNOWN', 'SESSIONS_FULL', 'RESTORING', 'DISK_FULL'] as const)(
-  'a client waits through %s, even past its timeout',
+  'a client waits through %s',
   (reason) => {
     const h = new Harness();
-    h.call('RPUSH b x x');
+    h.call('RPUSH b x');
     h.gateway.failing.set(1, { reason, message: '' });
     const [patient, hasty] = [h.client('BLPOP a b 0'), h.client('BLPOP b 2')];
-    h.pass(3000);
-    expect([patient.text, hasty.text]).toEqual(['', '']);
+    h.pass(2000);
+    expect([patient.text, hasty.text]).toEqual(['', NIL]);
     h.gateway.failing.clear();
     h.pass(250);
-    expect([patient.text, hasty.text]).toEqual([pair('b', 'x'), pair('b', 'x')]);
+    expect(patient.text).toBe(pair('b', 'x'));
   },
 );
 
