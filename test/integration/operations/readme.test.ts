@@ -69,6 +69,12 @@ beforeAll(async () => {
   }
 });
 afterAll(async () => {
+  // The nodes have their own process groups, and would write checkpoints while their directories are being deleted.
+  const running = sandbox.path('data/dev/dev.json');
+  if (existsSync(running)) {
+    const { nodes } = JSON.parse(readFileSync(running, 'utf8')) as { nodes: { pid: number }[] };
+    for (const { pid } of nodes) sandbox.alsoKill(pid);
+  }
   for (const job of jobs) if (!job.isEnded) process.kill(-job.pid, 'SIGKILL');
   await Promise.all(jobs.map(({ ended }) => ended));
   await sandbox.close();
