@@ -28,6 +28,8 @@ const OWN_NAMES: ReadonlySet<string> = new Set([
   ...Object.values(ACTIONS).map(({ name }) => name),
 ]);
 
+export const UNMATCHED_PARENTHESIS = 'Unmatched parenthesis in acl selector';
+
 /** An invalid rule. The message uses Redis' wording where Redis has an equivalent error. */
 export class RuleError extends Error {
   override readonly name = 'RuleError';
@@ -220,7 +222,7 @@ function changePasswords({ passwordHashes }: User, word: string, hash: string | 
 }
 
 function selectorOf(text: string, isRedisName: IsRedisName): string {
-  if (!text.endsWith(')')) throw new RuleError('Unmatched parenthesis in acl selector');
+  if (!text.endsWith(')')) throw new RuleError(UNMATCHED_PARENTHESIS);
   const words = text.slice(1, -1).match(/\S+/g) ?? [];
   return words.reduce<readonly string[]>((rules, word) => withRule(rules, word, isRedisName), []).join(' ');
 }

@@ -411,7 +411,7 @@ describe('ACL', () => {
     ['app #12', 'must be exactly 64 characters'],
     ['app <never', 'does not exist'],
     ['app role=boss', 'no such role'],
-    ['app (+get', 'Unmatched parenthesis'],
+    ['app (+get ~a', "-ERR Unmatched parenthesis in acl selector starting at '(+get'."],
     ['a:b on', 'a name must have'],
     [
       'default off',

@@ -9,6 +9,7 @@ import {
   isCommandRule,
   isKeyRule,
   otherGrantsOf,
+  UNMATCHED_PARENTHESIS,
   usersOf,
 } from '../../../../access/index.js';
 import { decodeExactUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
@@ -77,7 +78,8 @@ function ruleAt({ args, server }: CommandContext, at: number): string | null {
 
 function writeFailure(w: ByteWriter, { code, message, details }: QuorateError): Outcome {
   const { rule, problem } = details;
-  const text = rule === undefined ? message : `Error in ACL SETUSER modifier '${rule}': ${problem}`;
+  let text = rule === undefined ? message : `Error in ACL SETUSER modifier '${rule}': ${problem}`;
+  if (problem === UNMATCHED_PARENTHESIS) text = `${problem} starting at '${String(rule).split(' ')[0]}'.`;
   writeError(w, `${code === 'OUTCOME_UNKNOWN' ? 'OUTCOMEUNKNOWN' : 'ERR'} ${text}`);
   return Outcome.error;
 }
