@@ -2,6 +2,7 @@
 import { ByteWriter } from '../base/index.js';
 import type { ByteStream, StreamHandler } from '../ports/index.js';
 import { CommandReader } from './command-reader.js';
+import { Kind } from './commands.js';
 import { flushTo, trim, type Words } from './frames.js';
 import { LOW_MEMORY_BYTES, TICK_MS } from './options.js';
 import type { Application, CloseReason, Upstream, UpstreamDeps } from './upstream.js';
@@ -15,9 +16,18 @@ const PIPELINE_SHARE = 1 / 4;
 const STUCK_MS_MAX = 60_000;
 /** How long an application gets to close its side, after its last reply was sent. */
 const LINGER_MS = 500;
+/**
+ * A Celery worker that loses its subscriber closes all its connections, without reading a job that has just arrived on one.
+ * So no pop's reply is passed on for a while, and the subscriber is closed after the earlier ones have been read.
+ */
+const POPS_HELD_MS = 2_000;
+const SUBSCRIBER_CLOSE_MS = 500;
 
 export interface ClientHost extends UpstreamDeps {
   readonly isStopping: boolean;
+  /** How much longer the replies to pops are held back. */
+  readonly popsHeldMs: number;
+  holdPops(ms: number): void;
   acquire(application: Application, login: Words): Upstream;
   /** Pools or closes a connection. */
   release(upstream: Upstream): void;
@@ -40,6 +50,8 @@ export class ClientConnection implements StreamHandler, Application {
   private isFinished = false;
   private isStreamClosed = false;
   private stuckMs = 0;
+  /** How much longer a subscriber that may have missed messages stays open. */
+  private closeDelayMs = 0;
   private lastUnreadBytes = 0;
 
   constructor(
@@ -111,6 +123,7 @@ export class ClientConnection implements StreamHandler, Application {
     this.lastUnreadBytes = unreadBytes;
     if (this.stuckMs >= (this.isFinished && unreadBytes === 0 ? LINGER_MS : STUCK_MS_MAX))
       return this.abort('slow_reader');
+    this.closeDelayMs = Math.max(0, this.closeDelayMs - TICK_MS);
     this.reader.upstream?.tick();
     this.advance();
     trim(this.output);
@@ -123,11 +136,14 @@ export class ClientConnection implements StreamHandler, Application {
     const hasMissedMessages = reader.upstream?.hasMissedMessages === true;
     if (hasMissedMessages && reader.lastReply === null) {
       host.onAborted('missed_messages');
+      host.holdPops(POPS_HELD_MS);
+      this.closeDelayMs = SUBSCRIBER_CLOSE_MS;
       reader.end();
     }
     reader.read(host.isStopping);
     const { upstream, lastReply } = reader;
-    const mayFinish = this.isGone || upstream === null || upstream.undeliveredPop === 0;
+    const mayFinish =
+      this.isGone || upstream === null || (upstream.undeliveredPop === 0 && this.closeDelayMs === 0);
     if (upstream?.isBlocked === true && (this.hasInputEnded || host.isStopping || hasMissedMessages)) {
       // As in Redis, the commands behind a blocked command don't run.
       reader.end();
@@ -176,7 +192,10 @@ export class ClientConnection implements StreamHandler, Application {
     // Publishers can't be slowed down. The node would drop a subscriber's messages without the application noticing.
     if (hasNewPushes && unreadBytes > 2 * OUTPUT_SHARE * bufferBytesMax) return this.abort('slow_reader');
     const outputBytesMax = host.isMemoryLow ? LOW_MEMORY_BYTES : OUTPUT_SHARE * bufferBytesMax;
-    upstream?.setPaused(unreadBytes > outputBytesMax && upstream.queue.length > 0 && !hasNewPushes);
+    const holdsPop = host.popsHeldMs > 0 && upstream?.queue.firstKind === Kind.pop;
+    upstream?.setPaused(
+      holdsPop || (unreadBytes > outputBytesMax && upstream.queue.length > 0 && !hasNewPushes),
+    );
     const waitsForApplication = unreadBytes > outputBytesMax || (upstream?.undeliveredPop ?? 0) !== 0;
     const inputShare = waitsForApplication ? PIPELINE_SHARE : READ_AHEAD_SHARE;
     const mustPause =

@@ -27,6 +27,7 @@ export class RespProxy implements ClientHost {
   private pool: { readonly upstream: Upstream; readonly login: Words }[] = [];
   private bufferedBytes = 0;
   private isEvictionDue = false;
+  popsHeldMs = 0;
   private onStopped: (() => void) | null = null;
   private stoppingMs = 0;
 
@@ -148,6 +149,12 @@ export class RespProxy implements ClientHost {
       .inc();
   }
 
+  holdPops(ms: number): void {
+    const wereHeld = this.popsHeldMs > 0;
+    this.popsHeldMs = ms;
+    if (!wereHeld) this.ports.timers.soon(() => this.clients.forEach((client) => client.advance()));
+  }
+
   addBufferedBytes(bytes: number): void {
     this.bufferedBytes += bytes;
     if (this.bufferedBytes <= this.options.bufferBytesMax || this.isEvictionDue) return;
@@ -177,6 +184,7 @@ export class RespProxy implements ClientHost {
         return this.onStopped();
       }
     }
+    this.popsHeldMs = Math.max(0, this.popsHeldMs - TICK_MS);
     this.nodes.tick();
     this.ender.tick();
     for (const client of this.clients) client.tick();

@@ -518,8 +518,9 @@ export class Upstream implements LinkListener, StateListener {
   // Connecting.
 
   private connectIfNeeded(): void {
+    const wantsPushes = this.getsPushes && !this.hasMissedMessages;
     // A watch needs a node that renews its markers.
-    if (this.queue.length > 0 || this.session !== null || this.getsPushes || this.state.watchCount > 0)
+    if (this.queue.length > 0 || this.session !== null || wantsPushes || this.state.watchCount > 0)
       this.connect();
   }
 

@@ -165,6 +165,22 @@ describe('the state that carries over', () => {
     },
   );
 
+  it('loses no job of a worker that closes all its connections when its subscriber is closed', () => {
+    const { world, client } = start();
+    const subscriber = world.connect();
+    subscriber.ask('SUBSCRIBE control');
+    client.send('BRPOP jobs 0');
+    world.run(300);
+    world.links.at(-1)?.stream.destroy();
+    world.run(50);
+    world.ask(['LPUSH', 'jobs', 'a']);
+    subscriber.untilClosed();
+    world.run(500);
+    client.stream.destroy();
+    world.run(5000);
+    expect([client.replies, world.number('LLEN', 'jobs')]).toEqual([[], 1]);
+  });
+
   it('includes a first SUBSCRIBE that has no reply yet', () => {
     const { world, client } = start();
     world.loseReplies(client, ['SUBSCRIBE a']);
