@@ -344,7 +344,8 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       const { reply, hash } = outcomeOf(shardFor(example), requestOf(example));
       expect(outcomeOf(shardFor(example), cmd.transaction([requestOf(example)])), nameOf(example)).toEqual({
         reply: [reply],
-        hash,
+        // This command publishes only in a transaction, and the shard counts what it has published.
+        hash: command.name === 'publish-with' ? (expect.not.stringContaining(hash) as string) : hash,
       });
     }
     for (const example of isInternal ? [] : forms) {
