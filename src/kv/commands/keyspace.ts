@@ -510,6 +510,9 @@ function runSwapdb(c: CommandContext): void {
   }
   c.checkWholeShard();
   state.swap(first, second);
+  // A second run must not fail, and a slot migration may have brought more markers since the first one.
+  if (c.ignoresLimits) c.work.shortenSlice(state.watches.swapSteps);
+  else c.work.spend(state.watches.swapSteps);
   putOk(out);
 }
 

@@ -28,6 +28,8 @@ export const MARKER_BYTES_MAX = 32 * 1024 * 1024;
 const USER_SHARE_BYTES = 1024 * 1024;
 /** The approximate memory of a marker without its key. */
 const MARKER_CHARGE_BYTES = 384;
+/** Looking at a marker and changing its flag takes about one step for this many of its bytes. */
+const BYTES_PER_STEP = 4;
 const EXPIRED_PER_ENTRY_MAX = 1024;
 const CHUNK_BYTES = 256 * 1024;
 
@@ -128,6 +130,11 @@ export class KeyWatches implements WatchEpochs {
       if (isOfKey(marker, database, keyBytes, keyStart, keyEnd)) this.set(marker, undoableVersion);
   }
 
+  /** The cost of `onSwap`. */
+  get swapSteps(): number {
+    return Math.ceil(this.bytes / BYTES_PER_STEP);
+  }
+
   /** `exists` tells whether either database has the key. */
   onSwap(a: number, b: number, exists: (key: Uint8Array) => boolean, undoableVersion: number): void {
     for (const marker of this.markers.values()) {
@@ -154,9 +161,13 @@ export class KeyWatches implements WatchEpochs {
     this.hasEpochs = rewoundMs !== 0 || swapCounts.some((count) => count !== 0);
   }
 
-  /** Called when the changes after this version are undone. */
-  onRollBack(lastVersion: number): void {
+  /**
+   * Called when the changes after this version are undone. Returns the steps for setting and clearing the flags. A write
+   * doesn't pay for them, because only a rollback lets a flag be set twice.
+   */
+  onRollBack(lastVersion: number): number {
     const { undoable } = this;
+    let bytes = 0;
     for (
       let last = undoable.at(-1);
       last !== undefined && last.version > lastVersion;
@@ -164,7 +175,9 @@ export class KeyWatches implements WatchEpochs {
     ) {
       undoable.pop();
       if (this.markers.get(last.marker.id) === last.marker) this.setFlag(last.marker, false);
+      bytes += MARKER_CHARGE_BYTES + last.marker.key.length;
     }
+    return Math.ceil(bytes / BYTES_PER_STEP);
   }
 
   onCommit(): void {

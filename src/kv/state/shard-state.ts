@@ -75,7 +75,6 @@ import {
   SCAN_START_STEPS,
   stepsForBytes,
   stepsForEdit,
-  stepsForLookup,
   stepsForRemoval,
   stepsForScannedItem,
   stepsForWrite,
@@ -861,7 +860,6 @@ export class ShardState {
     });
     const exists = (key: Uint8Array): boolean => {
       const hash = this.hash(key, 0, key.length);
-      this.work.shortenSlice(stepsForLookup(key.length, false));
       return [a, b].some((each) => this.findStored(each, hash, key, 0, key.length) && this.isLive(0));
     };
     this.watches.onSwap(a, b, exists, this.undoableVersion);
@@ -925,7 +923,7 @@ export class ShardState {
     journal.savepointVersion = outerVersion;
     this.lastVersion = lastVersion;
     this.sender?.onRollBack(lastVersion);
-    this.watches.onRollBack(lastVersion);
+    this.work.spend(this.watches.onRollBack(lastVersion));
     this.feed.fields?.dropAfter(lastVersion);
   }
 

@@ -25,7 +25,7 @@ export const WATCH_MUTANTS: readonly Mutant[] = [
     rule: "a write that is rolled back doesn't abort a WATCH",
     arena,
     file: 'src/kv/state/shard-state.ts',
-    find: 'this.watches.onRollBack(lastVersion);',
+    find: 'this.work.spend(this.watches.onRollBack(lastVersion));',
     replace: '',
   },
   {

@@ -1,7 +1,7 @@
 /** Stamps and markers in one shard (decision 0158). */
 import { expect, test } from 'vitest';
 
-import { MARKER_BYTES_MAX, MARKER_LEASE_MS } from '../../../../src/kv/index.js';
+import { MARKER_BYTES_MAX, MARKER_LEASE_MS, type KvOptions } from '../../../../src/kv/index.js';
 import { MarkerAction } from '../../../../src/protocol/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, stampOf, type Shown } from '../kv-driver.js';
@@ -12,8 +12,8 @@ const [RUNS, CHANGED, LOST] = [['OK'], null, '-watchLost'];
 class Shard extends KvDriver {
   private lastId = 0;
 
-  constructor() {
-    super({ scripts: scriptRunner });
+  constructor(limits: KvOptions['limits'] = {}) {
+    super({ scripts: scriptRunner, limits });
   }
 
   /** Runs commands that are separated by commas. */
@@ -82,6 +82,18 @@ test('changes that are rolled back abort no watch', () => {
   shard.run(step.prepare(1, [cmd.set('k', '1'), call('swapdb', 0, 1)]));
   shard.run(step.finish(1, false));
   expect(shard.apply(...execs)).toEqual([RUNS, RUNS]);
+});
+
+test.each([
+  ['writes that are rolled back', evalCommand("redis.call('SET', 'k', 1) error('undo')", ['k'])],
+  ['swaps', call('swapdb', 0, 1)],
+])('%s count their work on markers toward the budget', (_, command) => {
+  const shard = new Shard({ requestStepsMax: 1_000_000, stepsPerElement: 0 });
+  const transaction = cmd.transaction(new Array<Uint8Array>(20).fill(command));
+  expect(shard.run(transaction)).toHaveLength(20);
+  for (let id = 1; id <= 1000; id++) shard.marker(MarkerAction.create, 'k', id);
+  expect(shard.run(transaction)).toBe('-tooMuchWork');
+  expect(shard.run(cmd.set('k', '1'))).toBe('OK');
 });
 
 test('a prepared transaction is applied although its marker has expired', () => {
