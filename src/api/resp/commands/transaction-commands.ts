@@ -82,10 +82,7 @@ class WatchScan extends MultiShardScan {
     if (marker === undefined) {
       beginCall(w, WATCH_STAMP);
       putValue(w, key);
-    } else {
-      const user = encodeUtf8(this.userName);
-      encodeMarkerCall(w, MarkerAction.create, marker, hashBytes(user, 0, user.length) >>> 0);
-    }
+    } else encodeMarkerCall(w, MarkerAction.create, marker, hashOfText(this.userName));
     return this.server.gateway.placements.slotOf(this.database, key);
   }
 
@@ -120,10 +117,13 @@ class WatchScan extends MultiShardScan {
   }
 
   protected writeReply(w: ByteWriter): void {
-    const { bytes } = this.watched;
-    if (this.repliesFrom < 0) writeSimple(w, 'OK');
-    // If the watch is lost, this is empty, and the next node rejects it.
-    else writeBulk(w, bytes, Math.min(this.repliesFrom, bytes.length), bytes.length);
+    if (this.repliesFrom < 0) return writeSimple(w, 'OK');
+    // If the watch is lost, there are no keys, and the next node rejects the reply.
+    const keys = this.watched.bytes.subarray(this.repliesFrom);
+    const reply = new ByteWriter(4 + keys.length);
+    reply.u32(hashOfText(this.server.directory.clusterId()));
+    reply.bytes(keys);
+    writeBulk(w, reply.buffer, 0, reply.length);
   }
 
   protected drop(): void {
@@ -140,6 +140,10 @@ class WatchScan extends MultiShardScan {
   private keyAt(cursor: number): Uint8Array {
     return this.keys[this.keyOfCursor[cursor] as number] as Uint8Array;
   }
+}
+
+function hashOfText(text: string): number {
+  return hashBytes(encodeUtf8(text)) >>> 0;
 }
 
 function runMulti(c: CommandContext): void {
@@ -192,7 +196,7 @@ function runWatch(c: CommandContext): void {
 export function restoreWatch(c: CommandContext): void {
   const { args, server } = c;
   const { transaction } = c.client;
-  const keys = parseStamps(args.bytes.subarray(args.start(2), args.end(2)));
+  const keys = parseStamps(new ByteReader(args.bytes, args.start(2), args.end(2)), server);
   const names = new ByteWriter();
   for (const { key } of keys) putValue(names, key);
   const denial = c.denialOf?.(WATCH, new EncodedArguments().read(names.buffer, 0, names.length)) ?? '';
@@ -206,15 +210,17 @@ export function restoreWatch(c: CommandContext): void {
   c.replyOk();
 }
 
-function parseStamps(bytes: Uint8Array): StampedKey[] {
+/** The client may have reached another cluster at the same address, where versions mean something else. */
+function parseStamps(reply: ByteReader, { directory }: CommandServer): StampedKey[] {
   try {
-    const keys = [...stampedKeysIn(bytes)];
+    const isOfCluster = reply.u32() === hashOfText(directory.clusterId());
+    const keys = isOfCluster ? [...stampedKeysIn(reply.view(reply.remaining))] : [];
     for (const { stamp } of keys) markerIdOf(stamp);
     if (keys.length > 0) return keys;
   } catch (error) {
     if (!(error instanceof ShortBytesError)) throw error;
   }
-  return reject('ERR the stamps are not those of a reply to WATCH');
+  return reject('ERR the stamps are not those of a reply to WATCH in this cluster');
 }
 
 /** SESSION BEGIN: `count` WATCH commands were in effect on the client's earlier connection. */

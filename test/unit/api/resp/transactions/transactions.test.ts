@@ -351,3 +351,21 @@ it("closing a connection frees its transaction's memory", () => {
   expect(harness.input.bytes).toBe(0);
   expect(LIMITS.commandBytesMax).toBeGreaterThan(100_000);
 });
+
+describe('SESSION WATCH', () => {
+  it.each([
+    ['the same cluster', null, /\*1\|:1\|$/],
+    ['another cluster whose key has the same version', 'other', /-EXECABORT [^|]+\|$/],
+  ])('restores a watch only in its own cluster: %s', (_, clusterId, expected) => {
+    const [first, second] = [oneShard(), oneShard()];
+    if (clusterId !== null) second.directory.clusterId = () => clusterId;
+    for (const harness of [first, second]) ask(harness, harness.connect(), 'SET k 1');
+    const watcher = first.connect();
+    ask(first, watcher, 'SESSION BEGIN');
+    const reply = first.ask(watcher, multibulk('WATCH', 'k'));
+    const moved = second.connect();
+    second.ask(moved, `*3\r\n$7\r\nSESSION\r\n$5\r\nWATCH\r\n${reply}`);
+    ask(second, moved, 'SESSION BEGIN WATCHES 1');
+    expect(ask(second, moved, 'MULTI', 'EXISTS k', 'EXEC')).toMatch(expected);
+  });
+});
