@@ -102,9 +102,10 @@ class WatchScan extends MultiShardScan {
     if (reader.u8() === Tag.nil) {
       const { entropy } = this.server;
       this.creating.set(cursor, { database, key, id: 1 + (entropy.u32() >>> 12) * 2 ** 32 + entropy.u32() });
+      this.server.markers.creatingCount++;
       return true;
     }
-    this.creating.delete(cursor);
+    this.endCreating(cursor);
     this.watched.add({ database, key, stamp: reader.view(reader.u32()) });
     const next = (this.keyOfCursor[cursor] as number) + this.cursorCount;
     this.keyOfCursor[cursor] = next;
@@ -112,7 +113,7 @@ class WatchScan extends MultiShardScan {
   }
 
   protected takeRejection(cursor: number, error: number): boolean {
-    this.creating.delete(cursor);
+    this.endCreating(cursor);
     return this.rejectAs(error);
   }
 
@@ -133,8 +134,13 @@ class WatchScan extends MultiShardScan {
   close(): void {
     const { markers } = this.server;
     for (const marker of this.creating.values()) markers.remove(marker);
+    markers.creatingCount -= this.creating.size;
     this.creating.clear();
     markers.keepRenewing();
+  }
+
+  private endCreating(cursor: number): void {
+    if (this.creating.delete(cursor)) this.server.markers.creatingCount--;
   }
 
   private keyAt(cursor: number): Uint8Array {

@@ -19,8 +19,10 @@ export const WATCH_FAILED = 'a WATCH failed';
 const WATCHED_BYTES_INITIAL = 64;
 /** Several renewals in a row may fail before a marker expires. */
 const RENEW_MS = MARKER_LEASE_MS / 5;
-/** Removals wait this long, so that they share log entries. */
+/** Removals wait this long, or until there are this many, so that they share log entries. */
 const REMOVE_MS = 100;
+const DELAYED_MAX = 1024;
+/** In addition to `MarkerKeeper.creatingCount`. */
 const IN_FLIGHT_MAX = 1024;
 /** Beyond this, markers are left to expire. */
 const REMOVAL_BYTES_MAX = 16 * 1024 * 1024;
@@ -125,6 +127,8 @@ export interface MarkerKeeperDeps {
 export class MarkerKeeper {
   /** The watches that have markers. Each is added by `WatchedKeys`. */
   readonly watches = new Set<WatchedKeys>();
+  /** How many markers WATCH commands are creating. Removals run as much in parallel, or they would fall behind. */
+  creatingCount = 0;
   /** The watches whose markers have to be renewed, and the rest of the one that is in progress. */
   private readonly due = new Set<WatchedKeys>();
   private renewals: Iterator<MarkerName, void> | null = null;
@@ -160,17 +164,20 @@ export class MarkerKeeper {
   remove({ database, key, id }: MarkerName): void {
     if (this.removalBytes >= REMOVAL_BYTES_MAX) return;
     this.removalBytes += REMOVAL_OVERHEAD_BYTES + key.length;
-    if (this.delayed.push({ database, key: copyBytes(key), id }) > 1) return;
-    this.deps.timers.after(REMOVE_MS, () => {
-      for (const marker of this.delayed) this.removals.push(marker);
-      this.delayed = [];
-      this.send();
-    });
+    const count = this.delayed.push({ database, key: copyBytes(key), id });
+    if (count === 1) this.deps.timers.after(REMOVE_MS, this.endDelay);
+    else if (count === DELAYED_MAX) this.deps.timers.soon(this.endDelay);
   }
+
+  private readonly endDelay = (): void => {
+    for (const marker of this.delayed) this.removals.push(marker);
+    this.delayed = [];
+    this.send();
+  };
 
   /** Renewals come first, so that short watches can't delay those of a long one. */
   private send(): void {
-    while (this.inFlight < IN_FLIGHT_MAX) {
+    while (this.inFlight < IN_FLIGHT_MAX + (this.deps.gateway.hasRoom ? this.creatingCount : 0)) {
       const renewal = this.nextRenewal();
       const marker = renewal ?? this.removals.pop();
       if (marker === undefined) return;

@@ -352,6 +352,25 @@ it("closing a connection frees its transaction's memory", () => {
   expect(LIMITS.commandBytesMax).toBeGreaterThan(100_000);
 });
 
+it('removes the markers of finished watches as fast as new ones are created', () => {
+  const harness = oneShard();
+  const { gateway, time } = harness;
+  const [clientCount, keyCount, roundCount] = [48, 64, 4];
+  const watch = multibulk('WATCH', ...Array.from({ length: keyCount }, (_, i) => `k${i}`));
+  const clients = Array.from({ length: clientCount }, () => harness.connect());
+  for (const client of clients) harness.send(client, (watch + multibulk('UNWATCH')).repeat(roundCount));
+  while (time.runTurn());
+  // Every request takes equally long.
+  while (clients.some(({ text }) => text !== '+OK\r\n'.repeat(2 * roundCount))) {
+    expect(gateway.waiting.length).toBeGreaterThan(0);
+    for (let left = gateway.waiting.length; left > 0; left--) gateway.deliver(0);
+    while (time.runTurn());
+  }
+  // A key takes a read, a creation and a removal.
+  const unremoved = 3 * clientCount * keyCount * roundCount - gateway.submitted;
+  expect(unremoved).toBeLessThanOrEqual(clientCount * keyCount);
+});
+
 describe('SESSION WATCH', () => {
   it.each([
     ['the same cluster', null, /\*1\|:1\|$/],
