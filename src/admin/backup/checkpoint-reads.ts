@@ -46,7 +46,8 @@ export class CheckpointReads {
   private lastId: number;
 
   constructor(private readonly deps: CheckpointReadsDeps) {
-    this.lastId = deps.bootNumber * 2 ** 32;
+    // A boot number can be a time in milliseconds, and handles must stay below 2^53.
+    this.lastId = (deps.bootNumber % 2 ** 20) * 2 ** 32;
   }
 
   /** Returns the handle of a new checkpoint. */
