@@ -10,7 +10,7 @@ import type { Clock } from '../ports/index.js';
 import { Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
 
 /** Even an idle link carries a frame about once a second. */
-const SILENT_MS = 2_000;
+export const SILENT_MS = 2_000;
 /** Polls come four times a second, so a longer gap means that this process didn't run. */
 const STALL_MS = 750;
 /** Covers the silence, and a stall that is too short to be noticed. */
@@ -29,7 +29,7 @@ export interface ContactsDeps {
 export class Contacts implements BusListener {
   /** When a link last came up or went down. */
   linkChangedMs: MonoMs;
-  /** Silence before this time says nothing about the others, because this node was starting, stalled or cut off. */
+  /** Silence before this time says nothing about the others, because this node was starting, frozen or cut off. */
   patientSinceMs: MonoMs;
   private polledMs: MonoMs;
   private stallEndedMs: MonoMs = -Infinity;
@@ -78,7 +78,7 @@ export class Contacts implements BusListener {
     if (this.ended.has(node)) return true;
     this.noteStall(nowMs);
     const reachedMs = Math.max(
-      bus.isUp(node) ? heardAtMs(node) : -Infinity,
+      bus.isUp(node) ? Math.max(heardAtMs(node), this.stallEndedMs) : -Infinity,
       this.reachedMs.get(node) ?? -Infinity,
     );
     return nowMs - Math.max(reachedMs, this.patientSinceMs) >= SILENT_MS;
@@ -119,6 +119,8 @@ export class Contacts implements BusListener {
   }
 
   private noteStall(nowMs: MonoMs): void {
-    if (nowMs - this.polledMs >= STALL_MS) this.stallEndedMs = this.patientSinceMs = this.polledMs = nowMs;
+    // A short stall breaks no link. If it excused a node that is down, an overloaded node would wait for that one forever.
+    if (nowMs - this.polledMs >= SILENT_MS) this.patientSinceMs = nowMs;
+    if (nowMs - this.polledMs >= STALL_MS) this.stallEndedMs = this.polledMs = nowMs;
   }
 }

@@ -3,15 +3,16 @@
  * if necessary, until each of those nodes has acknowledged it or a permit allows skipping the node (skip-permits.ts,
  * docs/decisions/0159-subscribers-miss-nothing.md).
  *
- *   publish     u64 the sender's latest permit to skip the receiver, or 0 | u32 boot number | u64 number
+ *   publish     u64 boot number | u64 the sender's latest permit to skip the receiver, or 0 | u64 number
  *               | u64 the oldest number that the sender still has | the message
- *   published   u32 the sender's boot number | u64 number | u32 how many clients got the message
+ *   published   u64 the sender's boot number | u64 number | u32 how many clients got the message
  *
- * Messages are numbered for each receiver. A `publish` that ends after its first field only reports the permit.
+ * Messages are numbered for each receiver. A `publish` that ends after the permit only reports that.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, type MonoMs, type NodeId } from '../base/index.js';
 import type { CancelTimer } from '../ports/index.js';
 import { BusTopic, type BusListener } from './cluster-bus.js';
+import { SILENT_MS } from './contacts.js';
 import type { SubscriberChecks, SubscriberChecksDeps } from './subscriber-checks.js';
 
 /** Further messages wait until a node has acknowledged some, because commands use the same link. */
@@ -65,12 +66,15 @@ export class Publications implements BusListener {
   deliver: (message: ByteReader, done: (count: number) => void) => void = (_, done) => done(0);
   private readonly outboxes = new Map<NodeId, Outbox>();
   private readonly inboxes = new Map<NodeId, Inbox>();
+  private members: readonly NodeId[];
+  private hasPublished = false;
   private keptBytes = 0;
   private cancelTick: CancelTimer | null = null;
   private w = new ByteWriter(256);
   private readonly reader = new ByteReader(EMPTY_BYTES);
 
   constructor(private readonly deps: PublicationsDeps) {
+    this.members = deps.contacts.members;
     deps.bus.listen([BusTopic.publish, BusTopic.published], this);
   }
 
@@ -85,6 +89,7 @@ export class Publications implements BusListener {
    */
   publish(encode: () => Uint8Array, done: (count: number | null) => void): boolean {
     const { contacts, permits, clock, timers } = this.deps;
+    this.hasPublished = true;
     const nodes = contacts.audience();
     if (nodes.length === 0) return false;
     const nowMs = clock.monoMs();
@@ -98,12 +103,24 @@ export class Publications implements BusListener {
       if (outbox.messages.size === 0) outbox.progressMs = nowMs;
       outbox.messages.set(outbox.next++, message);
       this.send(outbox);
-      if (isLost && outbox.messages.size === 1) this.skip(outbox);
+      if (outbox.messages.size === 1 && this.mustSkip(outbox, nowMs)) this.skip(outbox);
     }
     if (message === null) return false;
     this.keptBytes += sizeOf(message);
     this.cancelTick ??= timers.after(TICK_MS, () => this.tick());
     return true;
+  }
+
+  /** A new member may have had subscribers before this node knew of it, if this node was frozen or down. */
+  onMap(): void {
+    const { contacts, permits } = this.deps;
+    const known = this.members;
+    this.members = contacts.members;
+    if (!this.hasPublished || this.members === known) return;
+    for (const node of this.members.filter((each) => !known.includes(each))) {
+      permits.admit(node);
+      this.reportPermit(node);
+    }
   }
 
   stop(): void {
@@ -120,12 +137,11 @@ export class Publications implements BusListener {
   }
 
   private send(outbox: Outbox): void {
-    const { bus, bootNumber } = this.deps;
+    const { bus } = this.deps;
     const { node } = outbox;
     while (outbox.unsent < outbox.next && outbox.sentBytes < WINDOW_BYTES && bus.isUp(node)) {
       const message = outbox.messages.get(outbox.unsent) as Message;
       const w = this.begin(node);
-      w.u32(bootNumber);
       w.u64(outbox.unsent++);
       w.u64(outbox.oldest);
       w.bytes(message.bytes);
@@ -136,10 +152,18 @@ export class Publications implements BusListener {
   }
 
   private begin(node: NodeId): ByteWriter {
-    const { permits, nodeId } = this.deps;
+    const { permits, nodeId, bootNumber } = this.deps;
     this.w.reset();
-    this.w.u64(permits.against(node)?.get(nodeId) ?? 0);
+    this.w.u64(bootNumber);
+    this.w.u64(permits.against(node)?.get(nodeId)?.number ?? 0);
     return this.w;
+  }
+
+  /** If the node learned of an old permit only from its next check, it would close subscribers that came later. */
+  private reportPermit(node: NodeId): void {
+    const { bus, permits, nodeId } = this.deps;
+    if (bus.isUp(node) && permits.against(node)?.has(nodeId) === true)
+      bus.send(node, BusTopic.publish, this.begin(node).view());
   }
 
   private resend(outbox: Outbox): void {
@@ -166,13 +190,18 @@ export class Publications implements BusListener {
     const nowMs = clock.monoMs();
     for (const outbox of this.outboxes.values()) {
       if (outbox.messages.size === 0) continue;
-      const isLost = contacts.isLost(outbox.node, nowMs);
       if (!contacts.members.includes(outbox.node)) this.clear(outbox);
-      else if (isLost || nowMs - Math.max(outbox.progressMs, contacts.patientSinceMs) >= STUCK_MS)
-        this.skip(outbox);
+      else if (this.mustSkip(outbox, nowMs)) this.skip(outbox);
       if (outbox.mustResend) this.resend(outbox);
     }
     this.cancelTick = this.keptBytes === 0 ? null : timers.after(TICK_MS, () => this.tick());
+  }
+
+  private mustSkip({ node, progressMs }: Outbox, nowMs: MonoMs): boolean {
+    const { bus, contacts } = this.deps;
+    // An idle link's silence begins up to a second before its node stalls, so the node also gets time to acknowledge.
+    if (contacts.isLost(node, nowMs)) return !bus.isUp(node) || nowMs - progressMs >= SILENT_MS;
+    return nowMs - Math.max(progressMs, contacts.patientSinceMs) >= STUCK_MS;
   }
 
   private skip(outbox: Outbox): void {
@@ -193,7 +222,7 @@ export class Publications implements BusListener {
   }
 
   private onAcknowledged(from: NodeId, r: ByteReader): void {
-    const [bootNumber, number, count] = [r.u32(), r.u64(), r.u32()];
+    const [bootNumber, number, count] = [r.u64(), r.u64(), r.u32()];
     const outbox = this.outboxes.get(from);
     if (outbox === undefined || bootNumber !== this.deps.bootNumber || !outbox.messages.has(number)) return;
     if (number > outbox.oldest) return void (outbox.mustResend = true);
@@ -203,10 +232,7 @@ export class Publications implements BusListener {
   }
 
   onLinkUp(node: NodeId): void {
-    const { bus, permits, nodeId } = this.deps;
-    // If the node learned of an old permit only from its next check, it would close subscribers that came later.
-    if (permits.against(node)?.has(nodeId) === true)
-      bus.send(node, BusTopic.publish, this.begin(node).view());
+    this.reportPermit(node);
     const outbox = this.outboxes.get(node);
     if (outbox !== undefined) this.resend(outbox);
   }
@@ -225,9 +251,10 @@ export class Publications implements BusListener {
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const r = this.reader.reset(bytes, start, end);
     if (topic === BusTopic.published) return this.onAcknowledged(from, r);
-    this.deps.checks.onPermit(from, r.u64());
+    const [bootNumber, permit] = [r.u64(), r.u64()];
+    if (permit !== 0) this.deps.checks.onPermit(from, bootNumber, permit);
     if (r.remaining === 0) return;
-    const [bootNumber, number, oldest] = [r.u32(), r.u64(), r.u64()];
+    const [number, oldest] = [r.u64(), r.u64()];
     const inbox = this.inboxOf(from, bootNumber);
     const { counts } = inbox;
     for (; inbox.oldest < oldest && inbox.oldest <= inbox.last; inbox.oldest++) counts.delete(inbox.oldest);
@@ -236,7 +263,7 @@ export class Publications implements BusListener {
       if (number >= inbox.oldest) counts.set(number, count);
       const { w } = this;
       w.reset();
-      w.u32(bootNumber);
+      w.u64(bootNumber);
       w.u64(number);
       w.u32(count);
       this.deps.bus.send(from, BusTopic.published, w.buffer, 0, w.length);

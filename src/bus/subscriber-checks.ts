@@ -3,7 +3,8 @@
  * docs/decisions/0159-subscribers-miss-nothing.md).
  *
  *   subscriberCheck   a request without fields
- *   its reply         u32 boot number | u32 count | (u32 sender | u64 its latest permit to skip the asking node)…
+ *   its reply         u64 boot number | u32 count
+ *                     | (u32 sender | u64 its boot number | u64 its latest permit to skip the asking node)…
  *                     | (u32 a member that the replying node doesn't hear)…
  *
  * Invariant: from a time at which `isCovered` is true, either this node gets every PUBLISH that succeeds, or `onMissed` is
@@ -14,7 +15,7 @@ import type { CancelTimer, Timers } from '../ports/index.js';
 import type { ClusterDirectory } from '../topology/index.js';
 import { BusTopic, Interest, type BusListener, type Interests } from './cluster-bus.js';
 import { BELIEF_MS_MAX, type Contacts } from './contacts.js';
-import type { SkipPermits, SkipPermitsDeps } from './skip-permits.js';
+import { isLater, type Permit, type SkipPermits, type SkipPermitsDeps } from './skip-permits.js';
 
 const CHECK_MS = 1_000;
 /** The time between checks while this node isn't covered. */
@@ -58,7 +59,7 @@ export class SubscriberChecks implements BusListener {
   /** Called after each successful check. */
   onChecked: () => void = () => undefined;
   /** The latest permit to skip this node that it knows of, for each sender. */
-  private readonly known = new Map<NodeId, number>();
+  private readonly known = new Map<NodeId, Permit>();
   private skippedMs: MonoMs = -Infinity;
   private series: Series | null = null;
   /** No node has a usable permit, or still believes that this node has no subscribers. */
@@ -85,9 +86,9 @@ export class SubscriberChecks implements BusListener {
   }
 
   /** Takes a permit with which `sender` may have skipped this node. */
-  onPermit(sender: NodeId, id: number): void {
-    if (id <= (this.known.get(sender) ?? 0)) return;
-    this.known.set(sender, id);
+  onPermit(sender: NodeId, bootNumber: number, number: number): void {
+    if (!isLater(bootNumber, number, this.known.get(sender))) return;
+    this.known.set(sender, { bootNumber, number });
     this.skippedMs = this.deps.clock.monoMs();
     this.isSettled = false;
     if (this.running !== null) this.running.isOutdated = true;
@@ -111,11 +112,12 @@ export class SubscriberChecks implements BusListener {
   private putReply(w: ByteWriter, asker: NodeId): void {
     const { bootNumber, permits, contacts, clock } = this.deps;
     const against = permits.against(asker);
-    w.u32(bootNumber);
+    w.u64(bootNumber);
     w.u32(against?.size ?? 0);
-    for (const [sender, id] of against ?? []) {
+    for (const [sender, permit] of against ?? []) {
       w.u32(sender);
-      w.u64(id);
+      w.u64(permit.bootNumber);
+      w.u64(permit.number);
     }
     const nowMs = clock.monoMs();
     for (const node of contacts.members) if (!contacts.isHeard(node, nowMs)) w.u32(node);
@@ -152,8 +154,8 @@ export class SubscriberChecks implements BusListener {
   }
 
   private takeReply(check: Check, lost: readonly NodeId[], r: ByteReader, from: NodeId): void {
-    const bootNumber = r.u32();
-    for (let left = r.u32(); left > 0; left--) this.onPermit(r.u32(), r.u64());
+    const bootNumber = r.u64();
+    for (let left = r.u32(); left > 0; left--) this.onPermit(r.u32(), r.u64(), r.u64());
     const unheard = new Set<NodeId>();
     while (r.remaining > 0) unheard.add(r.u32());
     for (const node of lost) if (!unheard.has(node)) check.running.add(node);
@@ -190,7 +192,8 @@ export class SubscriberChecks implements BusListener {
 
   private onSuccess({ startMs, asked, boots, isOutdated }: Check, nowMs: MonoMs): void {
     const { bus, contacts, interests } = this.deps;
-    if (nowMs - (this.series?.lastMs ?? nowMs) > UNCHECKED_MS_MAX) this.endSeries('this node was paused');
+    const wasPaused = nowMs - (this.series?.lastMs ?? nowMs) > UNCHECKED_MS_MAX;
+    if (wasPaused && contacts.members.length > 0) this.endSeries('this node was paused');
     const series = (this.series ??= { firstMs: startMs, lastMs: startMs, boots: new Map() });
     series.lastMs = startMs;
     for (const [node, bootNumber] of boots) series.boots.set(node, bootNumber);

@@ -10,7 +10,7 @@ export const SUBSCRIBER_MUTANTS: readonly Mutant[] = [
     rule: 'a majority notes that a node is skipped',
     arena: { kind, scenario: 'senderDiesAfterSkipping' },
     file: 'src/bus/skip-permits.ts',
-    find: 'this.note(r.u32(), from, r.u64());',
+    find: 'this.note(r.u32(), from, r.u64(), r.u64());',
     replace: '',
   },
   {

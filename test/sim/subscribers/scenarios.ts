@@ -2,7 +2,10 @@
 import assert from 'node:assert/strict';
 
 import { Prng } from '../../../src/base/index.js';
+import { LogDamage } from '../faults/log-damage.js';
 import type { Machine } from '../world/cluster.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+import { ScriptedClient } from '../worlds/proxy-world.js';
 import { SubscriberWorld, type Source } from './subscriber-world.js';
 
 const RESUBSCRIBE_MS = 1_000;
@@ -196,6 +199,101 @@ export const SUBSCRIBER_SCENARIOS = {
     world.checkConnected([...world.cluster.machines, 'proxy']);
   },
 
+  /** A node that has lost a part of its log takes the time of day as its boot number. */
+  senderHasLostBatches(seed: number): void {
+    const world = new SubscriberWorld(seed);
+    const [a, b] = world.rotated(seed);
+    world.run(2_000);
+    world.cluster.crash(a, 'kill');
+    a.isDamaged = true;
+    assert.ok(new LogDamage(a.disk, a.masterKeys).loseSomeBatch(new Prng(seed)));
+    world.restart(a);
+    const subscriber = world.subscribe(b);
+    world.untilConfirmed();
+    const publisher = world.publish(a, 'publish');
+    world.run(1_000);
+    assert.ok(publisher.confirmed.length > 0, 'PUBLISH got no reply');
+    world.cluster.pause(b);
+    world.run(7_000);
+    world.cluster.resume(b);
+    world.check();
+    assert.deepEqual([publisher.errors, subscriber.isClosed], [[], true]);
+  },
+
+  /** A node joins and gets a subscriber while the sender is frozen. The sender then publishes before it has the new map. */
+  senderLacksNewMember(seed: number): void {
+    const world = new SubscriberWorld(seed);
+    const a = world.rotated(seed).find((each) => each !== world.leaderOf(0)) as Machine;
+    const client = connect(world, a);
+    client.ask('PING');
+    world.cluster.pause(a);
+    client.send('PUBLISH news early');
+    const added = world.cluster.add();
+    world.until('joined', 30_000, () => (world.cluster.status(added)?.nodeId ? null : 'no member'));
+    world.run(500);
+    const subscriber = world.subscribe(added);
+    world.untilConfirmed();
+    client.send('PUBLISH news late');
+    world.run(100);
+    assert.ok(!subscriber.isClosed);
+    world.cluster.resume(a);
+    assert.match(client.take(2).join(), /^\d,\d$/);
+    world.run(3_000);
+    assert.ok(subscriber.isClosed || subscriber.received.includes('late'), 'it missed a message');
+  },
+
+  /** The subscriber's node stalls for less than the time limit, just before its next keep-alive is due. */
+  subscriberStalls(seed: number): void {
+    const world = new PlainWorld(1, seed, { nodes: 7, replicas: 1, network: { keepAliveMs: 1_000 } });
+    // Nodes that share a group exchange heartbeats much more often.
+    const { machines } = world.cluster;
+    const b = machines.find((each) => world.cluster.status(each)?.replicas.length === 0) as Machine;
+    const clients = machines.filter((each) => each !== b).map((each) => connect(world, each));
+    const subscriber = connect(world, b);
+    subscriber.ask('SUBSCRIBE news');
+    for (let idleMs = 3_000; idleMs < 4_000; idleMs += 400) {
+      world.run(idleMs);
+      world.cluster.pause(b);
+      for (const client of clients) client.send('PUBLISH news m');
+      world.run(1_900);
+      world.cluster.resume(b);
+      for (const client of clients) assert.deepEqual(client.take(1), ['1']);
+    }
+    world.run(2_000);
+    assert.ok(!subscriber.isClosed, 'a subscriber was closed');
+  },
+
+  /** A node is gone without refusing connections, and the sender's event loop stalls again and again. */
+  senderStalls(seed: number): void {
+    const world = new SubscriberWorld(seed);
+    const [a, b] = world.rotated(seed);
+    world.cluster.pause(b);
+    world.run(8_000);
+    const publisher = world.publish(a, 'publish');
+    for (let i = 0; i < 4; i++) {
+      world.cluster.pause(a);
+      world.run(800);
+      world.cluster.resume(a);
+      world.run(700);
+    }
+    assert.deepEqual(publisher.errors, []);
+    assert.ok(publisher.confirmed.length > 20, 'PUBLISH got no reply');
+  },
+
+  /** Nobody can publish while a cluster's only node is frozen, as in a debugger. */
+  onlyNodeIsFrozen(seed: number): void {
+    const world = new PlainWorld(1, seed, { nodes: 1 });
+    const [machine] = world.cluster.machines as [Machine];
+    const client = connect(world, machine);
+    client.ask('SUBSCRIBE news');
+    world.run(100);
+    world.cluster.pause(machine);
+    world.run(70_000);
+    world.cluster.resume(machine);
+    world.run(2_000);
+    assert.ok(!client.isClosed, 'a subscriber was closed');
+  },
+
   /** Kills, freezes and partitions of random lengths, which overlap. The last ones may never end. */
   randomFaults(seed: number): void {
     const world = new SubscriberWorld(seed);
@@ -226,6 +324,10 @@ export const SUBSCRIBER_SCENARIOS = {
     world.check();
   },
 } satisfies Record<string, (seed: number) => void>;
+
+function connect(world: PlainWorld, { settings }: Machine): ScriptedClient {
+  return new ScriptedClient(world, settings.resp[0]?.address ?? '');
+}
 
 function stop(world: SubscriberWorld, machine: Machine): void {
   let isStopped = false;
