@@ -304,7 +304,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'script_subscriptions',
     what: "A node's subscriptions, if a script uses the result of `PUBLISH` to a channel that it doesn't join from strings, keys and arguments",
     value: {
-      fixed: `${resp.SUBSCRIPTION_LIST_BYTES_MAX} bytes, or about 400 channels. For any channel, 4,096 patterns`,
+      fixed: `${resp.SUBSCRIPTION_LIST_BYTES_MAX} bytes, or about 20,000 channels, and three times that in the cluster. For any channel, 4,096 patterns`,
       why: 'They are copied through the log',
     },
     errors: ['too many subscriptions to count'],

@@ -34,7 +34,19 @@ const CHANNELS_MAX = 8;
 const TERM = /'[^'\\\n]{0,128}'|"[^"\\\n]{0,128}"|\w{1,64}(?:\[\d{1,4}\])?/g;
 const JOINED = `(?:${TERM.source})(?: {0,8}\\.\\. {0,8}(?:${TERM.source})){0,7}`;
 const PUBLISH = new RegExp(`['"]s?publish['"](?:\\s{0,80},\\s{0,80}(${JOINED})\\s{0,80},)?`, 'gi');
-const ASSIGNMENT = new RegExp(`\\b(\\w{1,64}) {0,8}=(?!=)(?: {0,8}(${JOINED}) {0,8}[;\\r\\n])?`, 'g');
+/** A call whose command is a variable, with its first argument if that could be a channel. */
+const UNKNOWN_CALL = new RegExp(
+  `call\\s{0,80}\\((?!\\s{0,80}['"])(?:\\s{0,80}(?:${TERM.source})\\s{0,80},\\s{0,80}(${JOINED})\\s{0,80},)?`,
+  'gi',
+);
+const STATEMENT_END = '[;\\r\\n](?!\\s{0,80}(?:[+*/%.:([]|-(?!-)|(?:and|or)\\b))';
+const ASSIGNMENT = new RegExp(
+  `\\b(\\w{1,64})(\\[\\w{1,64}\\])? {0,8}=(?!=)(?: {0,8}(${JOINED}) {0,8}${STATEMENT_END})?`,
+  'g',
+);
+/** The other ways in which a variable gets or changes its value. */
+const BINDING =
+  /\bfunction\b[\w.: ]{0,80}\([^)]{0,400}|\bfor\b[\w, ]{0,80}|\b\w{1,64} {0,8},[\w, ]{0,80}=|\btable\.(?:remove|insert|sort) ?\( ?\w{1,64}/g;
 const PARTS_MAX = 16;
 const BEFORE_EXPRESSION = /(?:[-=(,{[<>+*/%^]|\.\.|\b(?:return|if|elseif|while|until|and|or|not))$/;
 const NOT_READS = new Set(
@@ -72,23 +84,33 @@ export function needsOf(text: string): ScriptNeeds {
 /** The channel of each PUBLISH, or null where it takes more than joining strings, keys and arguments. */
 function channelsOf(text: string): (ChannelPart[] | null)[] {
   const values = new Map<string, string | undefined>();
-  for (const [, name = '', value] of text.matchAll(ASSIGNMENT))
-    values.set(name, values.has(name) ? undefined : value);
+  for (const [, name = '', element, value] of text.matchAll(ASSIGNMENT))
+    values.set(name, values.has(name) || element !== undefined ? undefined : value);
+  // A function of a library gets its keys and arguments as parameters.
+  const lists = text.includes('register_function')
+    ? /^(keys|argv|args)\[(\d+)\]$/i
+    : /^(KEYS|ARGV)\[(\d+)\]$/;
+  for (const [binding] of text.matchAll(BINDING))
+    for (const name of binding.split(/\W+/))
+      if (!binding.startsWith('function') || !lists.test(`${name}[1]`)) values.set(name, undefined);
   const partsOf = (expression: string | undefined): ChannelPart[] | null => {
     const terms = [...(expression?.match(TERM) ?? [])];
     const parts: ChannelPart[] = [];
     for (let steps = 0; terms.length > 0 && steps < PARTS_MAX; steps++) {
       const term = terms.shift() as string;
-      const [, list, index] = /^(keys|argv|args)\[(\d+)\]$/i.exec(term) ?? [];
+      const [, list, index] = lists.exec(term) ?? [];
       const value = values.get(term);
       if (/^['"]/.test(term)) parts.push(term.slice(1, -1));
-      else if (list !== undefined) parts.push({ isKey: /^k/i.test(list), index: Number(index) });
+      else if (list !== undefined && !values.has(list))
+        parts.push({ isKey: /^k/i.test(list), index: Number(index) });
       else if (value !== undefined) terms.unshift(...(value.match(TERM) ?? []));
       else return null;
     }
     return terms.length === 0 && parts.length > 0 ? parts : null;
   };
-  const expressions = [...new Set(Array.from(text.matchAll(PUBLISH), ([, expression]) => expression))];
+  const unknownCalls = [...text.matchAll(UNKNOWN_CALL)].filter(({ index }) => isInExpression(text, index));
+  const calls = [...text.matchAll(PUBLISH), ...unknownCalls];
+  const expressions = [...new Set(calls.map(([, expression]) => expression))];
   return expressions.slice(0, CHANNELS_MAX + 1).map((each, i) => (i < CHANNELS_MAX ? partsOf(each) : null));
 }
 

@@ -68,7 +68,7 @@ export {
 } from './feed/changes-encoding.js';
 export { EVENT_CLASSES, EventKind, EventName, FeedEvents, isMoveTarget, Prior } from './feed/feed-events.js';
 export { KeyObservers, type ScriptKeyUse } from './state/key-observers.js';
-export { Fact, putFact, Uncounted, uncountedFact } from './scripts/script-facts.js';
+export { Fact, putChannel, putFact, Uncounted, uncountedFact } from './scripts/script-facts.js';
 export {
   FEED_START,
   NO_FEED,

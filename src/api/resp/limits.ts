@@ -97,4 +97,4 @@ export const IDLE_BUFFER_BYTES_MAX = 16 * 1024;
 export const ENCODING_SLACK_BYTES = 256 * 1024;
 
 /** The size limit for a node's list of all subscriptions in a script's facts (pubsub/subscriber-facts.ts). */
-export const SUBSCRIPTION_LIST_BYTES_MAX = 16 * 1024;
+export const SUBSCRIPTION_LIST_BYTES_MAX = 256 * 1024;

@@ -3,17 +3,21 @@
  * every replica reads the same ones (docs/decisions/0149-facts-outside-the-state.md).
  *
  *   (u8 kind | u64 number | u64 version | value name)…
+ *
+ * The name of a `channels` fact is a list. It has hashes, so that it stays small with thousands of channels:
+ *
+ *   (u32 hash | u32 hash | u32 subscribers)…
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, equalBytes, Glob } from '../../base/index.js';
+import { ByteReader, ByteWriter, EMPTY_BYTES, equalBytes, Glob, readU32 } from '../../base/index.js';
 import { malformed, putValue, rejectOverLimit } from '../../protocol/index.js';
-import type { StoredItem } from '../../store/index.js';
+import { Digest, type StoredItem } from '../../store/index.js';
 import { stepsForBytes, type WorkBudget } from '../../compute/index.js';
 
 export const Fact = {
-  /** For these three, the number counts the name's subscribers on one node. */
-  channel: 0,
+  /** The subscribers of one node's channels and shard channels. */
+  channels: 0,
+  /** The number counts the pattern's subscribers on one node. */
   pattern: 1,
-  shardChannel: 2,
   /** The number is the idle time, in seconds, of the key with this name and version. */
   idleTime: 4,
   /** For these two, the number is the ID of a client that wants to know which keys the script reads, or writes. */
@@ -36,6 +40,7 @@ const UNCOUNTED_ERRORS = [
 ] as const;
 
 const FACTS_BYTES_MAX = 1024 * 1024;
+const CHANNEL_BYTES = 12;
 /** A match can't pause, so a longer channel can't be matched with patterns. */
 const MATCHED_CHANNEL_BYTES_MAX = 1024;
 
@@ -44,6 +49,24 @@ export function putFact(w: ByteWriter, kind: Fact, number: number, name: Uint8Ar
   w.u64(number);
   w.u64(version);
   putValue(w, name);
+}
+
+const digest = new Digest();
+
+function hashChannel(channel: Uint8Array, isShardChannel: boolean): Digest {
+  digest.begin();
+  digest.word(Number(isShardChannel));
+  digest.bytes(channel, 0, channel.length);
+  digest.forget();
+  return digest;
+}
+
+/** Appends a channel to the list of a `channels` fact. */
+export function putChannel(w: ByteWriter, channel: Uint8Array, isShardChannel: boolean, count: number): void {
+  const { a, b } = hashChannel(channel, isShardChannel);
+  w.u32(a >>> 0);
+  w.u32(b >>> 0);
+  w.u32(count);
 }
 
 /** The facts that say that no subscribers were counted, and why. */
@@ -72,7 +95,11 @@ export class ScriptFacts {
     if (bytes.length > FACTS_BYTES_MAX) throw malformed('too many facts');
     for (const r = new ByteReader(bytes); r.remaining > 0;)
       this.entries.push({ kind: r.u8(), number: r.u64(), version: r.u64(), name: r.view(r.u32()) });
-    this.searchSteps = this.entries.length + stepsForBytes(bytes.length);
+    const listBytes = this.entries.reduce(
+      (sum, { kind, name }) => sum + (kind === Fact.channels ? name.length : 0),
+      0,
+    );
+    this.searchSteps = this.entries.length + stepsForBytes(bytes.length - listBytes);
   }
 
   /**
@@ -84,8 +111,13 @@ export class ScriptFacts {
     if (why !== undefined && !this.ofKind(Fact.counted).some(({ name }) => equalBytes(name, channel)))
       rejectOverLimit(UNCOUNTED_ERRORS[why] ?? UNCOUNTED_ERRORS[Uncounted.tooMany]);
     let count = 0;
-    for (const { name, number } of this.ofKind(isShardChannel ? Fact.shardChannel : Fact.channel))
-      if (equalBytes(name, channel)) count += number >>> 0;
+    const { a, b } = hashChannel(channel, isShardChannel);
+    for (const { name: list } of this.ofKind(Fact.channels)) {
+      this.work.charge(stepsForBytes(list.length));
+      for (let at = 0; at + CHANNEL_BYTES <= list.length; at += CHANNEL_BYTES)
+        if (readU32(list, at) === a >>> 0 && readU32(list, at + 4) === b >>> 0)
+          count += readU32(list, at + 8);
+    }
     if (isShardChannel) return count;
     for (const { name, number } of this.ofKind(Fact.pattern)) {
       if (channel.length > MATCHED_CHANNEL_BYTES_MAX) rejectOverLimit(UNCOUNTED_ERRORS[Uncounted.tooMany]);

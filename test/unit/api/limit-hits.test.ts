@@ -167,7 +167,7 @@ const REDIS_CASES: readonly Case[] = [
   [
     'script_subscriptions',
     script(COUNTING),
-    () => redis([['EVAL', COUNTING, '0']], redis([['subscribe', ...names(1000)]]) as RespHarness),
+    () => redis([['EVAL', COUNTING, '0']], redis([['subscribe', ...names(22_000)]]) as RespHarness),
   ],
   ofCommand('channel_bytes', ['subscribe', text(16_001)]),
   ofCommand('subscriptions', ['subscribe', ...names(130_000)]),

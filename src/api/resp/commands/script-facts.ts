@@ -66,10 +66,15 @@ function collect(c: CommandContext, needs: ScriptNeeds, done: () => void): boole
       putIdleTime(c, copyBytes(args.bytes, args.start(at), args.end(at)), w, expect());
   if (needsSubscribers(needs, args)) {
     const collected = expect();
-    server.messages.facts.collect(likelyChannels(needs, args), needs.hasOtherChannels, (facts) => {
-      w.bytes(facts);
-      collected();
-    });
+    const isShared = (c.client.transaction.scriptFacts?.bytes ?? 0) > FACTS_BYTES_MAX;
+    server.messages.facts.collect(
+      likelyChannels(needs, args),
+      needs.hasOtherChannels || isShared,
+      (facts) => {
+        w.bytes(facts);
+        collected();
+      },
+    );
   }
   if (--missing === 0) keep(c, w.take());
   return missing === 0;

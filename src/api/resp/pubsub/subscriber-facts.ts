@@ -15,20 +15,22 @@ import {
   type Interests,
   type MessageBus,
 } from '../../../bus/index.js';
-import { Fact, putFact, Uncounted, uncountedFact } from '../../../kv/index.js';
+import { Fact, putChannel, putFact, Uncounted, uncountedFact } from '../../../kv/index.js';
 import { putValue } from '../../../protocol/index.js';
 import { SUBSCRIPTION_LIST_BYTES_MAX } from '../limits.js';
-import { bytesOfName, nameOfBytes, type SubscriptionKind, type Subscriptions } from './subscriptions.js';
+import { bytesOfName, nameOfBytes, type Subscriptions } from './subscriptions.js';
 
-const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
+const CHANNEL_KINDS = ['channel', 'shardChannel'] as const;
 /** The channels that a node's facts count completely. These numbers are sent to other nodes. */
 const Coverage = { all: 0, asked: 1, none: 2 } as const;
 /** Facts go into the log with each call, so a long list is sent only for a script whose channels aren't known. */
 const SHORT_LIST_BYTES = 2 * 1024;
 /** The limit for all nodes together. */
-const FACTS_BYTES_MAX = 256 * 1024;
+const FACTS_BYTES_MAX = 768 * 1024;
 /** Matching can't pause. */
 const PATTERNS_MAX = 4096;
+/** Nor can hashing, so very long names count toward a list's size limit too. */
+const HASHED_BYTES_PER_LIST_BYTE = 16;
 
 export class SubscriberFacts {
   constructor(
@@ -50,10 +52,10 @@ export class SubscriberFacts {
   }
 
   /** Passes the facts for a script that probably publishes to some of `names` to `done`, possibly inside this call. */
-  collect(names: ReadonlySet<string>, hasOtherChannels: boolean, done: (facts: Uint8Array) => void): void {
+  collect(names: ReadonlySet<string>, needsAll: boolean, done: (facts: Uint8Array) => void): void {
     const { bus } = this;
     const channels = [...names].map(bytesOfName);
-    const listBytesMax = hasOtherChannels ? SUBSCRIPTION_LIST_BYTES_MAX : SHORT_LIST_BYTES;
+    const listBytesMax = needsAll ? SUBSCRIPTION_LIST_BYTES_MAX : SHORT_LIST_BYTES;
     const facts = new ByteWriter(64);
     let coverage = this.putOwn(facts, channels, listBytesMax);
     const finish = (): void => {
@@ -85,33 +87,49 @@ export class SubscriberFacts {
   private putOwn(w: ByteWriter, channels: readonly Uint8Array[], listBytesMax: number): number {
     if (this.putAll(w, listBytesMax)) return Coverage.all;
     w.reset();
-    for (const channel of channels) {
-      const name = nameOfBytes(channel, 0, channel.length);
-      this.put(w, 'channel', name);
-      this.put(w, 'shardChannel', name);
-    }
+    const names = channels.map((channel) => nameOfBytes(channel, 0, channel.length));
+    this.putChannels(w, () => names, Infinity);
     const budget = new MatchBudget();
     let patternCount = 0;
     for (const pattern of this.subscriptions.names('pattern')) {
       const glob = new Glob(bytesOfName(pattern));
-      if (channels.some((channel) => budget.matches(glob, channel))) this.put(w, 'pattern', pattern);
+      if (channels.some((channel) => budget.matches(glob, channel))) this.putPattern(w, pattern);
       if (budget.isSpent || ++patternCount > PATTERNS_MAX || w.length > FACTS_BYTES_MAX) return Coverage.none;
     }
     return Coverage.asked;
   }
 
   private putAll(w: ByteWriter, bytesMax: number): boolean {
-    for (const kind of KINDS) {
-      for (const name of this.subscriptions.names(kind)) {
-        this.put(w, kind, name);
-        if (w.length > bytesMax) return false;
-      }
+    const { subscriptions } = this;
+    if (!this.putChannels(w, (kind) => subscriptions.names(kind), bytesMax)) return false;
+    let patternCount = 0;
+    for (const pattern of subscriptions.names('pattern')) {
+      this.putPattern(w, pattern);
+      if (w.length > bytesMax || ++patternCount > PATTERNS_MAX) return false;
     }
     return true;
   }
 
-  private put(w: ByteWriter, kind: SubscriptionKind, name: string): void {
-    const count = this.subscriptions.subscriberCount(kind, name);
-    if (count > 0) putFact(w, Fact[kind], count, bytesOfName(name));
+  private putChannels(
+    w: ByteWriter,
+    namesOf: (kind: 'channel' | 'shardChannel') => Iterable<string>,
+    bytesMax: number,
+  ): boolean {
+    const list = new ByteWriter(64);
+    let hashedBytes = 0;
+    for (const kind of CHANNEL_KINDS) {
+      for (const name of namesOf(kind)) {
+        const count = this.subscriptions.subscriberCount(kind, name);
+        if (count > 0) putChannel(list, bytesOfName(name), kind === 'shardChannel', count);
+        if (list.length > bytesMax || (hashedBytes += name.length) > HASHED_BYTES_PER_LIST_BYTE * bytesMax)
+          return false;
+      }
+    }
+    if (list.length > 0) putFact(w, Fact.channels, 0, list.view());
+    return true;
+  }
+
+  private putPattern(w: ByteWriter, pattern: string): void {
+    putFact(w, Fact.pattern, this.subscriptions.subscriberCount('pattern', pattern), bytesOfName(pattern));
   }
 }

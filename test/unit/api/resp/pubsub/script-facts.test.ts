@@ -50,9 +50,9 @@ it("a script gets a channel's true count, or fails and is rolled back", () => {
   const stored = "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', redis.call('GET', KEYS[2]), 'm')";
   const run = (script: string) => call('EVAL', script, '2', '{k}n', '{k}channel', '299');
   call('SET', '{k}channel', 'room:299:in');
-  subscribe(0, 300);
+  subscribe(0, 20_000);
   expect(run(stored)).toBe(':1\r\n');
-  subscribe(300, 700);
+  subscribe(20_000, 2_000);
   expect(run(stored)).toMatch(/^-ERR there are too many subscriptions/);
   expect(call('GET', '{k}n')).toBe('$1\r\n1\r\n');
   w.ask(2, w.connect(2), 'PSUBSCRIBE other:* room:2*\r\n');
@@ -67,6 +67,37 @@ it("a script gets a channel's true count, or fails and is rolled back", () => {
   w.buses.drop();
   w.advance(6_000);
   expect(client.text).toMatch(/^-TRYAGAIN /);
+});
+
+it.each([
+  "return redis.call('PUBLISH', string.format('room:%d:in', ARGV[1]), 'm')",
+  "local room = 'room:'\n  .. ARGV[1] .. ':in'\nreturn redis.call('PUBLISH', room, 'm')",
+  "local room = ARGV[1]\nlocal function tell(room) return redis.call('PUBLISH', room, 'm') end\nreturn tell('room:' .. room .. ':in')",
+  "local args = {'room:' .. ARGV[1] .. ':in'}\nreturn redis.call('PUBLISH', args[1], 'm')",
+  "ARGV[1] = 'room:' .. ARGV[1] .. ':in'\nreturn redis.call('PUBLISH', ARGV[1], 'm')",
+  "local room = 'x'\nfor _, room in ipairs({'room:7:in'}) do return redis.call('PUBLISH', room, 'm') end",
+  "return redis.call(ARGV[2], 'room:' .. ARGV[1] .. ':in', 'm')",
+])('%j gets its count among many subscriptions', (script) => {
+  const { w, call } = connected();
+  w.ask(2, w.connect(2), multibulk('SUBSCRIBE', ...Array.from({ length: 600 }, (_, i) => `room:${i}:in`)));
+  expect(call('EVAL', script, '0', '7', 'publish')).toBe(':1\r\n');
+});
+
+it.each([
+  'return redis.call(ARGV[3], KEYS[2], ARGV[1])',
+  "local channel = ARGV[2]\n-- Send it.\nlocal n = redis.call(ARGV[1], channel, 'm')",
+  "redis.register_function('f', function(keys, args) return redis.call('PUBLISH', args[1], 'm') end)",
+])("%j doesn't need a list of all channels", (script) => {
+  expect(needsOf(script).hasOtherChannels).toBe(false);
+});
+
+it('the scripts of a long transaction get their counts among many subscriptions', () => {
+  const { w, call } = connected();
+  w.ask(2, w.connect(2), multibulk('SUBSCRIBE', ...Array.from({ length: 200 }, (_, i) => `room:${i}`)));
+  call('MULTI');
+  for (let i = 0; i < 800; i++)
+    call('EVAL', "return redis.call('PUBLISH', ARGV[1], '')", '0', `room:${i % 200}`);
+  expect(call('EXEC')).toBe(`*800\r\n${':1\r\n'.repeat(800)}`);
 });
 
 it('INFO in a script has only the fixed sections, and says so if another one is named', () => {
