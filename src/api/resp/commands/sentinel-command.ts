@@ -23,7 +23,6 @@ import {
 import { SERVICE_NAME } from '../discovery/sentinel.js';
 import { respAddressOf } from '../listener-routing.js';
 import type { InfoRow } from '../node-operations.js';
-import { certainReplicas } from '../replica-count.js';
 import { clusterNodeId } from './cluster-topology.js';
 
 const UNKNOWN_NAME = `ERR No such master with that name. Quorate's master name is '${SERVICE_NAME}'`;
@@ -106,7 +105,7 @@ function writePrimary(w: ByteWriter, c: CommandContext, primary: ListedNode): vo
     name: SERVICE_NAME,
     'role-reported': 'master',
     'config-epoch': c.server.sentinel.epoch,
-    'num-slaves': certainReplicas(c.server.directory),
+    'num-slaves': 0,
     'num-other-sentinels': others,
     quorum: Math.floor((others + 1) / 2) + 1,
   });
@@ -118,7 +117,7 @@ export function sentinelRows(c: CommandContext, primary: NodeId): readonly InfoR
   const address = respAddressOf(directory, primary, 'forward');
   const state =
     address === null ? 'status=sdown,address=?:0' : `status=ok,address=${address.host}:${address.port}`;
-  const counts = `slaves=${certainReplicas(directory)},sentinels=${otherSentinels(c).length + 1}`;
+  const counts = `slaves=0,sentinels=${otherSentinels(c).length + 1}`;
   return [
     ['sentinel_masters', 1],
     ['sentinel_tilt', 0],
@@ -153,7 +152,7 @@ const runPrimaries = withPrimary(
   (w) => writeArray(w, 0),
 );
 
-/** Replicas are counted, but not listed (replica-count.ts). */
+/** Clients check that a listed server has the role `slave`, and no node has it. */
 function runReplicas(c: CommandContext): void {
   writeArray(c.beginReply(), 0);
   c.endReply(Outcome.ok);

@@ -7,7 +7,6 @@ import { Outcome, textOf, writeError, writeVerbatim } from '../../../../protocol
 import { REDIS_VERSION } from '../../../../kv/index.js';
 import type { CommandContext, CommandServer, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
-import { certainReplicas } from '../../replica-count.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';
 import { clientTypeOf } from '../client-list.js';
 import { sentinelRows } from '../sentinel-command.js';
@@ -310,12 +309,12 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
 
 /**
  * Reports every node as a master, because clients look for a master to send writes to, and every node accepts writes.
- * Replicas are counted, but not listed (replica-count.ts).
+ * So none is a replica. Programs expect a `slaveN` line for each one that `connected_slaves` counts.
  */
 function replicationRows({ c, facts }: InfoSource): readonly InfoRow[] {
   return [
     ['role', 'master'],
-    ['connected_slaves', certainReplicas(c.server.directory)],
+    ['connected_slaves', 0],
     ['master_failover_state', 'no-failover'],
     ['master_replid', hexadecimalId(facts.clusterId)],
     ['master_replid2', NO_ID],

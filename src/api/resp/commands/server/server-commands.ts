@@ -16,6 +16,7 @@ import {
 } from '../../../../protocol/index.js';
 import { passesHyperLogLogTest } from '../../../../store/index.js';
 import { REDIS_VERSION } from '../../../../kv/index.js';
+import type { ClusterDirectory } from '../../../../topology/index.js';
 import {
   helpSubcommand,
   type CommandContext,
@@ -23,7 +24,6 @@ import {
   type Subcommand,
 } from '../../command-context.js';
 import { holdReplies } from '../../pubsub/hold-replies.js';
-import { certainReplicas } from '../../replica-count.js';
 
 const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
@@ -40,6 +40,15 @@ function runTime(c: CommandContext): void {
   writeBulkText(w, String(Math.floor(timeUs / 1e6)));
   writeBulkText(w, String(timeUs % 1e6));
   c.endReply(Outcome.ok);
+}
+
+/**
+ * The number of replicas besides the leader that are guaranteed to have an acknowledged write. It is the minimum over
+ * all shards.
+ */
+function certainReplicas(directory: ClusterDirectory): number {
+  const { shards } = directory.map();
+  return shards.length === 0 ? 0 : Math.min(...shards.map(({ replicas }) => Math.floor(replicas.length / 2)));
 }
 
 /**
@@ -79,7 +88,7 @@ function runWaitAof(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** ROLE replies `master`, because every node accepts writes. It lists no replicas (replica-count.ts). */
+/** ROLE replies `master`, because every node accepts writes. So it has no replicas to list. */
 function runRole(c: CommandContext): void {
   const w = c.beginReply();
   writeArray(w, 3);
