@@ -33,8 +33,8 @@ beforeAll(async () => {
   for (const node of nodes) {
     const client = await RespClient.connect(node.moved);
     await until(async () => {
-      const text = String(await client.call('CLUSTER', 'NODES'));
-      return text.match(/ connected \d/g)?.length === nodes.length;
+      const text = String(await client.call('CLUSTER', 'INFO'));
+      return text.includes('cluster_state:ok') && text.includes(`cluster_size:${nodes.length}\r\n`);
     }, 'every node leads a shard');
     client.close();
   }

@@ -52,13 +52,16 @@ const HELP = [
   '    Show this list of subcommands.',
 ];
 
-function topologyOf(c: CommandContext, fallbackNode = 0): ClusterTopology {
+/**
+ * Clients fail commands on a slot that isn't listed, and some never ask again. So while a shard's leader is unknown, its
+ * slots are listed on this node, which accepts their commands.
+ */
+function topologyOf(c: CommandContext, fallbackNode = c.server.directory.nodeId): ClusterTopology {
   return clusterTopologyOf(c.server.directory, c.server.health, fallbackNode);
 }
 
 function runSlots(c: CommandContext): void {
-  // node-redis throws on a slot that isn't listed. While a leader is unknown, this node accepts its shard's commands.
-  const { ranges } = topologyOf(c, c.server.directory.nodeId);
+  const { ranges } = topologyOf(c);
   const w = c.beginReply();
   writeArray(w, ranges.length);
   for (const { firstSlot, lastSlot, node } of ranges) {
@@ -129,7 +132,7 @@ function nodeLine(node: ListedNode): string {
 }
 
 function runInfo(c: CommandContext): void {
-  const topology = topologyOf(c);
+  const topology = topologyOf(c, 0);
   const { nodes, slotsAssigned, slotsOk } = topology;
   const rows: readonly (readonly [string, string | number])[] = [
     ['cluster_state', slotsOk === SLOT_COUNT ? 'ok' : 'fail'],

@@ -190,11 +190,13 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe('*0\r\n');
   });
 
-  it('SLOTS lists a shard without a known leader on this node', () => {
+  it('SLOTS, SHARDS and NODES list a shard without a known leader on this node', () => {
     harness.directory.leaders.delete(2);
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe(
       `*3\r\n${slotEntry(0, 4095, 1, 7479)}${slotEntry(4096, 12287, 3, 7479)}${slotEntry(12288, 16383, 1, 7479)}`,
     );
+    expect(ask(moved, 'CLUSTER', 'SHARDS')).toContain('slots\r\n*2\r\n:4096\r\n:12287\r\n');
+    expect(ask(moved, 'CLUSTER', 'NODES')).toMatch(/myself,master .* connected 4096-12287\n/);
     expect(ask(moved, 'CLUSTER', 'INFO')).toContain('cluster_state:fail');
   });
 
