@@ -7,7 +7,7 @@ import { table } from './table.js';
 
 const HEAD = `# Limits
 
-This page lists the limits that a client program can hit, with the defaults of Redis 7 beside them. It is generated from
+This page lists the limits that a client program can hit, with the defaults of Redis 8 beside them. It is generated from
 the code by \`npm run docs\`. [Settings](settings.md) has the range of each setting.
 
 ## Limits on a request

@@ -35,7 +35,7 @@ interface LimitDescription {
   readonly value:
     | { readonly setting: SettingName | ClusterSettingName }
     | { readonly fixed: string; readonly why: string };
-  /** The default in Redis 7. Omitted if Redis has no such limit. */
+  /** The default in Redis 8. Omitted if Redis has no such limit. */
   readonly redis?: string;
 }
 
