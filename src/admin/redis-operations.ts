@@ -149,7 +149,6 @@ export class RedisOperations implements NodeOperations, NodeService {
     return [
       ['appendonly', settings.storage === 'disk' ? 'yes' : 'no'],
       ['appendfsync', settings.storage === 'disk' && settings.log.sync ? 'always' : 'no'],
-      ['databases', '16'],
       ['maxmemory', String(memory.ownLimits.bytesMax)],
       ['maxmemory-policy', REDIS_POLICIES[memory.clusterSettings.evictionPolicy]],
       ['client-output-buffer-limit', outputLimits(settings)],

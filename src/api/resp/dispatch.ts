@@ -66,12 +66,15 @@ export function contextErrorOf(
   spec: CommandSpec,
   command: Command,
   args: Arguments,
-  client: ClientState,
+  { client, routing }: Pick<CommandContext, 'client' | 'routing'>,
 ): string {
   if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
     return NOT_IN_TRANSACTION;
   if (client.transaction.changesFunctions && callsFunction(command)) return CALL_AFTER_CHANGE;
-  if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
+  if (command !== spec.command && !spec.subcommands.includes(command))
+    return routing.mode === 'sentinel'
+      ? `ERR command '${command.name}' isn't available on a Sentinel listener; use the node's other ports`
+      : notServedText(command.name);
   return client.subscriptions === null ? '' : subscriberRejectionOf(spec, command, client);
 }
 

@@ -270,7 +270,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     const error = validateCommand(command, args, this);
     // Redis has other texts for these two errors in scripts.
     if (error?.check === 'arity') return WRONG_ARITY;
-    if (error?.check === 'subcommand') return scriptErrorOf(command);
+    if (error?.check === 'subcommand') return UNKNOWN;
     if (error?.check === 'size' && this.context.state.canRollBack) rejectOverLimit(error.text);
     if (error !== null) return error.text;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;

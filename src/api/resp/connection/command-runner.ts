@@ -304,7 +304,7 @@ export class CommandRunner
   }
 
   contextErrorOf(command: Command, args: Arguments): string {
-    return contextErrorOf(this.commandTable[this.commandIndex] as CommandSpec, command, args, this.client);
+    return contextErrorOf(this.commandTable[this.commandIndex] as CommandSpec, command, args, this);
   }
 
   denialOf(command: Command, args: Arguments): string {

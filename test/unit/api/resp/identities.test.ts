@@ -41,6 +41,7 @@ test('INFO, HELLO, CONFIG and scripts report the mode of the listener', () => {
     }
     expect(ask(stream, 'HELLO')).toContain(`\r\n${mode}\r\n$4\r\nrole\r\n`);
     expect(ask(stream, 'CONFIG GET cluster-enabled')).toContain(isCluster ? 'yes' : 'no');
+    expect(ask(stream, 'CONFIG GET databases')).toContain(`\n${isCluster ? 1 : 16}\r`);
     expect(script(stream, 'SELECT 1')).toMatch(
       isCluster ? /^-ERR SELECT is not allowed in cluster/ : /^\+OK/,
     );
@@ -61,6 +62,7 @@ test('a standalone listener fails every cluster command, but only when it runs',
   }
   expect(ask(forward, 'CLUSTER KEYSLOT')).toContain('wrong number of arguments');
   expect(ask(forward, 'CLUSTER nope')).toContain('unknown subcommand');
+  expect(script(forward, 'CLUSTER nope')).toContain('Unknown Redis command');
   expect(harness.ask(forward, 'MULTI\r\nCLUSTER INFO\r\nSET k v\r\nEXEC\r\n')).toBe(
     `+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n${DISABLED}\r\n+OK\r\n`,
   );
@@ -92,7 +94,7 @@ describe('a Sentinel listener', () => {
         : /^-ERR unknown command/;
       expect(ask(sentinel, `${name.replace('|', ' ')} 1`), name).toMatch(error);
     }
-    expect(ask(sentinel, 'CLIENT LIST')).toMatch(/^-ERR/);
+    expect(ask(sentinel, 'CLIENT LIST')).toMatch(/^-ERR .* on a Sentinel listener/);
     expect(ask(sentinel, 'INFO keyspace memory replication quorate')).toBe('$0\r\n\r\n');
   });
 

@@ -256,7 +256,6 @@ export class FakeNode implements NodeOperations {
       ['maxmemory', '0'],
       ['appendonly', 'yes'],
       ['appendfsync', this.syncs ? 'always' : 'no'],
-      ['databases', '16'],
     ];
   }
 

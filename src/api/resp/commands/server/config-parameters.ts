@@ -248,6 +248,7 @@ export function fixedRows(c: CommandContext): readonly ConfigRow[] {
     ['port', port],
     ['cluster-enabled', c.routing.mode === 'moved' ? 'yes' : 'no'],
     ['cluster-require-full-coverage', 'no'],
+    ['databases', c.routing.mode === 'moved' ? '1' : '16'],
     ['latency-tracking-info-percentiles', PERCENTILES.join(' ')],
     ['stream-idmp-duration', String(IDEMPOTENCE_DEFAULT)],
     ['stream-idmp-maxsize', String(IDEMPOTENCE_DEFAULT)],
