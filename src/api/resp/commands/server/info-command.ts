@@ -311,7 +311,7 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
  * Reports every node as a master, because clients look for a master to send writes to, and every node accepts writes.
  * So none is a replica. Programs expect a `slaveN` line for each one that `connected_slaves` counts.
  */
-function replicationRows({ c, facts }: InfoSource): readonly InfoRow[] {
+function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
   return [
     ['role', 'master'],
     ['connected_slaves', 0],
