@@ -5,6 +5,7 @@ import { CommandReader } from './command-reader.js';
 import { Kind } from './commands.js';
 import { flushTo, trim, type Words } from './frames.js';
 import { LOW_MEMORY_BYTES, TICK_MS } from './options.js';
+import type { PopHold } from './pop-hold.js';
 import type { Application, CloseReason, Upstream, UpstreamDeps } from './upstream.js';
 
 // One connection's shares of `bufferBytesMax`.
@@ -16,18 +17,12 @@ const PIPELINE_SHARE = 1 / 4;
 const STUCK_MS_MAX = 60_000;
 /** How long an application gets to close its side, after its last reply was sent. */
 const LINGER_MS = 500;
-/**
- * A Celery worker that loses its subscriber closes all its connections, without reading a job that has just arrived on one.
- * So no pop's reply is passed on for a while, and the subscriber is closed after the earlier ones have been read.
- */
-const POPS_HELD_MS = 2_000;
-const SUBSCRIBER_CLOSE_MS = 500;
 
 export interface ClientHost extends UpstreamDeps {
   readonly isStopping: boolean;
-  /** How much longer the replies to pops are held back. */
-  readonly popsHeldMs: number;
-  holdPops(ms: number): void;
+  readonly popHold: PopHold;
+  /** Begins the hold for all clients, and returns what `PopHold.begin` does. */
+  holdPops(): number;
   acquire(application: Application, login: Words): Upstream;
   /** Pools or closes a connection. */
   release(upstream: Upstream): void;
@@ -38,6 +33,8 @@ export interface ClientHost extends UpstreamDeps {
 
 export class ClientConnection implements StreamHandler, Application {
   isGone = false;
+  /** True if a command that is neither a pop nor blocked has had no reply for a whole tick. */
+  isStalled = false;
   /** As last reported to the host. */
   bufferedBytes = 0;
   private readonly reader: CommandReader;
@@ -50,8 +47,10 @@ export class ClientConnection implements StreamHandler, Application {
   private isFinished = false;
   private isStreamClosed = false;
   private stuckMs = 0;
-  /** How much longer a subscriber that may have missed messages stays open. */
-  private closeDelayMs = 0;
+  /** Until when, by the clock of `PopHold`, a subscriber that may have missed messages stays open. */
+  private closeAtMs = 0;
+  /** The number of the command that was waiting for its reply at the last tick, or 0. */
+  private awaited = 0;
   private lastUnreadBytes = 0;
 
   constructor(
@@ -123,8 +122,12 @@ export class ClientConnection implements StreamHandler, Application {
     this.lastUnreadBytes = unreadBytes;
     if (this.stuckMs >= (this.isFinished && unreadBytes === 0 ? LINGER_MS : STUCK_MS_MAX))
       return this.abort('slow_reader');
-    this.closeDelayMs = Math.max(0, this.closeDelayMs - TICK_MS);
-    this.reader.upstream?.tick();
+    const { upstream } = this.reader;
+    const isDue = upstream !== null && upstream.queue.length > 0 && !upstream.isBlocked;
+    const awaited = isDue && upstream.queue.firstKind !== Kind.pop ? upstream.queue.received + 1 : 0;
+    this.isStalled = awaited !== 0 && awaited === this.awaited;
+    this.awaited = awaited;
+    upstream?.tick();
     this.advance();
     trim(this.output);
   }
@@ -136,14 +139,15 @@ export class ClientConnection implements StreamHandler, Application {
     const hasMissedMessages = reader.upstream?.hasMissedMessages === true;
     if (hasMissedMessages && reader.lastReply === null) {
       host.onAborted('missed_messages');
-      host.holdPops(POPS_HELD_MS);
-      this.closeDelayMs = SUBSCRIBER_CLOSE_MS;
+      this.closeAtMs = host.holdPops();
       reader.end();
     }
     reader.read(host.isStopping);
     const { upstream, lastReply } = reader;
     const mayFinish =
-      this.isGone || upstream === null || (upstream.undeliveredPop === 0 && this.closeDelayMs === 0);
+      this.isGone ||
+      upstream === null ||
+      (upstream.undeliveredPop === 0 && host.popHold.hasReached(this.closeAtMs));
     if (upstream?.isBlocked === true && (this.hasInputEnded || host.isStopping || hasMissedMessages)) {
       // As in Redis, the commands behind a blocked command don't run.
       reader.end();
@@ -192,7 +196,7 @@ export class ClientConnection implements StreamHandler, Application {
     // Publishers can't be slowed down. The node would drop a subscriber's messages without the application noticing.
     if (hasNewPushes && unreadBytes > 2 * OUTPUT_SHARE * bufferBytesMax) return this.abort('slow_reader');
     const outputBytesMax = host.isMemoryLow ? LOW_MEMORY_BYTES : OUTPUT_SHARE * bufferBytesMax;
-    const holdsPop = host.popsHeldMs > 0 && upstream?.queue.firstKind === Kind.pop;
+    const holdsPop = host.popHold.isActive && upstream?.queue.firstKind === Kind.pop;
     upstream?.setPaused(
       holdsPop || (unreadBytes > outputBytesMax && upstream.queue.length > 0 && !hasNewPushes),
     );

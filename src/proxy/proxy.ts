@@ -6,6 +6,7 @@ import { isSameLogin } from './commands.js';
 import type { Words } from './frames.js';
 import { Nodes } from './nodes.js';
 import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
+import { PopHold } from './pop-hold.js';
 import { SessionEnder } from './session-ender.js';
 import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
 
@@ -22,12 +23,12 @@ export class RespProxy implements ClientHost {
   readonly ender: SessionEnder;
   readonly byClientId = new Map<string, Upstream>();
   readonly counters: UpstreamDeps['counters'];
+  readonly popHold = new PopHold();
   private readonly clients = new Set<ClientConnection>();
   /** A user's sessions are limited, so short-lived clients have to share them. */
   private pool: { readonly upstream: Upstream; readonly login: Words }[] = [];
   private bufferedBytes = 0;
   private isEvictionDue = false;
-  popsHeldMs = 0;
   private onStopped: (() => void) | null = null;
   private stoppingMs = 0;
 
@@ -149,10 +150,10 @@ export class RespProxy implements ClientHost {
       .inc();
   }
 
-  holdPops(ms: number): void {
-    const wereHeld = this.popsHeldMs > 0;
-    this.popsHeldMs = ms;
-    if (!wereHeld) this.ports.timers.soon(() => this.clients.forEach((client) => client.advance()));
+  holdPops(): number {
+    if (!this.popHold.isActive)
+      this.ports.timers.soon(() => this.clients.forEach((client) => client.advance()));
+    return this.popHold.begin();
   }
 
   addBufferedBytes(bytes: number): void {
@@ -184,7 +185,7 @@ export class RespProxy implements ClientHost {
         return this.onStopped();
       }
     }
-    this.popsHeldMs = Math.max(0, this.popsHeldMs - TICK_MS);
+    if (this.popHold.isActive) this.popHold.tick([...this.clients].some((client) => client.isStalled));
     this.nodes.tick();
     this.ender.tick();
     for (const client of this.clients) client.tick();

@@ -181,6 +181,30 @@ describe('the state that carries over', () => {
     expect([client.replies, world.number('LLEN', 'jobs')]).toEqual([[], 1]);
   });
 
+  it('loses no job of such a worker if it is waiting for another command, and so reacts late', () => {
+    const { world, client } = start();
+    const [subscriber, acknowledger] = [world.connect(), world.connect()];
+    subscriber.ask('SUBSCRIBE control');
+    const subscriberLink = world.links.at(-1);
+    acknowledger.ask('HSET unacked tag job');
+    const slowLink = world.links.at(-1);
+    client.send('BRPOP jobs 0');
+    slowLink?.stream.pause();
+    acknowledger.send('HDEL unacked tag');
+    world.run(300);
+    subscriberLink?.stream.destroy();
+    world.run(50);
+    world.ask(['LPUSH', 'jobs', 'a']);
+    world.run(4000);
+    expect([acknowledger.replies, client.replies, subscriber.isClosed]).toEqual([[], [], false]);
+    slowLink?.stream.resume();
+    subscriber.untilClosed();
+    world.run(500);
+    client.stream.destroy();
+    world.run(5000);
+    expect([client.replies, world.number('LLEN', 'jobs')]).toEqual([[], 1]);
+  });
+
   it('includes a first SUBSCRIBE that has no reply yet', () => {
     const { world, client } = start();
     world.loseReplies(client, ['SUBSCRIBE a']);
