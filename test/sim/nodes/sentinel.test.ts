@@ -159,21 +159,24 @@ test.each([
   [1, 0],
   [3, 1],
   [5, 2],
-])('with %i replicas, WAIT reports %i, and no reply counts a server that it does not list', (replicas, count) => {
-  const world = new PlainWorld(1, 12, { nodes: replicas, replicas, moreListeners });
-  const primary = world.leaderOf(1);
-  for (const listener of [DATA, CLUSTER]) {
-    const commands = [['INFO', 'replication'], ['WAIT', String(count), '0'], ['ROLE']];
-    const [info, wait, role] = sendRedis(world, primary, commands, listener)();
-    expect(info).toContain('connected_slaves:0\r\nmaster_failover_state');
-    expect([wait, role]).toEqual([String(count), '[master 0 []]']);
-  }
-  expect(askSentinel(world, primary, ['SENTINEL', 'MASTERS'])).toContain(' num-slaves 0 ');
-  expect(askSentinel(world, primary, ['SENTINEL', 'REPLICAS', 'mymaster'])).toBe('[]');
-  expect(askSentinel(world, primary, ['INFO'])).toContain(
-    `master0:name=mymaster,status=ok,address=${addressOf(primary)},slaves=0,sentinels=${replicas}\r\n`,
-  );
-});
+])(
+  'with %i replicas, WAIT reports %i, and no reply counts a server that it does not list',
+  (replicas, count) => {
+    const world = new PlainWorld(1, 12, { nodes: replicas, replicas, moreListeners });
+    const primary = world.leaderOf(1);
+    for (const listener of [DATA, CLUSTER]) {
+      const commands = [['INFO', 'replication'], ['WAIT', String(count), '0'], ['ROLE']];
+      const [info, wait, role] = sendRedis(world, primary, commands, listener)();
+      expect(info).toContain('connected_slaves:0\r\nmaster_failover_state');
+      expect([wait, role]).toEqual([String(count), '[master 0 []]']);
+    }
+    expect(askSentinel(world, primary, ['SENTINEL', 'MASTERS'])).toContain(' num-slaves 0 ');
+    expect(askSentinel(world, primary, ['SENTINEL', 'REPLICAS', 'mymaster'])).toBe('[]');
+    expect(askSentinel(world, primary, ['INFO'])).toContain(
+      `master0:name=mymaster,status=ok,address=${addressOf(primary)},slaves=0,sentinels=${replicas}\r\n`,
+    );
+  },
+);
 
 test('with auth=off, a Sentinel client needs no password, and stays connected when the data gets one', () => {
   const { world, first } = begin(13);

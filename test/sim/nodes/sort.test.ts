@@ -87,7 +87,11 @@ test.each([
   ['~ids +sort (~* +get)', 'SORT ids BY w*', 'BY option of SORT denied'],
   ['~ids %W~* +sort', 'SORT ids BY w*', 'BY option of SORT denied'],
   ['~ids %R~* +sort', 'SORT ids STORE ids STORE w1', 'NOPERM'],
-  ['~ids +sort +eval', 'EVAL return(redis.call(unpack(ARGV))) 1 ids SORT ids BY w*', 'No permissions to access a key'],
+  [
+    '~ids +sort +eval',
+    'EVAL return(redis.call(unpack(ARGV))) 1 ids SORT ids BY w*',
+    'No permissions to access a key',
+  ],
 ])('with the rules %s, %s replies %s', (rules, text, reply) => {
   expect(
     start().ask(`ACL SETUSER u on >a-long-password ${rules}; AUTH u a-long-password; ${text}`),
