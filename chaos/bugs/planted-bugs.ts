@@ -164,7 +164,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: "a popped job reaches its client even if the leader's response is lost",
     edits: [
       {
-        file: 'kv/sessions.js',
+        file: 'kv/sessions/sessions.js',
         from: 'end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session)',
         to: 'end - start <= 31',
       },
@@ -205,7 +205,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a write that the proxy resends gets its original reply, and runs only once',
     edits: [
       {
-        file: 'kv/connection-sessions.js',
+        file: 'kv/sessions/connection-sessions.js',
         from: 'this.addReply(session, tag.sequence, w.buffer, start, w.length, nowMs);',
         to: '',
       },

@@ -16,7 +16,7 @@ import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseStats } from './state/databases.js';
 import type { RetentionCheck } from './state/retained-values.js';
-import type { SessionPops } from './state/unacknowledged-pops.js';
+import type { SessionPops } from './sessions/unacknowledged-pops.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
 import type { ShardLimits } from './state/shard-state.js';

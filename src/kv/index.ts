@@ -54,7 +54,7 @@ export {
   keyOfUndo,
   UNACKNOWLEDGED_BYTES_MAX,
   withStranded,
-} from './state/unacknowledged-pops.js';
+} from './sessions/unacknowledged-pops.js';
 export { CHANGES_FILTERS_MAX } from './requests/changes-command.js';
 export {
   ChangesStatus,
@@ -95,9 +95,9 @@ export {
   UNDO_PIECE_BYTES,
   UndoPieces,
 } from './requests/pops.js';
-export { NODE_SESSION_WINDOW, SESSION_SHARE_BYTES, SESSION_WINDOW } from './sessions.js';
+export { NODE_SESSION_WINDOW, SESSION_SHARE_BYTES, SESSION_WINDOW } from './sessions/sessions.js';
 export type { Retention, RetentionCheck } from './state/retained-values.js';
-export type { SessionPops } from './state/unacknowledged-pops.js';
+export type { SessionPops } from './sessions/unacknowledged-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { encodeSetWorkLimits, type ShardWorkLimits } from './state/work-limits.js';
 export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/databases.js';
@@ -145,7 +145,7 @@ export { RequestClock } from './state/request-clock.js';
 export { ACTIONS_MAX as BITFIELD_ACTIONS_MAX } from './commands/bitfield.js';
 export { REPLY_ELEMENTS_MAX } from './commands/command-context.js';
 export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js';
-export { LONG_REPLY_BYTES_MAX, SESSIONS_MAX } from './sessions.js';
+export { LONG_REPLY_BYTES_MAX, SESSIONS_MAX } from './sessions/sessions.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
 export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';
@@ -153,4 +153,4 @@ export { linkOfDeclaredKeys, withKnownUser } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt, isLikeScript } from './transactions/transaction.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
-export { CONNECTION_SESSIONS_MAX, USER_SESSIONS_MAX } from './connection-sessions.js';
+export { CONNECTION_SESSIONS_MAX, USER_SESSIONS_MAX } from './sessions/connection-sessions.js';

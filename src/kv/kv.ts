@@ -62,7 +62,7 @@ import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher
 import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
-import type { SessionPops } from './state/unacknowledged-pops.js';
+import type { SessionPops } from './sessions/unacknowledged-pops.js';
 import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner } from './requests/request-runner.js';
 import { ResultStreamer } from './result-streamer.js';

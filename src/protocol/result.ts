@@ -73,7 +73,7 @@ export const KvError = {
   notFloat: 7,
   /** The sum is infinite. */
   infinite: 8,
-  /** The session has expired, or the shard refuses to start it (kv/sessions.ts). Not applied. */
+  /** The session has expired, or the shard refuses to start it (kv/sessions/sessions.ts). Not applied. */
   sessionExpired: 9,
   /** There are too many sessions, or too many replies are kept for this session. Not applied. */
   sessionsFull: 10,

@@ -34,7 +34,7 @@ const TWO_32 = 4294967296;
 
 /**
  * Grants sessions to this node's clients and to the node itself. This is stateless and involves no other node, because
- * a shard creates a session's record on its first write (kv/sessions.ts).
+ * a shard creates a session's record on its first write (kv/sessions/sessions.ts).
  *
  * A session is identified by its number, which combines the node's ID with random bits, and by the millisecond when it
  * was granted. That makes every session unique.

@@ -1,12 +1,12 @@
 /**
- * The read that lists a shard's unacknowledged pops (state/unacknowledged-pops.ts). A program that copies keys uses it
+ * The read that lists a shard's unacknowledged pops (sessions/unacknowledged-pops.ts). A program that copies keys uses it
  * to learn which keys may still get elements back (docs/decisions/0126-state-in-copies.md).
  *
  *   result:  bytes that contain (u64 session | u16 slot | u64 lowest sequence | u64 highest sequence)…
  */
 import { ByteWriter, equalBytes, slotOfKey, type ByteReader, type Slot } from '../../base/index.js';
 import { beginCall, putBytes, putValue } from '../../protocol/index.js';
-import { keyOfUndo } from '../state/unacknowledged-pops.js';
+import { keyOfUndo } from '../sessions/unacknowledged-pops.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';
 

@@ -1,7 +1,7 @@
 /** The ops that manage the session of a resumable connection. See encoding/connection-encoding.ts. */
 import { ByteWriter, copyBytes } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
-import type { StoredReceipt } from '../connection-sessions.js';
+import type { StoredReceipt } from '../sessions/connection-sessions.js';
 import {
   ConnectionTag,
   expectEnd,

@@ -44,7 +44,7 @@ import {
 } from '../../protocol/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { ShardState } from '../state/shard-state.js';
-import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unacknowledged-pops.js';
+import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../sessions/unacknowledged-pops.js';
 import { WORK_LIMITS, type Pausable } from '../../compute/index.js';
 import { commandOfCall } from './admission.js';
 
@@ -324,7 +324,7 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
 
 /**
  * Undoes an unacknowledged pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that
- * its elements are sent to the key's new shard (state/unacknowledged-pops.ts). Returns false if the pop no longer
+ * its elements are sent to the key's new shard (sessions/unacknowledged-pops.ts). Returns false if the pop no longer
  * exists or is already stranded.
  */
 export function* undoUnacknowledged(

@@ -8,7 +8,7 @@ import type { Rule } from '../rules/rule.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import type { StoredItem, Table } from '../../store/index.js';
 import type { ShardState } from './shard-state.js';
-import type { UnacknowledgedPops } from './unacknowledged-pops.js';
+import type { UnacknowledgedPops } from '../sessions/unacknowledged-pops.js';
 
 export interface ReplicatedRule extends Pick<
   Rule,

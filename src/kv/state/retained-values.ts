@@ -4,7 +4,7 @@
  */
 import { readU32 } from '../../base/index.js';
 import { ARRAY_HEAD_BYTES, KvError, Tag } from '../../protocol/index.js';
-import { SWEEP_MS, type Session } from '../sessions.js';
+import { SWEEP_MS, type Session } from '../sessions/sessions.js';
 import type { ShardState } from './shard-state.js';
 
 /**

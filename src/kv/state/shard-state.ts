@@ -66,7 +66,7 @@ import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
 import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
-import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions.js';
+import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions/sessions.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
@@ -95,7 +95,7 @@ import { NO_LINKS } from './key-links.js';
 import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
-import { ConnectionSessions, USER_SESSIONS_MAX } from '../connection-sessions.js';
+import { ConnectionSessions, USER_SESSIONS_MAX } from '../sessions/connection-sessions.js';
 import { IdleTimes } from './idle-times.js';
 import { KeyWatches } from './key-watches.js';
 import { KeyObservers, type ScriptKeyUse } from './key-observers.js';

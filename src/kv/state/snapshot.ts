@@ -87,7 +87,7 @@ import {
   readKept,
   readSession,
   type Sessions,
-} from '../sessions.js';
+} from '../sessions/sessions.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';

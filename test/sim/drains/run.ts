@@ -13,7 +13,7 @@ import {
   PipelineRequestWriter,
   PipelineResponseReader,
 } from '../../../src/codec/cache/index.js';
-import { LONG_REPLY_KEPT_MS } from '../../../src/kv/sessions.js';
+import { LONG_REPLY_KEPT_MS } from '../../../src/kv/sessions/sessions.js';
 import type { HttpListeners } from '../../../src/ports/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { FakeCaller } from '../../support/access.js';

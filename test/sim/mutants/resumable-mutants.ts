@@ -2,7 +2,7 @@
 import type { Mutant } from './mutant.js';
 
 const kind = 'resumable';
-const SHARD = 'src/kv/connection-sessions.ts';
+const SHARD = 'src/kv/sessions/connection-sessions.ts';
 const GATEWAY = 'src/gateway/sessions/connection-sessions.ts';
 const FRONT_END = 'src/api/resp/resumable.ts';
 

@@ -10,7 +10,7 @@ import {
   type SetRequest,
 } from '../../../../src/codec/cache/index.js';
 import { readFlags } from '../../../../src/group/index.js';
-import { SESSIONS_MAX } from '../../../../src/kv/sessions.js';
+import { SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
 import { Consistency, slotOfKey } from '../../../../src/base/index.js';
 import { GrpcHarness, errorOf, utf8 } from './grpc-harness.js';
 

@@ -1,9 +1,9 @@
 /** A recovery loses receipts and fences, which the shards that take over the keys must know too. */
 import { expect, it } from 'vitest';
 
-import { ConnectionSessions } from '../../../../src/kv/connection-sessions.js';
+import { ConnectionSessions } from '../../../../src/kv/sessions/connection-sessions.js';
 import { ConnectionTag, KvError } from '../../../../src/protocol/index.js';
-import { UnacknowledgedPops } from '../../../../src/kv/state/unacknowledged-pops.js';
+import { UnacknowledgedPops } from '../../../../src/kv/sessions/unacknowledged-pops.js';
 
 const create = (): ConnectionSessions => new ConnectionSessions(1024, 8, new UnacknowledgedPops());
 const tagOf = (grantedMs: number, attempt: number): ConnectionTag =>

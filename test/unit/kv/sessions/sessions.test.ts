@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { ByteReader, ByteWriter, copyBytes } from '../../../../src/base/index.js';
 import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/protocol/command-encoding.js';
 import { SESSION_WINDOW } from '../../../../src/kv/index.js';
-import { KEPT_REPLIES_MAX, Sessions, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
+import { KEPT_REPLIES_MAX, Sessions, SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';
 
 const incr = (sequence: number, lowestPending = 1, key = 'n'): Uint8Array =>

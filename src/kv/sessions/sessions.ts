@@ -25,7 +25,7 @@ import {
   readU32,
   writeU32,
   type ByteReader,
-} from '../base/index.js';
+} from '../../base/index.js';
 import {
   KvError,
   LONG_RESULT_BYTES,
@@ -36,9 +36,9 @@ import {
   SLICED_RESULT_BYTES_MAX,
   Tag,
   type SessionGrant,
-} from '../protocol/index.js';
-import { UnacknowledgedPops } from './state/unacknowledged-pops.js';
-import { Digest } from '../store/index.js';
+} from '../../protocol/index.js';
+import { UnacknowledgedPops } from './unacknowledged-pops.js';
+import { Digest } from '../../store/index.js';
 
 /** Maximum number of sessions per shard, including expired sessions that haven't been dropped yet. */
 export const SESSIONS_MAX = 16_384;

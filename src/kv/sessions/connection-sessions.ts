@@ -7,7 +7,7 @@
  *
  * Invariants: a fence is never lowered, and is dropped only when its session has expired or is rejected after a recovery.
  */
-import { ALL_SLOTS, ByteReader, NO_SLOTS, type ByteWriter, type SlotRange } from '../base/index.js';
+import { ALL_SLOTS, ByteReader, NO_SLOTS, type ByteWriter, type SlotRange } from '../../base/index.js';
 import {
   ATTEMPT_MAX,
   CONNECTION_LIFETIME_MS,
@@ -21,9 +21,9 @@ import {
   type ConnectionTag,
   type Fence,
   type ReceiptInfo,
-} from '../protocol/index.js';
+} from '../../protocol/index.js';
 import { REJECTION, SESSION_AHEAD_MS_MAX, SESSION_SHARE_BYTES, Sessions, type Session } from './sessions.js';
-import { isStranded, type UnacknowledgedPops } from './state/unacknowledged-pops.js';
+import { isStranded, type UnacknowledgedPops } from './unacknowledged-pops.js';
 
 export const CONNECTION_SESSIONS_MAX = 65_536;
 export const USER_SESSIONS_MAX = 16_384;
