@@ -2,7 +2,11 @@
 import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../../../src/base/index.js';
 import { encodeAcknowledge } from '../../../../src/kv/index.js';
-import { LONG_REPLY_BYTES_MAX, LONG_REPLY_KEPT_MS, SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
+import {
+  LONG_REPLY_BYTES_MAX,
+  LONG_REPLY_KEPT_MS,
+  SESSIONS_MAX,
+} from '../../../../src/kv/sessions/sessions.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, encodeEntry, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';
