@@ -90,12 +90,9 @@ export class ClientQueue {
    * queue began holding (`ShardView.openedAt` < `heldFrom`).
    */
   heldFrom = NEVER;
-  /**
-   * When the queue last finished a transaction. The held requests' timeouts restart at that time, because a pipeline of
-   * transactions may take longer than one timeout.
-   */
+  /** When a request last made progress, and the `HeldRequest.sequence` from which that counts (replies/deadline.ts). */
   progressAtMs: MonoMs = -Infinity;
-  timeoutMs = 0;
+  progressFrom = 0;
   private isSorted = true;
   /**
    * Pairs of counters: one for reads, and one for ordered requests. All shards share 32 pairs. If two shards use the
@@ -191,8 +188,6 @@ export class ClientQueue {
   beginHolding(openedViews: number): void {
     assert(!this.isHolding && this.held.length === 0, 'the queue is already holding');
     this.heldFrom = openedViews + 1;
-    this.progressAtMs = -Infinity;
-    this.timeoutMs = 0;
   }
 
   /** Holds every new request, because the current one may use any key. */

@@ -22,6 +22,7 @@ export interface CreateGatewayDeps extends Omit<
   DispatcherDeps,
   | 'relays'
   | 'streams'
+  | 'limits'
   | 'metrics'
   | 'sessions'
   | 'firstBatch'
@@ -77,6 +78,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     relays,
     streams,
     sessions,
+    limits,
     metrics,
     firstBatch: entropy.u32(),
     coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),

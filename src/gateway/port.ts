@@ -14,7 +14,14 @@ export { WAITERS_BYTES_MAX } from './blocking/wait-queues.js';
 export { ClientQueue, SEVERAL_SHARDS, type BlockingRequest } from './client-queue.js';
 export { ACROSS_SHARDS, addKeys, SEVERAL_SLOTS, withPlacementHint } from './fan-out/locate.js';
 export { joinResults, problemOf } from './fan-out/results.js';
-export { internalClient, READS_IN_LOG, Request, type GatewayClient, type Pop } from './request.js';
+export {
+  internalClient,
+  READS_IN_LOG,
+  Request,
+  type GatewayClient,
+  type Pop,
+  type Waiting,
+} from './request.js';
 export {
   interruptsConnection,
   type CommandReceipt,
@@ -34,7 +41,7 @@ export interface ShardRange {
 
 export interface CommandGateway {
   /**
-   * Runs a request. `client.onResult` is called exactly once, no later than the deadline, and never from inside this
+   * Runs a request. `client.onResult` is called exactly once, by the deadline (replies/deadline.ts), and never from inside this
    * call. One client's requests on one shard take effect in the order in which they were submitted. A cross-shard
    * transaction runs after all of the client's earlier requests, and before all later ones.
    */

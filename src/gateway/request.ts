@@ -45,7 +45,12 @@ export class Request {
   isGiven = false;
   /** Identifies the request's result. */
   token = 0;
+  /** When the request times out, unless it makes progress (replies/deadline.ts). */
   deadline: MonoMs = 0;
+  /** The caller's own deadline, or Infinity if it has none. The request waits no longer than this. */
+  deadlineMax: MonoMs = 0;
+  /** If not 0, the caller restarts its own deadline with this much time whenever it hears that the shard is busy. */
+  renewalMs = 0;
   /**
    * Where the request runs:
    * - `keys`: in the shards of its keys, as one transaction. The request must not have a session.
@@ -97,9 +102,9 @@ export class Request {
     this.start = start;
     this.end = end;
     this.token = token;
-    this.deadline = deadline;
+    this.deadline = this.deadlineMax = deadline;
     this.target = 'keys';
-    this.flags = this.commandNumber = this.waitedMs = 0;
+    this.flags = this.commandNumber = this.waitedMs = this.renewalMs = 0;
     this.slots = this.span = null;
     this.mayBlock = this.isGiven = false;
     return this;
@@ -112,6 +117,13 @@ export class Request {
     w.buffer = new Uint8Array(256);
     w.reset();
     return this.given();
+  }
+
+  /** Lets progress move the deadline. Without this call, it is fixed. */
+  until(deadlineMax: MonoMs, renewalMs = 0): this {
+    this.deadlineMax = Math.max(this.deadline, deadlineMax);
+    this.renewalMs = renewalMs;
+    return this;
   }
 
   given(isGiven = true): this {
@@ -151,6 +163,15 @@ export class Request {
   }
 }
 
+/**
+ * Why a request has no result yet, although nothing has failed:
+ * - `busy`: its shard is busy with a long request. This is reported about twice a second.
+ * - `slices`: a slice of its result has just arrived from another node.
+ * - `here`: another node couldn't answer sooner, because this node leads the shard or knows of a busy one, or the
+ *   request waits for room. This is reported many times a second.
+ */
+export type Waiting = 'busy' | 'slices' | 'here';
+
 /** A source of requests that must stay in order, such as a connection. */
 export interface GatewayClient {
   readonly queue: ClientQueue;
@@ -183,27 +204,7 @@ export interface GatewayClient {
    * (docs/decisions/0029-replies-that-wait.md). This must become true once all earlier replies have been read.
    */
   hasRoomForReply?(token: number): boolean;
-  /**
-   * If set, a request that has to wait for room for its reply gets this deadline, unless its own is later. Otherwise,
-   * see `PendingTable.reserveTimeToRun`.
-   */
-  readonly extendedDeadline?: MonoMs | undefined;
-  /**
-   * The time in which a request's shard is busy (busy-shards.ts) moves its deadline, up to the time that this returns.
-   * That is the caller's own deadline, or Infinity. Without one, the request doesn't wait for a busy shard.
-   */
-  deadlineMaxOf?(token: number): MonoMs | undefined;
-  /** Whether the caller gives up at the request's deadline despite `deadlineMaxOf`, unless `onShardBusy` is called. */
-  hasOwnTimeout?(token: number): boolean;
-  /** Called about twice a second while a request waits for a busy shard. */
-  onShardBusy?(token: number): void;
-  /**
-   * Called repeatedly while a request is pending, if another node couldn't answer it sooner: this node leads its shard
-   * or knows of a busy shard, or the request is waiting for flow control or for a long result that is arriving.
-   */
-  onHeldUp?(): void;
-  /** Called after each slice while a request's long result is being fetched from another node. */
-  onProgress?(): void;
+  onWaiting?(token: number, why: Waiting): void;
 
   // Blocking commands.
 

@@ -221,12 +221,8 @@ export class BatchCall implements GatewayClient {
     const { gateway, request, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
-    request.resetFrom(scratch, token, this.deadline);
+    request.resetFrom(scratch, token, this.deadline).until(this.deadlineMax);
     gateway.submit(this, request.toSlot(slot).with(this.readFlags, this.span));
-  }
-
-  deadlineMaxOf(): MonoMs {
-    return this.deadlineMax;
   }
 
   /** The space for values in the response. */

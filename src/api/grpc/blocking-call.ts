@@ -11,6 +11,7 @@ import {
   type CommandGateway,
   type GatewayClient,
   type Pop,
+  type Waiting,
 } from '../../gateway/port.js';
 import { putFailed, Tag, type Arguments } from '../../protocol/index.js';
 import type { Command } from '../../kv/index.js';
@@ -36,7 +37,7 @@ const UNKNOWN: Rejection = {
 /** The unary call or the stream that a blocking call belongs to. */
 export interface BlockingCallOwner {
   hasRoomForElements(): boolean;
-  onShardBusy?(token: number): void;
+  onWaiting?(token: number, why: Waiting): void;
   /** Called just before the result of a call that had to wait. The time until `wokenMs` isn't part of its duration. */
   onUnblocked(token: number, wokenMs: MonoMs): void;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
@@ -114,7 +115,7 @@ export class BlockingCall implements GatewayClient {
     if (request === null) return;
     this.request = null;
     request.deadline = all.clock.monoMs() + all.limits.requestTimeoutMs;
-    request.mayBlock = true;
+    request.until(Infinity).mayBlock = true;
     all.gateway.submit(this, request);
   }
 
@@ -174,13 +175,8 @@ export class BlockingCall implements GatewayClient {
     return this.call.denialOf(command, args);
   }
 
-  /** The call has a timer for its caller's deadline. */
-  deadlineMaxOf(): MonoMs {
-    return Infinity;
-  }
-
-  onShardBusy(): void {
-    this.owner.onShardBusy?.(this.token);
+  onWaiting(_token: number, why: Waiting): void {
+    this.owner.onWaiting?.(this.token, why);
   }
 
   hasRoomForElements(): boolean {

@@ -44,6 +44,7 @@ import {
   Request,
   type GatewayClient,
   type Pop,
+  type Waiting,
 } from '../../gateway/port.js';
 import {
   beginCommand,
@@ -507,10 +508,6 @@ export class Pipeline
       blocks ? 0 : scratch.length,
       this.nowMs,
     );
-    this.operations.setDeadlineMax(
-      token,
-      waits && reader.kind !== OperationKind.get ? Infinity : this.deadlineMax,
-    );
     this.operations.setGeneration(token, blocks ? NO_GENERATION : this.blocking.onSubmitted());
     if (ofShard === null) {
       const event = this.guard.sample(this, reader, reader.bytes);
@@ -525,6 +522,8 @@ export class Pipeline
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
     if (blocks) return this.addBlocking(call, token);
     const request = deps.request.resetFrom(scratch, token, this.deadline);
+    const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
+    request.until(this.deadlineMax, renewalMs);
     request.with(call === null ? this.readFlags : call.flagsOf(this.readFlags), span ?? this.requestSpan);
     if (isAcrossShards) gateway.submit(this.separateClient(), request);
     else gateway.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard));
@@ -563,10 +562,7 @@ export class Pipeline
       mayCrossShards: true,
       linkOwner: this.linkOwner,
       hasRoomForReply: () => this.hasRoomForReply(),
-      onHeldUp: () => this.onHeldUp(),
-      deadlineMaxOf: (token) => this.deadlineMaxOf(token),
-      hasOwnTimeout: (token) => this.hasOwnTimeout(token),
-      onShardBusy: (token) => this.onShardBusy(token),
+      onWaiting: (token, why) => this.onWaiting(token, why),
       onResult: (token, bytes, start, end) => {
         this.separateClients.delete(client);
         this.onResult(token, bytes, start, end);
@@ -864,21 +860,11 @@ export class Pipeline
     this.fail('OVERLOADED', "the client didn't read its results while the node's memory for them was full");
   }
 
-  deadlineMaxOf(token: number): MonoMs {
-    return this.operations.deadlineMaxOf(token);
-  }
-
-  hasOwnTimeout(token: number): boolean {
-    return (this.operations.flagsOf(token) & REPORTS_WAITING) !== 0;
-  }
-
-  onShardBusy(token: number): void {
-    if ((this.operations.flagsOf(token) & REPORTS_WAITING) === 0 || this.flow.isFull) return;
-    this.responses.waiting(this.operations.idOf(token));
-    this.wake();
-  }
-
-  onHeldUp(): void {
+  onWaiting(token: number, why: Waiting): void {
+    if (why === 'busy' && (this.operations.flagsOf(token) & REPORTS_WAITING) !== 0 && !this.flow.isFull) {
+      this.responses.waiting(this.operations.idOf(token));
+      return this.wake();
+    }
     const nowMs = this.deps.clock.monoMs();
     if (Number.isNaN(this.heldUpSinceMs)) this.heldUpSinceMs = nowMs;
     if (nowMs - this.heldUpSinceMs >= HEARTBEAT_MS) this.sendHeartbeat();
@@ -974,7 +960,6 @@ class PendingOperations {
   private shards = new Int32Array(0);
   private sizes = new Float64Array(0);
   private startedMs = new Float64Array(0);
-  private deadlinesMax = new Float64Array(0);
   private generations = new Float64Array(0);
   private free = new Int32Array(0);
   private freeCount = 0;
@@ -1027,14 +1012,6 @@ class PendingOperations {
     this.startedMs[token] = startedMs;
   }
 
-  deadlineMaxOf(token: number): MonoMs {
-    return this.deadlinesMax[token] as number;
-  }
-
-  setDeadlineMax(token: number, deadline: MonoMs): void {
-    this.deadlinesMax[token] = deadline;
-  }
-
   generationOf(token: number): number {
     return this.generations[token] as number;
   }
@@ -1053,7 +1030,6 @@ class PendingOperations {
     this.shards = grown(new Int32Array(to), this.shards);
     this.sizes = grown(new Float64Array(to), this.sizes);
     this.startedMs = grown(new Float64Array(to), this.startedMs);
-    this.deadlinesMax = grown(new Float64Array(to), this.deadlinesMax);
     this.generations = grown(new Float64Array(to), this.generations);
     this.free = new Int32Array(to);
     this.freeCount = 0;

@@ -170,7 +170,6 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
   private startedMs: MonoMs = 0;
-  private deadlineMax: MonoMs = 0;
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
@@ -254,16 +253,18 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.resultOf = resultOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
-    this.deadlineMax = this.startedMs + askedMsOf(header, callMs);
+    const deadlineMs = askedMsOf(header, callMs);
     if (slot !== ACROSS_SHARDS) this.shard = deps.directory.map().shardIdOfSlot(slot);
     if (this.call?.blocks === true) {
       const { guard, call, span } = this;
-      const deadlineMs = askedMsOf(header, callMs);
       const options = { owner: this, guard, call, command: scratch.view(), token: 0, deadlineMs, span };
       this.blocking = new BlockingCall(deps.blockingCalls, options);
       return this.blocking.start();
     }
-    deps.request.resetFrom(scratch, 0, deadline).toSlot(slot);
+    deps.request
+      .resetFrom(scratch, 0, deadline)
+      .until(this.startedMs + deadlineMs)
+      .toSlot(slot);
     const flags = readFlagsOf(header);
     deps.gateway.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span));
   }
@@ -301,10 +302,6 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.span?.setKey(call.key);
     this.audited = call.audited[0] ?? null;
     return rejection;
-  }
-
-  deadlineMaxOf(): MonoMs {
-    return this.deadlineMax;
   }
 
   hasRoomForReply(): boolean {

@@ -64,6 +64,7 @@ import {
   type GatewayClient,
   type Pop,
   type ShardDispatcher,
+  type Waiting,
 } from '../request.js';
 import type { ResultStreams } from '../streams/result-streams.js';
 import { WAITER_RENEWAL_MS } from './waiter-messages.js';
@@ -316,13 +317,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.client.hasRoomForElements?.() ?? true;
   }
 
-  /** A blocked command's check doesn't wait for a busy shard, because it is repeated anyway. */
-  deadlineMaxOf(): MonoMs | undefined {
-    return this.round?.kind === 'try' || !this.mayBlock ? this.client.deadlineMaxOf?.(this.token) : undefined;
-  }
-
-  onShardBusy(): void {
-    this.client.onShardBusy?.(this.token);
+  onWaiting(_token: number, why: Waiting): void {
+    if (why === 'busy') this.client.onWaiting?.(this.token, why);
   }
 
   unblock(withError: boolean): boolean {
@@ -687,7 +683,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   private submit(
-    { startMs, firstToken, readsSeveral }: Round,
+    { kind, startMs, firstToken, readsSeveral }: Round,
     slot: Slot,
     bytes: Uint8Array,
     index: number,
@@ -699,6 +695,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const hasTurn = this.isWoken || (this.isBlocked && this.waitsForIdleEntries) || slot === ACROSS_SHARDS;
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME | (hasTurn ? 0 : NEW_POP) : 0;
     const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);
+    // A blocked command's check doesn't wait for a busy shard, because it is repeated anyway.
+    if (kind === 'try' || !this.mayBlock) request.until(deadline, limits.requestTimeoutMs);
     request.toSlot(slot).with(flags, this.isBlocked ? null : this.span);
     if (this.isTaking) [request.commandNumber, request.shape] = [this.commandNumber, this.shape | SHAPE_TRY];
     if (slot === ACROSS_SHARDS) dispatcher.submitTransaction(this, request);

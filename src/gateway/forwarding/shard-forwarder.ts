@@ -88,6 +88,8 @@ export interface ShardForwarderDeps {
   readonly host: Pick<Host, 'atTurnEnd' | 'replica'>;
   readonly mapVersion: () => number;
   readonly now: () => MonoMs;
+  /** See `Deadlines.onSlice`. */
+  readonly onSlice: (pendingIndex: number) => void;
   /** The time from sending a command to its response, in seconds. */
   readonly latency: Histogram;
   /** The first batch gets the number after this one. */
@@ -225,7 +227,7 @@ export class ShardForwarder {
     const onProgress = (): boolean => {
       const pendingIndex = isAwaited() ? table.indexOf(handle) : -1;
       if (pendingIndex < 0) return false;
-      table.onProgress(pendingIndex, now());
+      this.deps.onSlice(pendingIndex);
       this.lastSliceMs.set(batch.node, now());
       return true;
     };

@@ -13,7 +13,7 @@ import {
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
-import { putFailed, Tag } from '../../protocol/index.js';
+import { isLockedResult, putFailed, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import { SEVERAL_SHARDS } from '../client-queue.js';
@@ -24,6 +24,7 @@ import { Mark, PendingState, type PendingTable } from './pending-table.js';
 /** Paused front ends resume when usage drops to this fraction of the limit. */
 const RESUME_RATIO = 0.8;
 export const SHARD_IS_BUSY = 'the shard is busy with a long request';
+const UNREAD = 'the client has too many unread replies or large commands; read its replies, then retry';
 const IN_DOUBT = 'a write that may have been applied got a definite failure';
 
 export interface CommandRepliesDeps {
@@ -35,6 +36,8 @@ export interface CommandRepliesDeps {
   readonly overloaded: () => Counter;
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
   readonly pendingBytesMax: number;
+  /** See `Deadlines.onSuccess`. */
+  readonly onSuccess: (pendingIndex: number) => void;
   /** Removes the command from the table, its route and the node's session. */
   readonly release: (pendingIndex: number) => void;
 }
@@ -77,6 +80,8 @@ export class CommandReplies {
     queue.resultShard =
       table.stateOf(pendingIndex) === PendingState.sent ? table.shardOf(pendingIndex) : SEVERAL_SHARDS;
     this.deps.spans?.onReply(table.handleOf(pendingIndex), bytes, start);
+    if (queue.total > 1 && bytes[start] !== Tag.failed && !isLockedResult(bytes, start))
+      this.deps.onSuccess(pendingIndex);
     release(pendingIndex);
     client.onResult(token, bytes, start, end, pop);
     this.announceRoom();
@@ -97,9 +102,7 @@ export class CommandReplies {
   failUnsent(pendingIndex: number): void {
     const { table, busy } = this.deps;
     const handle = table.handleOf(pendingIndex);
-    if (table.has(pendingIndex, Mark.waitsForCopy) && !table.lacksRoomForReply(pendingIndex))
-      this.fail(handle, 'OVERLOADED', 'timed out while a large command was being prepared');
-    else if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
+    if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
     else if (table.has(pendingIndex, Mark.waitsForRoom))
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
     else if (busy.has(table.shardOf(pendingIndex))) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);
@@ -108,7 +111,7 @@ export class CommandReplies {
 
   /** Fails a command that timed out while waiting for room for its reply. */
   failUnread(handle: number): void {
-    this.fail(handle, 'OVERLOADED', 'the client has too many unread replies; read them, then retry');
+    this.fail(handle, 'OVERLOADED', UNREAD);
   }
 
   /** Responds that a pop's outcome is unknown, and transfers the pop to `newClient`. */

@@ -17,8 +17,6 @@ const INDEX_BITS = 20;
 const PENDING_MAX = 1 << INDEX_BITS;
 const PENDING_RESERVED = 1 << 16;
 const SEARCHED_COMMANDS_MAX = 32;
-/** While a long result is being fetched, its command's deadline is at least this long after the last slice. */
-const FETCH_GRACE_MS = 2000;
 
 /**
  * - `held`: waiting in its shard's route to the leader (routing/shard-route.ts). A new command starts in this state.
@@ -38,10 +36,6 @@ export const PendingState = {
   detached: 6,
 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
-
-/** The part of its caller's deadline that a write doesn't spend waiting for room for its reply. */
-const RESERVED_RATIO = 0.2;
-const RESERVED_MS_MAX = 1000;
 
 /** Bit flags for a write. */
 export const Mark = {
@@ -65,18 +59,14 @@ export const Mark = {
    * trial (routing/script-trials.ts). The client's later requests wait for it. Reads get this mark too.
    */
   mayBeResent: 64,
-  /** The command waits for its client to read earlier replies (`GatewayClient.hasRoomForReply`). Reads get this mark too. */
+  /** The command waits for its client to read earlier replies, or for a large command's copy. Reads get this mark too. */
   waitsForClient: 128,
-  /** The command is delayed like one that waits for its client, but for a large command's copy. */
-  waitsForCopy: 256,
   /** The command has been counted as a hit of one of its shard's limits. */
-  hasHitLimit: 512,
+  hasHitLimit: 256,
   /** The attempt in flight has run, and its long result is being fetched. Reads get this mark too. */
-  fetching: 1024,
+  fetching: 512,
   /** The request gets a receipt in the session of a resumable connection, and never uses the node's session. */
-  tagged: 2048,
-  /** The deadline is early until the write is sent. See `PendingTable.reserveTimeToRun`. */
-  reservesTime: 4096,
+  tagged: 1024,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */
@@ -105,7 +95,10 @@ export class PendingTable {
    */
   private readonly flags: number[] = [];
   private deadlines = new Float64Array(this.capacity);
-  /** See `reserveTimeToRun`. 0 until the command first waits. */
+  /** See `Request.deadlineMax` and `Request.renewalMs`. */
+  private deadlinesMax = new Float64Array(this.capacity);
+  private renewalsMs = new Float64Array(this.capacity);
+  /** The time that is added to the deadline while the write may be running. 0 unless it has waited for room. */
   private reservedMs = new Float64Array(this.capacity);
   private sequences = new Float64Array(this.capacity);
   private generations = new Float64Array(this.capacity);
@@ -161,6 +154,8 @@ export class PendingTable {
     this.states[pendingIndex] = PendingState.held;
     this.flags[pendingIndex] = flags;
     this.deadlines[pendingIndex] = request.deadline;
+    this.deadlinesMax[pendingIndex] = request.deadlineMax;
+    this.renewalsMs[pendingIndex] = request.renewalMs;
     this.reservedMs[pendingIndex] = 0;
     this.sequences[pendingIndex] = sequence;
     this.sizes[pendingIndex] = bytes;
@@ -185,62 +180,6 @@ export class PendingTable {
       this.has(pendingIndex, Mark.needsSession) &&
       this.clientOf(pendingIndex).hasRoomForReply?.(this.tokenOf(pendingIndex)) === false
     );
-  }
-
-  /**
-   * Call this whenever a command has to wait for room. If a write that returns data were sent at the last moment, it would
-   * run, but its reply would come too late. So it gets another timeout once it is sent. If the caller's own deadline
-   * doesn't allow that, the write stops waiting early.
-   */
-  reserveTimeToRun(pendingIndex: number, nowMs: MonoMs): void {
-    if (!this.has(pendingIndex, Mark.needsSession) || this.has(pendingIndex, Mark.reservesTime)) return;
-    const client = this.clientOf(pendingIndex);
-    if (client.extendedDeadline !== undefined) return;
-    let deadline = this.deadlineOf(pendingIndex);
-    if (this.reservedMs[pendingIndex] === 0) {
-      const leftMs = Math.max(0, deadline - nowMs);
-      const deadlineMax = this.deadlineMaxOf(pendingIndex);
-      const mayAdd = deadline < deadlineMax && client.hasOwnTimeout?.(this.tokenOf(pendingIndex)) !== true;
-      const addedMs = mayAdd ? Math.min(leftMs, deadlineMax - deadline) : 0;
-      this.reservedMs[pendingIndex] = Math.max(addedMs, Math.min(RESERVED_RATIO * leftMs, RESERVED_MS_MAX));
-      deadline += addedMs;
-    }
-    this.setDeadline(pendingIndex, deadline - (this.reservedMs[pendingIndex] as number));
-    this.mark(pendingIndex, Mark.reservesTime);
-  }
-
-  /** Applies `GatewayClient.extendedDeadline`, and returns the command's deadline. */
-  extendDeadline(pendingIndex: number): MonoMs {
-    const deadline = Math.max(
-      this.deadlineOf(pendingIndex),
-      this.clientOf(pendingIndex).extendedDeadline ?? -Infinity,
-    );
-    this.setDeadline(pendingIndex, deadline);
-    return deadline;
-  }
-
-  /** Call this whenever more of the command's long result has arrived. */
-  onProgress(pendingIndex: number, nowMs: MonoMs): void {
-    const client = this.clientOf(pendingIndex);
-    this.setDeadline(pendingIndex, Math.max(this.deadlineOf(pendingIndex), nowMs + FETCH_GRACE_MS));
-    client.onHeldUp?.();
-    client.onProgress?.();
-    if (this.has(pendingIndex, Mark.pop)) this.sessionOf(pendingIndex)?.keepAlive();
-  }
-
-  /** See `GatewayClient.deadlineMaxOf`. Like the deadline, it is early while time is reserved. */
-  deadlineMaxOf(pendingIndex: number): MonoMs {
-    const reservedMs = this.has(pendingIndex, Mark.reservesTime)
-      ? (this.reservedMs[pendingIndex] as number)
-      : 0;
-    return (
-      (this.clientOf(pendingIndex).deadlineMaxOf?.(this.tokenOf(pendingIndex)) ?? -Infinity) - reservedMs
-    );
-  }
-
-  /** Whether the command's deadline can still move while its shard is busy. */
-  waitsForBusyShard(pendingIndex: number): boolean {
-    return this.deadlineOf(pendingIndex) < this.deadlineMaxOf(pendingIndex);
   }
 
   /** Returns the handle's index, or -1 if the command has already finished. */
@@ -301,9 +240,6 @@ export class PendingTable {
     assert(this.states[pendingIndex] === PendingState.held, 'only a command in its route can be sent');
     this.states[pendingIndex] = PendingState.sent;
     this.targets[pendingIndex] = target;
-    if (!this.has(pendingIndex, Mark.reservesTime)) return;
-    this.unmark(pendingIndex, Mark.reservesTime);
-    this.setDeadline(pendingIndex, this.deadlineOf(pendingIndex) + (this.reservedMs[pendingIndex] as number));
   }
 
   setLocal(pendingIndex: number, target: NodeId): void {
@@ -467,12 +403,51 @@ export class PendingTable {
     return hasFlag(this.flagsOf(pendingIndex), CommandFlag.write);
   }
 
+  // The rule for these is in replies/deadline.ts.
+
   deadlineOf(pendingIndex: number): MonoMs {
-    return this.deadlines[pendingIndex] as number;
+    const deadline = this.deadlines[pendingIndex] as number;
+    const reservedMs = this.reservedMsOf(pendingIndex);
+    if (reservedMs === 0) return deadline;
+    const mayBeRunning =
+      this.states[pendingIndex] === PendingState.sent || this.has(pendingIndex, Mark.inDoubt);
+    if (!mayBeRunning) return deadline;
+    return Math.max(deadline, Math.min(deadline + reservedMs, this.deadlineMaxOf(pendingIndex)));
   }
 
-  setDeadline(pendingIndex: number, deadline: MonoMs): void {
+  raiseDeadline(pendingIndex: number, deadline: MonoMs): void {
+    if (deadline > (this.deadlines[pendingIndex] as number)) this.deadlines[pendingIndex] = deadline;
+  }
+
+  moveDeadline(pendingIndex: number, byMs: number): void {
+    this.deadlines[pendingIndex] = (this.deadlines[pendingIndex] as number) + byMs;
+  }
+
+  /** Gives a write whose caller's deadline no longer matters a new one. */
+  replaceDeadline(pendingIndex: number, deadline: MonoMs): void {
     this.deadlines[pendingIndex] = deadline;
+    this.deadlinesMax[pendingIndex] = Infinity;
+    this.reservedMs[pendingIndex] = 0;
+  }
+
+  deadlineMaxOf(pendingIndex: number): MonoMs {
+    return this.deadlinesMax[pendingIndex] as number;
+  }
+
+  raiseDeadlineMax(pendingIndex: number, deadline: MonoMs): void {
+    if (deadline > this.deadlineMaxOf(pendingIndex)) this.deadlinesMax[pendingIndex] = deadline;
+  }
+
+  renewalMsOf(pendingIndex: number): number {
+    return this.renewalsMs[pendingIndex] as number;
+  }
+
+  reservedMsOf(pendingIndex: number): number {
+    return this.reservedMs[pendingIndex] as number;
+  }
+
+  reserve(pendingIndex: number, ms: number): void {
+    this.reservedMs[pendingIndex] = ms;
   }
 
   sequenceOf(pendingIndex: number): number {
@@ -518,6 +493,8 @@ export class PendingTable {
       return grown;
     };
     this.deadlines = f64(this.deadlines);
+    this.deadlinesMax = f64(this.deadlinesMax);
+    this.renewalsMs = f64(this.renewalsMs);
     this.reservedMs = f64(this.reservedMs);
     this.sequences = f64(this.sequences);
     const marks = new Uint16Array(this.capacity);

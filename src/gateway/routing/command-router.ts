@@ -25,6 +25,7 @@ import { Mark, PendingState, type PendingTable } from '../pending/pending-table.
 import type { Relays } from '../forwarding/relays.js';
 import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
+import type { Deadlines } from '../replies/deadline.js';
 import type { SessionWrites } from '../sessions/session-writes.js';
 import { REROUTE_GRACE_MS, ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
 
@@ -40,6 +41,7 @@ export interface CommandRouterDeps {
   readonly hints: LeaderHints;
   readonly metrics: GatewayMetrics;
   readonly table: PendingTable;
+  readonly deadlines: Deadlines;
   readonly replies: CommandReplies;
   readonly spans: CommandSpans | null;
   readonly forwarder: ShardForwarder;
@@ -302,15 +304,13 @@ export class CommandRouter {
   }
 
   private delay(route: ShardRoute, command: HeldCommand): void {
-    const { table, clock } = this.deps;
+    const { table, deadlines } = this.deps;
     const pendingIndex = table.indexOf(command.handle);
     table.mark(pendingIndex, Mark.waitsForClient);
-    table.reserveTimeToRun(pendingIndex, clock.monoMs());
+    deadlines.reserveTimeToRun(pendingIndex);
     route.delay(table.queueOf(pendingIndex), command);
     this.delaying.add(route);
-    const isBehindCopy = route.delayed.get(table.queueOf(pendingIndex))?.[0]?.copy !== undefined;
-    if (this.waitsForCopy(route, pendingIndex, command) || isBehindCopy)
-      table.mark(pendingIndex, Mark.waitsForCopy);
+    this.waitsForCopy(route, pendingIndex, command);
   }
 
   /** Sends each connection's delayed commands in order, up to the first one that still has to wait. */
@@ -325,15 +325,15 @@ export class CommandRouter {
 
   /** Returns false if the command still has to wait. */
   private trySendDelayed(route: ShardRoute, command: HeldCommand): boolean {
-    const { table, clock } = this.deps;
+    const { table, deadlines, clock } = this.deps;
     const pendingIndex = table.indexOf(command.handle);
     if (pendingIndex < 0) return true;
+    const mustWait = this.waitsForClient(pendingIndex) || this.waitsForCopy(route, pendingIndex, command);
+    if (mustWait) deadlines.onWaitingForClient(pendingIndex);
     // An overdue command is left for the gateway to fail.
-    if (this.waitsForClient(pendingIndex) || table.extendDeadline(pendingIndex) <= clock.monoMs())
-      return false;
-    if (this.waitsForCopy(route, pendingIndex, command)) return false;
+    if (mustWait || deadlines.of(pendingIndex) <= clock.monoMs()) return false;
     const isSent = this.sendHeld(route, command);
-    if (isSent) table.unmark(pendingIndex, Mark.waitsForClient | Mark.waitsForCopy);
+    if (isSent) table.unmark(pendingIndex, Mark.waitsForClient);
     else this.reroute(route);
     return isSent;
   }
@@ -481,8 +481,7 @@ export class CommandRouter {
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return false;
     const isSuperseded = route.isSuperseded(table.queueOf(pendingIndex), sequence);
-    if (table.has(pendingIndex, Mark.waitsForRoom)) table.extendDeadline(pendingIndex);
-    if (!isSuperseded && nowMs < table.deadlineOf(pendingIndex)) return true;
+    if (!isSuperseded && nowMs < this.deps.deadlines.of(pendingIndex)) return true;
     if (!isSuperseded || table.has(pendingIndex, Mark.waitsForRoom) || busy.has(route.shard))
       replies.failUnsent(pendingIndex);
     else replies.fail(handle, 'UNAVAILABLE', "the shard's leader changed, and the command was not run");

@@ -5,9 +5,8 @@
  *   client <- CommandReplies <- dispatcher <----------------------------------------'
  *
  * Invariants:
- * - Each request gets exactly one result, never from inside `submit`. The result arrives by the deadline, unless the
- *   request has `AWAITS_OUTCOME`, its client extends the deadline or waits for a busy shard, or a long result is arriving.
- *   A write that has waited for room may also get more time (`PendingTable.reserveTimeToRun`).
+ * - Each request gets exactly one result, never from inside `submit`. The result arrives by the deadline
+ *   (replies/deadline.ts), unless the request has `AWAITS_OUTCOME`.
  * - A request is resent only if its last attempt can never be applied.
  * - If a write's result is lost, the dispatcher looks it up in this node's session, where the shard stores the replies
  *   to the node's writes (sessions/session-writes.ts). If that isn't possible, the result is OUTCOME_UNKNOWN.
@@ -79,6 +78,7 @@ import {
   type GatewayClient,
   type ShardDispatcher,
 } from '../request.js';
+import { Deadlines } from '../replies/deadline.js';
 import { Pops } from '../sessions/pops.js';
 import { mayGetSession, SessionWrites } from '../sessions/session-writes.js';
 import { NodeSessions, type SessionGrants, type SubmitOwnWrite } from '../sessions/sessions.js';
@@ -99,10 +99,6 @@ import { ShardViews } from './shard-views.js';
 const POLL_MS = 10;
 /** How often deadlines are checked. */
 const SWEEP_MS = 20;
-/** The most that one check adds to a deadline. The last check may have been long ago, if nothing was pending. */
-const STOPPED_MS_MAX = 1000;
-/** The interval between calls to `GatewayClient.onShardBusy`. */
-const BUSY_REPORT_MS = 500;
 /**
  * The timeout of the node's own writes. For example, after a pop such as LPOP, the node either confirms that the reply
  * was delivered or undoes the pop. Both of those writes are retried if they time out.
@@ -132,6 +128,7 @@ export interface DispatcherDeps {
   readonly memory: ClientMemory;
   /** See `TransactionCoordinatorDeps`. */
   readonly slicedReplyBytesMax: number;
+  readonly limits: { readonly requestTimeoutMs: number };
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
   /** Returns what a shard should own according to `map`. */
@@ -176,6 +173,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** The node must keep this up to date. */
   readonly busy = new BusyShards();
   private readonly table = new PendingTable();
+  private readonly deadlines: Deadlines;
   private readonly replies: CommandReplies;
   private readonly forwarder: ShardForwarder;
   private readonly sessions: NodeSessions;
@@ -192,7 +190,6 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** Numbers the commands in arrival order. */
   private lastSequence = 0;
   private lastSweepMs: MonoMs = 0;
-  private lastBusyReportMs: MonoMs = -Infinity;
   private isPolling = false;
   isStopped = false;
   private readonly isGone = (shard: GroupId): boolean => this.deps.map().shard(shard) === null;
@@ -203,6 +200,15 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const largeBuffers = new LargeBuffers((run) => timers.soon(run));
     const spans = deps.host.stages === null ? null : new CommandSpans(this, deps.host.stages);
     this.spans = spans;
+    const now = (): MonoMs => clock.monoMs();
+    const deadlines = (this.deadlines = new Deadlines({
+      table,
+      busy,
+      now,
+      limits: deps.limits,
+      hasRoom: () => this.replies.hasRoom,
+      leads: (shard) => deps.host.replica(shard)?.serves === true,
+    }));
     this.replies = new CommandReplies({
       table,
       spans,
@@ -210,6 +216,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       busy,
       overloaded: () => metrics.overloaded('pending'),
       pendingBytesMax: deps.inflightBytesMax,
+      onSuccess: (pendingIndex) => deadlines.onSuccess(pendingIndex),
       release: (pendingIndex) => this.release(pendingIndex),
     });
     this.forwarder = new ShardForwarder({
@@ -219,7 +226,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       timers,
       host: deps.host,
       mapVersion: () => deps.map().version,
-      now: () => clock.monoMs(),
+      now,
+      onSlice: (pendingIndex) => deadlines.onSlice(pendingIndex),
       sink: this,
       contextOf: spans === null ? undefined : (handle, node, via) => spans.onForwarded(handle, node, via),
       firstBatch: deps.firstBatch,
@@ -230,7 +238,6 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
         if (pendingIndex >= 0) this.sessionWrites.keep(pendingIndex, command, start, end);
       },
     });
-    const now = (): MonoMs => clock.monoMs();
     const isStopped = (): boolean => this.isStopped;
     const submit: SubmitOwnWrite = (shard, w, client) =>
       this.route(client, Request.of(w.view(), now() + OWN_WRITE_MS).with(AWAITS_OUTCOME), shard, null, null);
@@ -253,6 +260,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     });
     this.sessionWrites = new SessionWrites({
       table,
+      deadlines,
       spans,
       now,
       isStopped,
@@ -265,6 +273,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.router = new CommandRouter({
       ...deps,
       table,
+      deadlines,
       spans,
       replies: this.replies,
       forwarder: this.forwarder,
@@ -312,12 +321,22 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       placer: deps.placer,
     });
     this.trials = new ScriptTrials(deps.map, deps.placer);
-    this.runner = new TransactionRunner({ table, spans, coordinator, views, metrics, timers, now });
+    this.runner = new TransactionRunner({
+      table,
+      deadlines,
+      spans,
+      coordinator,
+      views,
+      metrics,
+      timers,
+      now,
+    });
     this.sequencer = new Sequencer({
       placements: this.placements,
       trials: this.trials,
       streams: deps.streams,
       table,
+      deadlines,
       views,
       timers,
       now,
@@ -512,6 +531,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const client = table.clientOf(pendingIndex);
     const span = this.spans?.take(table.handleOf(pendingIndex)) ?? null;
     const request = new Request().reset(bytes, 0, bytes.length, table.tokenOf(pendingIndex), deadline);
+    request.until(table.deadlineMaxOf(pendingIndex), table.renewalMsOf(pendingIndex));
     request.commandNumber = table.commandNumberOf(pendingIndex);
     request.shape = table.shapeOf(pendingIndex);
     this.release(pendingIndex);
@@ -661,7 +681,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const isBusy = reason === 'OVERLOADED' && this.busy.has(table.shardOf(pendingIndex));
     // A caller that specified the shard handles STALE_MAP itself.
     const mayRepeat = isBusy
-      ? table.waitsForBusyShard(pendingIndex) && this.replies.hasRoom
+      ? this.deadlines.waitsForBusyShard(pendingIndex) && this.replies.hasRoom
       : reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
     if (table.has(pendingIndex, Mark.inDoubt)) {
       const isStillResolving = mayRepeat
@@ -755,11 +775,12 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** Checks routes and deadlines. Also call this when a leader changes. */
   poll(): void {
     const nowMs = this.deps.clock.monoMs();
+    const isSweepDue = nowMs - this.lastSweepMs >= SWEEP_MS;
+    if (isSweepDue) this.deadlines.sweep(nowMs);
     this.router.poll();
     this.placements.poll();
     this.sequencer.poll();
-    if (nowMs - this.lastSweepMs < SWEEP_MS) return;
-    if (this.busy.hasAny) this.stopClocks(nowMs);
+    if (!isSweepDue) return;
     this.lastSweepMs = nowMs;
     this.router.followLeaders();
     this.failOverdue(nowMs);
@@ -767,61 +788,23 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.forwarder.sweep(nowMs);
   }
 
-  /** Moves the deadlines of the requests that are waiting for a busy shard. */
-  private stopClocks(nowMs: MonoMs): void {
-    const { table, busy } = this;
-    const { hasRoom } = this.replies;
-    const elapsedMs = Math.min(nowMs - this.lastSweepMs, STOPPED_MS_MAX);
-    const isReportDue = nowMs - this.lastBusyReportMs >= BUSY_REPORT_MS;
-    if (isReportDue) this.lastBusyReportMs = nowMs;
-    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
-      const state = table.stateOf(pendingIndex);
-      if (state === PendingState.free) continue;
-      const isUnsent = state === PendingState.held || state === PendingState.queued;
-      // These wait for other requests, which have their own deadlines.
-      const { waitingFor } = table.queueOf(pendingIndex);
-      const waitsForOthers =
-        state === PendingState.transaction ||
-        (state === PendingState.queued && (waitingFor === 'responses' || waitingFor === 'transaction'));
-      if ((!waitsForOthers && !busy.has(table.shardOf(pendingIndex))) || (isUnsent && !hasRoom)) continue;
-      const deadline = table.deadlineOf(pendingIndex) + elapsedMs;
-      if (table.waitsForBusyShard(pendingIndex))
-        table.setDeadline(pendingIndex, Math.min(deadline, table.deadlineMaxOf(pendingIndex)));
-      if (isReportDue) table.clientOf(pendingIndex).onShardBusy?.(table.tokenOf(pendingIndex));
-    }
-  }
-
-  /** See `GatewayClient.onHeldUp`. */
-  private isHeldUp(pendingIndex: number): boolean {
-    const { table, busy } = this;
-    const shard = table.shardOf(pendingIndex);
-    // A long request may hold locks in other shards too.
-    if (table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) || busy.hasAny) return true;
-    if (table.stateOf(pendingIndex) === PendingState.transaction) return false;
-    return this.deps.host.replica(shard)?.serves === true;
-  }
-
   private failOverdue(nowMs: MonoMs): void {
     const { table, replies, router } = this;
     if (table.count === 0) return;
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
       const state = table.stateOf(pendingIndex);
-      if (state === PendingState.free) continue;
-      const client = table.clientOf(pendingIndex);
-      if (client.onHeldUp !== undefined && this.isHeldUp(pendingIndex)) client.onHeldUp();
-      if (table.deadlineOf(pendingIndex) > nowMs) continue;
+      if (state === PendingState.free || table.deadlineOf(pendingIndex) > nowMs) continue;
+      if (this.deadlines.of(pendingIndex) > nowMs) continue;
       // The transaction's coordinator enforces the deadline.
       if (state === PendingState.transaction) continue;
       if (this.sessionWrites.onOverdue(pendingIndex)) continue;
       const handle = table.handleOf(pendingIndex);
       if (state === PendingState.queued) {
-        this.sequencer.onOverdue(pendingIndex);
+        this.sequencer.failOverdue(pendingIndex);
         continue;
       }
       if (state === PendingState.held) {
-        // Delayed commands count toward the node's limit on pending commands, so they may wait only while others fit.
-        const mayWait = table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) && replies.hasRoom;
-        if (!mayWait || table.extendDeadline(pendingIndex) <= nowMs) replies.failUnsent(pendingIndex);
+        replies.failUnsent(pendingIndex);
         continue;
       }
       const isUnknown = state === PendingState.sent && table.isWrite(pendingIndex);

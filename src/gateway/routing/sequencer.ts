@@ -21,19 +21,13 @@ import {
   type MonoMs,
 } from '../../base/index.js';
 import { isInLog } from '../../group/index.js';
-import {
-  isLockedResult,
-  KvError,
-  putRoutingEpoch,
-  routingEpochOf,
-  Tag,
-  type KeysApart,
-} from '../../protocol/index.js';
+import { KvError, putRoutingEpoch, routingEpochOf, Tag, type KeysApart } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
 import { fixedResultOf, sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
+import type { Deadlines } from '../replies/deadline.js';
 import type { GatewayClient, Request } from '../request.js';
 import { NEVER, type ShardView } from '../shard-view.js';
 import type { ResultStreams } from '../streams/result-streams.js';
@@ -51,6 +45,7 @@ const MOVED_TOGETHER = 'the keys of the request had to be moved into one shard f
 
 export interface SequencerDeps {
   readonly table: PendingTable;
+  readonly deadlines: Deadlines;
   readonly replies: CommandReplies;
   readonly views: ShardViews;
   readonly transactions: TransactionRunner;
@@ -176,7 +171,7 @@ export class Sequencer {
   }
 
   private add(pendingIndex: number, request: Uint8Array, origin: Origin, isAtomic: boolean): HeldRequest {
-    const { table, now } = this.deps;
+    const { table } = this.deps;
     const queue = table.queueOf(pendingIndex);
     putRoutingEpoch(request, 0, 0);
     const held = new HeldRequest(
@@ -188,7 +183,6 @@ export class Sequencer {
     held.isAtomic = isAtomic;
     this.beginHolding(queue);
     queue.hold(held);
-    queue.timeoutMs = table.deadlineOf(pendingIndex) - now();
     table.setQueued(pendingIndex);
     this.stepSoon(queue);
     return held;
@@ -214,19 +208,6 @@ export class Sequencer {
   }
 
   // Deadlines.
-
-  /** The deadline of a held request has passed. */
-  onOverdue(pendingIndex: number): void {
-    if (this.renewDeadline(pendingIndex) <= this.deps.now()) this.failOverdue(pendingIndex);
-  }
-
-  /** Extends the deadline if the queue has made progress, and returns it. */
-  private readonly renewDeadline = (pendingIndex: number): MonoMs => {
-    const { table, replies } = this.deps;
-    const { progressAtMs, timeoutMs, holdsAll } = table.queueOf(pendingIndex);
-    table.setDeadline(pendingIndex, Math.max(table.deadlineOf(pendingIndex), progressAtMs + timeoutMs));
-    return holdsAll && replies.hasRoom ? table.extendDeadline(pendingIndex) : table.deadlineOf(pendingIndex);
-  };
 
   /** Fails a held request at its deadline. */
   failOverdue(pendingIndex: number): void {
@@ -306,7 +287,7 @@ export class Sequencer {
   }
 
   private send(queue: ClientQueue, held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
-    const { table, replace, trials } = this.deps;
+    const { table, deadlines, replace, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
     if (pendingIndex < 0) return 'done';
     assert(table.stateOf(pendingIndex) === PendingState.queued, 'a held request is already in flight');
@@ -354,13 +335,17 @@ export class Sequencer {
       return !isTransaction && !isTrial && rejecting.every(({ routingEpoch }) => routingEpoch === 0)
         ? 'skipped'
         : 'shard';
-    this.renewDeadline(pendingIndex);
-    if (isTransaction) return table.lacksRoomForReply(pendingIndex) ? 'client' : 'transaction';
+    deadlines.of(pendingIndex);
+    if (isTransaction) {
+      if (!table.lacksRoomForReply(pendingIndex)) return 'transaction';
+      deadlines.onWaitingForClient(pendingIndex);
+      return 'client';
+    }
 
     if (isTrial) {
       trials.onTrial(held.request, slot);
       queue.holdAll();
-      queue.progressAtMs = this.deps.now();
+      deadlines.onSuccess(pendingIndex);
     }
     const mayBeResent = isTrial || verdicts[0] === 'unknown';
     replace(pendingIndex, pieces[0] as Piece, views[0] as ShardView, mayBeResent ? Mark.mayBeResent : 0);
@@ -404,13 +389,13 @@ export class Sequencer {
 
   /** Makes one attempt to run the first held request, along with any following requests that can share it. */
   private runTransaction(queue: ClientQueue): void {
-    const { table, transactions, now } = this.deps;
+    const { table, deadlines, transactions, now } = this.deps;
     assert(queue.holdsAll, 'new requests could overtake a transaction');
     queue.waitingFor = 'responses';
     const pendingIndex = table.indexOf((queue.held[0] as HeldRequest).handle);
-    if (this.renewDeadline(pendingIndex) <= now()) return this.failOverdue(pendingIndex);
+    if (deadlines.of(pendingIndex) <= now()) return this.failOverdue(pendingIndex);
     queue.waitingFor = 'transaction';
-    transactions.run(queue, this.renewDeadline, (batch, results) => {
+    transactions.run(queue, (batch, results) => {
       assert(queue.held[0] === batch[0], 'a request overtook a running transaction');
       queue.waitingFor = 'responses';
       if (results !== null) this.finishTransaction(queue, batch, results);
@@ -435,7 +420,6 @@ export class Sequencer {
     const first = this.finalResultOf(queue, batch[0] as HeldRequest, results[0] as Uint8Array);
     if (first === null) return;
     results[0] = first;
-    if (first[0] !== Tag.failed && !isLockedResult(first, 0)) queue.progressAtMs = this.deps.now();
     queue.held.splice(0, batch.length);
     if (queue.held.length === 0) this.endHolding(queue);
     batch.forEach((held, at) => this.reply(held, results[at] as Uint8Array));

@@ -257,10 +257,6 @@ export class ConnectionSession implements QueueSession {
     const reader: GatewayClient = {
       queue: client.queue,
       hasRoomForReply: () => client.hasRoomForReply?.(token) ?? true,
-      deadlineMaxOf: () => Infinity,
-      get extendedDeadline() {
-        return client.extendedDeadline;
-      },
       onResult: (_token, bytes, start, end) =>
         bytes[start] === Tag.failed
           ? client.onResult(token, FENCED, 0, FENCED.length)
@@ -375,7 +371,7 @@ export class ConnectionSession implements QueueSession {
 
   private ask(op: Op, shard: GroupId, done: (result: Uint8Array) => void): void {
     const client = internalClient((_token, bytes, start, end) => done(copyBytes(bytes, start, end)));
-    this.submit(op, shard, this.acknowledged + 1, { ...client, deadlineMaxOf: () => Infinity });
+    this.submit(op, shard, this.acknowledged + 1, client);
   }
 
   private submit(op: Op, shard: GroupId, sequence: number, client: GatewayClient): void {
@@ -384,7 +380,8 @@ export class ConnectionSession implements QueueSession {
     beginCommand(w, op);
     allowSlices(w.buffer, 0);
     this.tagOf(sequence, 0).write(w);
-    dispatcher.submit(client, Request.of(w.view(), clock.monoMs() + limits.requestTimeoutMs).toShard(shard));
+    const request = Request.of(w.view(), clock.monoMs() + limits.requestTimeoutMs);
+    dispatcher.submit(client, request.until(Infinity).toShard(shard));
   }
 }
 

@@ -58,6 +58,7 @@ interface WriteRouter {
 
 export interface SessionWritesDeps {
   readonly table: PendingTable;
+  readonly deadlines: { reserveTimeToRun(pendingIndex: number): void };
   readonly replies: CommandReplies;
   readonly spans: CommandSpans | null;
   readonly sessions: NodeSessions;
@@ -178,7 +179,7 @@ export class SessionWrites {
       // A lookup needs no room for a reply, so this error is the write's own stored reply.
       else table.unmark(pendingIndex, Mark.inDoubt);
       table.mark(pendingIndex, Mark.waitsForRoom);
-      if (!table.has(pendingIndex, Mark.inDoubt)) table.reserveTimeToRun(pendingIndex, this.deps.now());
+      if (!table.has(pendingIndex, Mark.inDoubt)) this.deps.deadlines.reserveTimeToRun(pendingIndex);
     }
     if (table.has(pendingIndex, Mark.inDoubt)) {
       if (error === KvError.sessionExpired || !this.onResolveRejected(pendingIndex))
@@ -254,7 +255,7 @@ export class SessionWrites {
   private extendDeadline(pendingIndex: number): boolean {
     const { table, replies, router, abandoned, now } = this.deps;
     if (!table.has(pendingIndex, Mark.pop | Mark.awaitsOutcome)) return false;
-    table.setDeadline(pendingIndex, now() + LATE_ATTEMPT_MS);
+    table.replaceDeadline(pendingIndex, now() + LATE_ATTEMPT_MS);
     if (table.has(pendingIndex, Mark.late)) return true;
     table.mark(pendingIndex, Mark.late);
     router().onMayHaveRun(pendingIndex);

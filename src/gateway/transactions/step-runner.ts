@@ -15,7 +15,7 @@ import {
 import type { Clock, Span, Timers } from '../../ports/index.js';
 import { ClientQueue } from '../client-queue.js';
 import { resultOf } from '../fan-out/results.js';
-import { Request, type GatewayClient } from '../request.js';
+import { Request, type GatewayClient, type Waiting } from '../request.js';
 import type { ResultStream, ResultStreams } from '../streams/result-streams.js';
 
 /** Replaces the reply to a step that succeeded, if the steps that were sent with it have returned too much. */
@@ -58,8 +58,9 @@ export interface StepOptions {
   readonly isSliced: boolean;
   /** Returns the deadline of the next step in a shard. */
   readonly deadline: (shard: GroupId) => MonoMs;
-  /** See `GatewayClient.deadlineMaxOf`. */
+  /** See `Request.until`. */
   readonly deadlineMax?: MonoMs;
+  readonly renewalMs?: number;
   /** The parent span of the steps, if the request is traced. */
   readonly span?: Span | null;
 }
@@ -85,12 +86,12 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
     private readonly steps: Steps<T>,
     private readonly options: StepOptions,
     private readonly bytesMax: number,
-    readonly onProgress: () => void,
+    private readonly onProgress: () => void,
     private readonly done: (outcome: T) => void,
   ) {}
 
-  deadlineMaxOf(): MonoMs | undefined {
-    return this.options.deadlineMax;
+  onWaiting(_at: number, why: Waiting): void {
+    if (why === 'slices') this.onProgress();
   }
 
   advance(): void {
@@ -109,7 +110,7 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
   }
 
   private send(at: number): void {
-    const { isBatch, isSliced, span, deadline } = this.options;
+    const { isBatch, isSliced, span, deadline, deadlineMax = -Infinity, renewalMs } = this.options;
     const { shard, request, flags } = this.sent[at] as Step;
     if (isBatch) markAsBatch(request);
     if (isSliced) allowSlices(request, 0);
@@ -118,6 +119,7 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
       this,
       new Request()
         .reset(request, 0, request.length, at, deadline(shard))
+        .until(deadlineMax, renewalMs)
         .toShard(shard)
         .with(flags, span)
         .given(request[0] !== Op.readPart),

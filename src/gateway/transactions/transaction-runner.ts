@@ -19,6 +19,7 @@ import { resultOf } from '../fan-out/results.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, type PendingTable } from '../pending/pending-table.js';
+import type { Deadlines } from '../replies/deadline.js';
 import { AWAITS_OUTCOME } from '../request.js';
 import { NEVER, type ShardView } from '../shard-view.js';
 import { Batcher, type Batch, type Member } from './batcher.js';
@@ -61,6 +62,7 @@ const TIMED_OUT = resultOf((w) => putFailed(w, 'OUTCOME_UNKNOWN', 'timed out wai
 
 export interface TransactionRunnerDeps {
   readonly table: PendingTable;
+  readonly deadlines: Deadlines;
   readonly spans: CommandSpans | null;
   readonly coordinator: Pick<TransactionCoordinator, 'run' | 'isInDoubt'>;
   /** See routing/shard-views.ts. */
@@ -134,7 +136,7 @@ export class TransactionRunner {
    * Makes one attempt at the queue's first held request, and at the following ones that can share its transaction. Call
    * `startBatches` afterward. `onResults` is never called from inside this call.
    */
-  run(queue: ClientQueue, renewDeadline: (pendingIndex: number) => MonoMs, onResults: OnResults): void {
+  run(queue: ClientQueue, onResults: OnResults): void {
     const { table, now } = this.deps;
     const nowMs = now();
     const first = queue.held[0] as HeldRequest;
@@ -149,7 +151,7 @@ export class TransactionRunner {
       onResults,
     );
     this.append(member, first, firstIndex);
-    if (kind !== null && queue.held.length > 1) this.appendPipelined(member, renewDeadline);
+    if (kind !== null && queue.held.length > 1) this.appendPipelined(member);
     if (
       kind === null &&
       (member.isRead || leftMs < TIME_LEFT_MS_MIN || (hasOnePrepare(first) && queue.session === null))
@@ -162,8 +164,8 @@ export class TransactionRunner {
     this.batcherOf(member).add(member);
   }
 
-  private appendPipelined(member: ClientMember, renewDeadline: (pendingIndex: number) => MonoMs): void {
-    const { table, views, now } = this.deps;
+  private appendPipelined(member: ClientMember): void {
+    const { table, deadlines, views, now } = this.deps;
     const { queue, kind } = member;
     const nowMs = now();
     const removesAdded = kind === 'write' ? createRemovalCheck() : null;
@@ -176,7 +178,7 @@ export class TransactionRunner {
       if (pendingIndex < 0 || next.batchRequestsMax <= member.requestCount) return;
       if (next.origin.memory !== undefined) return;
       queue.plan(next, views.map);
-      if (this.kindOf(next, pendingIndex, renewDeadline(pendingIndex) - nowMs) !== kind) return;
+      if (this.kindOf(next, pendingIndex, deadlines.of(pendingIndex) - nowMs) !== kind) return;
       if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
         return;
       if (this.slowKeysOf(next) !== slowKeys || removesAdded?.(next.request) === true) return;
@@ -301,6 +303,7 @@ export class TransactionRunner {
     const { isRead } = member;
     const requests = members.flatMap((each) => each.requests);
     const first = requests[0] as HeldRequest;
+    const firstIndex = table.indexOf(first.handle);
     const isBatch = requests.length > 1;
     const views = new Map<GroupId, ShardView>();
     for (const each of members) for (const view of each.views) views.set(view.shard, view);
@@ -328,7 +331,8 @@ export class TransactionRunner {
       queues: members.map(({ queue }) => queue),
       deadline: (shard) =>
         isBatch ? this.stepDeadlineOf(members, sameKeysIn.includes(shard)) : this.deadlineOf(member),
-      deadlineMax: isBatch ? -Infinity : table.deadlineMaxOf(table.indexOf(first.handle)),
+      deadlineMax: isBatch ? -Infinity : table.deadlineMaxOf(firstIndex),
+      renewalMs: isBatch ? 0 : table.renewalMsOf(firstIndex),
       flags: isBatch && !isRead ? AWAITS_OUTCOME : member.flags,
       wave,
       memory: first.origin.memory,
@@ -379,18 +383,18 @@ export class TransactionRunner {
 
   /** Returns how far the request's deadline has moved. */
   private onProgress({ handle }: HeldRequest): number {
-    const { table, now } = this.deps;
+    const { table, deadlines } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return 0;
     const before = table.deadlineOf(pendingIndex);
-    table.onProgress(pendingIndex, now());
+    deadlines.onSlice(pendingIndex);
     return table.deadlineOf(pendingIndex) - before;
   }
 
   private shortenDeadline({ handle }: HeldRequest, ms: number): void {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
-    if (pendingIndex >= 0) table.setDeadline(pendingIndex, table.deadlineOf(pendingIndex) - ms);
+    if (pendingIndex >= 0) table.moveDeadline(pendingIndex, -ms);
   }
 
   /** A batch's steps appear in the trace of its first traced request. */

@@ -127,6 +127,8 @@ export class RecordingSink implements GatewayClient {
   readonly lines: string[] = [];
   /** Set by a test around calls that must not reply synchronously. */
   quiet = false;
+  /** See `Request.until`. Without it, the requests have fixed deadlines. */
+  ownDeadline: { atMs: number; renewalMs?: number } | null = null;
   onLine: (line: string) => void = () => undefined;
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {

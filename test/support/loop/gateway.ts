@@ -224,6 +224,7 @@ export class GatewayNode {
       streams,
       memory,
       slicedReplyBytesMax: Infinity,
+      limits: { requestTimeoutMs: 1000 },
       nodeId: id,
       host,
       clock,
@@ -320,6 +321,7 @@ export class GatewayNode {
     padded.set(command, 2);
     sink.quiet = true;
     const request = new Request().reset(padded, 2, 2 + command.length, token, this.nowMs() + withinMs);
+    if (sink.ownDeadline !== null) request.until(sink.ownDeadline.atMs, sink.ownDeadline.renewalMs);
     this.dispatcher.submit(sink, request.toSlot(slot).with(flags));
     sink.quiet = false;
     padded.fill(0xee);

@@ -133,7 +133,7 @@ test.each([
 test("a busy shard doesn't use up the time that a waiting take has reserved for its reply", () => {
   const { w, node, sink } = setUp(2);
   const deadline = node.nowMs() + 1000;
-  Object.assign(sink, { hasRoomForReply: () => false, deadlineMaxOf: () => deadline });
+  Object.assign(sink, { hasRoomForReply: () => false });
   node.dispatcher.busy.addShard(1, deadline);
   node.submit(sink, 1, call('getdel', 'b'), 1000);
   w.run(900);
@@ -143,11 +143,8 @@ test("a busy shard doesn't use up the time that a waiting take has reserved for 
 test('a pop that had to wait is abandoned by its deadline if its caller waits longer only for a busy shard', () => {
   const { w, node, sink } = setUp(2);
   let hasRoom = false;
-  Object.assign(sink, {
-    hasRoomForReply: () => hasRoom,
-    deadlineMaxOf: () => Infinity,
-    hasOwnTimeout: () => true,
-  });
+  Object.assign(sink, { hasRoomForReply: () => hasRoom });
+  sink.ownDeadline = { atMs: node.nowMs() + 1000, renewalMs: 1000 };
   node.submit(sink, 1, POP, 1000);
   w.run(700);
   hasRoom = true;
@@ -157,14 +154,15 @@ test('a pop that had to wait is abandoned by its deadline if its caller waits lo
 
 test.each([
   [950, 1900, '1: "a"'],
-  [950, 2100, '1: OUTCOME_UNKNOWN'],
-  [1100, 1200, '1: OVERLOADED'],
+  [950, 3100, '1: OUTCOME_UNKNOWN'],
+  [9000, 9900, '1: "a"'],
 ])(
   "without a deadline of the caller's, a take with room at %d ms and a reply at %d ms gets %s",
   (roomAtMs, replyAtMs, line) => {
     const { w, node, leader, sink } = setUp(2);
     let hasRoom = false;
-    Object.assign(sink, { hasRoomForReply: () => hasRoom, deadlineMaxOf: () => Infinity });
+    Object.assign(sink, { hasRoomForReply: () => hasRoom });
+    sink.ownDeadline = { atMs: Infinity };
     node.submit(sink, 1, call('getdel', 'b'), 1000);
     w.run(roomAtMs);
     hasRoom = true;

@@ -258,15 +258,6 @@ export class CommandRunner
     return false;
   }
 
-  deadlineMaxOf(): MonoMs {
-    return Infinity;
-  }
-
-  /** A pipeline may take longer than one timeout, as long as it advances or waits for its client. */
-  get extendedDeadline(): MonoMs {
-    return this.progressMs + this.server.limits.requestTimeoutMs;
-  }
-
   get lastCommand(): string {
     return this.server.commands[this.commandIndex]?.name ?? 'NULL';
   }
@@ -873,12 +864,16 @@ export class CommandRunner
 
   /** Returns the server's request object, filled in for the current command. */
   private requestOf(w: ByteWriter, token: number): Request {
-    return this.server.request.resetFrom(w, token, this.deadline).with(this.flags, this.spans?.current);
+    const request = this.server.request.resetFrom(w, token, this.deadline);
+    return request.until(Infinity).with(this.flags, this.spans?.current);
   }
 
   resend(sequence: number, slot: Slot, bytes: Uint8Array, start: number, end: number): void {
     const { gateway, request } = this.server;
-    gateway.submit(this, request.reset(bytes, start, end, sequence, this.deadline).toSlot(slot));
+    gateway.submit(
+      this,
+      request.reset(bytes, start, end, sequence, this.deadline).until(Infinity).toSlot(slot),
+    );
   }
 
   startScan(scan: QueryingCommand): void {
@@ -903,7 +898,8 @@ export class CommandRunner
       tracking.writes?.onSent(token);
     }
     const deadline = clock.monoMs() + limits.requestTimeoutMs;
-    gateway.submit(this, request.reset(scratch.buffer, 0, scratch.length, token, deadline).toSlot(slot));
+    request.reset(scratch.buffer, 0, scratch.length, token, deadline);
+    gateway.submit(this, request.until(Infinity).toSlot(slot));
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
