@@ -18,7 +18,7 @@ import { COMMAND_HEADER_BYTES } from '../../protocol/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints } from '../../topology/index.js';
 import type { BusyShards } from '../busy-shards.js';
-import { QUEUE_ID_COUNT } from '../client-queue.js';
+import { QUEUE_ID_COUNT, type ClientQueue } from '../client-queue.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
@@ -304,18 +304,55 @@ export class CommandRouter {
   }
 
   private delay(route: ShardRoute, command: HeldCommand): void {
+    const { table } = this.deps;
+    const queue = table.queueOf(table.indexOf(command.handle));
+    route.delay(queue, command);
+    this.delaying.add(route);
+    if (!route.draining.has(queue)) this.beginWaiting(route, command);
+  }
+
+  private beginWaiting(route: ShardRoute, command: HeldCommand): void {
     const { table, deadlines } = this.deps;
     const pendingIndex = table.indexOf(command.handle);
     table.mark(pendingIndex, Mark.waitsForClient);
     deadlines.reserveTimeToRun(pendingIndex);
-    route.delay(table.queueOf(pendingIndex), command);
-    this.delaying.add(route);
     this.waitsForCopy(route, pendingIndex, command);
+  }
+
+  /** Lets the clients that have commands in flight wait for them, so that the others don't have to. */
+  private beginDraining(route: ShardRoute): void {
+    const { table } = this.deps;
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
+      if (!this.isInFlight(route, pendingIndex)) continue;
+      const queue = table.queueOf(pendingIndex);
+      route.draining.add(queue);
+      if (!route.delayed.has(queue)) route.delayed.set(queue, []);
+      this.delaying.add(route);
+    }
+  }
+
+  /** Returns false if the client's delayed commands still have to wait for its commands in flight. */
+  private endDraining(route: ShardRoute, queue: ClientQueue, commands: readonly HeldCommand[]): boolean {
+    const { table, clock } = this.deps;
+    if (route.isRerouting) return false;
+    for (let pendingIndex = queue.newestIndex; pendingIndex >= 0; pendingIndex = table.olderOf(pendingIndex))
+      if (this.isInFlight(route, pendingIndex)) return false;
+    // A failure may make the client submit more commands, which are appended.
+    for (const command of commands)
+      if (this.isStillWanted(route, command, clock.monoMs())) this.beginWaiting(route, command);
+    route.draining.delete(queue);
+    return true;
+  }
+
+  private isInFlight({ shard }: ShardRoute, pendingIndex: number): boolean {
+    const { table } = this.deps;
+    return table.stateOf(pendingIndex) === PendingState.sent && table.shardOf(pendingIndex) === shard;
   }
 
   /** Sends each connection's delayed commands in order, up to the first one that still has to wait. */
   private sendDelayed(route: ShardRoute): void {
     for (const [connection, commands] of route.delayed) {
+      if (route.draining.has(connection) && !this.endDraining(route, connection, commands)) continue;
       const waitingAt = commands.findIndex((command) => !this.trySendDelayed(route, command));
       if (waitingAt < 0) route.delayed.delete(connection);
       else commands.splice(0, waitingAt);
@@ -415,7 +452,12 @@ export class CommandRouter {
       next = this.nextStep(route, nowMs);
     }
     if (route.pending === 0 && this.deps.isGone(route.shard)) return this.close(route, nowMs);
-    if (next === 'wait' || this.sendResolves(route, nowMs)) return;
+    if (next === 'wait') {
+      const target = this.leaderOf(route);
+      if (this.deps.busy.has(route.shard) || !route.mayResumeEarly(target, this.viaOf(target), nowMs)) return;
+    }
+    if (this.sendResolves(route, nowMs)) return;
+    if (next === 'wait') this.beginDraining(route);
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
     for (let i = 0; i < waiting.length; i++) {
@@ -517,9 +559,7 @@ export class CommandRouter {
       return true;
     });
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
-      if (table.stateOf(pendingIndex) !== PendingState.sent || table.shardOf(pendingIndex) !== route.shard)
-        continue;
-      if (sessionWrites.onLost(pendingIndex)) continue;
+      if (!this.isInFlight(route, pendingIndex) || sessionWrites.onLost(pendingIndex)) continue;
       this.countTimeout(pendingIndex);
       const isWrite = table.isWrite(pendingIndex);
       if (isWrite) this.onMayHaveRun(pendingIndex);

@@ -9,7 +9,9 @@
  * - Commands are sent in arrival order, to one target at a time, over one path.
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
  *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
- *   is abandoned after `REROUTE_GRACE_MS`, unless it is still the known leader.
+ *   is abandoned after `REROUTE_GRACE_MS`.
+ * - If the target is still the known leader after `DRAIN_MS`, the commands in flight are probably waiting for a lock.
+ *   Only their own clients then keep waiting for them (`draining`).
  * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
  *   its outcome (sessions/session-writes.ts). The write then either has its result or counts as rejected.
  * - A write that returns data is *delayed* while its client has no room for the reply. Its connection's later commands
@@ -28,6 +30,8 @@ import type { ClientQueue } from '../client-queue.js';
 
 /** How long to wait for responses from a previous target. */
 export const REROUTE_GRACE_MS = 1000;
+/** How long all clients wait for the responses of a target that still leads. */
+export const DRAIN_MS = 100;
 /** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
 const AVOID_MS = 25;
 /** How long to wait before resending the commands that a busy shard has rejected. */
@@ -60,9 +64,13 @@ export class ShardRoute {
   pending = 0;
   /** Each connection's delayed commands, in arrival order. */
   readonly delayed = new Map<ClientQueue, HeldCommand[]>();
+  /** The clients that had commands in flight when a reroute ended. Their other commands are delayed until those finish. */
+  readonly draining = new Set<ClientQueue>();
   /** True if the outcomes of writes in doubt were requested from the target during the current reroute. */
   private isResolving = false;
   private reroutingSinceMs: MonoMs = 0;
+  /** Unlike `reroutingSinceMs`, this doesn't restart while the target is known to be alive. */
+  private drainingSinceMs: MonoMs = 0;
   /** The number of reroutes since a command last ran. */
   private reroutesInRow = 0;
   /** The target that most recently rejected a command. */
@@ -167,7 +175,7 @@ export class ShardRoute {
   }
 
   private forgetLastRun(): void {
-    if (!this.hasLastRun) return;
+    if (!this.hasLastRun || this.draining.size > 0) return;
     this.lastRun = new WeakMap();
     this.hasLastRun = false;
   }
@@ -203,7 +211,7 @@ export class ShardRoute {
     this.via = via;
     this.isResolving = true;
     this.reroutesInRow++;
-    this.restartGrace(nowMs);
+    this.reroutingSinceMs = this.drainingSinceMs = nowMs;
     return this.inDoubt.splice(0);
   }
 
@@ -216,7 +224,7 @@ export class ShardRoute {
     if (this.isRerouting) return;
     this.isRerouting = true;
     this.reroutesInRow++;
-    this.reroutingSinceMs = nowMs;
+    this.reroutingSinceMs = this.drainingSinceMs = nowMs;
   }
 
   /** Whether to call `step` immediately instead of at the gateway's next timer tick. */
@@ -234,6 +242,12 @@ export class ShardRoute {
     const isOnlyAvoided = target === 0 && this.avoided === this.target && nowMs < this.avoidedUntilMs;
     if (target === this.target || isOnlyAvoided) return 'wait';
     return nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
+  }
+
+  /** Whether the reroute may end although commands are in flight, because the others would take the same path. */
+  mayResumeEarly(target: NodeId, via: NodeId, nowMs: MonoMs): boolean {
+    const isDue = nowMs >= Math.max(this.drainingSinceMs + DRAIN_MS, this.resendAtMs);
+    return isDue && this.pending > 0 && this.waiting > 0 && target === this.target && via === this.via;
   }
 
   /** Whether `leader` now leads the shard while commands are still in flight to another node. */
