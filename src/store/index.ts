@@ -30,7 +30,7 @@ export { passesHyperLogLogTest } from './types/hyperloglog.js';
 export { keepItem, readPiece, releaseKept } from './types/kept-collections.js';
 export { typeNameOf } from './types/value-types.js';
 export { Forest } from './table/tree.js';
-export { chargeOfRecord } from './table/tree.js';
+export { chargeOfRecord, TREE_CHARGE_MAX } from './table/tree.js';
 export type { ValueType } from './types/collection.js';
 export { Members } from './types/members.js';
 export { EXPIRING_HASH_TYPE } from './table/field-expiry.js';

@@ -27,6 +27,8 @@ import type { GatewayClient, Pop } from '../request.js';
  */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
+/** A `requeue` that achieves nothing is retried less and less often, because each attempt is written to the log. */
+const RETRY_MS_MAX = 500;
 /** The approximate size limit of a `requeue` command that contains several pops. A longer pop goes in pieces. */
 export const REQUEUE_BYTES = UNDO_PIECE_BYTES;
 
@@ -149,6 +151,7 @@ class RequeueBacklog implements GatewayClient {
   private sent: TakenPop[] = [];
   private sentTo: GroupId = 0;
   private isScheduled = false;
+  private retryMs = RETRY_MS;
 
   constructor(
     private readonly shard: GroupId,
@@ -228,6 +231,7 @@ class RequeueBacklog implements GatewayClient {
         this.waiting.push(pop);
       }
     }
-    this.schedule(doneCount < sent.length ? RETRY_MS : 0);
+    this.retryMs = counts?.doneCount === 0 ? Math.min(2 * this.retryMs, RETRY_MS_MAX) : RETRY_MS;
+    this.schedule(doneCount < sent.length ? this.retryMs : 0);
   }
 }

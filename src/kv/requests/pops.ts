@@ -42,6 +42,7 @@ import {
   readValue,
   Tag,
 } from '../../protocol/index.js';
+import { TREE_CHARGE_MAX } from '../../store/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { ShardState } from '../state/shard-state.js';
 import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../sessions/unacknowledged-pops.js';
@@ -316,15 +317,18 @@ export function checkLockOf(c: CommandContext, undo: Uint8Array | undefined): vo
   c.checkLock(key, 0, key.length);
 }
 
-function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
+/** Whether the shard serves the pop's key, and can count its elements. `elementBytes` is their size outside `undo`. */
+function canUndo(state: ShardState, undo: Uint8Array, elementBytes = 0): boolean {
   const { database, key } = keyOfUndo(undo);
   state.select(database);
-  return state.ownsKey(key, 0, key.length);
+  // An element's charge in one tree is at most twice its encoded size.
+  const fits = state.charge + 2 * (undo.length + elementBytes) <= TREE_CHARGE_MAX;
+  return fits && state.ownsKey(key, 0, key.length);
 }
 
 /**
- * Undoes an unacknowledged pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that
- * its elements are sent to the key's new shard (sessions/unacknowledged-pops.ts). Returns false if the pop no longer
+ * Undoes an unacknowledged pop. If the shard can't (`canUndo`), marks the pop as stranded instead, so that
+ * its elements are sent to the key's owner later (sessions/unacknowledged-pops.ts). Returns false if the pop no longer
  * exists or is already stranded.
  */
 export function* undoUnacknowledged(
@@ -339,7 +343,7 @@ export function* undoUnacknowledged(
   const elements = longElements?.get(sequence);
   if (undo === undefined || isStranded(undo)) return false;
   pops.remove(session, sequence);
-  if (servesKeyOf(state, undo)) yield* undoRecorded(c, state, undo, elements);
+  if (canUndo(state, undo, elements?.length)) yield* undoRecorded(c, state, undo, elements);
   else pops.add(session, sequence, withStranded(undo, true), heardAt, elements);
   return true;
 }
@@ -433,8 +437,8 @@ export function readRequeueResult(
 }
 
 /**
- * Undoes the request's pops in order. If the request includes a pop's undo record, but the shard doesn't serve that
- * key, stops at that pop.
+ * Undoes the request's pops in order. If the request includes a pop's undo record, but the shard can't undo it
+ * (`canUndo`), stops at that pop.
  */
 export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;
@@ -455,7 +459,7 @@ export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void
     if (undo.length === 0) {
       // If the unacknowledged pop no longer exists, it was already redelivered.
       if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
-    } else if (servesKeyOf(state, undo)) {
+    } else if (canUndo(state, undo)) {
       yield* undoPop(c, state, undo);
       undone++;
     } else {

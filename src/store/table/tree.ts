@@ -30,6 +30,8 @@ import {
 } from './pages.js';
 import { copyWords } from './word-copy.js';
 
+/** A branch has one word for the charge of each subtree. */
+export const TREE_CHARGE_MAX = 2 ** 32 - 1;
 /** Two neighbors are merged if they fill at most this much of one page. */
 const MERGED_PERCENT_MAX = 90;
 /** A range of up to this many records is removed one by one, which avoids rehashing the rest of their page. */

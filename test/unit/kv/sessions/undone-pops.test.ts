@@ -260,6 +260,20 @@ test('E261 a rebuilt shard undoes all pops in order, even if they are large or s
   expect(resultOf(d, request(LIST[1]))).toEqual(before);
 });
 
+test("a requeue waits while it could take a key's size beyond 32 bits", () => {
+  const d = new RuleDriver(REDELIVERS);
+  d.apply(call('rpush', 'q', 'a', 'b'), call('rpush', 'r', 'c'));
+  resultOf(d, ofNode(request('lpop q'), 1));
+  const undo = undoOf(request('lpop r'), resultOf(d, ofNode(request('lpop r'), 2)));
+  const { state } = d.kv as Kv & LocalState;
+  Object.defineProperty(state, 'charge', { get: () => 2 ** 32 - 2, configurable: true });
+  expect([d.run(requeue(1)), d.run(requeue(2, undo))]).toEqual([1n, [0n, 0n]]);
+  expect(d.kv.unacknowledgedPops.get(77)?.strandedCount).toBe(1);
+  expect([d.run(call('llen', 'q')), d.run(call('llen', 'r'))]).toEqual([1n, 0n]);
+  Reflect.deleteProperty(state, 'charge');
+  expect([d.run(requeue(2, undo)), d.run(call('llen', 'r'))]).toEqual([1n, 1n]);
+});
+
 test('the snapshot loads after an acknowledgment that releases its own reply', () => {
   const d = new RuleDriver({});
   const release = encoded((w) => encodeAcknowledge(w, 77, 2, []));
