@@ -130,6 +130,13 @@ export function shardsByMachine({ shards, profiles }: MetaState, limits: ShareIn
   }));
 }
 
+/** The share of each of a node's shards if all of them are short of memory. Any of them can grow to it. */
+export function evenShareOf(state: MetaState, node: NodeId, limits: NodeLimits): NodeLimits {
+  const shards = shardsByMachine(state, new Map([[node, limits]])).filter((shard) => hasSlots(shard));
+  const shardCount = groupsByNode(shards).get(node)?.length ?? 1;
+  return { bytesMax: chargeBytesMax(limits) / shardCount, itemsMax: limits.itemsMax / shardCount };
+}
+
 /** Returns the shares that change, which may be none. */
 export function nextShares(inputs: ShareInputs): NewShare[] {
   const byBytes = divide(inputs, BYTES);

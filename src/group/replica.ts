@@ -52,7 +52,7 @@ import { ReplicationLag } from './replication-lag.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
 import { ExpiryReaper, Redelivery, RuleMaintenance } from './writes/maintenance.js';
-import { WriteAdmission } from './writes/write-admission.js';
+import { WriteAdmission, type BudgetLimits } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
 
@@ -313,6 +313,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
    */
   expectBudgetUntil(untilMs: MonoMs): void {
     this.admission.expectsBudgetUntilMs = untilMs;
+  }
+
+  /** Sets the limits that the shard's budget can grow to. Only a write beyond them is too large to be retried. */
+  setPossibleBudget(limits: BudgetLimits): void {
+    this.admission.possibleBudget = limits;
   }
 
   /**

@@ -18,6 +18,7 @@ import {
 } from '../base/index.js';
 import { encodeMemoryReport, encodeAccessStats, type MemoryReport, type MemoryRow } from '../codec/index.js';
 import {
+  evenShareOf,
   hasSpareMemory,
   MemoryAllocator,
   needsMemory,
@@ -40,6 +41,7 @@ import type { Logger, PeerNetwork } from '../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings, type NodeSettings } from '../settings/index.js';
 import type { ClusterView } from '../membership/index.js';
 
+const NO_LIMITS: NodeLimits = { bytesMax: 0, itemsMax: 0 };
 const REPORT_MS = 5000;
 const ACCESS_STATS_MS = 1000;
 /**
@@ -105,6 +107,8 @@ export class Memory {
   private accessStatsAtMs: MonoMs = 0;
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
+  /** See `Replica.setPossibleBudget`. */
+  private possibleShare = NO_LIMITS;
   /**
    * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
    * steps.
@@ -121,9 +125,6 @@ export class Memory {
       proposeShares: deps.proposeShares,
     });
     this.settings = clusterSettingsOf(deps.view.state);
-    // The node may have stopped before the last slot migration's memory was returned.
-    if (deps.view.state.plans.some((plan) => plan.slotMigration !== undefined))
-      this.migratesSlotsUntilMs = PRESSURE_MS;
     this.onMap(deps.view.state);
     const { metrics, host } = deps;
     metrics.gaugeValue(
@@ -198,21 +199,21 @@ export class Memory {
     this.isMigratingSlots = mayStart || (plan !== undefined && needsMemory(plan));
     if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
     this.allocator.onMap(state);
+    const { nodeId, host } = this.deps;
+    this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShareOf(state, nodeId, this.ownLimits);
+    for (const replica of host.all()) replica.setPossibleBudget(this.possibleShare);
   }
 
   onRole(replica: Replica): void {
+    replica.setPossibleBudget(this.possibleShare);
     if (replica.group === META_GROUP) this.reportedAtMs = -REPORT_MS;
     else if (replica.raft.role === 'leader' && this.shareOf.has(replica.group))
       this.pending.set(replica.group, 0);
   }
 
   poll(nowMs: MonoMs): void {
-    // Only a coordinator can return a slot migration's memory, and a new one has to start over.
-    const coordinator = this.deps.leaderOf(META_GROUP);
-    const isReturnDelayed =
-      this.polledAtMs < this.migratesSlotsUntilMs && (coordinator === 0 || coordinator !== this.reportedTo);
     this.polledAtMs = nowMs;
-    if (this.isMigratingSlots || isReturnDelayed) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
+    if (this.isMigratingSlots) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
     const isUrgent = nowMs < this.migratesSlotsUntilMs;
     if (isUrgent) {
       this.allocator.hurryUntil(this.migratesSlotsUntilMs);
@@ -225,7 +226,7 @@ export class Memory {
       this.hasUpdate(nowMs) ||
       isUrgent ||
       nowMs - this.reportedAtMs >= REPORT_MS ||
-      coordinator !== this.reportedTo
+      this.deps.leaderOf(META_GROUP) !== this.reportedTo
     )
       this.report(nowMs);
     if (this.shares.length > 0 && nowMs - this.limitsSentAtMs >= REPORT_MS) this.sendLimits(nowMs);

@@ -9,7 +9,7 @@
  *   it needs no extra space  the write is proposed, because it replaces a value that is at least as large
  *   otherwise                the write is rejected with the cause: `OUT_OF_MEMORY` if this node's memory is full,
  *                            `MEMORY_SHARE_EXCEEDED` if only the budget is, `SHARD_FULL` at `SHARD_BYTES_MAX`, or
- *                            `TOO_LARGE` if it can never fit
+ *                            `TOO_LARGE` if the budget can't grow enough for it
  *
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
@@ -79,6 +79,8 @@ const SLOWDOWN_MS_MAX = ADMISSION_WAIT_MS / 2;
 /** The maximum number of eviction-only entries that one call of `admit` returns. */
 const BARE_EVICTIONS_MAX = 4;
 
+export type BudgetLimits = Omit<Budget, 'version'>;
+
 interface WaitingBatch {
   batch: WriteBatch;
   readonly sinceMs: MonoMs;
@@ -128,6 +130,8 @@ export class WriteAdmission implements CommandSink {
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** See `Replica.setPossibleBudget`. */
+  possibleBudget: BudgetLimits | null = null;
   /** Whether the node has unused memory beyond this shard's budget. */
   hasNodeSpareMemory = false;
   /** Whether a restore or a copy is the cluster's only writer, and the node has room for more of it. */
@@ -383,8 +387,11 @@ export class WriteAdmission implements CommandSink {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as Kv;
     if (isTooLarge(budget)) {
-      if (!this.isBudgetTemporary) return 'TOO_LARGE';
-      return this.mayPassWhileFull() ? 'admitted' : 'MEMORY_SHARE_EXCEEDED';
+      if (isTooLarge(this.possibleBudget ?? budget)) return 'TOO_LARGE';
+      if (this.mayPassWhileFull()) return 'admitted';
+      // The budget grows for the retry, but not at the cost of a slot migration's copy.
+      if (!this.isBudgetTemporary) this.lackedAtMs = this.host.clock.monoMs();
+      return 'MEMORY_SHARE_EXCEEDED';
     }
     const fits = reservations.excessBytes(growth.bytes) === 0 && reservations.excessItems(growth.items) === 0;
     this.waitsForCheckpoint = fits && reservations.isPinnedExcess(growth.bytes);
@@ -414,10 +421,7 @@ export class WriteAdmission implements CommandSink {
     return this.hasNodeSpareMemory ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
   }
 
-  /**
-   * Whether a slot migration has temporarily reduced the budgets of all shards. If so, a write that exceeds the
-   * whole budget now may fit later.
-   */
+  /** Whether a slot migration has temporarily reduced the budgets of all shards. */
   private get isBudgetTemporary(): boolean {
     return this.host.clock.monoMs() < this.expectsBudgetUntilMs;
   }
@@ -507,7 +511,7 @@ function growthIn(memory: Kv, bytes: Uint8Array, start: number, end: number): bo
 }
 
 /** Whether the command last passed to `growthOf` exceeds the whole budget by itself. */
-function isTooLarge(budget: Budget): boolean {
+function isTooLarge(budget: BudgetLimits): boolean {
   const { itemsMax } = budget;
   return growth.bytes > shardBytesMax(budget) || (itemsMax > 0 && growth.items > itemsMax);
 }
@@ -655,6 +659,6 @@ class MemoryReservations {
 }
 
 /** Returns the effective byte limit for a shard's items. */
-function shardBytesMax({ bytesMax }: Budget): number {
+function shardBytesMax({ bytesMax }: BudgetLimits): number {
   return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(bytesMax, SHARD_BYTES_MAX);
 }

@@ -102,17 +102,21 @@ test.each(['none', 'lru'])(
   },
 );
 
-test('a write that exceeds the budget can be retried if the node restarted just after a slot migration', () => {
+test('a write that exceeds a lowered budget can be retried however long ago that happened, and then fits', () => {
   const world = limitedWorld(3, 'none', 1);
   world.split(1);
+  world.fillMany('{a}:', 1000, 1000);
+  world.run(40_000);
   for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
-  world.run(10_000);
   for (const machine of world.cluster.machines) world.cluster.start(machine);
-  world.run(1000);
-  const write = (): string => JSON.stringify(world.ask(['SET', 'key', 'v'.repeat(4 * MIB)]));
-  expect(write()).toContain('Retry in a few seconds');
-  world.run(7000);
-  expect(write()).toContain('too large');
+  world.run(10_000);
+  const write = (mib: number): string => JSON.stringify(world.ask(['SET', '{b}', 'v'.repeat(mib * MIB)]));
+  expect(write(2)).toContain('too large');
+  expect(write(1.375)).toContain('Retry in a few seconds');
+  for (let attempts = 1; !write(1.375).includes('OK'); attempts++) {
+    expect(attempts).toBeLessThan(10);
+    world.run(1000);
+  }
 });
 
 test('a copy has to fit into memory.maxItems too', () => {
