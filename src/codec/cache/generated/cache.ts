@@ -8,7 +8,7 @@ export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
 /** Options that apply to a whole request. All fields are optional. */
 export interface RequestHeader {
-  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. The server's limit doesn't apply to a blocking call, or to the time that an operation waits for a long request in its shard. A write that waits for room for its reply gets that limit twice. */
+  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. The server's limit doesn't apply to a blocking call, and starts again while an operation waits for a long request in its shard, or for its client to read earlier replies. */
   readonly deadlineMs: number;
   /** These three fields make a write safe to retry. Reads don't need them. - `session` is the ID from OpenSession, or 0 for no session. - `sequence` numbers the session's writes, starting at 1. A retry uses the same number. - `lowest_pending` is the lowest sequence on the same shard whose result the client is still waiting for. In a batch or a Pipeline, leave the last two at 0 and set them in each Operation instead. */
   readonly session: number;
