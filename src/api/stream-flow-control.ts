@@ -10,10 +10,7 @@
  * nothing. The unsent bytes include replies that haven't been written to the stream yet. The connection or pipeline
  * that owns the stream buffers those, and passes in their size.
  *
- * What happens to a read's reply that would exceed the output limit depends on the protocol, so it isn't decided here. A
- * gRPC client gets an error for just that operation, and retries it (grpc/pipeline.ts). Redis clients don't retry, so
- * RESP drops the reply and reads the value again later (resp/connection/reply-queue.ts). A write's reply is always buffered, and
- * the gateway delays further writes instead (docs/decisions/0029-replies-that-wait.md).
+ * What becomes of a reply that doesn't fit is decided by the client's window (gateway/replies/window.ts).
  */
 import { WRITE_GRACE_MS, type MonoMs } from '../base/index.js';
 import type { CommandGateway } from '../gateway/port.js';
@@ -26,11 +23,6 @@ export const PENDING_COMMANDS_MAX = 10_000;
  * else is pending.
  */
 export const PENDING_BYTES_MAX = 4 * 1024 * 1024;
-/**
- * Reading pauses when the client has more than this many bytes of unread replies. While the node's memory for clients is
- * full, it pauses when the client has any.
- */
-export const UNSENT_BYTES_PAUSE = 1024 * 1024;
 /** A client above the soft output limit is too slow if it reads nothing for this long. */
 export const OUTPUT_SOFT_MS = WRITE_GRACE_MS;
 
@@ -52,7 +44,7 @@ export interface FlowControlDeps {
   /** The connection or pipeline that reads from the stream. Its `turn` method is called when reading can resume. */
   readonly owner: TurnTaker;
   readonly turns: StreamTurns;
-  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom' | 'memory'>;
+  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom' | 'unsentBytesMax'>;
   readonly clock: Clock;
 }
 
@@ -103,7 +95,7 @@ export class StreamFlowControl {
     // Count the stream's buffer only if it is full. Otherwise no `onDrain` call would come to end the pause.
     const streamBytes = this.isFull ? this.deps.stream.bufferedBytes() : 0;
     if (keptBytes + streamBytes === 0) return false;
-    return keptBytes + streamBytes > (this.deps.gateway.memory.isFull ? 0 : UNSENT_BYTES_PAUSE);
+    return keptBytes + streamBytes > this.deps.gateway.unsentBytesMax;
   }
 
   pause(): void {

@@ -53,12 +53,12 @@ export class MemoryAccount {
     readonly consumer: MemoryConsumer,
   ) {}
 
-  /** This may evict any consumer, including this one. */
-  set(bytes: number): void {
+  /** With `mayEvict`, this may evict any consumer, including this one. */
+  set(bytes: number, mayEvict = true): void {
     const addedBytes = bytes - this.bytes;
     if (addedBytes === 0) return;
     this.bytes = bytes;
-    this.memory.onChanged(this, addedBytes);
+    this.memory.onChanged(this, addedBytes, mayEvict);
   }
 
   close(): void {
@@ -147,7 +147,7 @@ export class ClientMemory {
   }
 
   /** For `MemoryAccount`. */
-  onChanged(account: MemoryAccount, addedBytes: number): void {
+  onChanged(account: MemoryAccount, addedBytes: number, mayEvict: boolean): void {
     this.accountedBytes += addedBytes;
     if (addedBytes < 0) return;
     if (!account.isListed) this.accounts.add(account);
@@ -155,7 +155,7 @@ export class ClientMemory {
     if (account.bytes > (this.largest?.bytes ?? 0)) this.largest = account;
     if (!this.isExceeded) return;
     this.checkSoon();
-    if (this.bytes > this.checkedBytes + this.limitBytes * GROWTH_SHARE) this.evict(0);
+    if (mayEvict && this.bytes > this.checkedBytes + this.limitBytes * GROWTH_SHARE) this.evict(0);
   }
 
   /** For `MemoryAccount`. */

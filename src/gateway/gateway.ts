@@ -5,14 +5,35 @@
  *   its keys are in one shard         routing/dispatcher.ts, which sends it to the shard's leader
  *   its keys are in several shards    the client's queue, and then transactions/
  */
-import { assert, EMPTY_BYTES, type ClientMemory, type KeyPlacements, type Slot } from '../base/index.js';
+import {
+  assert,
+  EMPTY_BYTES,
+  type KeyPlacements,
+  type MemoryAccount,
+  type MemoryConsumer,
+  type Slot,
+} from '../base/index.js';
 import { type Arguments } from '../protocol/index.js';
 import type { Command } from '../kv/index.js';
 import { BlockedCommand, BlockedCommands, mayBlock, type BlockingDeps } from './blocking/blocked-command.js';
 import { commonSlot, locate } from './fan-out/locate.js';
 import type { CommandGateway, ShardRange } from './port.js';
 import type { GatewayClient, Request } from './request.js';
-import type { ResultStreams } from './streams/result-streams.js';
+import { Gathering } from './replies/gathering.js';
+import { OrderedWindow, type OrderedEncoder } from './replies/ordered-window.js';
+import {
+  BatchWindow,
+  UnorderedWindow,
+  type BatchEncoder,
+  type ClientOutput,
+  type UnorderedEncoder,
+} from './replies/unordered-window.js';
+import {
+  UNSENT_BYTES_PAUSE,
+  type SliceEncoder,
+  type WindowDeps,
+  type WindowLimits,
+} from './replies/window.js';
 import { ConnectionSessions, type ConnectionSessionsDeps } from './sessions/connection-sessions.js';
 
 export interface GatewayDeps extends BlockingDeps, ConnectionSessionsDeps {
@@ -21,14 +42,15 @@ export interface GatewayDeps extends BlockingDeps, ConnectionSessionsDeps {
 }
 
 export class Gateway implements CommandGateway {
-  readonly streams: ResultStreams;
-  readonly memory: ClientMemory;
+  readonly gathering: Gathering;
   readonly connections: ConnectionSessions;
   private readonly blocked: BlockedCommands;
+  private readonly windows: WindowDeps;
 
   constructor(private readonly deps: GatewayDeps) {
-    this.streams = deps.streams;
-    this.memory = deps.memory;
+    const { streams, memory, map, clock } = deps;
+    this.windows = { streams, memory, map, clock, gateway: this };
+    this.gathering = new Gathering(memory);
     this.connections = new ConnectionSessions(deps);
     this.blocked = new BlockedCommands(deps);
     deps.onMapChange(() => this.blocked.followMap());
@@ -56,6 +78,34 @@ export class Gateway implements CommandGateway {
 
   onRoom(listener: () => void): void {
     this.deps.dispatcher.onRoom(listener);
+  }
+
+  orderedWindow<Long extends SliceEncoder>(
+    limits: WindowLimits,
+    encoder: OrderedEncoder,
+    wake: () => void,
+  ): OrderedWindow<Long> {
+    return new OrderedWindow(this.windows, limits, encoder, wake);
+  }
+
+  unorderedWindow<Long extends SliceEncoder>(
+    limits: WindowLimits,
+    output: ClientOutput,
+    encoder: UnorderedEncoder<Long>,
+  ): UnorderedWindow<Long> {
+    return new UnorderedWindow(this.windows, limits, output, encoder);
+  }
+
+  batchWindow(limits: WindowLimits, output: ClientOutput, client: GatewayClient & BatchEncoder): BatchWindow {
+    return new BatchWindow(this.windows, limits, output, client);
+  }
+
+  get unsentBytesMax(): number {
+    return this.deps.memory.isFull ? 0 : UNSENT_BYTES_PAUSE;
+  }
+
+  accountOf(consumer: MemoryConsumer): MemoryAccount {
+    return this.deps.memory.account(consumer);
   }
 
   locate(database: number, command: Command, args: Arguments): Slot {

@@ -1,12 +1,21 @@
 /**
  * Everything that the front ends may know of the gateway. They parse, authenticate and encode. The gateway does the
- * rest: ordering, routing, fan-out, transactions, blocking, retries, and requeueing undelivered pops.
+ * rest: ordering, routing, fan-out, transactions, blocking, retries, and what becomes of each reply (replies/).
  */
-import type { ClientMemory, GroupId, KeyPlacements, Slot } from '../base/index.js';
+import type { GroupId, KeyPlacements, MemoryAccount, MemoryConsumer, Slot } from '../base/index.js';
 import type { Arguments } from '../protocol/index.js';
 import type { Command } from '../kv/index.js';
 import type { GatewayClient, Request } from './request.js';
-import type { ResultStreams } from './streams/result-streams.js';
+import type { Gathering } from './replies/gathering.js';
+import type { OrderedEncoder, OrderedWindow } from './replies/ordered-window.js';
+import type {
+  BatchEncoder,
+  BatchWindow,
+  ClientOutput,
+  UnorderedEncoder,
+  UnorderedWindow,
+} from './replies/unordered-window.js';
+import type { SliceEncoder, WindowLimits } from './replies/window.js';
 import type { ConnectionSessions } from './sessions/connection-sessions.js';
 
 export { BLOCKED_KEYS_MAX } from './blocking/blocked-command.js';
@@ -20,6 +29,7 @@ export {
   Request,
   type GatewayClient,
   type Pop,
+  type ReplyRoom,
   type Waiting,
 } from './request.js';
 export {
@@ -29,7 +39,19 @@ export {
   type FenceOutcome,
 } from './sessions/connection-sessions.js';
 export { SESSION_LIFETIME_MS, type SessionGrants } from './sessions/sessions.js';
-export { SLICE_MARGIN_BYTES, type ResultStream } from './streams/result-streams.js';
+export { FIRST_QUERY_TOKEN, ReplyKind } from './replies/pending-replies.js';
+export type { Queries } from './replies/ordered-window.js';
+export type { UnwrittenPops } from './replies/unwritten-pops.js';
+export { SLICE_MARGIN_BYTES } from './replies/window.js';
+export type {
+  BatchWindow,
+  Gathering,
+  OrderedEncoder,
+  OrderedWindow,
+  SliceEncoder,
+  UnorderedWindow,
+  WindowLimits,
+};
 
 /** A shard and its slots, for commands that go to every shard, such as DBSIZE and FLUSHALL. */
 export interface ShardRange {
@@ -58,10 +80,26 @@ export interface CommandGateway {
   onRoom(listener: () => void): void;
   /** The sessions of resumable connections. */
   readonly connections: ConnectionSessions;
-  /** The budget for everything that the node holds for its clients. */
-  readonly memory: ClientMemory;
-  /** Reads long results. A client that sets `HeaderFlag.sliced` must `open` or `discard` each result that `isLong`. */
-  readonly streams: Pick<ResultStreams, 'isLong' | 'open' | 'discard' | 'sliceBytes'>;
+
+  // A client that sets `HeaderFlag.sliced` must give each result to its window (replies/window.ts).
+
+  /** `wake` asks for a turn of the front end. */
+  orderedWindow<Long extends SliceEncoder>(
+    limits: WindowLimits,
+    encoder: OrderedEncoder,
+    wake: () => void,
+  ): OrderedWindow<Long>;
+  unorderedWindow<Long extends SliceEncoder>(
+    limits: WindowLimits,
+    output: ClientOutput,
+    encoder: UnorderedEncoder<Long>,
+  ): UnorderedWindow<Long>;
+  batchWindow(limits: WindowLimits, output: ClientOutput, client: GatewayClient & BatchEncoder): BatchWindow;
+  readonly gathering: Gathering;
+  /** Stop reading from a client that has more unread replies than this. It is 0 while the memory for clients is full. */
+  readonly unsentBytesMax: number;
+  /** Lets a connection report its size to the node's memory for clients. */
+  accountOf(consumer: MemoryConsumer): MemoryAccount;
 
   /**
    * Returns a slot of the shard that runs a command or script, or `ACROSS_SHARDS` if its keys are in several shards.

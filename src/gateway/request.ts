@@ -90,6 +90,8 @@ export class Request {
   commandNumber = 0;
   /** With `commandNumber`: see `ConnectionTag.shape`. */
   shape = 0;
+  /** Set by a window that has dropped the request's result. The request then waits for room, as a write does. */
+  isRepeat = false;
 
   /** Creates a request with token 0. */
   static of(bytes: Uint8Array, deadline: MonoMs): Request {
@@ -106,7 +108,7 @@ export class Request {
     this.target = 'keys';
     this.flags = this.commandNumber = this.waitedMs = this.renewalMs = 0;
     this.slots = this.span = null;
-    this.mayBlock = this.isGiven = false;
+    this.mayBlock = this.isGiven = this.isRepeat = false;
     return this;
   }
 
@@ -123,6 +125,20 @@ export class Request {
   until(deadlineMax: MonoMs, renewalMs = 0): this {
     this.deadlineMax = Math.max(this.deadline, deadlineMax);
     this.renewalMs = renewalMs;
+    return this;
+  }
+
+  /** Prepares a request that repeats `other`, apart from its bytes and its deadline. */
+  repeating(other: Request): this {
+    ({
+      token: this.token,
+      target: this.target,
+      slot: this.slot,
+      shard: this.shard,
+      flags: this.flags,
+    } = other);
+    ({ deadlineMax: this.deadlineMax, renewalMs: this.renewalMs } = other);
+    this.isRepeat = true;
     return this;
   }
 
@@ -172,6 +188,18 @@ export class Request {
  */
 export type Waiting = 'busy' | 'slices' | 'here';
 
+/** What the rest of the gateway asks a client's window (replies/window.ts). */
+export interface ReplyRoom {
+  /**
+   * Whether a write that returns data, or a repeated request, may be sent. If not, the gateway delays it and the client's
+   * later requests on its shard. This must become true once all earlier replies have been read.
+   */
+  hasRoomFor(token: number): boolean;
+  /** These two are for a blocking command. It needs them if its client shares its output with other clients. */
+  hasRoomForElements?(): boolean;
+  hasRoomForRead?(bytes: number): boolean;
+}
+
 /** A source of requests that must stay in order, such as a connection. */
 export interface GatewayClient {
   readonly queue: ClientQueue;
@@ -198,12 +226,8 @@ export interface GatewayClient {
    * sent. If not set, the gateway treats the reply as sent immediately.
    */
   readonly acknowledgesPops?: true;
-  /**
-   * Whether the client has read enough of its replies for another write that returns data. If not, the gateway delays
-   * that write and the client's later requests on its shard, because a write's reply is never dropped
-   * (docs/decisions/0029-replies-that-wait.md). This must become true once all earlier replies have been read.
-   */
-  hasRoomForReply?(token: number): boolean;
+  /** Without a window, the client always has room for a reply. */
+  readonly window?: ReplyRoom | undefined;
   onWaiting?(token: number, why: Waiting): void;
 
   // Blocking commands.
@@ -212,11 +236,6 @@ export interface GatewayClient {
   denialOf?(command: Command, args: Arguments): string;
   /** Whether the blocked command must keep waiting even if its keys are ready, as it must during CLIENT PAUSE. */
   isPaused?(command: Command): boolean;
-  /**
-   * Like `hasRoomForReply`, for a blocking command. A client needs this if it shares its output with other clients, whose
-   * commands may all take elements at once.
-   */
-  hasRoomForElements?(): boolean;
   /** If true, the client may have disconnected. A write that would block ends instead, with an empty result. */
   readonly hasInputEnded?: boolean;
   /** Called just before the result of a command that had to wait. `wokenMs` is when it stopped waiting. */

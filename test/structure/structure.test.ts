@@ -11,6 +11,7 @@ import { checkDirectories } from './checks/directories.js';
 import { checkImports } from './checks/imports.js';
 import { checkPlatform } from './checks/platform.js';
 import { checkPurity } from './checks/purity.js';
+import { checkReplies } from './checks/replies.js';
 import { checkShape } from './checks/shape.js';
 import { checkShipped } from './checks/shipped.js';
 import { checkSleeps } from './checks/sleeps.js';
@@ -56,6 +57,13 @@ const RULES: Readonly<Record<string, Rule>> = {
       'package-inside': ['packages-storage'],
       'folder-without-level': ['every-folder-has-a-level'],
       unresolvable: ['resolvable'],
+    },
+  },
+  replies: {
+    check: checkReplies,
+    about: 'no front end discards, requeues or repeats a reply',
+    breaking: {
+      'front-end-decides': ['index.ts: ClientMemory', 'index.ts: isRepeat', 'port.ts: ResultStreams'],
     },
   },
   purity: {

@@ -34,8 +34,15 @@ import {
   Tag,
 } from '../../protocol/index.js';
 import { commandNamed } from '../../kv/index.js';
-import { ClientQueue, type GatewayClient } from '../../gateway/port.js';
-import { askedMsOf, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
+import { ClientQueue, type BatchWindow, type GatewayClient } from '../../gateway/port.js';
+import {
+  askedMsOf,
+  checkValue,
+  deadlineOf,
+  MESSAGE_MARGIN_BYTES,
+  ValueOf,
+  type CallDeps,
+} from './call-deps.js';
 import { BATCH_OPERATIONS_MAX } from './limits.js';
 import {
   encodeWithSession,
@@ -51,7 +58,6 @@ import {
   type Rejection,
 } from './operation.js';
 import { NO_SHARD } from './operation-outcome.js';
-import { admitResult, ResultOf } from './result-admission.js';
 import type { Reply } from './single-call.js';
 import type { OperationGuard } from './operation-guard.js';
 
@@ -89,10 +95,11 @@ function newItem(id: number, kind: OperationKind, flags: number, rejection: Reje
 export class BatchCall implements GatewayClient {
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
+  readonly window: BatchWindow;
   private items: Item[] = [];
-  /** The pending commands. Maps each command's token to the items that its result covers, in order. */
+  /** Maps each command's token to the items that its result covers, in order. */
   private commands = new Map<number, readonly Item[]>();
-  private readonly results = new ByteWriter(256);
+  private results = new ByteWriter(256);
   private startedMs: MonoMs = 0;
   private deadline: MonoMs = 0;
   private deadlineMax: MonoMs = 0;
@@ -110,14 +117,16 @@ export class BatchCall implements GatewayClient {
     private readonly reply: Reply,
     /** Called once, when the call finishes. */
     private readonly onOver: (call: BatchCall) => void,
-  ) {}
+  ) {
+    this.window = deps.gateway.batchWindow(deps.limits, { connection: guard.output }, this);
+  }
 
   get correlationId(): string {
     return (this.knownId ||= this.guard.correlationIdOf(this.span?.traceParent ?? this.traceParent));
   }
 
   get pendingCount(): number {
-    return this.commands.size;
+    return this.queue.total;
   }
 
   /**
@@ -218,11 +227,11 @@ export class BatchCall implements GatewayClient {
   }
 
   private submit(slot: Slot, items: readonly Item[]): void {
-    const { gateway, request, scratch } = this.deps;
+    const { request, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
     request.resetFrom(scratch, token, this.deadline).until(this.deadlineMax);
-    gateway.submit(this, request.toSlot(slot).with(this.readFlags, this.span));
+    this.window.submit(request.toSlot(slot).with(this.readFlags, this.span));
   }
 
   /** The space for values in the response. */
@@ -231,15 +240,12 @@ export class BatchCall implements GatewayClient {
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    const items = this.commands.get(token);
-    if (this.isOver || items === undefined) return;
-    this.commands.delete(token);
-    this.guard.chargeReply(end - start);
-    this.keepResult(items, bytes, start, end);
-    if (this.commands.size === 0) this.finish();
+    if (!this.isOver) this.window.onResult(token, bytes, start, end);
   }
 
-  private keepResult(items: readonly Item[], bytes: Uint8Array, start: number, end: number): void {
+  keep(token: number, bytes: Uint8Array, start: number, end: number): number {
+    const items = this.commands.get(token) ?? [];
+    this.guard.chargeReply(end - start);
     const { results } = this;
     const isGet = this.method === 'BatchGet';
     const isMany = isGet && bytes[start] === Tag.array && !isMeta(items);
@@ -258,14 +264,19 @@ export class BatchCall implements GatewayClient {
       results.bytes(bytes, from, to);
       item.end = results.length;
     }
+    return results.length;
   }
 
-  private finish(): void {
+  restart(): void {
+    this.results = new ByteWriter(256);
+    for (const items of this.commands.values()) for (const item of items) item.rejection = null;
+  }
+
+  finish(): void {
     const { deps, items, results } = this;
     const { outcome } = deps;
-    const { output } = this.guard;
-    const of = this.method === 'BatchGet' ? ResultOf.read : ResultOf.write;
-    const rejection = admitResult(deps, output, output?.fillRatio ?? 0, of, results.length);
+    const of = this.method === 'BatchGet' ? ValueOf.read : ValueOf.write;
+    const rejection = checkValue(deps.limits, this.guard.output, of, results.length);
     if (rejection !== null) for (const item of items) item.rejection ??= rejection;
     const response = new PipelineResponseWriter();
     response.begin();
@@ -316,6 +327,7 @@ export class BatchCall implements GatewayClient {
 
   private end(): void {
     this.isOver = true;
+    this.window.close();
     this.commands = new Map();
     this.items = [];
     this.onOver(this);

@@ -11,6 +11,7 @@ import {
   type CommandGateway,
   type GatewayClient,
   type Pop,
+  type ReplyRoom,
   type Waiting,
 } from '../../gateway/port.js';
 import { putFailed, Tag, type Arguments } from '../../protocol/index.js';
@@ -36,7 +37,7 @@ const UNKNOWN: Rejection = {
 
 /** The unary call or the stream that a blocking call belongs to. */
 export interface BlockingCallOwner {
-  hasRoomForElements(): boolean;
+  readonly window: ReplyRoom;
   onWaiting?(token: number, why: Waiting): void;
   /** Called just before the result of a call that had to wait. The time until `wokenMs` isn't part of its duration. */
   onUnblocked(token: number, wokenMs: MonoMs): void;
@@ -104,6 +105,7 @@ export class BlockingCall implements GatewayClient {
   ) {
     ({ owner: this.owner, guard: this.guard, call: this.call, token: this.token } = options);
     this.request = Request.of(copyBytes(options.command), 0).with(0, options.span);
+    this.request.token = this.token;
     all.calls.add(this);
     this.guard.streams.add(this.stop);
     if (options.deadlineMs <= DEADLINE_MS_MAX) this.abortAfter(options.deadlineMs, LATE);
@@ -179,13 +181,13 @@ export class BlockingCall implements GatewayClient {
     this.owner.onWaiting?.(this.token, why);
   }
 
-  hasRoomForElements(): boolean {
-    return this.owner.hasRoomForElements();
+  get window(): ReplyRoom {
+    return this.owner.window;
   }
 
   /** A client that doesn't read or confirm its results takes no more elements. */
   isPaused({ isWrite }: Command): boolean {
-    return isWrite && !this.hasRoomForElements();
+    return isWrite && this.window.hasRoomForElements?.() === false;
   }
 
   onUnblocked(_token: number, wokenMs: MonoMs): void {

@@ -4,12 +4,13 @@ import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
 import type { CommandGateway, Request } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
-import type { SessionFieldsSlot } from '../../protocol/index.js';
-import type { Clock, Tracer } from '../../ports/index.js';
+import { hasSession, isWriteOp, type SessionFieldsSlot } from '../../protocol/index.js';
+import type { CallerOutput, Clock, Tracer } from '../../ports/index.js';
 import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore } from '../script-store.js';
 import type { BlockingCalls } from './blocking-call.js';
 import type { GrpcMetrics } from './metrics.js';
+import type { Rejection } from './operation.js';
 import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 
 // Fixed limits. The limits on unread results and pending operations are in stream-flow-control.ts.
@@ -23,11 +24,20 @@ export const MAP_CHANGE_DELAY_MS = 50;
 /** If a watcher hasn't read the previous map yet, sending the new map is retried after this delay. */
 export const MAP_RETRY_MS = 500;
 
+/** A larger part of `limits.outputBytesMax` would close the connection, together with the replies before it. */
+const VALUE_SHARE_MAX = 15 / 16;
+const VALUE_TOO_LARGE: Rejection = {
+  reason: 'TOO_LARGE',
+  message:
+    'the value does not fit in a message (limits.grpcMessageBytesMax and limits.outputBytesMax): ' +
+    'use a Pipeline call with accepts_parts, which streams the reply, or POST /v1/call in HTTP',
+};
+
 export interface GrpcLimits {
   readonly valueBytesMax: number;
   /** The size limit of a transaction. */
   readonly commandBytesMax: number;
-  /** How many bytes of results a client may leave unread (result-admission.ts). */
+  /** How many bytes of results a client may leave unread (gateway/replies/unordered-window.ts). */
   readonly outputBytesMax: number;
   /** The default and maximum request timeout, apart from the time spent waiting for a long request. */
   readonly requestTimeoutMs: number;
@@ -84,4 +94,31 @@ export function deadlineOf(deps: CallDeps, header: RequestHeader, nowMs: MonoMs,
 /** Returns how long the caller is willing to wait, or Infinity if it has set no limit. */
 export function askedMsOf(header: RequestHeader, callMs: number): number {
   return Math.min(header.deadlineMs === 0 ? Infinity : header.deadlineMs, callMs);
+}
+
+/** Whose value may exceed the limit on a message: a write's, and that of a read with `accepts_large_values`. */
+export const ValueOf = { read: 0, largeRead: 1, write: 2, sessionWrite: 3 } as const;
+export type ValueOf = (typeof ValueOf)[keyof typeof ValueOf];
+
+/**
+ * Returns an error if a value doesn't fit in a message, or null if it may be sent. Tells `output` about a write's value or
+ * a large one, so that it doesn't make the connection exceed its limit.
+ */
+export function checkValue(
+  limits: GrpcLimits,
+  output: CallerOutput | undefined,
+  of: ValueOf,
+  valueBytes: number,
+): Rejection | null {
+  const isLarge =
+    valueBytes + MESSAGE_MARGIN_BYTES > limits.grpcMessageBytesMax ||
+    valueBytes > limits.outputBytesMax * VALUE_SHARE_MAX;
+  if (isLarge && of === ValueOf.read) return VALUE_TOO_LARGE;
+  if (isLarge || of >= ValueOf.write) output?.keep(valueBytes);
+  return null;
+}
+
+export function valueOfCommand(command: Uint8Array): ValueOf {
+  if (!isWriteOp(command[0] as number)) return ValueOf.read;
+  return hasSession(command, 0) ? ValueOf.sessionWrite : ValueOf.write;
 }

@@ -22,10 +22,8 @@ import {
   copyBytes,
   EMPTY_BYTES,
   InFlightMap,
-  WRITE_GRACE_MS,
+  type ByteReader,
   type ErrorReason,
-  type MemoryAccount,
-  type MemoryConsumer,
   type MonoMs,
 } from '../../base/index.js';
 import {
@@ -44,18 +42,12 @@ import {
   Request,
   type GatewayClient,
   type Pop,
+  type UnorderedWindow,
   type Waiting,
 } from '../../gateway/port.js';
-import {
-  beginCommand,
-  hasSession,
-  HeaderFlag,
-  heldBytesOf,
-  Op,
-  putSessionFields,
-} from '../../protocol/index.js';
+import { beginCommand, hasSession, HeaderFlag, Op, putSessionFields } from '../../protocol/index.js';
 import { encodeAcknowledge } from '../../kv/index.js';
-import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
+import type { CallerOutput, MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
   PENDING_COMMANDS_MAX,
   StreamFlowControl,
@@ -63,7 +55,15 @@ import {
   type TurnTaker,
 } from '../stream-flow-control.js';
 import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
-import { askedMsOf, deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
+import {
+  askedMsOf,
+  checkValue,
+  deadlineOf,
+  RESPONSE_BYTES_FLUSH,
+  ValueOf,
+  valueOfCommand,
+  type CallDeps,
+} from './call-deps.js';
 import { CommandCall, NEEDS_LEASE } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -81,13 +81,6 @@ import {
 } from './operation.js';
 import { PipelineBlocking } from './pipeline-blocking.js';
 import { CallInParts, TransactionInParts, type ReplyInParts } from './reply-parts.js';
-import {
-  admitLongResult,
-  admitResult,
-  hasRoomForWrite,
-  ResultOf,
-  resultOfCommand,
-} from './result-admission.js';
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
@@ -128,9 +121,9 @@ export interface PipelineDeps extends CallDeps {
 const NO_TOKEN = -1;
 /** The generation of a blocking call (see pipeline-blocking.ts). */
 const NO_GENERATION = -1;
-/** A pending operation's flags are its `ResultFlag`s, with the next flag and its `ResultOf` in the bits above them. */
+/** A pending operation's flags are its `ResultFlag`s, with the next flag and its `ValueOf` in the bits above them. */
 const REPORTS_WAITING = 1 << 5;
-const RESULT_OF_SHIFT = 6;
+const VALUE_OF_SHIFT = 6;
 
 /**
  * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.
@@ -144,14 +137,11 @@ const HEARTBEAT_MS = 300;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
-export class Pipeline
-  implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker, MemoryConsumer
-{
+export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker {
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
   isTurnScheduled = false;
-  /** The number of parts of long replies that have been sent. */
-  readProgress = 0;
+  readonly window: UnorderedWindow<ReplyInParts>;
 
   private phase: Phase = 'open';
   private closesWhenIdle = false;
@@ -162,11 +152,7 @@ export class Pipeline
   private readonly responses = new PipelineResponseWriter();
   private operations = new PendingOperations();
   private readonly blocking: PipelineBlocking;
-  /** The long replies, in the order in which they are sent. Their operations are still pending. */
-  private readonly longReplies: ReplyInParts[] = [];
-  /** Has the memory that the long replies hold. The connection accounts for the messages that were written. */
-  private readonly account: MemoryAccount;
-  private readonly wake = (): void => this.deps.turns.schedule(this);
+  readonly wake = (): void => this.deps.turns.schedule(this);
   /**
    * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
    */
@@ -233,8 +219,8 @@ export class Pipeline
     this.requestSpan = stream.span;
     this.blocking = new PipelineBlocking(deps.limits);
     const { turns, gateway, clock } = deps;
-    this.account = gateway.memory.account(this);
-    // `admitResult` bounds the unread results, and the connection closes if its client stops reading.
+    this.window = gateway.unorderedWindow(deps.limits, this, this);
+    // The window bounds the unread results, and the connection closes if its client stops reading.
     this.flow = new StreamFlowControl(
       { stream, owner: this, turns, gateway, clock },
       { outputBytesMax: Infinity, outputSoftBytesMax: Infinity },
@@ -302,7 +288,7 @@ export class Pipeline
 
   /** Sends the results that are ready, resumes reading if possible, and ends the stream if nothing is left to do. */
   turn(): void {
-    if (this.longReplies.length > 0) this.sendPart();
+    if (this.window.hasLongReplies) this.sendPart();
     this.flush();
     this.blocking.startReady();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
@@ -336,7 +322,7 @@ export class Pipeline
 
   /** Requeues the blocking pops that are still being sent in parts. They would be lost when the node exits. */
   cancelLongPops(): void {
-    const calls = this.longReplies.filter(({ call }) => call?.blocks === true);
+    const calls = [...this.window.longReplies()].filter(({ call }) => call?.blocks === true);
     for (const id of calls.map(({ token }) => this.operations.idOf(token)))
       if (this.blocking.cancel(id)) this.cancelParts(id);
   }
@@ -349,7 +335,7 @@ export class Pipeline
     turns.startTiming();
     let quickCount = 0;
     while (this.phase === 'open') {
-      if (this.leaseWait === 'waiting') return this.flow.pause();
+      if (this.leaseWait === 'waiting' || this.window.holdsBackCommands) return this.flow.pause();
       if (this.flow.mustPause(this.operations.count, this.pendingBytes, this.responses.byteLength)) {
         return this.flow.pause();
       }
@@ -391,6 +377,7 @@ export class Pipeline
   private mayReadAgain(): boolean {
     return (
       this.leaseWait !== 'waiting' &&
+      !this.window.holdsBackCommands &&
       this.flow.mayResume(this.operations.count, this.pendingBytes, this.responses.byteLength)
     );
   }
@@ -498,7 +485,7 @@ export class Pipeline
     const flags =
       resultFlags(reader) |
       (waits ? REPORTS_WAITING : 0) |
-      ((mayBeLarge ? ResultOf.largeRead : resultOfCommand(scratch.buffer)) << RESULT_OF_SHIFT);
+      ((mayBeLarge ? ValueOf.largeRead : valueOfCommand(scratch.buffer)) << VALUE_OF_SHIFT);
     const blocks = call?.blocks === true;
     const token = this.operations.add(
       reader.id,
@@ -525,8 +512,8 @@ export class Pipeline
     const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
     request.until(this.deadlineMax, renewalMs);
     request.with(call === null ? this.readFlags : call.flagsOf(this.readFlags), span ?? this.requestSpan);
-    if (isAcrossShards) gateway.submit(this.separateClient(), request);
-    else gateway.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard));
+    if (isAcrossShards) this.window.submit(this.separateClient(), request, NO_SHARD);
+    else this.window.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard), shard);
   }
 
   get linkOwner(): GatewayClient['linkOwner'] {
@@ -548,6 +535,7 @@ export class Pipeline
       deadlineMs: askedMsOf(header, Infinity),
       span,
     };
+    this.window.expect(token, call.isWrite);
     this.blocking.add(id, new BlockingCall(deps.blockingCalls, options), command.length, header.confirmsPops);
     deps.turns.schedule(this);
   }
@@ -561,11 +549,11 @@ export class Pipeline
       queue: new ClientQueue(),
       mayCrossShards: true,
       linkOwner: this.linkOwner,
-      hasRoomForReply: () => this.hasRoomForReply(),
+      window: this.window,
       onWaiting: (token, why) => this.onWaiting(token, why),
       onResult: (token, bytes, start, end) => {
-        this.separateClients.delete(client);
         this.onResult(token, bytes, start, end);
+        if (client.queue.total === 0) this.separateClients.delete(client);
       },
     };
     this.separateClients.add(client);
@@ -655,23 +643,18 @@ export class Pipeline
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+    if (this.phase === 'closed' || this.phase === 'ended') return pop?.requeue();
+    this.window.onResult(token, bytes, start, end, pop);
+  }
+
+  encode(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { operations, deps } = this;
-    if (this.phase === 'closed' || this.phase === 'ended') {
-      deps.gateway.streams.discard(bytes, start);
-      return pop?.requeue();
-    }
     const kind = operations.kindOf(token);
     let call: CommandCall | null = null;
     if (isShardKind(kind)) {
       const operation = this.shardOperations.get(token);
       if (operation instanceof CommandCall) call = operation;
       this.shardOperations.delete(token);
-      if (
-        operation?.acceptsParts === true &&
-        deps.gateway.streams.isLong(bytes, start, end) &&
-        operation.mayHaveResult(bytes[start] as number)
-      )
-        return this.beginParts(token, operation, bytes, start, end, pop);
       operation?.readResult(bytes, start, end);
     } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
     this.finish(token, call, end - start, pop);
@@ -733,11 +716,10 @@ export class Pipeline
     // Send a large value by itself, because two may not fit in a message.
     if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush();
     if (valueBytes > 0) {
-      const of = this.resultOf(token);
-      const rejection =
-        lastPart > 0 ? null : admitResult(deps, this.guard.output, this.fillRatio, of, valueBytes);
+      const of = (this.operations.flagsOf(token) >> VALUE_OF_SHIFT) as ValueOf;
+      const rejection = lastPart > 0 ? null : checkValue(deps.limits, this.guard.output, of, valueBytes);
       if (rejection !== null) outcome.reject(rejection);
-      else if (of === ResultOf.sessionWrite)
+      else if (of === ValueOf.sessionWrite)
         this.allowedReleases.set(shard, Math.min(2, (this.allowedReleases.get(shard) ?? 0) + 1));
     }
     if (isShardKind(kind) && outcome.bytes !== null)
@@ -761,99 +743,90 @@ export class Pipeline
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }
 
-  private resultOf(token: number): ResultOf {
-    return (this.operations.flagsOf(token) >> RESULT_OF_SHIFT) as ResultOf;
-  }
-
   // Long replies.
 
-  private beginParts(
-    token: number,
-    operation: ShardOperation | CommandCall,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    pop: Pop | undefined,
-  ): void {
-    const { deps, operations } = this;
-    const isCall = operation instanceof CommandCall;
-    const rejection = admitLongResult(
-      deps,
-      this.resultOf(token),
-      heldBytesOf(bytes, start, end),
-      this.account.bytes,
-    );
-    if (rejection !== null) {
-      deps.gateway.streams.discard(bytes, start);
-      deps.outcome.reject(rejection);
-      return this.finish(token, isCall ? operation : null, 0);
-    }
-    const stream = deps.gateway.streams.open(bytes, start, end, this.wake);
+  acceptsSlices(token: number, tag: number): boolean {
+    const operation = this.shardOperations.get(token);
+    return operation?.acceptsParts === true && operation.mayHaveResult(tag);
+  }
+
+  encodeLong(token: number, result: ByteReader, resultBytes: number, pop?: Pop): ReplyInParts {
+    const { operations } = this;
+    const operation = this.shardOperations.get(token) as ShardOperation | CommandCall;
     const id = operations.idOf(token);
-    this.longReplies.push(
-      isCall ? new CallInParts(token, stream, operation) : new TransactionInParts(token, stream, operation),
-    );
-    if (pop !== undefined) this.blocking.awaitConfirmation(id, pop, end - start);
+    this.shardOperations.delete(token);
+    if (pop !== undefined) this.blocking.awaitConfirmation(id, pop, resultBytes);
     this.responses.resultOfShard(id, operations.kindOf(token), false, EMPTY_BYTES, 0, true);
     this.wake();
-    this.account.set(this.account.bytes + stream.heldBytes);
+    return operation instanceof CommandCall
+      ? new CallInParts(token, result, operation)
+      : new TransactionInParts(token, result, operation);
   }
 
   /** Sends the next part of the oldest long reply, if the part has arrived and the client has read the previous one. */
   private sendPart(): void {
-    const { deps } = this;
-    const reply = this.longReplies[0] as ReplyInParts;
-    const { token, stream } = reply;
-    if (this.flow.isFull) return;
-    if (stream.fill()) {
-      if (!deps.turns.takeSlice(this)) return;
-      const part = reply.nextPart(Math.min(RESPONSE_BYTES_FLUSH, deps.gateway.streams.sliceBytes));
-      if (part === null) deps.outcome.reject(SEQUENCE_REUSED);
-      else {
-        this.readProgress++;
-        this.flush();
-        // A part with one large element may exceed the limits on messages.
-        if (reply.isWrite || part.length > deps.gateway.streams.sliceBytes)
-          this.guard.output?.keep(part.length);
-        if (!reply.isComplete) {
-          stream.fill();
-          const { operations, responses } = this;
-          const kind = operations.kindOf(token);
-          return responses.resultOfShard(
-            operations.idOf(token),
-            kind,
-            reply.isWrite,
-            part,
-            reply.partCount,
-            true,
-          );
-        }
-        deps.outcome.succeed(reply.isApplied, part);
-      }
-    } else if (stream.hasFailed) deps.outcome.reject(PARTS_LOST);
-    else return;
-    this.endParts(reply);
+    const { deps, window, operations, responses } = this;
+    const reply = window.longReplies().next().value as ReplyInParts;
+    const { token, isWrite } = reply;
+    const state = this.flow.isFull ? 'waiting' : window.nextSlice(token);
+    if (state === 'failed') return this.failParts(reply, PARTS_LOST);
+    if (state === 'waiting' || !deps.turns.takeSlice(this)) return;
+    const part = reply.nextPart(Math.min(RESPONSE_BYTES_FLUSH, window.sliceBytes));
+    if (part === null) return this.failParts(reply, SEQUENCE_REUSED);
+    // Writing may evict this client.
+    this.flush();
+    if (!window.hasLongReplies) return;
+    // A part with one large element may exceed the limits on messages.
+    if (isWrite || part.length > window.sliceBytes) this.guard.output?.keep(part.length);
+    if (reply.isComplete) {
+      deps.outcome.succeed(reply.isApplied, part);
+      return this.endParts(reply);
+    }
+    window.onSlice(token);
+    responses.resultOfShard(
+      operations.idOf(token),
+      operations.kindOf(token),
+      isWrite,
+      part,
+      reply.partCount,
+      true,
+    );
   }
 
   private cancelParts(id: number): void {
-    const reply = this.longReplies.find(
+    const reply = [...this.window.longReplies()].find(
       ({ token, call }) => call?.blocks === true && this.operations.idOf(token) === id,
     );
-    if (reply === undefined) return;
-    this.deps.outcome.reject(POP_CANCELED);
+    if (reply !== undefined) this.failParts(reply, POP_CANCELED);
+  }
+
+  private failParts(reply: ReplyInParts, rejection: Rejection): void {
+    this.deps.outcome.reject(rejection);
     this.endParts(reply);
   }
 
   /** Ends a long reply with the current outcome. */
   private endParts(reply: ReplyInParts): void {
-    reply.stream.close();
-    this.longReplies.splice(this.longReplies.indexOf(reply), 1);
-    this.account.set(this.longReplies.reduce((sum, each) => sum + each.stream.heldBytes, 0));
+    this.window.endLong(reply.token);
     this.finish(reply.token, reply.call, reply.resultBytes, undefined, reply.partCount);
   }
 
-  get graceMs(): number {
-    return this.flow.isFull ? WRITE_GRACE_MS : Infinity;
+  // What the window knows of the output.
+
+  get connection(): CallerOutput | undefined {
+    return this.guard.output;
+  }
+
+  get unsentBytes(): number {
+    return this.responses.byteLength + this.stream.bufferedBytes();
+  }
+
+  get isFull(): boolean {
+    return this.flow.isFull;
+  }
+
+  get hasRoomForPops(): boolean {
+    return this.blocking.hasRoomForPops;
   }
 
   evict(): void {
@@ -874,21 +847,6 @@ export class Pipeline
     if (this.flow.isFull) return;
     this.wantsHeartbeat = true;
     this.wake();
-  }
-
-  hasRoomForReply(): boolean {
-    const heldRatio = this.account.bytes / this.deps.limits.outputBytesMax;
-    return hasRoomForWrite(this.deps, this.guard.output, this.fillRatio + heldRatio);
-  }
-
-  hasRoomForElements(): boolean {
-    return this.blocking.hasRoomForPops && this.hasRoomForReply();
-  }
-
-  /** The size of the unread results as a fraction of their limit, for this stream or its whole connection. */
-  private get fillRatio(): number {
-    const unsentBytes = this.responses.byteLength + this.stream.bufferedBytes();
-    return Math.max(unsentBytes / this.deps.limits.outputBytesMax, this.guard.output?.fillRatio ?? 0);
   }
 
   // Output.
@@ -932,8 +890,7 @@ export class Pipeline
     for (const client of [this, ...this.separateClients]) this.deps.gateway.forget(client);
     this.separateClients.clear();
     this.blocking.close();
-    for (const { stream } of this.longReplies.splice(0)) stream.close();
-    this.account.close();
+    this.window.close();
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
     this.traceParents.clear();

@@ -7,7 +7,7 @@
 import type { ByteReader } from '../../base/index.js';
 import { WireWriter } from '../../base/protobuf/index.js';
 import { ReplyListTag, ReplyTag } from '../../codec/cache/index.js';
-import type { ResultStream } from '../../gateway/port.js';
+import type { SliceEncoder } from '../../gateway/port.js';
 import { resultsIn, ResultWalk, Tag } from '../../protocol/index.js';
 import type { CommandCall } from './command-call.js';
 import { UnexpectedResult } from './operation-outcome.js';
@@ -17,7 +17,9 @@ import type { ShardOperation } from './shard-operations.js';
 /** Room for a part's last element, which usually exceeds the part's size. */
 const PART_MARGIN_BYTES = 4096;
 
-export abstract class ReplyInParts {
+export abstract class ReplyInParts implements SliceEncoder {
+  readonly needsResult = true;
+  readonly heldBytes = 0;
   /** The number of parts so far, and the size of the result that they contain. */
   partCount = 0;
   resultBytes = 0;
@@ -26,7 +28,7 @@ export abstract class ReplyInParts {
 
   constructor(
     readonly token: number,
-    readonly stream: ResultStream,
+    protected readonly result: ByteReader,
     readonly isWrite: boolean,
   ) {}
 
@@ -36,11 +38,11 @@ export abstract class ReplyInParts {
   abstract get isApplied(): boolean;
 
   /**
-   * Encodes the next part. The stream must have unread bytes. Returns null if the result belongs to another write with
+   * Encodes the next part. The result must have unread bytes. Returns null if the result belongs to another write with
    * the same sequence number.
    */
   nextPart(bytesEnough: number): Uint8Array | null {
-    const { reader } = this.stream;
+    const reader = this.result;
     const start = reader.position;
     const part = this.encode(reader, bytesEnough);
     this.partCount++;
@@ -57,10 +59,10 @@ export class TransactionInParts extends ReplyInParts {
 
   constructor(
     token: number,
-    stream: ResultStream,
+    result: ByteReader,
     private readonly transaction: ShardOperation,
   ) {
-    super(token, stream, transaction.isWrite);
+    super(token, result, transaction.isWrite);
   }
 
   get isComplete(): boolean {
@@ -87,14 +89,14 @@ export class CallInParts extends ReplyInParts {
 
   constructor(
     token: number,
-    stream: ResultStream,
+    result: ByteReader,
     readonly call: CommandCall,
   ) {
-    super(token, stream, call.isWrite);
+    super(token, result, call.isWrite);
   }
 
   get isComplete(): boolean {
-    return this.isScriptReply ? this.stream.reader.remaining === 0 : this.walk.isDone;
+    return this.isScriptReply ? this.result.remaining === 0 : this.walk.isDone;
   }
 
   get isApplied(): boolean {

@@ -23,9 +23,15 @@ import {
 } from '../../codec/cache/index.js';
 import { hasSession, HeaderFlag, putSessionFields } from '../../protocol/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span, WriteListener } from '../../ports/index.js';
-import { ACROSS_SHARDS, ClientQueue, type GatewayClient, type Pop } from '../../gateway/port.js';
+import {
+  ACROSS_SHARDS,
+  ClientQueue,
+  type GatewayClient,
+  type Pop,
+  type UnorderedWindow,
+} from '../../gateway/port.js';
 import { BlockingCall, deliveryOf, type BlockingCallOwner } from './blocking-call.js';
-import { askedMsOf, deadlineOf, type CallDeps } from './call-deps.js';
+import { askedMsOf, checkValue, deadlineOf, ValueOf, valueOfCommand, type CallDeps } from './call-deps.js';
 import { CommandCall, type NamedCommand, NEEDS_LEASE } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
@@ -39,7 +45,6 @@ import {
   type OperationFields,
   type Rejection,
 } from './operation.js';
-import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import type { OperationGuard } from './operation-guard.js';
 
 export type Reply = (
@@ -169,11 +174,12 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
 export class SingleCall implements GatewayClient, BlockingCallOwner {
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
+  readonly window: UnorderedWindow<never>;
   private startedMs: MonoMs = 0;
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
-  private resultOf: ResultOf = ResultOf.read;
+  private valueKind: ValueOf = ValueOf.read;
   private key: Uint8Array = EMPTY_BYTES;
   /** The call's trace context. It comes from the request header's `traceparent`, or else from the call's metadata. */
   traceParent = '';
@@ -191,7 +197,9 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     private readonly reply: Reply,
     /** Called once, when the call finishes. */
     private readonly onOver: (call: SingleCall) => void,
-  ) {}
+  ) {
+    this.window = deps.gateway.unorderedWindow(deps.limits, { connection: guard.output }, this);
+  }
 
   get correlationId(): string {
     return (this.knownId ||= this.guard.correlationIdOf(this.span?.traceParent ?? this.traceParent));
@@ -250,7 +258,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestPending });
     }
-    this.resultOf = resultOfCommand(scratch.buffer);
+    this.valueKind = valueOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
     const deadlineMs = askedMsOf(header, callMs);
@@ -259,6 +267,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       const { guard, call, span } = this;
       const options = { owner: this, guard, call, command: scratch.view(), token: 0, deadlineMs, span };
       this.blocking = new BlockingCall(deps.blockingCalls, options);
+      this.window.expect(0, call.isWrite);
       return this.blocking.start();
     }
     deps.request
@@ -266,7 +275,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       .until(this.startedMs + deadlineMs)
       .toSlot(slot);
     const flags = readFlagsOf(header);
-    deps.gateway.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span));
+    this.window.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span), this.shard);
   }
 
   private waitForLease(request: SingleRequest, callMs: number): void {
@@ -304,21 +313,16 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     return rejection;
   }
 
-  hasRoomForReply(): boolean {
-    const { output } = this.guard;
-    return hasRoomForWrite(this.deps, output, output?.fillRatio ?? 0);
-  }
-
-  hasRoomForElements(): boolean {
-    return this.hasRoomForReply();
-  }
-
   onUnblocked(_token: number, wokenMs: MonoMs): void {
     this.startedMs = wokenMs;
   }
 
-  onResult(_token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     if (this.isOver) return pop?.requeue();
+    this.window.onResult(token, bytes, start, end, pop);
+  }
+
+  encode(_token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { deps, call } = this;
     const { outcome } = deps;
     if (call === null) outcome.read(this.kind, this.flags, bytes, start, end);
@@ -333,9 +337,8 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.guard.record(this.audited, outcome.failure ?? call?.error ?? null);
     this.guard.chargeReply(resultBytes);
     if (outcome.failure !== null) return this.fail(outcome.failure, outcome.message, outcome.suggestedLeader);
-    const { output } = this.guard;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
-    const rejection = admitResult(deps, output, output?.fillRatio ?? 0, this.resultOf, valueBytes);
+    const rejection = checkValue(deps.limits, this.guard.output, this.valueKind, valueBytes);
     if (rejection !== null) return this.fail(rejection.reason, rejection.message);
     this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);
@@ -383,6 +386,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
 
   private end(): void {
     this.isOver = true;
+    this.window.close();
     this.onOver(this);
   }
 }

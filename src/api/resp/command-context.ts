@@ -26,7 +26,6 @@ import type { Clock, Entropy } from '../../ports/index.js';
 import type { CommandGateway, ConnectionSession } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
-import type { KeysMemory } from './scans/all-keys-scan.js';
 import type { QueryingCommand } from './scans/multi-shard-command.js';
 import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore, ShardScripts } from '../script-store.js';
@@ -72,7 +71,6 @@ export interface CommandServer {
   readonly requestClock: RequestClock;
   readonly entropy: Entropy;
   readonly input: InputBudget;
-  readonly keysMemory: KeysMemory;
   readonly markers: MarkerKeeper;
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;

@@ -1,7 +1,7 @@
 /**
  * The RESP front end's fixed limits. Some match Redis, and the rest protect memory and the event loop regardless of the
- * settings. The limits on unread replies and pending commands are in stream-flow-control.ts, and those on a command's
- * keys and arguments are in kv/commands/command.ts.
+ * settings. The limits on pending commands are in stream-flow-control.ts, those on unread replies in gateway/replies/,
+ * and those on a command's keys and arguments in kv/commands/command.ts.
  */
 
 // Input.
@@ -31,28 +31,10 @@ export const ANONYMOUS_ARGUMENTS_MAX = 64;
 
 // Output.
 
-/** The fraction of `limits.outputBytesMax` that one client's buffered replies may use. */
-export const KEPT_REPLIES_SHARE = 3 / 8;
-/** The fraction of `limits.outputBytesMax` that a reply may use if it is joined from several results. The two fractions add up to less than 1. */
+/** The fraction of `limits.outputBytesMax` that a reply may use if it is joined from several results. */
 export const SINGLE_REPLY_SHARE = 1 / 2;
-/**
- * A read can't be repeated if a write follows it, and that write may have removed what it read. So the replies to such
- * reads may use this multiple of `limits.outputBytesMax`.
- */
-export const UNREPEATABLE_READS_SHARE = 4;
 /** The size limit of a listing such as SLOWLOG GET or PUBSUB CHANNELS. */
 export const LISTING_BYTES_MAX = 8 * 1024 * 1024;
-/**
- * Output is written in pieces of this size, each after the client has read the previous piece. That lets the node see
- * whether the client is still reading.
- */
-export const OUTPUT_PIECE_BYTES = 256 * 1024;
-/**
- * The assumed size of a value that hasn't been read yet. It is used to predict whether a connection's pending reads
- * will overflow its reply buffer. If so, the connection's next write command waits. A read whose reply doesn't fit is
- * run again later, and must not see a write that the client sent after it.
- */
-export const ASSUMED_VALUE_BYTES = 48 * 1024;
 
 // Subscriptions.
 

@@ -44,7 +44,6 @@ import { ServerStatistics, type Totals, type TrafficTotals } from './stats/stati
 import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { Redirects } from './pubsub/redirects.js';
 import { Subscriptions } from './pubsub/subscriptions.js';
-import { KeysMemory } from './scans/all-keys-scan.js';
 import { Tracking } from './pubsub/tracking.js';
 import { CatchUps } from './pubsub/write-invalidations.js';
 import { forwardScriptKeys } from './pubsub/script-keys.js';
@@ -147,7 +146,6 @@ class Server implements RespServer, ConnectionDeps {
   readonly requestClock = new RequestClock();
   readonly entropy: Entropy;
   readonly input: InputBudget;
-  readonly keysMemory: KeysMemory;
   readonly markers: MarkerKeeper;
   readonly limits: RespLimits;
   readonly limitHits: LimitHits;
@@ -201,7 +199,6 @@ class Server implements RespServer, ConnectionDeps {
     this.timers = timers;
     this.entropy = deps.entropy;
     this.input = deps.input;
-    this.keysMemory = new KeysMemory(gateway.memory);
     this.markers = new MarkerKeeper(deps);
     this.limits = deps.limits;
     this.limitHits = deps.limitHits;

@@ -63,6 +63,7 @@ import {
   Request,
   type GatewayClient,
   type Pop,
+  type ReplyRoom,
   type ShardDispatcher,
   type Waiting,
 } from '../request.js';
@@ -313,8 +314,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.round?.kind === 'try' && this.command.isWrite;
   }
 
-  hasRoomForReply(): boolean {
-    return this.client.hasRoomForElements?.() ?? true;
+  get window(): ReplyRoom {
+    return this;
+  }
+
+  hasRoomFor(): boolean {
+    return this.client.window?.hasRoomForElements?.() ?? true;
   }
 
   onWaiting(_token: number, why: Waiting): void {
@@ -719,6 +724,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (isError && !mayContinue) return this.onError(bytes.subarray(start, end));
     // One new entry may wake thousands of readers. Those whose results don't fit read again later.
     const mayReadAgain = round.kind === 'try' && this.mayBlock && !this.command.isWrite;
+    if (mayReadAgain && this.client.window?.hasRoomForRead?.(end - start) === false) return this.tryLater();
     if (mayReadAgain && !this.deps.memory.admits(end - start)) {
       this.deps.memory.waitForRoom(end - start, () => undefined);
       return this.tryLater();

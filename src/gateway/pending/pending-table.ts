@@ -67,6 +67,8 @@ export const Mark = {
   fetching: 512,
   /** The request gets a receipt in the session of a resumable connection, and never uses the node's session. */
   tagged: 1024,
+  /** See `Request.isRepeat`. Reads get this mark too. */
+  repeat: 16384,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */
@@ -162,7 +164,7 @@ export class PendingTable {
     this.targets[pendingIndex] = 0;
     this.sessionSequences[pendingIndex] = 0;
     this.sessions[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
-    this.marks[pendingIndex] = 0;
+    this.marks[pendingIndex] = request.isRepeat ? Mark.repeat : 0;
     if (request.commandNumber !== 0) {
       this.marks[pendingIndex] = Mark.tagged;
       this.commandNumbers[pendingIndex] = request.commandNumber;
@@ -174,11 +176,11 @@ export class PendingTable {
     return pendingIndex;
   }
 
-  /** Whether the command is a write that returns data, and its client has no room for the reply. */
+  /** Whether the command is repeated or is a write that returns data, and its client has no room for the reply. */
   lacksRoomForReply(pendingIndex: number): boolean {
     return (
-      this.has(pendingIndex, Mark.needsSession) &&
-      this.clientOf(pendingIndex).hasRoomForReply?.(this.tokenOf(pendingIndex)) === false
+      this.has(pendingIndex, Mark.needsSession | Mark.repeat) &&
+      this.clientOf(pendingIndex).window?.hasRoomFor(this.tokenOf(pendingIndex)) === false
     );
   }
 

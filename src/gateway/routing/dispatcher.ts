@@ -510,7 +510,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       if (mayNeedKeys) table.setCommand(pendingIndex, keepCommand(bytes, start, end, this.slab));
     }
     if (isLarge(end - start)) table.setCommand(pendingIndex, keepCommand(bytes, start, end));
-    if (!mayReadLocally || !router.readHere(handle, bytes, start, end, flags))
+    // Only the route can make a repeated read wait for room.
+    if (!mayReadLocally || request.isRepeat || !router.readHere(handle, bytes, start, end, flags))
       router.submit(handle, bytes, start, end, flags);
   }
 
@@ -534,6 +535,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     request.until(table.deadlineMaxOf(pendingIndex), table.renewalMsOf(pendingIndex));
     request.commandNumber = table.commandNumberOf(pendingIndex);
     request.shape = table.shapeOf(pendingIndex);
+    request.isRepeat = table.has(pendingIndex, Mark.repeat);
     this.release(pendingIndex);
     this.route(client, request.toSlot(slot).with(flags, span), view.shard, view, { sequence, marks });
   }

@@ -256,7 +256,7 @@ export class ConnectionSession implements QueueSession {
   replay({ shard, sequence }: CommandReceipt, client: GatewayClient, token: number): void {
     const reader: GatewayClient = {
       queue: client.queue,
-      hasRoomForReply: () => client.hasRoomForReply?.(token) ?? true,
+      window: { hasRoomFor: () => client.window?.hasRoomFor(token) ?? true },
       onResult: (_token, bytes, start, end) =>
         bytes[start] === Tag.failed
           ? client.onResult(token, FENCED, 0, FENCED.length)

@@ -185,7 +185,7 @@ export class NodeSession implements GatewayClient {
   /** The gateway's count of this client's pending commands. They are `acknowledge` operations, at most one at a time. */
   readonly queue = new ClientQueue();
   private readonly fields = new SessionFieldsSlot();
-  private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);
+  private readonly sequences = new SequenceWindow(NODE_SESSION_WINDOW);
   private lastSequence = 0;
   /** `lastSequence` at the last call to `releaseReplies`. */
   private releasedSequence = 0;
@@ -224,7 +224,7 @@ export class NodeSession implements GatewayClient {
   }
 
   get isFull(): boolean {
-    return this.window.isFull;
+    return this.sequences.isFull;
   }
 
   /** Whether the shard recently rejected this session because its session table was full. */
@@ -244,7 +244,7 @@ export class NodeSession implements GatewayClient {
   begin(): number {
     if (this.isIdle) this.keptBytes = 0;
     this.wasUsed = true;
-    this.window.add(++this.lastSequence);
+    this.sequences.add(++this.lastSequence);
     return this.lastSequence;
   }
 
@@ -252,13 +252,13 @@ export class NodeSession implements GatewayClient {
   append(w: ByteWriter, sequence: number, bytes: Uint8Array, start: number, end: number): void {
     const { fields } = this;
     fields.sequence = sequence;
-    fields.lowestPending = this.window.lowest(sequence);
+    fields.lowestPending = this.sequences.lowest(sequence);
     appendWithSession(w, bytes, start, end, fields, HeaderFlag.nodeSession);
   }
 
   /** Marks the write as no longer awaiting a response. */
   end(sequence: number): void {
-    this.window.complete(sequence);
+    this.sequences.complete(sequence);
   }
 
   /** Records that the shard stores a reply of this length. */
@@ -321,7 +321,7 @@ export class NodeSession implements GatewayClient {
 
   private acknowledge(): void {
     const w = new ByteWriter(32 + 8 * this.written.length);
-    encodeAcknowledge(w, this.number, this.window.lowest(this.lastSequence + 1), this.written);
+    encodeAcknowledge(w, this.number, this.sequences.lowest(this.lastSequence + 1), this.written);
     this.acknowledging = this.written;
     this.written = [];
     this.acknowledgedAtMs = this.nowMs;
@@ -336,7 +336,7 @@ export class NodeSession implements GatewayClient {
 
   /** Whether no writes are pending. */
   private get isIdle(): boolean {
-    return this.window.lowest(0) === 0;
+    return this.sequences.lowest(0) === 0;
   }
 
   private get nowMs(): MonoMs {

@@ -15,7 +15,7 @@ afterEach(() => void vi.restoreAllMocks());
 
 class FullNode {
   readonly world = new TinyWorld(2, 1, 32 * 1024 * 1024);
-  private readonly via = this.world.leaderOf(1);
+  readonly via = this.world.leaderOf(1);
   private readonly budgets = new Set<ClientMemory>();
 
   constructor() {
@@ -79,6 +79,20 @@ test.each<[string, Command[]]>([
   for (const client of clients) client.resume();
   node.world.run(20_000);
   for (const { receivedBytes } of clients) expect(receivedBytes).toBeGreaterThan(3 * VALUE_BYTES);
+});
+
+test('E314 an HTTP read waits while the memory is full', async () => {
+  const node = new FullNode();
+  const { world, via } = node;
+  const stalled = [1, 2, 3].map(() => node.send([...GETS, ['SET', '{b}x', '1']]));
+  world.run(300);
+  const body = await world.play(async () => {
+    const pending = world.post(via, ['GET', 'b']);
+    expect(await Promise.race([pending, world.sleep(500).then(() => 'waiting')])).toBe('waiting');
+    for (const client of stalled) client.resume();
+    return pending;
+  });
+  expect(body.length).toBeGreaterThan(VALUE_BYTES);
 });
 
 test('E318 blocked readers of a large stream entry take turns', () => {

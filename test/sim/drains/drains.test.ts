@@ -82,6 +82,18 @@ test.each(['leader', 'follower'])(
   },
 );
 
+test.each(['leader', 'follower'])(
+  'E162 gRPC reads through the %s wait for their client, and none fails',
+  async (where) => {
+    const { world, via } = setUp(where);
+    askRedis(world, via, ['SET', 'k', BATCH]);
+    const lengths = Array.from({ length: 100 }, (_, i) => 3000 + i);
+    const reads = lengths.map((length) => ['GETRANGE', 'k', '1', `${length}`]);
+    const replies = await world.play(() => world.grpcPipeline(via, reads, 7000));
+    expect(replies.map((reply) => /x+$/.exec(reply)?.[0].length ?? reply)).toEqual(lengths);
+  },
+);
+
 test('E283 a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
   const { world, via } = setUp('leader');
   const commands = [...Array.from({ length: 3 }, () => ['LPOP', 'q', '4']), ['QUIT']];

@@ -2,23 +2,24 @@
 import type { Mutant } from './mutant.js';
 
 const arena = { kind: 'drains' } as const;
+const LIMITED_RESULT = 'kind !== ReplyKind.write && this.overflows(sequence, size)';
 
 export const DRAIN_MUTANTS: readonly Mutant[] = [
   {
     name: 'exec-reply-dropped',
     rule: 'the reply to a transaction that writes is delivered whatever its size',
     arena,
-    file: 'src/api/resp/connection/reply-queue.ts',
-    find: 'if (command.isWrite || this.pending.isFirst(command.sequence)) return Infinity;',
-    replace: 'if (command.isWrite) return this.budget.replyBytesMax;',
+    file: 'src/gateway/replies/ordered-window.ts',
+    find: LIMITED_RESULT,
+    replace: 'token >= FIRST_QUERY_TOKEN && kind === ReplyKind.write && size > this.outputBytesMax / 2',
   },
   {
     name: 'write-reply-dropped',
     rule: "a write's reply is delivered even if the connection's buffer is full",
     arena,
-    file: 'src/api/resp/connection/reply-queue.ts',
-    find: 'spec.isWrite ? Infinity :',
-    replace: 'spec.isWrite ? budget.keptBytesMax - this.keptBytes :',
+    file: 'src/gateway/replies/ordered-window.ts',
+    find: LIMITED_RESULT,
+    replace: 'token < FIRST_QUERY_TOKEN && size > Math.max(128, this.roomBytes - this.keptBytes)',
   },
   {
     name: 'failed-read-commits',
@@ -41,16 +42,23 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     name: 'grpc-write-result-dropped',
     rule: "a write's result is sent to a gRPC client even if it has too many unread results",
     arena,
-    file: 'src/api/grpc/result-admission.ts',
-    find: 'if (of === ResultOf.read || of === ResultOf.largeRead) {',
-    replace: 'if (of === ResultOf.read || of === ResultOf.largeRead || fillRatio > FULL_RATIO) {',
+    file: 'src/gateway/replies/unordered-window.ts',
+    find: 'kind === Kind.write ||',
+    replace: '(kind === Kind.write && this.usedShare(false) <= ROOM_SHARE) ||',
   },
   {
     name: 'grpc-long-write-result-dropped',
     rule: "a write's result is sent in parts even if the client has too many other long results to read",
     arena,
-    file: 'src/api/grpc/result-admission.ts',
-    find: 'if (of === ResultOf.sessionWrite)\n',
-    replace: 'if (false)\n',
+    file: 'src/gateway/replies/unordered-window.ts',
+    find: 'return kind === Kind.stored;',
+    replace: 'return false;',
+    without: [
+      {
+        file: 'src/gateway/replies/unordered-window.ts',
+        find: 'this.usedShare(isLong) <= OVERFLOW_RATIO',
+        replace: '!isLong || this.hasRoomForRead(bytes, isLong)',
+      },
+    ],
   },
 ];

@@ -8,11 +8,10 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { HttpExchange, HttpOutput, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
 import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
-import { admitResult, hasRoomForWrite, ResultOf } from '../../../src/api/grpc/result-admission.js';
-import type { GrpcLimits } from '../../../src/api/grpc/call-deps.js';
-import { ClientMemory, HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
+import { HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
+import { GrpcHarness } from '../api/grpc/grpc-harness.js';
 
 const CONNECTIONS_MAX = 8;
 /** More than a connection's buffers can hold. */
@@ -166,14 +165,13 @@ describe('the HTTP listener', () => {
   });
 
   it("E294 one client's unread response to a write delays other clients' writes, but doesn't fail their reads", () => {
-    const limits = { outputBytesMax: 100_000, grpcMessageBytesMax: 100_000 } as GrpcLimits;
+    const limits = { outputBytesMax: 100_000, requestTimeoutMs: 5000 };
     const unsent = new UnsentResponses(() => limits.outputBytesMax);
     unsent.keptBytes = 60_000;
-    const other = new HttpOutput(unsent);
-    const memory = new ClientMemory(Infinity, new InputBudget(1024, () => undefined), () => undefined);
-    const deps = { limits, gateway: { memory } };
-    expect(admitResult(deps, other, other.fillRatio, ResultOf.read, 10_000)).toBeNull();
-    expect(hasRoomForWrite(deps, other, other.fillRatio)).toBe(false);
+    const output = { connection: new HttpOutput(unsent) };
+    const window = new GrpcHarness().commands.unorderedWindow(limits, output, { encode: () => undefined });
+    window.expect(0, true);
+    expect([window.hasRoomForRead(10_000), window.hasRoomFor(0)]).toEqual([true, false]);
   });
 
   it('closes the connection with the most unread bytes, and not a stream that has waited longer', () => {

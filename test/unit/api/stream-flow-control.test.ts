@@ -5,8 +5,8 @@ import {
   PENDING_COMMANDS_MAX,
   StreamFlowControl,
   StreamTurns,
-  UNSENT_BYTES_PAUSE,
 } from '../../../src/api/stream-flow-control.js';
+import { UNSENT_BYTES_PAUSE } from '../../../src/gateway/replies/window.js';
 import { KvGateway } from './resp/kv-gateway.js';
 import { FakeStream, ManualTime } from './resp/resp-harness.js';
 
@@ -14,7 +14,7 @@ const LIMITS = { outputBytesMax: 10_000, outputSoftBytesMax: 1_000 };
 
 class Client {
   readonly time = new ManualTime();
-  readonly gateway = new KvGateway();
+  readonly gateway = Object.assign(new KvGateway(), { unsentBytesMax: UNSENT_BYTES_PAUSE });
   readonly stream = new FakeStream(1);
   turnCount = 0;
   readonly flow: StreamFlowControl;

@@ -49,7 +49,7 @@ test('the attempts of a write that its shard has no room for are not progress', 
 
 test("a write waits for its client's room until shortly before the caller's deadline", () => {
   const { node, sink, secondsToResult } = setUp(5000);
-  Object.assign(sink, { hasRoomForReply: () => false });
+  Object.assign(sink, { window: { hasRoomFor: () => false } });
   node.submit(sink, 1, call('getdel', 'b'), 1000);
   expect([secondsToResult(() => undefined), sink.lines]).toEqual([4, ['1: OVERLOADED']]);
 });

@@ -116,7 +116,7 @@ test.each([
     for (let roomAtMs = 600; roomAtMs <= 1000; roomAtMs += 20) {
       const { w, node, leader, sink } = setUp(2);
       let ms = 0;
-      Object.assign(sink, { hasRoomForReply: () => where === 'shard' || ms >= roomAtMs });
+      Object.assign(sink, { window: { hasRoomFor: () => where === 'shard' || ms >= roomAtMs } });
       node.submit(sink, 1, call('getdel', 'b'), 1000);
       for (; ms < 1200 && sink.lines.length === 0; ms++) {
         w.run(1);
@@ -133,7 +133,7 @@ test.each([
 test("a busy shard doesn't use up the time that a waiting take has reserved for its reply", () => {
   const { w, node, sink } = setUp(2);
   const deadline = node.nowMs() + 1000;
-  Object.assign(sink, { hasRoomForReply: () => false });
+  Object.assign(sink, { window: { hasRoomFor: () => false } });
   node.dispatcher.busy.addShard(1, deadline);
   node.submit(sink, 1, call('getdel', 'b'), 1000);
   w.run(900);
@@ -143,7 +143,7 @@ test("a busy shard doesn't use up the time that a waiting take has reserved for 
 test('a pop that had to wait is abandoned by its deadline if its caller waits longer only for a busy shard', () => {
   const { w, node, sink } = setUp(2);
   let hasRoom = false;
-  Object.assign(sink, { hasRoomForReply: () => hasRoom });
+  Object.assign(sink, { window: { hasRoomFor: () => hasRoom } });
   sink.ownDeadline = { atMs: node.nowMs() + 1000, renewalMs: 1000 };
   node.submit(sink, 1, POP, 1000);
   w.run(700);
@@ -161,7 +161,7 @@ test.each([
   (roomAtMs, replyAtMs, line) => {
     const { w, node, leader, sink } = setUp(2);
     let hasRoom = false;
-    Object.assign(sink, { hasRoomForReply: () => hasRoom });
+    Object.assign(sink, { window: { hasRoomFor: () => hasRoom } });
     sink.ownDeadline = { atMs: Infinity };
     node.submit(sink, 1, call('getdel', 'b'), 1000);
     w.run(roomAtMs);

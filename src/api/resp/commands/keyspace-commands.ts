@@ -183,7 +183,7 @@ export const SCAN_COMMAND: NodeCommand = { name: 'scan', run: runScan };
 function runKeys(c: CommandContext): void {
   const pattern = patternAt(c.args, 1);
   const shards = c.routing.keyspaceShards();
-  if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern, c.server.keysMemory));
+  if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern, c.server.gateway.gathering));
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   writeArray(c.beginReply(), 0);
   c.endReply(Outcome.ok);

@@ -18,7 +18,7 @@ import type { CommandServer, CommandSpec } from '../command-context.js';
 import { PARAMETERS } from '../commands/server/config-parameters.js';
 import type { MonitorFeed } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
-import type { ReplyListener } from './reply-queue.js';
+import type { ReplyListener } from './reply-encoder.js';
 import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from '../stats/statistics.js';
 
 /** The maximum number of commands whose arguments are kept for the slow log. */

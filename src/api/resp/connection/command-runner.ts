@@ -2,8 +2,8 @@
  * Runs one connection's commands, and collects their replies.
  *
  * Each command is looked up in the registry and validated. Then either this node answers it directly, or it is sent to
- * shards through the gateway. Each result comes back with a token that identifies its request, and `replies` puts the
- * replies in command order.
+ * shards through the gateway. Each result comes back with a token that identifies its request, and the connection's
+ * window (`replies`) decides when it is encoded.
  */
 import {
   assert,
@@ -25,6 +25,7 @@ import {
   READS_IN_LOG,
   type ConnectionSession,
   type GatewayClient,
+  type OrderedWindow,
   type Pop,
   type Request,
 } from '../../../gateway/port.js';
@@ -70,10 +71,11 @@ import { ENCODING_SLACK_BYTES } from '../limits.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { MonitoringClient } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
-import type { CommandResender, ScanQuerySender } from './pending-replies.js';
+import type { LongReply } from '../long-reply.js';
+import type { ScanQuerySender } from './pending-queries.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
 import type { WriteInvalidations } from '../pubsub/write-invalidations.js';
-import { ReplyQueue, type ReplyQueueDeps } from './reply-queue.js';
+import { ReplyEncoder, type ReplyEncoderDeps } from './reply-encoder.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import { WATCH_FAILED, WatchedKeys } from '../transactions/watched-keys.js';
 import type { TransactionCaller, TransactionServer } from '../transactions/queued-context.js';
@@ -88,7 +90,7 @@ const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 const NOT_KEPT_TEXT = kvErrorText(KvError.replyNotKept, 'exec');
 
 /** The dependencies that the server shares among all connections' commands. */
-export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
+export interface CommandRunnerDeps extends TransactionServer, ReplyEncoderDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
@@ -129,7 +131,7 @@ export interface CommandSource {
  * - `pause`: the end of a CLIENT PAUSE.
  * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it, or the commit of a SWAPDB.
  * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
- * - `memory`: room in the node's memory for clients, for a read that can't be resent.
+ * - `memory`: room in the node's memory for clients, for a read that can't be repeated.
  * - `buffer`: the buffer that a large command or transaction is copied to.
  * - `allReplies`: all earlier replies, because the command may block, or its messages must not overtake others.
  * - `blockingCommand`, `nodeOperation`: the previous command, such as BLPOP or CONFIG SET.
@@ -155,14 +157,7 @@ interface Deferred {
 
 export class CommandRunner
   extends DirectReplies
-  implements
-    TransactionCaller,
-    CommandCaller,
-    GatewayClient,
-    ScanQuerySender,
-    CommandResender,
-    PushReceiver,
-    MonitoringClient
+  implements TransactionCaller, CommandCaller, GatewayClient, ScanQuerySender, PushReceiver, MonitoringClient
 {
   readonly client = new ClientState();
   readonly queue = new ClientQueue();
@@ -171,9 +166,9 @@ export class CommandRunner
   readonly login: ClientAccess;
   readonly routing: ListenerRouting;
   readonly commandTable: ListenerCommands;
-  replies: ReplyQueue;
+  replies: OrderedWindow<LongReply>;
   nowMs: MonoMs = 0;
-  /** When a command last succeeded in a shard or had to wait for the client, or the client read buffered replies. */
+  /** When a command last succeeded in a shard, or the client read buffered replies. */
   progressMs: MonoMs = -Infinity;
   /**
    * True if the last command was simply passed on to one shard. Such a command's cost can be estimated from its size.
@@ -186,6 +181,7 @@ export class CommandRunner
   /** These two are for CLIENT LIST (see `ClientConnection`). */
   lastResolved: Command | null = null;
   commandCount = 0;
+  private encoder: ReplyEncoder;
   private waitingFor: WaitReason = 'nothing';
   /** Whether the previous command was SWAPDB. */
   private followsSwap = false;
@@ -236,7 +232,8 @@ export class CommandRunner
       audit: this.login.audit,
       isSentinel: this.routing.mode === 'sentinel',
     });
-    this.replies = new ReplyQueue(server, this.observer, this.wake);
+    this.encoder = new ReplyEncoder(server, this.observer, this.wake);
+    this.replies = this.encoder.window;
     this.nowMs = server.clock.monoMs();
   }
 
@@ -252,10 +249,8 @@ export class CommandRunner
     return this.server.scripts.findByDigest(digest);
   }
 
-  hasRoomForReply(token: number): boolean {
-    if (this.replies.hasRoomForReply(token)) return true;
-    this.progressMs = this.server.clock.monoMs();
-    return false;
+  get window(): GatewayClient['window'] {
+    return this.replies;
   }
 
   get lastCommand(): string {
@@ -269,6 +264,7 @@ export class CommandRunner
     if (waitingFor === 'nothing') return false;
     if (waitingFor === 'allReplies') return replies.count > 0;
     if (waitingFor === 'earlierReads') return this.mustWait;
+    if (waitingFor === 'memory') return replies.mustWaitForMemory();
     return waitingFor !== 'pause' || this.server.pause.isActive;
   }
 
@@ -355,7 +351,7 @@ export class CommandRunner
     if (resumable !== null && !isQueued && !this.isAdmitted(resumable, spec, mayBlock)) return;
     if (!isQueued && spec.access === ShardAccess.once) {
       if (this.mustWait) return this.retryAfter('earlierReads');
-      if (server.gateway.memory.isFull && this.onlyReadsKeys(spec)) return this.waitForMemory();
+      if (this.onlyReadsKeys(spec) && replies.mustWaitForMemory()) return this.retryAfter('memory');
     }
     const mayNeedBuffer = isQueued || node !== undefined || isLarge(args.argumentBytes);
     if (mayNeedBuffer && !this.hasBuffer(spec, isQueued, buffer)) return;
@@ -407,14 +403,6 @@ export class CommandRunner
 
   private onlyReadsKeys({ node, isWrite, command }: CommandSpec): boolean {
     return node?.runsCommands ? !this.client.transaction.mayWrite : !isWrite && command.keys.length > 0;
-  }
-
-  private waitForMemory(): void {
-    this.retryAfter('memory');
-    this.server.gateway.memory.waitForRoom(0, () => {
-      this.waitingFor = 'nothing';
-      this.wake();
-    });
   }
 
   /**
@@ -596,7 +584,7 @@ export class CommandRunner
     const { size, length } = this.client.transaction.commands;
     // Reserve the reply's position first, so that invalidations of tracked keys are sent after it.
     const sequence = this.addCommand(length, size);
-    this.replies.markNotResendable(sequence);
+    this.replies.runOnce(sequence);
     builder.begin(this, this.buffer);
     if (builder.build()) return this.sendTransaction(builder, sequence);
     server.transactions = new TransactionBuilder(server);
@@ -614,17 +602,19 @@ export class CommandRunner
 
   private sendTransaction(builder: TransactionBuilder, sequence: number): void {
     if (builder.needsLog) this.sendThroughLog();
-    const { replies, server } = this;
+    const { encoder, server } = this;
     const { rejection, reply, encoded, slot, slots } = builder;
     const { resumable } = this.client;
     const hasRun = resumable?.receipt !== undefined;
     if (rejection !== '') {
       resumable?.setBarrier();
-      replies.replyWithError(sequence, hasRun ? NOT_KEPT_TEXT : rejection, server.clock.monoMs());
+      encoder.replyWithError(sequence, hasRun ? NOT_KEPT_TEXT : rejection, server.clock.monoMs());
       return this.source.onReply();
     }
-    replies.beginTransaction(sequence, reply, builder.isBlocking);
-    const token = replies.addPart();
+    reply.sequence = sequence;
+    this.replies.runOnce(sequence, reply.isWrite);
+    encoder.queries.beginParts(reply, builder.isBlocking);
+    const token = encoder.queries.addPart();
     this.client.tracking?.writes?.onSent(token);
     if (hasRun) return this.replay(resumable, token, builder.shape);
     if (slot === NO_SLOT) return this.onResult(token, OK_RESULT, 0, 1);
@@ -645,7 +635,7 @@ export class CommandRunner
   }
 
   holdReply(): () => void {
-    const token = this.replies.addPart();
+    const token = this.encoder.queries.addPart();
     return () => this.onResult(token, OK_RESULT, 0, OK_RESULT.length);
   }
 
@@ -666,22 +656,19 @@ export class CommandRunner
       this.waitingFor = 'nothing';
       continuation();
     }
-    this.replies.sendScanQueries(this);
-    if (!this.replies.hasReadsToResend) return;
+    this.encoder.queries.sendScanQueries(this, this.wake);
+    if (!this.replies.hasReadsToRepeat) return;
     // If such a read ran again, the next one could later be answered from its older receipt.
     if (this.client.resumable?.hasKeptReadAmong(this.replies.count) === true) return this.source.interrupt();
-    this.startClock();
-    this.replies.resendReads(this);
+    this.replies.advance(this);
   }
 
   /** Encodes the next slice of a long reply, if it is due. Returns false if the reply can't be completed. */
   continueLongReply(stream: TurnTaker): boolean {
     const { replies, server } = this;
-    const nowMs = server.clock.monoMs();
-    const state = replies.prepareSlice(nowMs, this.client.resumable !== null);
+    const state = replies.nextSlice(this.client.resumable !== null);
     if (state !== 'ready' || !server.turns.takeSlice(stream)) return state !== 'failed';
-    replies.writeSlice(nowMs);
-    this.progressMs = nowMs;
+    this.encoder.writeSlice((this.progressMs = server.clock.monoMs()));
     if (this.deferred.length > 0) this.startDeferred();
     return true;
   }
@@ -699,10 +686,11 @@ export class CommandRunner
     this.client.isClosed = true;
     this.login.close();
     this.server.gateway.forget(this);
-    this.replies.close();
+    this.encoder.close();
     this.spans?.close();
     this.server.monitors.remove(this);
-    this.replies = new ReplyQueue(this.server, this.observer, this.wake);
+    this.encoder = new ReplyEncoder(this.server, this.observer, this.wake);
+    this.replies = this.encoder.window;
   }
 
   // Resumable connections.
@@ -734,7 +722,7 @@ export class CommandRunner
     else if (this.mustWait) this.retryAfter('earlierReads');
     else if (!spec.node?.runsCommands) {
       const sequence = this.addCommand(1, 0);
-      this.replies.markNotResendable(sequence);
+      this.replies.runOnce(sequence);
       this.replay(resumable, sequence, this.shape);
     } else if (transaction.isOpen && !transaction.isFailed) {
       transaction.unwatch();
@@ -774,7 +762,7 @@ export class CommandRunner
   }
 
   private requestResend(resumable: Resumable): false {
-    this.replies.end(resumable.requestResend(this.beginReply()));
+    this.encoder.end(resumable.requestResend(this.beginReply()));
     this.source.onReply();
     return false;
   }
@@ -807,7 +795,7 @@ export class CommandRunner
 
   /** The time spent blocked doesn't count toward the command's duration. */
   onUnblocked(sequence: number, wokenMs: MonoMs, hasPopped: boolean): void {
-    this.replies.setStart(sequence, wokenMs);
+    this.replies.commands.setStart(sequence, wokenMs);
     if (hasPopped) this.source.onUnblocked();
   }
 
@@ -815,9 +803,9 @@ export class CommandRunner
   private closeWithoutReply(sequence: number): void {
     const { resumable } = this.client;
     if (resumable === null) {
-      this.replies.endWithoutReply(sequence);
+      this.encoder.endWithoutReply(sequence);
       this.quit();
-    } else this.replies.reply(sequence, (w) => resumable.requestResend(w), this.nowMs);
+    } else this.encoder.reply(sequence, (w) => resumable.requestResend(w), this.nowMs);
     this.source.onReply();
   }
 
@@ -831,7 +819,7 @@ export class CommandRunner
     const sequence = this.addCommand(keys, scratch.length);
     this.followsSwap = slot === ACROSS_SHARDS && keys === 0;
     if (script !== undefined) this.observer.onScriptSent(sequence, script);
-    this.replies.keepCommand(sequence, slot, scratch);
+    this.replies.onSubmit(sequence, slot, scratch);
     const { tracking } = this.client;
     const spec = this.server.commands[this.commandIndex];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.command, this.args);
@@ -850,7 +838,7 @@ export class CommandRunner
   }
 
   private addCommand(keys: number, bytes: number): number {
-    const sequence = this.replies.addCommand(
+    const sequence = this.encoder.addCommand(
       this.commandIndex,
       this.client.replyForm,
       keys,
@@ -868,21 +856,14 @@ export class CommandRunner
     return request.until(Infinity).with(this.flags, this.spans?.current);
   }
 
-  resend(sequence: number, slot: Slot, bytes: Uint8Array, start: number, end: number): void {
-    const { gateway, request } = this.server;
-    gateway.submit(
-      this,
-      request.reset(bytes, start, end, sequence, this.deadline).until(Infinity).toSlot(slot),
-    );
-  }
-
   startScan(scan: QueryingCommand): void {
-    const { replies, args } = this;
-    const sequence = this.addCommand(0, args.argumentBytes);
+    const { queries } = this.encoder;
+    scan.sequence = this.addCommand(0, this.args.argumentBytes);
     this.client.resumable?.setBarrier();
     scan.database = this.client.database;
-    replies.beginScan(sequence, scan);
-    replies.sendScanQueries(this);
+    this.replies.runOnce(scan.sequence);
+    queries.beginScan(scan);
+    queries.sendScanQueries(this, this.wake);
   }
 
   /** Each query gets the full timeout, because a scan of many keys has no overall time limit. */
@@ -903,10 +884,7 @@ export class CommandRunner
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.isClosed) {
-      this.server.gateway.streams.discard(bytes, start);
-      return pop?.requeue();
-    }
+    if (this.isClosed) return pop?.requeue();
     if (this.client.resumable !== null && start < end && !this.client.resumable.onResult(bytes, start))
       return this.source.interrupt();
     const { tracking } = this.client;
@@ -920,8 +898,7 @@ export class CommandRunner
       if (start === end) return this.closeWithoutReply(token);
     }
     if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
-    if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
-    else this.replies.onPopResult(token, bytes, start, end, nowMs, pop);
+    this.encoder.onResult(token, bytes, start, end, nowMs, pop);
     if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes, start);
     if (this.deferred.length > 0) this.startDeferred();
     this.source.onResult();
@@ -953,7 +930,7 @@ export class CommandRunner
 
   push(bytes: Uint8Array, end: number, isUrgent = false): void {
     if (this.isClosed || this.isExpelled) return;
-    this.replies.push(this.client.version, bytes, end, isUrgent, this.queue.blocking?.mayBlock);
+    this.encoder.push(this.client.version, bytes, end, isUrgent, this.queue.blocking?.mayBlock);
     this.source.onReply();
   }
 
@@ -967,7 +944,7 @@ export class CommandRunner
     const reply = (result: Uint8Array): void => {
       if (this.isClosed) return;
       if (result.length > 0) return this.onResult(sequence, result, 0, result.length);
-      this.replies.endWithoutReply(sequence);
+      this.encoder.endWithoutReply(sequence);
       this.source.onReply();
     };
     if (mustWait) this.deferred.push({ sequence, start: () => start(reply) });
@@ -985,11 +962,11 @@ export class CommandRunner
   // Immediate replies.
 
   beginReply(): ByteWriter {
-    return this.replies.begin(this.client.replyForm, this.nowMs);
+    return this.encoder.begin(this.client.replyForm);
   }
 
   endReply(outcome: Outcome): void {
-    this.replies.end(outcome);
+    this.encoder.end(outcome);
     if (outcome !== Outcome.ok) this.client.resumable?.setBarrier();
     const { metrics, clock, encoder, settings } = this.server;
     const durationMs = clock.monoMs() - this.nowMs;
@@ -1004,7 +981,7 @@ export class CommandRunner
     return (write) => {
       this.waitingFor = 'nothing';
       if (this.isClosed) return;
-      this.replies.reply(sequence, write, this.server.clock.monoMs());
+      this.encoder.reply(sequence, write, this.server.clock.monoMs());
       this.source.onReply();
     };
   }
@@ -1034,8 +1011,8 @@ export class CommandRunner
   sendMonitorLine(line: string): void {
     // RESET ends monitoring.
     if (!this.client.isMonitor || this.isExpelled) return this.server.monitors.remove(this);
-    writeSimple(this.replies.begin(this.client.replyForm, this.nowMs), line);
-    this.replies.end(Outcome.ok);
+    writeSimple(this.encoder.begin(this.client.replyForm), line);
+    this.encoder.end(Outcome.ok);
     this.source.onReply();
   }
 }

@@ -14,15 +14,13 @@
 import {
   encodeUtf8,
   isLarge,
-  READ_GRACE_MS,
   SMALL_INPUT_BYTES,
-  WRITE_GRACE_MS,
   type MemoryAccount,
   type MemoryConsumer,
   type MonoMs,
   type PartialInput,
 } from '../../../base/index.js';
-import type { BlockingRequest } from '../../../gateway/port.js';
+import type { BlockingRequest, UnwrittenPops } from '../../../gateway/port.js';
 import type { ByteStream, StreamHandler } from '../../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
@@ -35,7 +33,6 @@ import {
 import { clientIdOf, type ClientConnection, type ClientState } from '../client-state.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './parser.js';
-import type { UnwrittenPops } from './unwritten-pops.js';
 
 const TOO_SLOW =
   'ERR the client sent the command too slowly while the node was low on memory for incoming requests';
@@ -122,7 +119,7 @@ export class Connection
     this.parser = new RespParser(limits);
     this.runner = new CommandRunner(deps, listener, this.parser, this);
     this.flow = new StreamFlowControl({ stream, owner: this, turns, gateway, clock }, limits);
-    this.account = gateway.memory.account(this);
+    this.account = gateway.accountOf(this);
     this.connectedMs = clock.monoMs();
   }
 
@@ -506,7 +503,7 @@ export class Connection
     if (pops.hasUpTo(output.takenBytes)) this.deps.onHolding(this);
   }
 
-  /** Writes until the stream is full, and leaves the rest in the reply queue. */
+  /** Writes until the stream is full, and leaves the rest in the window. */
   private flush(): void {
     const { output, pops } = this.runner.replies;
     if (output.length === 0 || this.phase === 'closed') return;
@@ -597,8 +594,7 @@ export class Connection
   get graceMs(): number {
     const { replies } = this.runner;
     if (this.getsMessages && !replies.hasLargeReply) return 0;
-    if (!this.flow.isFull) return Infinity;
-    return replies.mayOweWriteReplies ? WRITE_GRACE_MS : READ_GRACE_MS;
+    return this.flow.isFull ? replies.graceMs : Infinity;
   }
 
   private get getsMessages(): boolean {

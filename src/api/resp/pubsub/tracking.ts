@@ -3,7 +3,7 @@
  * and to the keys that match its prefixes.
  *
  * Invariant: a client with a stale copy of a value always gets an invalidation. To ensure that, a read is recorded
- * before it is sent to its shard, and the invalidation waits for the read's reply (reply-queue.ts). Whenever changes
+ * before it is sent to its shard, and the invalidation waits for the read's reply (reply-encoder.ts). Whenever changes
  * may have been missed, clients get an invalidation of all keys. The same happens if sending individual invalidations
  * would take too much work in one event loop turn. A write's reply waits for the invalidations that it causes for its
  * own client (write-invalidations.ts).

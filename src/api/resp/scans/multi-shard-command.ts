@@ -21,7 +21,7 @@ export interface MultiShardCommand {
   /** Appends the reply of a complete command. If the command failed, the reason is stored in `encoder`. */
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome;
   /** Replaces `encode` unless it returns null. */
-  longReply?(): LongReply | null;
+  longReply?(version: RespVersion): LongReply | null;
 }
 
 /**

@@ -81,7 +81,7 @@ export class ScanReply {
       writeError(w, `ERR '${name}' has too much to read inside a transaction; run it outside of MULTI`);
       return true;
     }
-    const long = (this.long ??= command.longReply?.() ?? null);
+    const long = (this.long ??= command.longReply?.(version) ?? null);
     if (long === null) command.encode(w, version, name, encoder);
     else long.writeSlice(w, endBytes - w.length, encoder);
     return long?.isComplete ?? true;

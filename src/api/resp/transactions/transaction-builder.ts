@@ -103,7 +103,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.args = commands;
     this.watched = watched;
     this.database = caller.client.database;
-    this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
+    this.reply = new TransactionReply(this.server.commands);
     this.rejection = '';
     this.needsLog = this.hasScan = this.readsReplica = false;
     this.slot = this.firstKeySlot = NO_SLOT;

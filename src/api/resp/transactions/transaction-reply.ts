@@ -2,9 +2,7 @@
 import { assert, ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
-  heldBytesOf,
   keepResult,
-  KvError,
   Outcome,
   SlicedEncoder,
   Tag,
@@ -13,14 +11,12 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../../protocol/index.js';
-import type { CommandGateway, ResultStream } from '../../../gateway/port.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
 import type { CommandSpec } from '../command-context.js';
-import type { LongReply, LongReplyState } from '../long-reply.js';
+import type { LongReply } from '../long-reply.js';
 import type { MultiShardCommand } from '../scans/multi-shard-command.js';
 import { ScanReply } from './scan-reply.js';
 
-const TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
 /** Marks a command whose reply is in `special`. */
 const SPECIAL = -1;
 
@@ -56,23 +52,18 @@ export class TransactionReply implements MultiShardCommand {
   /** Hits and misses of the encoded elements. */
   private values = 0;
   private nulls = 0;
-  /** Whether the results are long. */
+  /** Whether the results arrive in slices. */
   private hasLongResults = false;
   /** Whether this node has replied to any of the commands by itself. */
   private hasFinishedReplies = false;
   /** Whether the first slice has been written. */
   private hasBegun = false;
-  /** The handle of the results' stream, until it is opened. */
-  private handle: Uint8Array | null = null;
-  /** Whether the stream has yet to deliver the head of the results' array. */
+  /** Whether the head of the long results' array has yet to be read. */
   private awaitsHead = true;
   /** Encodes the current element of a long reply. */
   private sliced: SlicedEncoder | null = null;
 
-  constructor(
-    private readonly specs: readonly CommandSpec[],
-    private readonly streams: Pick<CommandGateway['streams'], 'isLong' | 'open' | 'discard'>,
-  ) {}
+  constructor(private readonly specs: readonly CommandSpec[]) {}
 
   /** Number of queued commands. */
   get length(): number {
@@ -111,13 +102,19 @@ export class TransactionReply implements MultiShardCommand {
     return this.remaining === 0;
   }
 
-  takeResult(part: number, reader: ByteReader, bytesMax: number): boolean {
+  /** Call this before `takeResult` if its reader gets a long result in slices. */
+  expectSlices(): void {
+    this.hasLongResults = true;
+  }
+
+  takeResult(part: number, reader: ByteReader): boolean {
     assert(this.remaining > 0, `a result for part ${part} of a complete transaction`);
     this.remaining--;
     const tag = reader.buffer[reader.position];
-    if (tag === Tag.failed || tag === Tag.error) this.problem = copyBytes(reader.view(reader.remaining));
+    if (this.hasLongResults && part === 0) this.results = reader;
+    else if (tag === Tag.failed || tag === Tag.error) this.problem = copyBytes(reader.view(reader.remaining));
     else if (tag === Tag.nil) this.isAborted = true;
-    else if (tag === Tag.array || tag === Tag.stream) this.keep(reader, bytesMax);
+    else if (tag === Tag.array) this.keep(reader);
     if (this.remaining > 0) return false;
     const { onDecided } = this;
     this.onDecided = null;
@@ -131,27 +128,13 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   /** Keeps the commands' results. They need no copy if the reply is written immediately. */
-  private keep({ buffer, position, end }: ByteReader, bytesMax: number): void {
-    this.hasLongResults = this.streams.isLong(buffer, position, end);
-    const size = heldBytesOf(buffer, position, end);
-    if (size > bytesMax) {
-      this.problem = TOO_LARGE;
-      this.streams.discard(buffer, position);
-    } else if (buffer[position] === Tag.stream) {
-      this.handle = copyBytes(buffer, position, end);
-      this.keptBytes = size;
-    } else if (this.remaining === 0 && this.onDecided === null && !this.hasLongResults)
+  private keep({ buffer, position, end }: ByteReader): void {
+    if (this.remaining === 0 && this.onDecided === null)
       this.results = new ByteReader(buffer, position + ARRAY_HEAD_BYTES, end);
     else {
       this.results = new ByteReader(keepResult(buffer, position, end), ARRAY_HEAD_BYTES);
-      this.keptBytes = size;
+      this.keptBytes = end - position;
     }
-  }
-
-  /** Call this if the reply will never be written. */
-  discard(): void {
-    if (this.handle !== null) this.streams.discard(this.handle, 0);
-    this.handle = null;
   }
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
@@ -186,30 +169,23 @@ export class TransactionReply implements MultiShardCommand {
     return true;
   }
 
-  /** Whether the reply must be written with `inSlices` instead of `encode`. */
-  get isLong(): boolean {
-    return this.hasLongResults && this.hasRun;
-  }
-
-  /** See `ResultStream.fill` for `onSlice`. */
-  inSlices(version: RespVersion, onSlice: () => void): LongReply {
-    const { handle, results } = this;
-    const stream = handle === null ? null : this.streams.open(handle, 0, handle.length, onSlice, 'strings');
-    this.handle = null;
-    this.results = stream?.reader ?? results;
+  longReply(version: RespVersion): LongReply | null {
+    if (!this.hasLongResults) return null;
     const isComplete = (): boolean => this.encodedCount === this.length;
+    const needsResult = (): boolean => this.needsResult;
     const scanBytes = (): number => this.currentScan?.heldBytes ?? 0;
     return {
       get heldBytes() {
-        return (stream?.heldBytes ?? results.end) + scanBytes();
+        return scanBytes();
       },
       get isComplete() {
         return isComplete();
       },
+      get needsResult() {
+        return needsResult();
+      },
       outcome: Outcome.ok,
-      prepare: () => (stream === null ? 'ready' : this.prepareSlice(stream)),
       writeSlice: (w, bytesEnough, encoder) => this.writeSlice(w, w.length + bytesEnough, version, encoder),
-      close: () => stream?.close(),
     };
   }
 
@@ -218,22 +194,19 @@ export class TransactionReply implements MultiShardCommand {
     return step instanceof ScanReply ? step : null;
   }
 
-  private prepareSlice(stream: ResultStream): LongReplyState {
+  private get needsResult(): boolean {
     // Commands such as PUBLISH have taken effect, so it is too late for an error that says that nothing was applied.
-    if (!this.hasBegun && this.hasFinishedReplies) return 'ready';
-    if (this.commandIndexes[this.encodedCount] === SPECIAL && this.currentScan?.needsResults !== true)
-      return 'ready';
-    while (stream.fill()) {
-      if (!this.awaitsHead) return 'ready';
-      this.awaitsHead = false;
-      stream.reader.skip(ARRAY_HEAD_BYTES);
-    }
-    return stream.hasFailed ? 'failed' : 'waiting';
+    if (!this.hasBegun && this.hasFinishedReplies) return false;
+    return this.commandIndexes[this.encodedCount] !== SPECIAL || this.currentScan?.needsResults === true;
   }
 
   private writeSlice(w: ByteWriter, endBytes: number, version: RespVersion, encoder: ResultEncoder): void {
     if (!this.hasBegun) writeArray(w, this.length);
     this.hasBegun = true;
+    if (this.awaitsHead && this.results.remaining > 0) {
+      this.awaitsHead = false;
+      this.results.skip(ARRAY_HEAD_BYTES);
+    }
     do {
       const scan = this.currentScan;
       if (scan !== null) {

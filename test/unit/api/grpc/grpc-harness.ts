@@ -1,5 +1,6 @@
 /** A gRPC server for tests, over real state machines. Its streams record what is written, and the test runs each turn. */
 import { SessionGrants } from '../../../../src/gateway/sessions/sessions.js';
+import type { CommandGateway } from '../../../../src/gateway/port.js';
 import {
   createCacheServer,
   OperationGuard,
@@ -145,6 +146,7 @@ export class GrpcHarness {
   readonly limitHits = new LimitHits(this.metrics, this.time);
   readonly directory: FakeDirectory;
   readonly server: CacheServer;
+  readonly commands: CommandGateway;
   readonly auditFiles = new MemoryAuditFiles();
   readonly access: AccessControl;
   /** The handler for the user `default`. */
@@ -171,6 +173,11 @@ export class GrpcHarness {
     const input = new InputBudget(INPUT_BYTES_MAX, (ms, run) => void this.time.after(ms, run));
     const { requestTimeoutMs, outputBytesMax } = { ...LIMITS, ...limits };
     const bus = new FakeBuses().bus(directory.nodeId).withTimers(this.time);
+    this.commands = gateway.createGateway(this.time, bus, {
+      input,
+      requestTimeoutMs,
+      outputBytesMax,
+    }).gateway;
     this.server = createCacheServer({
       scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
@@ -187,11 +194,7 @@ export class GrpcHarness {
         onSlowOperation: (name, key) =>
           void this.slowOperations.push(`${name} ${key && new TextDecoder().decode(key)}`),
       },
-      gateway: gateway.createGateway(this.time, bus, {
-        input,
-        requestTimeoutMs,
-        outputBytesMax,
-      }).gateway,
+      gateway: this.commands,
       directory,
       clock: this.time,
       timers: this.time,

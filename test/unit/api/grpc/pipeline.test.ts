@@ -283,7 +283,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results).toHaveLength(4);
   });
 
-  it('E162 rejects values that exceed the available memory, and stays open', () => {
+  it('E162 repeats the reads whose values exceed the available memory, and stays open', () => {
     const outputBytesMax = 4_000_000;
     const harness = new GrpcHarness({ outputBytesMax });
     const stream = harness.open();
@@ -302,17 +302,14 @@ describe('a pipeline', () => {
     harness.settle();
     expect(stream.ended).toBeNull();
     expect(stream.bufferedBytes()).toBeLessThan(outputBytesMax);
-    const { results } = readResponses(stream.writes);
-    expect(results).toHaveLength(21);
-    expect(results.filter((result) => result.value?.length === 300_000)).toHaveLength(6);
-    expect(results.filter((result) => result.error === 'OVERLOADED')).toHaveLength(14);
+    expect(readResponses(stream.writes).results).toHaveLength(7);
     stream.drain();
-    send(
-      stream,
-      batch((w) => w.get(21, utf8('big'), false)),
-    );
     harness.settle();
-    expect(readResponses(stream.writes).results.at(-1)?.value).toHaveLength(300_000);
+    const { results } = readResponses(stream.writes);
+    expect(results.map(({ id, value }) => [id, value?.length]).slice(1)).toEqual(
+      Array.from({ length: 20 }, (_, i) => [i + 1, 300_000]),
+    );
+    expect(harness.gateway.memory.bytes).toBe(0);
   });
 
   it('keeps its unread results within a limit that is below the size at which it pauses', () => {
@@ -333,11 +330,9 @@ describe('a pipeline', () => {
     harness.settle();
     expect(stream.ended).toBeNull();
     expect(stream.bufferedBytes()).toBeLessThan(1_000_000);
-    expect(readResponses(stream.writes).results.filter(({ error }) => error === 'OVERLOADED')).toHaveLength(
-      19,
-    );
-    expect(harness.server.pendingCount).toBe(0);
+    expect(harness.server.pendingCount).toBe(19);
     stream.close();
+    expect([harness.server.pendingCount, harness.gateway.memory.bytes]).toEqual([0, 0]);
   });
 
   it('sends a large response before the turn ends, and rejects a value that does not fit into a message', () => {

@@ -21,7 +21,7 @@ import { ResultSources } from '../../../../src/gateway/streams/result-sources.js
 import { ResultStreams } from '../../../../src/gateway/streams/result-streams.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
 import { Gateway, type GatewayDeps } from '../../../../src/gateway/gateway.js';
-import type { GatewayClient, Pop, Request, ShardRange } from '../../../../src/gateway/index.js';
+import { Request, type GatewayClient, type Pop, type ShardRange } from '../../../../src/gateway/index.js';
 import type { ShardDispatcher } from '../../../../src/gateway/request.js';
 import {
   createKv,
@@ -81,6 +81,8 @@ export class KvGateway implements ShardDispatcher {
   /** Commands for these shards fail with the given error, without being run. */
   readonly failing = new Map<number, { reason: ErrorReason; message: string }>();
   waiting: Waiting[] = [];
+  /** Repeated requests that wait for room, and their clients' later requests. */
+  private delayed: { readonly client: GatewayClient; readonly request: Request }[] = [];
   nowMs = 1_700_000_000_000;
   /** Each node's listener for the messages that a shard publishes. */
   private readonly publishing: PublishingReplica[] = [];
@@ -237,6 +239,25 @@ export class KvGateway implements ShardDispatcher {
   }
 
   submit(client: GatewayClient, request: Request): void {
+    if (!request.isRepeat && !this.delayed.some((each) => each.client === client))
+      return this.send(client, request);
+    const copy = Object.assign(new Request(), request, { bytes: request.bytes.slice(0, request.end) });
+    this.delayed.push({ client, request: copy });
+  }
+
+  /** Returns whether any results are waiting. */
+  private sendDelayed(): boolean {
+    const stuck = new Set<GatewayClient>();
+    this.delayed = this.delayed.filter(({ client, request }) => {
+      if (stuck.has(client) || (request.isRepeat && client.window?.hasRoomFor(request.token) === false))
+        stuck.add(client);
+      else this.send(client, request);
+      return stuck.has(client);
+    });
+    return this.waiting.length > 0;
+  }
+
+  private send(client: GatewayClient, request: Request): void {
     const shard = request.target === 'shard' ? request.shard : this.shardOf(request.slot);
     const asked = isWriteOp(request.bytes[request.start] as number) ? CommandFlag.write : request.flags;
     this.count(request);
@@ -293,6 +314,7 @@ export class KvGateway implements ShardDispatcher {
   forget(client: GatewayClient): void {
     const { queue } = client;
     this.forgotten.add(client);
+    this.delayed = this.delayed.filter((each) => each.client !== client);
     for (const w of this.waiting) if (w.client.queue === queue) queue.remove(w.shard, w.isOrdered);
     this.waiting = this.waiting.filter((w) => w.client.queue !== queue);
   }
@@ -316,7 +338,7 @@ export class KvGateway implements ShardDispatcher {
 
   /** Delivers all results. `pick` gets the number of waiting results and returns the index of the next one. */
   deliverAll(pick: (count: number) => number = () => 0): void {
-    while (this.waiting.length > 0) this.deliver(pick(this.waiting.length));
+    while (this.waiting.length > 0 || this.sendDelayed()) this.deliver(pick(this.waiting.length));
   }
 
   /** Delivers the waiting result at this index. */

@@ -8,7 +8,7 @@
  * An acknowledged pop counts as delivered. When the connection closes, a pop's elements are requeued, unless its whole
  * reply has been passed to the connection's stream, even if the stream hasn't written it to the socket yet.
  */
-import type { Pop } from '../../../gateway/port.js';
+import type { Pop } from '../request.js';
 
 export class UnwrittenPops {
   /** Keyed by command sequence. */
