@@ -73,15 +73,6 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     errors: ['exceeded its memory budget'],
   },
   {
-    name: 'resumable_sessions',
-    what: 'The sessions of [resumable connections](resumable-connections.md) in a shard. A connection that writes takes a new one every 5 minutes, and each lasts 10',
-    value: {
-      fixed: `${kv.USER_SESSIONS_MAX} for each user, and ${kv.CONNECTION_SESSIONS_MAX} in total`,
-      why: MEMORY,
-    },
-    errors: ['too many resumable sessions'],
-  },
-  {
     name: 'work_debt',
     what: 'The work of long requests that reach one shard at the same time. It grows with `work.stepsMax`, and the request can be retried',
     value: { fixed: `${compute.WORK_LIMITS.debtStepsMax} steps`, why: 'Bounds the replay of the log' },

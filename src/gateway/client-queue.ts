@@ -11,9 +11,9 @@ import { assert, type GroupId, type MonoMs } from '../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../group/index.js';
 import type { ShardMap } from '../topology/index.js';
 import { divide, type Indivisible, type Origin } from './fan-out/division.js';
+import type { ConnectionShard } from './sessions/connection-shard.js';
 import { NEVER, type ShardView } from './shard-view.js';
 import { planOf, type Round } from './transactions/plans.js';
-import type { ConnectionTag } from '../protocol/index.js';
 
 /**
  * What a queue's first held request is waiting for:
@@ -52,14 +52,13 @@ export interface BlockingRequest {
 
 /** The session of a resumable connection (sessions/connection-sessions.ts). */
 export interface QueueSession {
-  /** The tag is valid until the next call. */
-  tagOf(commandNumber: number, shape: number): ConnectionTag;
-  /** Like `tagOf`, for a command that is being sent to this shard, and must not overtake those in flight. */
-  send(shard: GroupId, commandNumber: number, shape: number): ConnectionTag;
-  /** The command is no longer in flight, whether or not it has run. */
-  onResponse(shard: GroupId, commandNumber: number): void;
-  /** The shard has run the command, and may have stored a receipt of this size. */
-  onStored(shard: GroupId, commandNumber: number, bytes: number): void;
+  /** Whether a pop with an unknown outcome has yet to be undone in any shard. */
+  readonly hasUnknownPops: boolean;
+  /** The shards that the session has used. `in` adds one if necessary. */
+  readonly shards: ReadonlyMap<GroupId, ConnectionShard>;
+  in(shard: GroupId): ConnectionShard;
+  /** The command will get a reply that no shard stores, so it must not be resent once a later command has run. */
+  onUnstored(commandNumber: number): void;
 }
 
 export class ClientQueue {
@@ -78,7 +77,7 @@ export class ClientQueue {
    */
   id = 0;
   blocking: BlockingRequest | null = null;
-  /** It changes only while no request is pending. */
+  /** It changes only while no request with a `commandNumber` is pending. */
   session: QueueSession | null = null;
   /** True if the last blocking command didn't have to wait, so the next one probably won't either. */
   isBusyWorker = false;

@@ -33,7 +33,7 @@ export {
   type Waiting,
 } from './request.js';
 export {
-  interruptsConnection,
+  isTransientFailure,
   type CommandReceipt,
   type ConnectionSession,
   type FenceOutcome,

@@ -116,6 +116,8 @@ export interface CommandSink {
    * reroute the command.
    */
   readonly reroutes?: true;
+  /** Called before a result after which the sink may need the command again: a lost one, or see `mayBeResent`. */
+  keep?(token: number, command: Uint8Array, start: number, end: number): void;
   /** The sink that this one passes the outcome on to, with the same token. Traces identify a command by that sink. */
   readonly inner?: CommandSink;
 }

@@ -129,6 +129,10 @@ class QueuedCommand implements CommandSink {
       this.sink.onResult(token, bytes, start, end);
   }
 
+  keep(token: number, command: Uint8Array, start: number, end: number): void {
+    this.sink.keep?.(token, command, start, end);
+  }
+
   onRejected(
     token: number,
     reason: ErrorReason,

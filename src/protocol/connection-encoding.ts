@@ -2,15 +2,18 @@
  * The requests of resumable connections (docs/decisions/0142-resumable-connections.md). With
  * `HeaderFlag.connectionSession`, a request's session fields are a *tag*:
  *
- *   tag:  u64 session | u16 sequence - previous, or 0 | u48 grantedMs | u32 owner | u16 attempt | u64 sequence
- *         | u16 sequence - lowestPending | u32 shape
+ *   tag:  u64 session | u16 sequence - previous, or 0 | u48 grantedMs | u32 owner | u16 attempt | u16 round
+ *         | u48 sequence | u16 sequence - lowestPending | u32 shape
+ *
+ * A `resolve` with a tag returns the stored reply of the command `sequence`, or `notApplied`. It stores nothing, because
+ * its round keeps that command from running later.
  *
  * The operand of the following ops is a tag too:
  *
  *   fence:            rejects earlier attempts from now on, and drops the receipts below `lowestPending`
  *                     result: bytes that contain u64 ownership epoch | (u64 sequence | u32 size | u32 shape | slots)…
  *   readReceipt:      result: that of the command `sequence`
- *   releaseReceipts:  drops the receipts below `lowestPending`. Result: OK
+ *   releaseReceipts:  drops the receipts below `lowestPending`, and see `SHAPE_UNDO`. Result: OK
  *   endSession:       rejects all attempts, and undoes the pops from `lowestPending` on. Result: like `fence`
  *
  * A `decide` with `PartFlag.receipts` has (tag | value result)… in place of its part.
@@ -22,10 +25,14 @@ export const CONNECTION_LIFETIME_MS = 600_000;
 /** The limit on a connection's unacknowledged commands. */
 export const CONNECTION_WINDOW = 1024;
 export const ATTEMPT_MAX = 0xffff;
+export const ROUND_MAX = 0xffff;
+export const COMMAND_NUMBER_MAX = 2 ** 48 - 1;
 /** A bit of `ConnectionTag.shape`: the request is one try of a blocking command, so an empty result isn't final. */
 export const SHAPE_TRY = 1 << 29;
 /** Another bit: an unacknowledged command has failed, perhaps without a receipt, and must not run after this one. */
 export const SHAPE_AFTER_FAILURE = 1 << 28;
+/** For `releaseReceipts`: if the command `sequence` is a pop that has run, undo it. */
+export const SHAPE_UNDO = 1 << 27;
 
 /** Identifies a session. */
 export interface ConnectionGrant {
@@ -43,6 +50,8 @@ export class ConnectionTag implements ConnectionGrant {
   grantedMs = 0;
   owner = 0;
   attempt = 0;
+  /** Counts from 1 in each attempt. A shard that has seen a round rejects the commands of earlier rounds. */
+  round = 1;
   /** The command's number in its connection. */
   sequence = 0;
   /** The client has the replies to all commands below this number. */
@@ -59,7 +68,8 @@ export class ConnectionTag implements ConnectionGrant {
     this.grantedMs = r.u16() * 2 ** 32 + r.u32();
     this.owner = r.u32();
     this.attempt = r.u16();
-    this.sequence = r.u64();
+    this.round = r.u16();
+    this.sequence = r.u16() * 2 ** 32 + r.u32();
     const behind = r.u16();
     this.lowestPending = this.sequence - behind;
     this.previous = gap === 0 ? 0 : this.sequence - gap;
@@ -76,7 +86,9 @@ export class ConnectionTag implements ConnectionGrant {
     w.u32(this.grantedMs >>> 0);
     w.u32(this.owner);
     w.u16(this.attempt);
-    w.u64(this.sequence);
+    w.u16(this.round);
+    w.u16(Math.floor(this.sequence / 2 ** 32));
+    w.u32(this.sequence >>> 0);
     w.u16(this.sequence - this.lowestPending);
     w.u32(this.shape);
   }
@@ -131,8 +143,8 @@ export function readFenceResult(result: Uint8Array): { epoch: MapVersion; receip
 }
 
 /**
- * Says which attempts of a session a shard accepts: those whose number is at least half of `level`. An even level means
- * that the attempt has begun, so its number can't be used to resume the session again.
+ * Says which requests of a session a shard accepts. `level` is the latest attempt times 65,536, plus its latest round. The
+ * round is 0 until the attempt has begun, after which its number can't be used to resume the session again.
  */
 export interface Fence extends ConnectionGrant {
   readonly level: number;

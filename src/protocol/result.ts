@@ -130,8 +130,8 @@ export const KvError = {
   fenced: 68,
   /** The connection's session can't be resumed. */
   connectionEnded: 69,
-  /** The user or the shard has too many sessions of resumable connections. Not applied. */
-  connectionsFull: 70,
+  /** The shard can't store a resumable connection's reply: a read's is too long, or a `decide` has no room. Not applied. */
+  notStored: 70,
   /** A resent command has had no effect, and can't run now, because later commands may have run. */
   notResent: 71,
   /** From the gateway: the request needs a single shard, but some of its keys have moved to another. Not applied. */
@@ -340,6 +340,25 @@ export function putFailed(w: ByteWriter, reason: ErrorReason, message: string, l
 /** Whether the result that begins at `start` is the error `locked`. */
 export function isLockedResult(bytes: Uint8Array, start: number): boolean {
   return bytes[start] === Tag.error && bytes[start + 1] === KvError.locked;
+}
+
+/** Whether the result is a session error which means that the command wasn't applied. */
+export function isSessionRejection(bytes: Uint8Array, start: number): boolean {
+  if (bytes[start] !== Tag.error) return false;
+  const error = bytes[start + 1];
+  return (
+    error === KvError.sessionExpired ||
+    error === KvError.sessionsFull ||
+    error === KvError.repliesFull ||
+    error === KvError.popsFull ||
+    error === KvError.notApplied
+  );
+}
+
+/** Whether a node may resend a command in a session after this result. */
+export function mayBeResent(bytes: Uint8Array, start: number): boolean {
+  if (bytes[start] !== Tag.error) return false;
+  return bytes[start + 1] === KvError.notStored || isSessionRejection(bytes, start);
 }
 
 /** Moves the reader past one result. */

@@ -122,7 +122,7 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.fenced]: ONLY_FOR_REDIS,
   [KvError.connectionEnded]: ONLY_FOR_REDIS,
-  [KvError.connectionsFull]: ONLY_FOR_REDIS,
+  [KvError.notStored]: ONLY_FOR_REDIS,
   [KvError.notResent]: ONLY_FOR_REDIS,
   [KvError.watchLost]: ONLY_FOR_REDIS,
   [KvError.markersFull]: ONLY_FOR_REDIS,

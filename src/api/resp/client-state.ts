@@ -172,8 +172,8 @@ export interface ClientConnection {
   readonly hasEnded: boolean;
   /** The blocking command in progress. */
   readonly blocking: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
-  /** Closes the connection for CLIENT KILL. A resumable client is told not to resume. */
-  kill(): void;
+  /** Closes the connection, and tells a resumable client not to resume. The caller of CLIENT KILL gets its reply first. */
+  kill(isCaller?: boolean): void;
   /** Sends no more messages, and closes the connection once the commands in progress have their replies. */
   onMissedMessages(): void;
   /** Drops the commands in progress, and closes the connection after the replies that are ready. */

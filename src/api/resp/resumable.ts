@@ -9,7 +9,7 @@
  */
 import type { ByteWriter, MonoMs } from '../../base/index.js';
 import {
-  interruptsConnection,
+  isTransientFailure,
   READS_IN_LOG,
   type ClientQueue,
   type CommandGateway,
@@ -17,13 +17,20 @@ import {
   type ConnectionSession,
   type Request,
 } from '../../gateway/port.js';
-import { CONNECTION_WINDOW, isWriteOp, Outcome, Tag } from '../../protocol/index.js';
+import { CONNECTION_WINDOW, isWriteOp, KvError, Outcome, Tag } from '../../protocol/index.js';
 import type { Command } from '../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import type { NodeHealth } from './discovery/node-health.js';
 import type { MessageOrigin } from './pubsub/resent-messages.js';
 
 /** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for receipts. */
 const REPLAYED_BYTES_MAX = 256 * 1024;
+
+/**
+ * Added to `limits.requestTimeoutMs`. It hides a slow election, and lets a node notice that it is cut off before its
+ * commands time out.
+ */
+export const FAILOVER_GRACE_MS = 3000;
 
 /** See `ConnectionTag.shape`. A command's shape is its ID plus 1. */
 const FIRST_TRANSACTION_SHAPE = 2 ** 17;
@@ -43,6 +50,7 @@ export interface ResumableDeps {
   readonly gateway: CommandGateway;
   readonly clock: Clock;
   readonly timers: Timers;
+  readonly health: NodeHealth;
 }
 
 export interface ResumePosition {
@@ -62,6 +70,8 @@ export class Resumable {
   /** Whether another node may have carried out the current command. Effects outside the shards have no receipt. */
   mayHaveRun = false;
   isDiscarding = false;
+  /** True while a command waits for an acknowledgment. That may be behind other input, which is then discarded. */
+  awaitsAcknowledgment = false;
   session: ConnectionSession | null = null;
   /** The session that the client has been offered. Nothing runs in it until the client confirms that it has the token. */
   private offered: ConnectionSession | null = null;
@@ -76,7 +86,6 @@ export class Resumable {
   /** No later command gets a receipt until the client has acknowledged this one. */
   private barrier = 0;
   private lastWrite = 0;
-  private lastKeptRead = 0;
   private replayedBytes = 0;
   /** How long the command `waitedNumber` had been waiting before it was resent. */
   private waitedMs: number;
@@ -87,6 +96,8 @@ export class Resumable {
   constructor(
     private readonly deps: ResumableDeps,
     private readonly queue: ClientQueue,
+    /** Asks for a turn of the connection. */
+    private readonly wake: () => void,
     { received, released, sent, waitedMs, publisher }: ResumePosition,
     session: ConnectionSession | null,
   ) {
@@ -108,6 +119,11 @@ export class Resumable {
     this.session = this.queue.session = session;
     if (session === null) return;
     session.acknowledge(this.released);
+    session.onWaiting = () => {
+      if (this.awaitsAcknowledgment) return;
+      this.awaitsAcknowledgment = true;
+      this.wake();
+    };
     const delayMs = Math.ceil(Math.max(0, session.renewAtMs - clock.monoMs()));
     this.cancelRenewal = timers.after(delayMs, () => this.queue.blocking?.stop());
   }
@@ -117,14 +133,11 @@ export class Resumable {
     this.cancelRenewal = null;
   }
 
-  get hasPendingRequests(): boolean {
-    return this.queue.total > 0;
-  }
-
   // The SESSION commands. Those that return false were sent at the wrong time.
 
   acknowledge(number: number, released = number): boolean {
     if (number > this.number) return false;
+    this.awaitsAcknowledgment = false;
     this.acknowledged = Math.max(this.acknowledged, number);
     this.released = Math.max(this.released, released);
     this.session?.acknowledge(released);
@@ -133,7 +146,7 @@ export class Resumable {
   }
 
   proceed(waitedMs: number, released: number): boolean {
-    if (!this.isDiscarding || this.hasPendingRequests) return false;
+    if (!this.isDiscarding) return false;
     this.acknowledge(this.number, Math.min(released, this.number));
     if (this.offered !== null) {
       this.released = this.number;
@@ -147,7 +160,7 @@ export class Resumable {
   }
 
   release(): boolean {
-    if (this.isDiscarding || this.hasPendingRequests) return false;
+    if (this.isDiscarding) return false;
     this.acknowledge(this.number);
     this.use(null);
     return true;
@@ -166,12 +179,12 @@ export class Resumable {
     this.awaited = null;
   }
 
-  /** Numbers the next command. Returns false if too many are unacknowledged. */
+  /** Numbers the next command. Returns false if the client must acknowledge earlier ones first. */
   beginCommand(): boolean {
     const number = ++this.number;
     this.receipt = this.session?.receiptOf(number);
     this.mayHaveRun = number <= this.sent || this.receipt !== undefined;
-    return number - this.released <= CONNECTION_WINDOW;
+    return number - this.released <= CONNECTION_WINDOW && !this.awaitsAcknowledgment;
   }
 
   /** Identifies the next message that the current command publishes. */
@@ -238,10 +251,8 @@ export class Resumable {
     if (isWrite) {
       this.lastWrite = number;
       this.mayHaveRun = false;
-    } else if (this.mayKeepRead(request, shape, nowMs)) {
-      this.lastKeptRead = number;
-      request.flags = READS_IN_LOG;
-    } else {
+    } else if (this.mayKeepRead(request, shape, nowMs)) request.flags = READS_IN_LOG;
+    else {
       this.setBarrier();
       return true;
     }
@@ -256,12 +267,11 @@ export class Resumable {
   onResult(bytes: Uint8Array, start: number): boolean {
     if (bytes[start] !== Tag.error && bytes[start] !== Tag.failed) return true;
     if (this.session !== null) this.session.lastFailure = this.number;
-    return !interruptsConnection(bytes, start);
-  }
-
-  /** Whether any of the last `count` commands is a read with a receipt. */
-  hasKeptReadAmong(count: number): boolean {
-    return this.lastKeptRead > Math.max(this.acknowledged, this.number - count);
+    const error = bytes[start] === Tag.error ? bytes[start + 1] : undefined;
+    if (error === KvError.connectionEnded) this.session?.expire();
+    return (
+      error !== KvError.fenced && !(isTransientFailure(bytes, start) && this.deps.health.isWorseThanOthers())
+    );
   }
 
   /** A receipt makes a read as expensive as a write, so it pays only among writes. */

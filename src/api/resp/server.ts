@@ -404,7 +404,7 @@ class Server implements RespServer, ConnectionDeps {
       const isIdle = connection.pendingCount === 0 && nowMs - connection.activeMs > idleMsMax;
       // As in Redis, clients that are waiting for messages are allowed to be idle.
       const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';
-      if (isIdle && !waitsForMessages && !connection.waitsForPause) connection.destroy();
+      if (isIdle && !waitsForMessages && !connection.waitsForPause) connection.kill();
     }
   }
 

@@ -752,7 +752,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
         ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
         : result[1] === KvError.replyNotKept;
     // For a resumable connection, an empty result means that nothing was taken.
-    if (isUnknown && this.isTaking && this.commandNumber !== 0) return this.finish(result);
+    if (isUnknown && this.isTaking && this.commandNumber !== 0)
+      return this.finish(this.mayBlock ? Uint8Array.of(Tag.error, KvError.fenced) : result);
     // Close the connection instead of replying with an error. Many queue workers exit on an error, but reconnect after
     // a closed connection. A closed connection also tells the client that the outcome is unknown.
     if (isUnknown && this.isTaking && this.mayBlock) return this.finish(EMPTY_BYTES);

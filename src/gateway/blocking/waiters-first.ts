@@ -99,6 +99,10 @@ class Write implements CommandSink {
     this.inner.onResult(token, bytes, start, end);
   }
 
+  keep(token: number, command: Uint8Array, start: number, end: number): void {
+    this.inner.keep?.(token, command, start, end);
+  }
+
   onRejected(
     token: number,
     reason: ErrorReason,

@@ -14,6 +14,7 @@ import { BUFFERED_RESULT_BYTES_MAX, completesWrites } from '../../kv/index.js';
 import {
   isCoordinatorOp,
   isMarkerCall,
+  hasTag,
   isWriteOp,
   keepResult,
   Op,
@@ -219,7 +220,7 @@ export class ForwardServer {
     }
     if (replica === null) return;
     const isWrite = isWriteOp(bytes[start] as number);
-    const token = replies.take(id, end - start, isWrite);
+    const token = replies.take(id, end - start, isWrite || hasTag(bytes, start));
     const flags = decodeHops(hops, isWrite);
     if (span !== null) {
       replies.spans?.add(token, span);

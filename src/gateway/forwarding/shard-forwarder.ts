@@ -21,7 +21,7 @@ import {
 import { ForwardRequestWriter } from '../../codec/index.js';
 import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { isWriteOp, KvError, readStreamHandle, Tag, type StreamHandle } from '../../protocol/index.js';
+import { isWriteOp, mayBeResent, readStreamHandle, Tag, type StreamHandle } from '../../protocol/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { Mark, type PendingTable } from '../pending/pending-table.js';
 import type { ResultStreams } from '../streams/result-streams.js';
@@ -213,7 +213,7 @@ export class ShardForwarder {
     this.deps.latency.observe((this.receivedAtMs - batch.sentAtMs) / 1000);
     if (bytes[start] === Tag.failed) this.onFailed(batch, position, handle, bytes, start, end);
     else {
-      if (isSessionRejection(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
+      if (mayBeResent(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
       this.deps.sink.onResult(handle, bytes, start, end);
     }
     if (batch.pending === 0) this.batches.delete(batch.number);
@@ -385,19 +385,6 @@ export class ShardForwarder {
       visit(handle, frame, batch.commands[i * 2] as number, batch.commands[i * 2 + 1] as number);
     }
   }
-}
-
-/** Whether the result is a session error which means that the command wasn't applied. */
-export function isSessionRejection(bytes: Uint8Array, start: number): boolean {
-  if (bytes[start] !== Tag.error) return false;
-  const error = bytes[start + 1];
-  return (
-    error === KvError.sessionExpired ||
-    error === KvError.sessionsFull ||
-    error === KvError.repliesFull ||
-    error === KvError.popsFull ||
-    error === KvError.notApplied
-  );
 }
 
 // Hop flags.

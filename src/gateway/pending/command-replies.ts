@@ -72,7 +72,8 @@ export class CommandReplies {
 
   reply(pendingIndex: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { table, release } = this.deps;
-    assert(!table.has(pendingIndex, Mark.inDoubt) || !isDefiniteFailure(bytes, start), IN_DOUBT);
+    if (table.has(pendingIndex, Mark.inDoubt))
+      assert(!table.isWrite(pendingIndex) || !isDefiniteFailure(bytes, start), IN_DOUBT);
     const client = table.clientOf(pendingIndex);
     const token = table.tokenOf(pendingIndex);
     const { queue } = client;
@@ -92,9 +93,11 @@ export class CommandReplies {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
-    const isUnknown = table.has(pendingIndex, Mark.inDoubt) && ERROR_REASONS[reason].definite;
+    if (table.has(pendingIndex, Mark.inDoubt) && ERROR_REASONS[reason].definite) reason = 'OUTCOME_UNKNOWN';
+    // A resumable connection's reads are looked up like writes.
+    if (reason === 'OUTCOME_UNKNOWN' && !table.isWrite(pendingIndex)) reason = 'UNAVAILABLE';
     this.scratch.reset();
-    putFailed(this.scratch, isUnknown ? 'OUTCOME_UNKNOWN' : reason, message, leaderNode);
+    putFailed(this.scratch, reason, message, leaderNode);
     this.reply(pendingIndex, this.scratch.buffer, 0, this.scratch.length);
   }
 
@@ -102,8 +105,10 @@ export class CommandReplies {
   failUnsent(pendingIndex: number): void {
     const { table, busy } = this.deps;
     const handle = table.handleOf(pendingIndex);
-    if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
-    else if (table.has(pendingIndex, Mark.waitsForRoom))
+    const connection = table.queueOf(pendingIndex).session?.shards.get(table.shardOf(pendingIndex));
+    if (connection ? table.lacksRoomForReply(pendingIndex) : table.has(pendingIndex, Mark.waitsForClient))
+      this.failUnread(handle);
+    else if (table.has(pendingIndex, Mark.waitsForRoom) || connection?.lacksRoom === true)
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
     else if (busy.has(table.shardOf(pendingIndex))) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);
     else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(pendingIndex)} has no leader`);

@@ -1,6 +1,7 @@
 /** The gateway's pending commands, and the state that each is in. */
 import {
   assert,
+  type ByteWriter,
   Consistency,
   must,
   type GroupId,
@@ -9,8 +10,9 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
-import type { ClientQueue, QueueSession } from '../client-queue.js';
+import type { ClientQueue } from '../client-queue.js';
 import type { GatewayClient, Request } from '../request.js';
+import type { ConnectionShard } from '../sessions/connection-shard.js';
 import type { ShardView } from '../shard-view.js';
 
 const INDEX_BITS = 20;
@@ -65,14 +67,15 @@ export const Mark = {
   hasHitLimit: 256,
   /** The attempt in flight has run, and its long result is being fetched. Reads get this mark too. */
   fetching: 512,
-  /** The request gets a receipt in the session of a resumable connection, and never uses the node's session. */
+  /** The request uses the session of a resumable connection instead of the node's. Reads get this mark too. */
   tagged: 1024,
   /** See `Request.isRepeat`. Reads get this mark too. */
   repeat: 16384,
 } as const;
 
-/** The part of a node session (sessions/sessions.ts) that the table needs. */
+/** The node's session in one shard (sessions/sessions.ts), or a resumable connection's. */
 interface WriteSession {
+  append(w: ByteWriter, sequence: number, bytes: Uint8Array, start: number, end: number): void;
   /** Marks the write as no longer awaiting a response. */
   end(sequence: number): void;
   keepAlive(): void;
@@ -166,7 +169,9 @@ export class PendingTable {
     this.sessions[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
     this.marks[pendingIndex] = request.isRepeat ? Mark.repeat : 0;
     if (request.commandNumber !== 0) {
-      this.marks[pendingIndex] = Mark.tagged;
+      this.marks[pendingIndex] = hasFlag(flags, CommandFlag.write)
+        ? Mark.tagged
+        : Mark.tagged | Mark.needsSession;
       this.commandNumbers[pendingIndex] = request.commandNumber;
       this.shapes[pendingIndex] = request.shape;
     }
@@ -325,8 +330,14 @@ export class PendingTable {
   }
 
   /** Only for a request with `Mark.tagged`. */
-  connectionOf(pendingIndex: number): QueueSession {
-    return must(this.queueOf(pendingIndex).session, "a resumable connection's session");
+  connectionOf(pendingIndex: number, shard = this.shardOf(pendingIndex)): ConnectionShard {
+    return must(this.queueOf(pendingIndex).session, "a resumable connection's session").in(shard);
+  }
+
+  /** Lets a read run without a stored reply. */
+  untag(pendingIndex: number): void {
+    this.queueOf(pendingIndex).session?.onUnstored(this.commandNumberOf(pendingIndex));
+    this.unmark(pendingIndex, Mark.tagged | Mark.needsSession);
   }
 
   sessionOf(pendingIndex: number): WriteSession | null {

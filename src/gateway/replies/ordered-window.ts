@@ -420,15 +420,15 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
 
   /**
    * If the next reply is long and the output is empty, fetches the reply's next slice. After `failed`, the connection must
-   * be closed: the reply has begun, or the client can ask for it again elsewhere (`canResume`).
+   * be closed: the reply has begun.
    */
-  nextSlice(canResume: boolean): SliceState {
+  nextSlice(): SliceState {
     const { first } = this.pending;
     const reply = this.long?.get(first);
     if (reply === undefined || this.output.length > 0) return 'waiting';
     if (!reply.hasBegun && this.keptBytes === 0 && this.mustWaitForMemory()) return 'waiting';
     const state = this.fetch(reply);
-    if (state !== 'failed' || canResume || reply.hasBegun) return state;
+    if (state !== 'failed' || reply.hasBegun) return state;
     this.dropLong(first);
     this.pending.setLong(first, false);
     this.onResult(first, STREAM_LOST, 0, STREAM_LOST.length);

@@ -26,6 +26,7 @@ import type { Relays } from '../forwarding/relays.js';
 import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { Deadlines } from '../replies/deadline.js';
+import type { ConnectionWait } from '../sessions/connection-shard.js';
 import type { SessionWrites } from '../sessions/session-writes.js';
 import { REROUTE_GRACE_MS, ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
 
@@ -139,6 +140,20 @@ export class CommandRouter {
     const route = this.takeBack(pendingIndex, suggested);
     route.holdRejected(table.handleOf(pendingIndex), table.sequenceOf(pendingIndex), command, start, end);
     this.stepSoon(route);
+  }
+
+  /** Resends a resumable connection's command that its shard has rejected. Other connections don't wait for it. */
+  sendInOrder(pendingIndex: number, bytes: Uint8Array): void {
+    const { table } = this.deps;
+    const route = this.routeOf(table.shardOf(pendingIndex));
+    route.onRan();
+    table.setHeld(pendingIndex);
+    this.delay(route, {
+      handle: table.handleOf(pendingIndex),
+      sequence: table.sequenceOf(pendingIndex),
+      bytes,
+    });
+    this.onFinished(pendingIndex);
   }
 
   /**
@@ -269,6 +284,7 @@ export class CommandRouter {
     return (
       (delayed.size > 0 && delayed.has(table.queueOf(pendingIndex))) ||
       this.waitsForClient(pendingIndex) ||
+      this.connectionWaitOf(pendingIndex) !== 'nothing' ||
       (isLarge(commandBytes) && this.getsHeaders(route, pendingIndex))
     );
   }
@@ -301,6 +317,13 @@ export class CommandRouter {
   private waitsForClient(pendingIndex: number): boolean {
     const { table } = this.deps;
     return table.lacksRoomForReply(pendingIndex) && table.viewOf(pendingIndex)?.isCurrent !== false;
+  }
+
+  private connectionWaitOf(pendingIndex: number): ConnectionWait {
+    const { table } = this.deps;
+    const { session } = table.queueOf(pendingIndex);
+    const connection = session?.shards.get(table.shardOf(pendingIndex));
+    return connection?.waitOf(table.commandNumberOf(pendingIndex)) ?? 'nothing';
   }
 
   private delay(route: ShardRoute, command: HeldCommand): void {
@@ -366,9 +389,10 @@ export class CommandRouter {
     const pendingIndex = table.indexOf(command.handle);
     if (pendingIndex < 0) return true;
     const mustWait = this.waitsForClient(pendingIndex) || this.waitsForCopy(route, pendingIndex, command);
-    if (mustWait) deadlines.onWaitingForClient(pendingIndex);
+    const wait = this.connectionWaitOf(pendingIndex);
+    if (mustWait || wait === 'client') deadlines.onWaitingForClient(pendingIndex);
     // An overdue command is left for the gateway to fail.
-    if (mustWait || deadlines.of(pendingIndex) <= clock.monoMs()) return false;
+    if (mustWait || wait !== 'nothing' || deadlines.of(pendingIndex) <= clock.monoMs()) return false;
     const isSent = this.sendHeld(route, command);
     if (isSent) table.unmark(pendingIndex, Mark.waitsForClient);
     else this.reroute(route);
@@ -400,6 +424,9 @@ export class CommandRouter {
     const route = this.routeOf(this.deps.table.shardOf(pendingIndex));
     route.onFinished();
     this.stepSoon(route);
+    if (route.delayed.size === 0) return;
+    const queue = this.deps.table.queueOf(pendingIndex);
+    if (queue.session !== null && route.delayed.has(queue)) this.pollSoon();
   }
 
   // Leader changes.
@@ -433,7 +460,11 @@ export class CommandRouter {
   }
 
   private stepSoon(route: ShardRoute): void {
-    if (this.isStepScheduled || !route.isStepDue) return;
+    if (route.isStepDue) this.pollSoon();
+  }
+
+  private pollSoon(): void {
+    if (this.isStepScheduled) return;
     this.isStepScheduled = true;
     this.deps.timers.soon(this.runStep);
   }
@@ -522,7 +553,9 @@ export class CommandRouter {
     const { table, replies, busy } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return false;
-    const isSuperseded = route.isSuperseded(table.queueOf(pendingIndex), sequence);
+    // The shard itself keeps later commands from overtaking one with a tag.
+    const isSuperseded =
+      !table.has(pendingIndex, Mark.tagged) && route.isSuperseded(table.queueOf(pendingIndex), sequence);
     if (!isSuperseded && nowMs < this.deps.deadlines.of(pendingIndex)) return true;
     if (!isSuperseded || table.has(pendingIndex, Mark.waitsForRoom) || busy.has(route.shard))
       replies.failUnsent(pendingIndex);
@@ -542,7 +575,7 @@ export class CommandRouter {
   /**
    * Stops waiting for an unresponsive target. If a write was sent in one of this node's sessions, the shard remembers
    * its reply, so the outcome is looked up later (session-writes.ts). Any other write fails with OUTCOME_UNKNOWN. A read
-   * whose long result is still arriving has already run, so it continues outside the route.
+   * is resent, unless its long result is still arriving. It has run then, so it continues outside the route.
    */
   private giveUp(route: ShardRoute): void {
     const { table, replies, forwarder, sessionWrites } = this.deps;
@@ -550,12 +583,17 @@ export class CommandRouter {
     forwarder.recall(route.target, (handle, command, start, end) => {
       const pendingIndex = table.indexOf(handle);
       if (pendingIndex < 0 || table.shardOf(pendingIndex) !== route.shard) return false;
-      if (isSending && table.has(pendingIndex, Mark.fetching) && !table.isWrite(pendingIndex)) {
+      const isPlainRead = !table.isWrite(pendingIndex) && table.sessionOf(pendingIndex) === null;
+      if (isSending && isPlainRead && table.has(pendingIndex, Mark.fetching)) {
         this.onMayHaveRun(pendingIndex);
         table.setDetached(pendingIndex);
       }
       if (table.stateOf(pendingIndex) === PendingState.detached) return false;
-      sessionWrites.keep(pendingIndex, command, start, end);
+      if (!isPlainRead) sessionWrites.keep(pendingIndex, command, start, end);
+      else if (sessionWrites.mayRepeat(pendingIndex)) {
+        this.countTimeout(pendingIndex);
+        this.sendAgain(pendingIndex, 0, command, start, end);
+      }
       return true;
     });
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {

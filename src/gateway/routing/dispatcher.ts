@@ -16,7 +16,6 @@
 import {
   ANY_STALENESS_MS,
   assert,
-  ByteWriter,
   copyBytes,
   ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
@@ -42,10 +41,8 @@ import {
 } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
-  appendWithoutSession,
   COMMAND_HEADER_BYTES,
   hasSession,
-  hasTag,
   isCall,
   isClientWrite,
   isMarkerCall,
@@ -233,10 +230,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       firstBatch: deps.firstBatch,
       latency: metrics.forwardLatency,
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
-      keep: (handle, command, start, end) => {
-        const pendingIndex = table.indexOf(handle);
-        if (pendingIndex >= 0) this.sessionWrites.keep(pendingIndex, command, start, end);
-      },
+      keep: (handle, command, start, end) => this.keep(handle, command, start, end),
     });
     const isStopped = (): boolean => this.isStopped;
     const submit: SubmitOwnWrite = (shard, w, client) =>
@@ -565,7 +559,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private release(pendingIndex: number): void {
     if (this.table.has(pendingIndex, Mark.inDoubt)) this.router.onMayHaveRun(pendingIndex);
     if (this.table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
-    this.sessionWrites.leaveSession(pendingIndex);
+    this.sessionWrites.onReleased(pendingIndex);
     this.spans?.end(this.table.handleOf(pendingIndex), 'CANCELLED');
     const queue = this.table.queueOf(pendingIndex);
     this.table.free(pendingIndex);
@@ -588,12 +582,10 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       if (table.stateOf(pendingIndex) !== PendingState.detached) this.router.onRan(pendingIndex);
       if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
-    const isTagged = table.has(pendingIndex, Mark.tagged);
-    if (isTagged) this.onTaggedResponse(pendingIndex);
     if (bytes[start] === Tag.error && this.waitForKeys(pendingIndex, bytes, start, end)) return;
-    if (isTagged) return this.onTaggedResult(pendingIndex, bytes, start, end);
     if (!table.has(pendingIndex, Mark.pop)) return this.replies.reply(pendingIndex, bytes, start, end);
-    const pop = this.pops.onResult(pendingIndex, bytes, start, end);
+    const isTagged = table.has(pendingIndex, Mark.tagged);
+    const pop = isTagged ? undefined : this.pops.onResult(pendingIndex, bytes, start, end);
     this.replies.reply(
       pendingIndex,
       bytes,
@@ -603,26 +595,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     );
   }
 
-  private onTaggedResponse(pendingIndex: number): void {
-    const { table } = this;
-    table
-      .connectionOf(pendingIndex)
-      .onResponse(table.shardOf(pendingIndex), table.commandNumberOf(pendingIndex));
-  }
-
-  /** A pop of a resumable connection is never requeued here, because its client may ask another node for the reply. */
-  private onTaggedResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
-    const { table } = this;
-    const isRecordedPop = bytes[start] === Tag.unacknowledged;
-    if (bytes[start] !== Tag.failed && bytes[start] !== Tag.error)
-      table
-        .connectionOf(pendingIndex)
-        .onStored(
-          table.shardOf(pendingIndex),
-          table.commandNumberOf(pendingIndex),
-          isRecordedPop ? Infinity : end - start,
-        );
-    this.replies.reply(pendingIndex, bytes, isRecordedPop ? start + 1 : start, end);
+  keep(handle: number, command: Uint8Array, start: number, end: number): void {
+    const pendingIndex = this.table.indexOf(handle);
+    if (pendingIndex >= 0) this.sessionWrites.keep(pendingIndex, command, start, end);
   }
 
   /** If the error is due to one of a shard's limits, counts the command, but only once however often it is resent. */
@@ -663,15 +638,15 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
     this.countLimitHit(pendingIndex, reason);
-    if (table.has(pendingIndex, Mark.tagged)) this.onTaggedResponse(pendingIndex);
+    const leavesSession = table.sessionOf(pendingIndex) !== null && !table.has(pendingIndex, Mark.inDoubt);
+    if (leavesSession) {
+      sessionWrites.keep(pendingIndex, command, start, end);
+      sessionWrites.leaveSession(pendingIndex);
+    }
     // A large command isn't copied when it is held. So use the original, which no frame or log entry shares.
     const original = table.commandOf(pendingIndex);
-    if (original !== null && isLarge(original.length)) [command, start, end] = [original, 0, original.length];
-    else if (table.has(pendingIndex, Mark.tagged) && hasTag(command, start)) {
-      const plain = new ByteWriter(end - start);
-      appendWithoutSession(plain, command, start, end);
-      [command, start, end] = [plain.buffer, 0, plain.length];
-    }
+    if (original !== null && (leavesSession || isLarge(original.length)))
+      [command, start, end] = [original, 0, original.length];
     this.spans?.onAttemptFailed(handle, reason);
     if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
     if (
@@ -695,14 +670,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, message, leaderNode);
     } else if (table.stateOf(pendingIndex) === PendingState.local) {
       this.router.sendToLeader(pendingIndex, command, start, end);
-    } else if (table.sessionOf(pendingIndex) === null) {
-      this.router.sendAgain(pendingIndex, leaderNode, command, start, end);
-    } else {
-      sessionWrites.keep(pendingIndex, command, start, end);
-      sessionWrites.leaveSession(pendingIndex);
-      const plain = table.commandOf(pendingIndex) as Uint8Array;
-      this.router.sendAgain(pendingIndex, leaderNode, plain, 0, plain.length);
-    }
+    } else this.router.sendAgain(pendingIndex, leaderNode, command, start, end);
   }
 
   /** Reroutes a command whose shard doesn't serve its keys or has changed since the command was routed. */
@@ -710,12 +678,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const { table, sessionWrites, sequencer } = this;
     if (!sessionWrites.mayRepeat(pendingIndex)) return sequencer.failOverdue(pendingIndex);
     if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
-    if (table.sessionOf(pendingIndex) === null)
-      return sequencer.onRejected(pendingIndex, command, start, end);
-    sessionWrites.keep(pendingIndex, command, start, end);
-    sessionWrites.leaveSession(pendingIndex);
-    const plain = table.commandOf(pendingIndex) as Uint8Array;
-    sequencer.onRejected(pendingIndex, plain, 0, plain.length);
+    sequencer.onRejected(pendingIndex, command, start, end);
   }
 
   /** The link broke while the command was in flight. */
@@ -726,7 +689,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     // Its client's later commands may have run, so it can't be resent.
     if (table.stateOf(pendingIndex) === PendingState.detached)
       return this.replies.fail(handle, 'UNAVAILABLE', 'the node that had the reply stopped responding');
-    if (!table.isWrite(pendingIndex)) {
+    if (!table.isWrite(pendingIndex) && table.sessionOf(pendingIndex) === null) {
       this.onRejected(handle, 'UNAVAILABLE', 0, command, start, end);
       return;
     }

@@ -315,9 +315,11 @@ export class Sequencer {
       const result = this.finalResultOf(queue, held, fixedResultOf(division));
       return result === null ? 'shard' : this.reply(held, result);
     }
-    // Only one shard or a committed write can store a receipt. The client resumes, and the request is routed again.
-    if (isTransaction && !table.isWrite(pendingIndex) && table.has(pendingIndex, Mark.tagged))
-      return this.failToRetry(held, KEYS_MOVED);
+    // Only `decide` can store the reply to a read whose keys a slot migration has separated.
+    if (isTransaction && !table.isWrite(pendingIndex) && table.has(pendingIndex, Mark.tagged)) {
+      held.isOrdered = true;
+      if (held.isLong) table.untag(pendingIndex);
+    }
     const views = held.shards.map((shard) => this.deps.views.of(shard));
     const hasRejected = ({ shard, routingEpoch }: ShardView): boolean =>
       shard === held.rejectedBy && routingEpoch === held.rejectedEpoch;
@@ -337,7 +339,11 @@ export class Sequencer {
         : 'shard';
     deadlines.of(pendingIndex);
     if (isTransaction) {
-      if (!table.lacksRoomForReply(pendingIndex)) return 'transaction';
+      const number = table.commandNumberOf(pendingIndex);
+      const waits =
+        number === 0 ? [] : held.shards.map((id) => table.connectionOf(pendingIndex, id).waitOf(number));
+      if (!table.lacksRoomForReply(pendingIndex) && !waits.includes('client'))
+        return waits.includes('shard') ? 'shard' : 'transaction';
       deadlines.onWaitingForClient(pendingIndex);
       return 'client';
     }

@@ -23,7 +23,9 @@ import {
   KvError,
   Op,
   readFenceResult,
+  ROUND_MAX,
   SHAPE_AFTER_FAILURE,
+  SHAPE_UNDO,
   Tag,
   type ConnectionGrant,
   type ReceiptInfo,
@@ -33,6 +35,7 @@ import type { ShardMap } from '../../topology/index.js';
 import type { QueueSession } from '../client-queue.js';
 import { parse, slotsOf } from '../fan-out/division.js';
 import { internalClient, Request, type GatewayClient, type ShardDispatcher } from '../request.js';
+import { ConnectionShard } from './connection-shard.js';
 
 /** How long an acknowledgment waits for a write that can carry it to a shard. */
 const RELEASE_MS = 100;
@@ -40,7 +43,6 @@ const RELEASE_MS = 100;
 const RELEASE_BYTES = 512;
 /** The same for a session whose connection is blocked. */
 const BLOCKED_BYTES_MAX = 4096;
-const RECEIPT_OVERHEAD_BYTES = 64;
 /** The small receipts of further sessions stay until those sessions expire. */
 const RELEASABLE_MAX = 16_384;
 const MAP_POLL_MS = 10;
@@ -48,8 +50,8 @@ const MAP_POLL_MS = 10;
 const TOKEN = /^([0-9a-f]{16})-(\d{1,14})-([0-9a-f]{16})$/;
 const FENCED = Uint8Array.of(Tag.error, KvError.fenced);
 
-/** The failures that another attempt or another node may not have. */
-const INTERRUPTING: ReadonlySet<ErrorReason> = new Set([
+/** The failures that another node may not have. */
+const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
   'OUTCOME_UNKNOWN',
   'NOT_LEADER',
   'SHARD_NOT_LOCAL',
@@ -63,11 +65,11 @@ const INTERRUPTING: ReadonlySet<ErrorReason> = new Set([
   'NOT_APPLIED',
 ]);
 
-/** Whether a resumable connection must be closed instead of getting this result. */
-export function interruptsConnection(bytes: Uint8Array, start: number): boolean {
+/** Whether the result may be due to this node's own trouble, such as a shutdown or a partition. */
+export function isTransientFailure(bytes: Uint8Array, start: number): boolean {
   const code = bytes[start + 1] as number;
-  if (bytes[start] === Tag.error) return code === KvError.fenced || code === KvError.locked;
-  return bytes[start] === Tag.failed && INTERRUPTING.has(reasonFromNumber(code));
+  if (bytes[start] === Tag.error) return code === KvError.locked;
+  return bytes[start] === Tag.failed && TRANSIENT.has(reasonFromNumber(code));
 }
 
 export interface ConnectionSessionsDeps {
@@ -142,33 +144,23 @@ export class ConnectionSessions {
   }
 }
 
-/** What one shard may still store for a session. */
-interface Stored {
-  /** An upper bound. It is infinite if the shard would redeliver a pop. */
-  bytes: number;
-  lastSequence: number;
-  /** The latest acknowledgment that the shard is known to have. */
-  acknowledged: number;
-  /** The acknowledgment that was sent with the command `carrier`. */
-  carried: number;
-  carrier: number;
-  isCarrierInFlight: boolean;
-  isReleasing: boolean;
-}
-
 /** One attempt of a session. */
 export class ConnectionSession implements QueueSession {
   /** From this time on, new commands need a new session. */
-  readonly renewAtMs: MonoMs;
+  renewAtMs: MonoMs;
   /** The number of the last command that ran in an earlier attempt, or 0. */
   lastReceipt = 0;
   /** No command after this one has failed in this attempt. */
   lastFailure = 0;
-  private acknowledged = 0;
+  acknowledged = 0;
+  /** Called repeatedly while a command waits for the client to acknowledge more. */
+  onWaiting = (): void => undefined;
+  readonly shards = new Map<GroupId, ConnectionShard>();
+  /** Whether a request of the current round may still be on its way, although the node no longer waits for it. */
+  private isRoundOver = false;
   private readonly tag = new ConnectionTag();
   /** The receipts of earlier attempts that haven't been replayed yet. */
   private readonly receipts = new Map<number, CommandReceipt>();
-  private readonly stored = new Map<GroupId, Stored>();
   private isReleaseScheduled = false;
 
   constructor(
@@ -190,6 +182,8 @@ export class ConnectionSession implements QueueSession {
 
   tagOf(sequence: number, shape: number): ConnectionTag {
     const { tag } = this;
+    if (this.isRoundOver && ++tag.round > ROUND_MAX / 2) this.expire();
+    this.isRoundOver = false;
     tag.sequence = sequence;
     tag.lowestPending = Math.min(sequence, this.acknowledged + 1);
     tag.previous = 0;
@@ -216,7 +210,7 @@ export class ConnectionSession implements QueueSession {
     const fenced = new Set<GroupId>();
     let versionNeeded: MapVersion = 1;
     const fenceShard = (shard: GroupId, reply: (outcome: FenceOutcome) => void): void =>
-      this.ask(op, shard, (result) => {
+      this.ask(op, shard, this.tagOf(received + 1, 0), (result) => {
         if (result[0] !== Tag.bytes)
           return reply(
             result[0] === Tag.error && result[1] === KvError.connectionEnded ? 'ended' : 'unavailable',
@@ -244,7 +238,7 @@ export class ConnectionSession implements QueueSession {
   private addReceipt(receipt: CommandReceipt): void {
     this.receipts.set(receipt.sequence, receipt);
     this.lastReceipt = Math.max(this.lastReceipt, receipt.sequence);
-    this.onStored(receipt.shard, receipt.sequence, Infinity);
+    this.in(receipt.shard).onStored(receipt.sequence, Infinity);
   }
 
   /** Returns the receipt of a command that ran in an earlier attempt. */
@@ -263,7 +257,7 @@ export class ConnectionSession implements QueueSession {
           : client.onResult(token, bytes, start, end),
     };
     this.receipts.delete(sequence);
-    this.submit(Op.readReceipt, shard, sequence, reader);
+    this.submit(Op.readReceipt, shard, this.tagOf(sequence, 0), reader);
   }
 
   /** Whether this resent request may have failed, and a later command then ran in a shard that had one of its keys. */
@@ -281,53 +275,36 @@ export class ConnectionSession implements QueueSession {
 
   // Commands in flight.
 
-  send(shard: GroupId, sequence: number, shape: number): ConnectionTag {
-    const stored = this.storedIn(shard);
-    const { carrier } = stored;
-    const tag = this.tagOf(sequence, shape);
-    if (stored.isCarrierInFlight && carrier > this.acknowledged && carrier < sequence) tag.previous = carrier;
-    stored.carrier = sequence;
-    stored.isCarrierInFlight = true;
-    stored.carried = this.acknowledged;
-    return tag;
+  in(shard: GroupId): ConnectionShard {
+    let used = this.shards.get(shard);
+    if (used === undefined) this.shards.set(shard, (used = new ConnectionShard(this, this.deps.clock)));
+    return used;
   }
 
-  onResponse(shard: GroupId, sequence: number): void {
-    const stored = this.storedIn(shard);
-    if (sequence === stored.carrier) stored.isCarrierInFlight = false;
+  onLost(): void {
+    this.isRoundOver = true;
+  }
+
+  onUnstored(sequence: number): void {
+    this.lastFailure = Math.max(this.lastFailure, sequence);
+  }
+
+  expire(): void {
+    this.renewAtMs = Math.min(this.renewAtMs, this.deps.clock.monoMs());
+  }
+
+  get hasUnknownPops(): boolean {
+    for (const { unknownPops } of this.shards.values()) if (unknownPops.length > 0) return true;
+    return false;
   }
 
   // Releasing receipts.
 
   /** Whether a shard may redeliver a pop, or holds much memory, until the client acknowledges more. */
   get needsAcknowledgment(): boolean {
-    for (const { bytes, lastSequence } of this.stored.values())
-      if (bytes >= BLOCKED_BYTES_MAX && lastSequence > this.acknowledged) return true;
+    for (const { bytes, lastNumber } of this.shards.values())
+      if (bytes >= BLOCKED_BYTES_MAX && lastNumber > this.acknowledged) return true;
     return false;
-  }
-
-  onStored(shard: GroupId, sequence: number, bytes: number): void {
-    const stored = this.storedIn(shard);
-    if (sequence === stored.carrier) confirm(stored, stored.carried);
-    stored.bytes += RECEIPT_OVERHEAD_BYTES + bytes;
-    stored.lastSequence = Math.max(stored.lastSequence, sequence);
-  }
-
-  private storedIn(shard: GroupId): Stored {
-    let stored = this.stored.get(shard);
-    if (stored === undefined) {
-      stored = {
-        bytes: 0,
-        lastSequence: 0,
-        acknowledged: 0,
-        carried: 0,
-        carrier: 0,
-        isCarrierInFlight: false,
-        isReleasing: false,
-      };
-      this.stored.set(shard, stored);
-    }
-    return stored;
   }
 
   /** The client has the replies up to this number. It is sent to the shards even if the connection closes. */
@@ -339,15 +316,15 @@ export class ConnectionSession implements QueueSession {
 
   /** Releases even the receipts that are too small to be worth a write. */
   releaseAll(): void {
-    for (const stored of this.stored.values()) {
-      if (stored.acknowledged >= Math.max(stored.carrier, stored.lastSequence)) continue;
+    for (const stored of this.shards.values()) {
+      if (stored.acknowledged >= Math.max(stored.lastSent, stored.lastNumber)) continue;
       stored.bytes = Math.max(stored.bytes, RELEASE_BYTES);
       this.releaseSoon();
     }
   }
 
   private releaseSoon(): void {
-    if (this.isReleaseScheduled || this.stored.size === 0) return;
+    if (this.isReleaseScheduled || this.shards.size === 0) return;
     this.isReleaseScheduled = true;
     this.deps.timers.after(RELEASE_MS, this.release);
   }
@@ -357,36 +334,42 @@ export class ConnectionSession implements QueueSession {
     this.isReleaseScheduled = false;
     if (this.isExpired) return;
     this.onReleasable(this);
-    for (const [shard, stored] of this.stored) {
-      if (stored.bytes < RELEASE_BYTES || stored.acknowledged >= acknowledged || stored.isReleasing) continue;
-      if (deps.map().shard(shard) === null || deps.dispatcher.isStopped === true) continue;
+    for (const [shard, stored] of this.shards) {
+      const { unknownPops } = stored;
+      if (deps.map().shard(shard) === null) unknownPops.length = 0;
+      if (deps.map().shard(shard) === null || deps.dispatcher.isStopped === true || stored.isReleasing)
+        continue;
+      // The last pop is undone first, which restores a list's order.
+      const pop = unknownPops.at(-1);
+      if (
+        pop === undefined
+          ? stored.bytes < RELEASE_BYTES || stored.acknowledged >= acknowledged
+          : pop > acknowledged
+      )
+        continue;
       stored.isReleasing = true;
-      this.ask(Op.releaseReceipts, shard, ([tag]) => {
+      const tag = stored.tagOf(pop ?? acknowledged + 1, pop === undefined ? 0 : SHAPE_UNDO);
+      this.ask(Op.releaseReceipts, shard, tag, ([result]) => {
         stored.isReleasing = false;
-        if (tag === Tag.ok) confirm(stored, acknowledged);
-        if (stored.bytes > 0) this.releaseSoon();
+        if (result === Tag.ok && pop === undefined) stored.confirm(acknowledged);
+        else if (result === Tag.ok) unknownPops.splice(unknownPops.indexOf(pop as number), 1);
+        if (stored.bytes > 0 || unknownPops.length > 0) this.releaseSoon();
       });
     }
   };
 
-  private ask(op: Op, shard: GroupId, done: (result: Uint8Array) => void): void {
+  private ask(op: Op, shard: GroupId, tag: ConnectionTag, done: (result: Uint8Array) => void): void {
     const client = internalClient((_token, bytes, start, end) => done(copyBytes(bytes, start, end)));
-    this.submit(op, shard, this.acknowledged + 1, client);
+    this.submit(op, shard, tag, client);
   }
 
-  private submit(op: Op, shard: GroupId, sequence: number, client: GatewayClient): void {
+  private submit(op: Op, shard: GroupId, tag: ConnectionTag, client: GatewayClient): void {
     const { dispatcher, clock, limits } = this.deps;
     const w = new ByteWriter(64);
     beginCommand(w, op);
     allowSlices(w.buffer, 0);
-    this.tagOf(sequence, 0).write(w);
+    tag.write(w);
     const request = Request.of(w.view(), clock.monoMs() + limits.requestTimeoutMs);
     dispatcher.submit(client, request.until(Infinity).toShard(shard));
   }
-}
-
-/** Records that the shard has applied an acknowledgment. */
-function confirm(stored: Stored, acknowledged: number): void {
-  stored.acknowledged = Math.max(stored.acknowledged, acknowledged);
-  if (acknowledged >= stored.lastSequence) stored.bytes = 0;
 }

@@ -13,6 +13,8 @@
  * A forwarded write normally uses a session. If this node leads the shard, the replica's own log shows whether a write
  * was committed, so most writes need no session. The exceptions are writes whose replies must never be lost, such as
  * LPOP and other pops.
+ *
+ * A resumable connection's commands take the same steps in the connection's own session (connection-shard.ts).
  */
 import {
   ByteReader,
@@ -27,12 +29,14 @@ import {
   appendWithoutSession,
   COMMAND_HEADER_BYTES,
   hasSession,
+  isSessionRejection,
   KvError,
+  mayBeResent,
   Op,
   Tag,
 } from '../../protocol/index.js';
+import type { ConnectionShard } from './connection-shard.js';
 import type { NodeSession, NodeSessions } from './sessions.js';
-import { isSessionRejection } from '../forwarding/shard-forwarder.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
@@ -41,6 +45,7 @@ import type { GatewayClient } from '../request.js';
 /** The timeout of each additional attempt to resolve a write whose deadline has passed. */
 const LATE_ATTEMPT_MS = 5000;
 const WRAPPED_BYTES_KEPT_MAX = 64 * 1024;
+const FENCED = Uint8Array.of(Tag.error, KvError.fenced);
 const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);
 
 /** The part of `CommandRouter` that this module needs. */
@@ -52,6 +57,7 @@ interface WriteRouter {
     start: number,
     end: number,
   ): void;
+  sendInOrder(pendingIndex: number, command: Uint8Array): void;
   resolveLater(pendingIndex: number, suggested: NodeId): void;
   onMayHaveRun(pendingIndex: number): void;
 }
@@ -80,6 +86,7 @@ export class SessionWrites {
   /** Whether the write must wait for earlier writes to finish because the session is full. */
   mustWait(pendingIndex: number): boolean {
     const { table, sessions } = this.deps;
+    if (table.has(pendingIndex, Mark.tagged)) return false;
     return table.has(pendingIndex, Mark.needsSession) && sessions.of(table.shardOf(pendingIndex)).isFull;
   }
 
@@ -108,11 +115,12 @@ export class SessionWrites {
 
   private wrapWithTag(pendingIndex: number, bytes: Uint8Array, start: number, end: number): true {
     const { table } = this.deps;
-    const session = table.connectionOf(pendingIndex);
+    const connection = table.connectionOf(pendingIndex);
     const number = table.commandNumberOf(pendingIndex);
+    table.setSession(pendingIndex, connection, number);
+    table.unmark(pendingIndex, Mark.waitsForRoom);
     this.resetWrapped();
-    const tag = session.send(table.shardOf(pendingIndex), number, table.shapeOf(pendingIndex));
-    tag.appendRequest(this.wrapped, bytes, start, end);
+    connection.send(this.wrapped, number, table.shapeOf(pendingIndex), bytes, start, end);
     return true;
   }
 
@@ -129,16 +137,12 @@ export class SessionWrites {
   private wrapInSession(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     this.resetWrapped();
-    (table.sessionOf(pendingIndex) as NodeSession).append(
-      this.wrapped,
-      table.sessionSequenceOf(pendingIndex),
-      bytes,
-      start,
-      end,
-    );
+    table
+      .sessionOf(pendingIndex)
+      ?.append(this.wrapped, table.sessionSequenceOf(pendingIndex), bytes, start, end);
   }
 
-  /** Call this when an attempt fails. If the write is in the node's session, this keeps a copy in case it is resent. */
+  /** Call this when an attempt fails. If the write is in a session, this keeps a copy in case it is resent. */
   keep(pendingIndex: number, sent: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     if (table.sessionOf(pendingIndex) === null || table.commandOf(pendingIndex) !== null) return;
@@ -156,14 +160,31 @@ export class SessionWrites {
     table.setSession(pendingIndex, null, 0);
   }
 
+  /** Like `leaveSession`, for a command that is being removed from the table. */
+  onReleased(pendingIndex: number): void {
+    const { table } = this.deps;
+    // Any result or rejection takes a connection's command out of its session.
+    if (table.sessionOf(pendingIndex) !== null && table.has(pendingIndex, Mark.tagged))
+      this.connectionOf(pendingIndex).onUnknown(
+        table.sessionSequenceOf(pendingIndex),
+        table.has(pendingIndex, Mark.pop),
+      );
+    this.leaveSession(pendingIndex);
+  }
+
+  private connectionOf(pendingIndex: number): ConnectionShard {
+    return this.deps.table.sessionOf(pendingIndex) as ConnectionShard;
+  }
+
   /**
-   * Handles the result of a write in the node's session. Returns false if the result should be delivered to the caller.
+   * Handles the result of a write in a session. Returns false if the result should be delivered to the caller.
    */
   onResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { table, sessions, replies, router } = this.deps;
-    const session = table.sessionOf(pendingIndex) as NodeSession;
     if (bytes[start] === Tag.failed)
       return reasonFromNumber(bytes[start + 1] as number) === 'OUTCOME_UNKNOWN' && this.onLost(pendingIndex);
+    if (table.has(pendingIndex, Mark.tagged)) return this.onTaggedResult(pendingIndex, bytes, start, end);
+    const session = table.sessionOf(pendingIndex) as NodeSession;
     if (!isSessionRejection(bytes, start)) {
       session.onReply(end - start);
       return false;
@@ -199,6 +220,42 @@ export class SessionWrites {
     return true;
   }
 
+  private onTaggedResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const { table, replies, router } = this.deps;
+    const connection = this.connectionOf(pendingIndex);
+    const error = bytes[start] === Tag.error ? bytes[start + 1] : undefined;
+    const isLookup = table.has(pendingIndex, Mark.inDoubt);
+    if (error === undefined) {
+      // A lookup doesn't say whether the shard would redeliver a pop.
+      const mayRedeliver = bytes[start] === Tag.unacknowledged || isLookup;
+      connection.onStored(table.sessionSequenceOf(pendingIndex), mayRedeliver ? Infinity : end - start);
+    }
+    const isRejected = mayBeResent(bytes, start);
+    if (isLookup && (isRejected ? error !== KvError.notApplied : error === KvError.connectionEnded)) {
+      if (!isRejected || !this.onResolveRejected(pendingIndex))
+        replies.fail(
+          table.handleOf(pendingIndex),
+          'OUTCOME_UNKNOWN',
+          "the shard can't look up the lost reply",
+        );
+      return true;
+    }
+    this.leaveSession(pendingIndex);
+    if (!isRejected) return false;
+    table.unmark(pendingIndex, Mark.inDoubt);
+    if (error === KvError.notStored) table.untag(pendingIndex);
+    else if (error !== KvError.notApplied) {
+      connection.onNoRoom();
+      table.mark(pendingIndex, Mark.waitsForRoom);
+    }
+    const command = table.commandOf(pendingIndex);
+    if (!this.mayRepeat(pendingIndex)) replies.failUnsent(pendingIndex);
+    // Only the local replica had the command, and it is cut off from the new leader. The client has a copy.
+    else if (command === null) replies.reply(pendingIndex, FENCED, 0, FENCED.length);
+    else router().sendInOrder(pendingIndex, command);
+    return true;
+  }
+
   /** Whether a command that definitely wasn't applied may be resent. */
   mayRepeat(pendingIndex: number): boolean {
     const { table, isStopped, now } = this.deps;
@@ -210,7 +267,10 @@ export class SessionWrites {
     const { table, spans, router, isStopped, now } = this.deps;
     if (table.sessionOf(pendingIndex) === null || isStopped()) return false;
     if (now() >= table.deadlineOf(pendingIndex) && !this.extendDeadline(pendingIndex)) return false;
-    if (!table.has(pendingIndex, Mark.inDoubt)) this.deps.repeated.inc();
+    if (!table.has(pendingIndex, Mark.inDoubt)) {
+      this.deps.repeated.inc();
+      if (table.has(pendingIndex, Mark.tagged)) this.connectionOf(pendingIndex).onLost();
+    }
     table.mark(pendingIndex, Mark.inDoubt);
     // A late response to that attempt must not be mistaken for a response to the next one.
     const former = table.handleOf(pendingIndex);
@@ -240,7 +300,7 @@ export class SessionWrites {
   /** The write's caller is gone. Returns false if the write should be dropped. */
   onForgotten(pendingIndex: number): boolean {
     const { table, spans, abandoned } = this.deps;
-    if (table.sessionOf(pendingIndex) === null || !table.has(pendingIndex, Mark.pop)) return false;
+    if (table.sessionOf(pendingIndex) === null || !this.isOwnPop(pendingIndex)) return false;
     table.mark(pendingIndex, Mark.late);
     spans?.end(table.handleOf(pendingIndex), 'CANCELLED');
     table.moveTo(pendingIndex, abandoned);
@@ -254,13 +314,18 @@ export class SessionWrites {
    */
   private extendDeadline(pendingIndex: number): boolean {
     const { table, replies, router, abandoned, now } = this.deps;
-    if (!table.has(pendingIndex, Mark.pop | Mark.awaitsOutcome)) return false;
+    if (!this.isOwnPop(pendingIndex) && !table.has(pendingIndex, Mark.awaitsOutcome)) return false;
     table.replaceDeadline(pendingIndex, now() + LATE_ATTEMPT_MS);
     if (table.has(pendingIndex, Mark.late)) return true;
     table.mark(pendingIndex, Mark.late);
     router().onMayHaveRun(pendingIndex);
     if (!table.has(pendingIndex, Mark.awaitsOutcome)) replies.abandon(pendingIndex, abandoned);
     return true;
+  }
+
+  /** A resumable connection's pop isn't requeued here, because its client may ask another node for the reply. */
+  private isOwnPop(pendingIndex: number): boolean {
+    return this.deps.table.has(pendingIndex, Mark.pop) && !this.deps.table.has(pendingIndex, Mark.tagged);
   }
 }
 

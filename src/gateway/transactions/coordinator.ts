@@ -346,7 +346,8 @@ export class TransactionCoordinator {
             shard: part.shard,
             request: decideWithReceipts(
               { ...head, flags: head.flags | PartFlag.holdsLocks },
-              others,
+              part.shard,
+              isRead ? [] : others,
               tagged,
               joined,
             ),
@@ -371,7 +372,7 @@ export class TransactionCoordinator {
     this.finish(transaction, others, true, isRead ? null : part.shard);
     if (tagged && joined) {
       for (const { session, number, index } of tagged)
-        session.onStored(part.shard, number, (joined[index] as Uint8Array).length);
+        session.in(part.shard).onStored(number, (joined[index] as Uint8Array).length);
       return { kind: 'done', results: joined };
     }
     const { joiner } = transaction;
@@ -393,7 +394,7 @@ export class TransactionCoordinator {
     if (result[0] === Tag.failed || isLockedResult(result, 0)) return outcome;
     const head = { id: this.nextId(), flags: 0, mapVersion: map.version };
     const [reply] = (yield [
-      { shard: primary, request: decideWithReceipts(head, [], tagged, [result]), flags: 0 },
+      { shard: primary, request: decideWithReceipts(head, primary, [], tagged, [result]), flags: 0 },
     ]) as [Uint8Array];
     if (reply[0] === Tag.int) {
       this.lastSequence = Math.max(this.lastSequence, new ByteReader(reply, 1).u64());
@@ -470,6 +471,7 @@ export class TransactionCoordinator {
 /** A result that doesn't fit into a log entry is delivered, but can't be replayed. */
 function decideWithReceipts(
   head: PartHead,
+  primary: GroupId,
   participants: readonly GroupId[],
   tagged: readonly TaggedRequest[],
   results: readonly Uint8Array[],
@@ -478,7 +480,7 @@ function decideWithReceipts(
   beginDecide(w, { ...head, flags: head.flags | PartFlag.receipts }, participants);
   for (const { session, number, shape, index } of tagged) {
     const result = results[index] as Uint8Array;
-    session.tagOf(number, shape).write(w);
+    session.in(primary).tagOf(number, shape).write(w);
     putValue(w, w.length + result.length > RESULT_BYTES_MAX ? NOT_KEPT : result);
   }
   return w.view();

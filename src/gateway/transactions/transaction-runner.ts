@@ -10,10 +10,10 @@
  */
 import { Consistency, type GroupId, type MonoMs } from '../../base/index.js';
 import { consistencyOf, readFlags } from '../../group/index.js';
-import { isLockedResult, isSliced, putFailed, Tag } from '../../protocol/index.js';
+import { isLockedResult, isSliced, KvError, putFailed, Tag } from '../../protocol/index.js';
 import type { Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import type { ClientQueue, HeldRequest } from '../client-queue.js';
+import type { ClientQueue, HeldRequest, QueueSession } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { resultOf } from '../fan-out/results.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
@@ -193,6 +193,7 @@ export class TransactionRunner {
     if (typeof division === 'string' || !held.isAtomic || held.batchRequestsMax <= 1) return null;
     if (leftMs < TIME_LEFT_MS_MIN || table.has(pendingIndex, Mark.awaitsOutcome)) return null;
     if (table.has(pendingIndex, Mark.tagged) && !table.isWrite(pendingIndex)) return null;
+    if (table.queueOf(pendingIndex).session?.hasUnknownPops === true) return null;
     if (bytesOf(held) > BATCH_BYTES_MAX) return null;
     if (shards.some((shard) => views.of(shard).openedAt === NEVER)) return null;
     const kind = batchKindOf(request, division);
@@ -351,6 +352,9 @@ export class TransactionRunner {
         if (this.slowShards.size > 0) for (const shard of views.keys()) this.slowShards.delete(shard);
         let at = 0;
         for (const each of members) this.finish(each, outcome.results.slice(at, (at += each.requestCount)));
+      } else if (outcome.kind === 'failed' && !isBatch && isNotStored(outcome.result)) {
+        attempt.tagged?.[0]?.session.in(outcome.shard as GroupId).onNoRoom();
+        this.finish(member, null);
       } else if (outcome.kind === 'unknown' || (outcome.kind === 'failed' && !isBatch)) {
         for (const each of members) this.fail(each, outcome.result);
       } else {
@@ -375,7 +379,7 @@ export class TransactionRunner {
           index,
           number,
           shape: table.shapeOf(pendingIndex),
-          session: table.connectionOf(pendingIndex),
+          session: table.queueOf(pendingIndex).session as QueueSession,
         });
     });
     return tagged;
@@ -460,6 +464,10 @@ export class TransactionRunner {
     }
     member.onResults(member.requests, results);
   }
+}
+
+function isNotStored([tag, error]: Uint8Array): boolean {
+  return tag === Tag.error && error === KvError.notStored;
 }
 
 /** A single `prepare` waits for locks instead of being rejected, so its transaction needn't take turns on this node. */

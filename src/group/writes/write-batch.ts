@@ -302,6 +302,13 @@ export function isReadAt(batch: WriteBatch, position: number): boolean {
   return !isWriteOp(batch.data[start] as number) && !hasTag(batch.data, start);
 }
 
+/** See `CommandSink.keep`. */
+export function keepAt(batch: WriteBatch, position: number): void {
+  const { data, sinks, tokens } = batch;
+  const start = startOf(batch, position);
+  sinks[position]?.keep?.(tokens[position] as number, data, start, start + readU32(data, start - 4));
+}
+
 /** Rejects one command that has had no effect. */
 export function rejectAt(batch: WriteBatch, position: number, reason: ErrorReason): void {
   const { data, sinks, tokens } = batch;

@@ -15,7 +15,7 @@ import {
   type MonoMs,
   type Term,
 } from '../../base/index.js';
-import { putFailed } from '../../protocol/index.js';
+import { mayBeResent, putFailed } from '../../protocol/index.js';
 import type { Clock } from '../../ports/index.js';
 import { replyWithInternalError, isRejectionFor, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
@@ -23,6 +23,7 @@ import type { ReadBatch, ReadQueue } from '../reads.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteAdmission } from './write-admission.js';
 import {
+  keepAt,
   dataWithWallClock,
   largeBatchOf,
   rejectAt,
@@ -379,6 +380,7 @@ export class Proposals {
     const { sinks, tokens } = first.batch;
     first.replied = position + 1;
     const sink = sinks[position] as CommandSink;
+    if (mayBeResent(bytes, start)) keepAt(first.batch, position);
     if (isRejectionFor(sink, bytes, start)) rejectAt(first.batch, position, 'STALE_MAP');
     else sink.onResult(tokens[position] as number, bytes, start, end);
   }
@@ -434,6 +436,7 @@ export class Proposals {
     scratch.reset();
     putFailed(scratch, 'OUTCOME_UNKNOWN', message, 0);
     for (let i = replied; i < batch.count; i++) {
+      keepAt(batch, i);
       (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, scratch.buffer, 0, scratch.length);
     }
   }

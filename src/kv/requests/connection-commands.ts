@@ -6,11 +6,13 @@ import {
   ConnectionTag,
   expectEnd,
   keepResult,
+  KvError,
   Op,
   putBytes,
   putError,
   putOk,
   putReceiptInfo,
+  SHAPE_UNDO,
 } from '../../protocol/index.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Pausable } from '../../compute/index.js';
@@ -23,7 +25,12 @@ export function* runConnectionOp(c: CommandContext, state: ShardState, op: numbe
   expectEnd(reader);
   if (op === Op.readReceipt) return connections.putResult(tag, out);
   if (op === Op.releaseReceipts) {
-    connections.releaseReceipts(tag);
+    if ((tag.shape & SHAPE_UNDO) === 0) connections.releaseReceipts(tag);
+    else {
+      const error = connections.check(tag, state.timestampMs, true);
+      if (error === KvError.sessionsFull) return putError(out, KvError.notStored);
+      if (error === null) yield* undoPops(c, state, tag.session, connections.receiptOf(tag));
+    }
     return putOk(out);
   }
   const receipts = connections.fence(tag, state.timestampMs, op === Op.endSession);
@@ -31,12 +38,14 @@ export function* runConnectionOp(c: CommandContext, state: ShardState, op: numbe
   state.sessions.pops.onHeard(tag.session, c.index);
   const w = new ByteWriter(64);
   w.u64(state.ownership.epoch);
-  if (op === Op.endSession) yield* undoPops(c, state, tag.session, receipts);
-  else for (const receipt of receipts) putReceiptInfo(w, receipt);
+  if (op === Op.endSession) {
+    yield* undoPops(c, state, tag.session, receipts);
+    connections.release(tag.session, Number.MAX_SAFE_INTEGER);
+  } else for (const receipt of receipts) putReceiptInfo(w, receipt);
   putBytes(out, w.view());
 }
 
-/** Undoes the pops, latest first, and drops all receipts. */
+/** Undoes the pops, latest first. Each is undone only once, because its reply is revoked. */
 function* undoPops(
   c: CommandContext,
   state: ShardState,
@@ -56,6 +65,6 @@ function* undoPops(
       keepResult(elements, 0, elements.length),
     );
     yield* undoUnacknowledged(c, state, session, sequence);
+    state.connections.revoke(session, sequence);
   }
-  state.connections.release(session, Number.MAX_SAFE_INTEGER);
 }

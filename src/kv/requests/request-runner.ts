@@ -143,7 +143,7 @@ export class RequestRunner {
   private clockBeforeUs = 0;
   private isInSession = false;
   /** What the request is, if it belongs to a resumable connection and gets a receipt. */
-  private tagged: 'read' | 'write' | null = null;
+  private tagged: 'read' | 'write' | 'taking' | null = null;
   private readonly tag = new ConnectionTag();
   /** The bytes of such a request if it is a pop. */
   private taggedPop: Uint8Array | null = null;
@@ -283,10 +283,7 @@ export class RequestRunner {
     if (isSkipped) return putError(out, KvError.skipped);
     const routingEpoch = routingEpochOf(bytes, start);
     if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
-    if (this.tagged !== null && state.connections.wouldOvertake(this.tag)) {
-      this.tagged = this.taggedPop = this.pop = null;
-      return putError(out, state.connections.interrupt(this.tag));
-    }
+    if (this.tagged !== null && !this.mayRunTagged()) return;
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     context.isSliced = isSliced(bytes, start);
@@ -461,22 +458,34 @@ export class RequestRunner {
     const { reader, isWrite, local } = this.context;
     const { connections } = state;
     const op = bytes[start] as number;
-    if (local !== null || !(isCall(op) || isScript(op) || isTransaction(op))) throw malformed('a tag');
+    if (local !== null || !(isCall(op) || isScript(op) || isTransaction(op) || op === Op.resolve))
+      throw malformed('a tag');
     reader.position = start + COMMAND_HEADER_BYTES;
-    const taking = takingOf(bytes, start, end);
-    const mayRecord = taking === Taking.pop && (state.rules.redelivers || state.placements.hasQueues);
-    const error =
-      connections.check(tag.read(reader), state.timestampMs, !isWrite || taking !== Taking.nothing) ??
-      (mayRecord && state.sessions.pops.isFull ? connections.interrupt(tag) : null);
+    const error = connections.check(tag.read(reader), state.timestampMs, op === Op.resolve);
     if (error !== null) putError(out, error);
     else if (connections.hasReceipt(tag)) connections.putResult(tag, out);
+    else if (op === Op.resolve) putError(out, KvError.notApplied);
     else {
-      this.tagged = isWrite ? 'write' : 'read';
+      const taking = takingOf(bytes, start, end);
+      this.tagged = isWrite ? (taking === Taking.nothing ? 'write' : 'taking') : 'read';
       this.taggedPop = taking === Taking.pop ? bytes.subarray(start, end) : null;
-      if (mayRecord) this.pop = this.taggedPop;
+      if (state.rules.redelivers || state.placements.hasQueues) this.pop = this.taggedPop;
       state.countReads(!isWrite);
     }
     return this.tagged !== null;
+  }
+
+  /** This follows the check of the routing epoch, because a command whose keys have moved must not wait for room here. */
+  private mayRunTagged(): boolean {
+    const { connections, sessions } = this.state;
+    let error: KvError;
+    if (connections.isOutOfOrder(this.tag)) error = KvError.notApplied;
+    else if (!connections.hasRoom(this.tag, this.tagged !== 'write')) error = KvError.repliesFull;
+    else if (this.pop !== null && sessions.pops.isFull) error = KvError.popsFull;
+    else return true;
+    this.tagged = this.taggedPop = this.pop = null;
+    putError(this.out, error);
+    return false;
   }
 
   private addReceipt(): void {
@@ -489,7 +498,7 @@ export class RequestRunner {
       READ_LIMITS.includes(buffer[mark + 1] as number)
     ) {
       out.length = mark;
-      return putError(out, state.connections.interrupt(tag));
+      return putError(out, KvError.notStored);
     }
     const start = buffer[mark] === Tag.unacknowledged ? mark + 1 : mark;
     const undo =

@@ -14,6 +14,7 @@ import {
   KvError,
   putError,
   readKeysApart,
+  ROUND_MAX,
   SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
   Tag,
@@ -25,7 +26,7 @@ import {
 import { REJECTION, SESSION_AHEAD_MS_MAX, SESSION_SHARE_BYTES, Sessions, type Session } from './sessions.js';
 import { isStranded, type UnacknowledgedPops } from './unacknowledged-pops.js';
 
-export const CONNECTION_SESSIONS_MAX = 65_536;
+const CONNECTION_SESSIONS_MAX = 65_536;
 export const USER_SESSIONS_MAX = 16_384;
 /** Resuming may exceed the two limits above by this factor, because it needs a fence in every shard. */
 const RESUMING_FACTOR = 2;
@@ -35,8 +36,8 @@ const RECEIPTS_SHARE = 4;
 /** The memory for long receipts, as a multiple of that for other sessions. A client is further away than a node. */
 const LONG_BYTES_FACTOR = 4;
 const TRAILER_BYTES = 12;
-const FIRST_LEVEL = 2;
-const ENDED_LEVEL = 2 * ATTEMPT_MAX + 1;
+const FIRST_LEVEL = levelOf(1, 1);
+const ENDED_LEVEL = levelOf(ATTEMPT_MAX, ROUND_MAX);
 
 /** How to undo a pop. See `UndoPieces`. */
 export interface PopUndo {
@@ -69,35 +70,38 @@ export class ConnectionSessions extends Sessions {
 
   // Commands.
 
-  /**
-   * Returns null if the command may run. If there is no room for its receipt, the attempt ends, so that no later command
-   * overtakes it.
-   */
-  check(tag: ConnectionTag, nowMs: number, mayBeLong: boolean): KvError | null {
-    const fence = this.fenceOf(tag, nowMs, 1);
-    // The node closes the connection. If the session has expired, the client learns that when it resumes.
-    if (typeof fence === 'number') return fence === KvError.connectionsFull ? fence : KvError.fenced;
-    if (2 * tag.attempt < fence.level) return KvError.fenced;
-    const session = this.acknowledge(tag);
-    if (tag.sequence < session.lowest) return KvError.fenced;
+  /** Returns null if the tag's attempt is the current one, and then rejects its earlier rounds from now on. */
+  check(tag: ConnectionTag, nowMs: number, isLookup = false): KvError | null {
+    const fence = this.fenceOf(tag, nowMs, isLookup ? RESUMING_FACTOR : 1);
+    if (typeof fence === 'number') return fence;
+    if (levelOf(tag.attempt, ROUND_MAX) < fence.level || fence.level === ENDED_LEVEL) return KvError.fenced;
+    if (levelOf(tag.attempt, tag.round) > fence.level) this.raiseFence(tag, levelOf(tag.attempt, tag.round));
+    return tag.sequence < this.acknowledge(tag).lowest ? KvError.fenced : null;
+  }
+
+  /** Whether there is room for the reply of a command that has passed `check`. */
+  hasRoom(tag: ConnectionTag, mayBeLong: boolean): boolean {
+    const session = this.byNumber.get(tag.session) as Session;
     const hasSlot = this.keptReplies < RECEIPTS_MAX || session.count < RECEIPTS_SHARE;
-    return hasSlot && (!mayBeLong || this.hasRoomForLong(session)) ? null : this.interrupt(tag);
+    return hasSlot && (!mayBeLong || this.hasRoomForLong(session));
   }
 
   private hasRoomForLong({ longBytes }: Session): boolean {
     return this.longBytes < (longBytes < SESSION_SHARE_BYTES ? 2 : 1) * this.longBytesMax;
   }
 
-  /** Ends the attempt of a command that has passed `check`, and returns the command's error. */
-  interrupt(tag: ConnectionTag): KvError {
-    this.raiseFence(tag, 2 * tag.attempt + 1);
-    return KvError.fenced;
-  }
-
-  /** Whether the command before this one, which has passed `check`, was lost or rejected on its way. */
-  wouldOvertake({ session: number, previous }: ConnectionTag): boolean {
+  /** Whether a command that has passed `check` is from an earlier round, or the one before it hasn't run. */
+  isOutOfOrder({ session: number, attempt, round, previous }: ConnectionTag): boolean {
+    if (levelOf(attempt, round) < (this.fences.get(number) as Fence).level) return true;
     const session = this.byNumber.get(number) as Session;
     return previous >= session.lowest && session.find(previous) < 0;
+  }
+
+  /** Returns the stored reply of the tag's command, if any. */
+  receiptOf({ session: number, sequence }: ConnectionTag): StoredReceipt[] {
+    const session = this.byNumber.get(number);
+    const place = session?.find(sequence) ?? -1;
+    return place < 0 ? [] : [receiptAt(session as Session, place)];
   }
 
   hasReceipt({ session, sequence }: ConnectionTag): boolean {
@@ -169,9 +173,10 @@ export class ConnectionSessions extends Sessions {
     const fence = this.fenceOf(tag, nowMs, RESUMING_FACTOR);
     if (typeof fence === 'number') return fence;
     const isOld =
-      2 * tag.attempt <= fence.level || tag.lowestPending < (this.byNumber.get(tag.session)?.lowest ?? 0);
+      levelOf(tag.attempt, 0) < fence.level ||
+      tag.lowestPending < (this.byNumber.get(tag.session)?.lowest ?? 0);
     if (isOld && !isEnd) return KvError.connectionEnded;
-    this.raiseFence(tag, isEnd ? ENDED_LEVEL : 2 * tag.attempt);
+    this.raiseFence(tag, isEnd ? ENDED_LEVEL : levelOf(tag.attempt, 1));
     if (!this.byNumber.has(tag.session)) return [];
     const session = this.acknowledge(tag);
     return Array.from({ length: session.count }, (_, at) => receiptAt(session, session.firstPlace + at));
@@ -179,7 +184,7 @@ export class ConnectionSessions extends Sessions {
 
   /** The fences that a shard needs if it takes over keys of this one. Session 0 stands for a recovery. */
   get raisedFences(): Fence[] {
-    const fences = this.allFences.filter(({ level }) => level > FIRST_LEVEL);
+    const fences = this.allFences.filter(({ level }) => level >= levelOf(2, 0));
     const grantedMs = this.byNumber.get(REJECTION)?.grantedMs;
     return grantedMs === undefined
       ? fences
@@ -190,7 +195,8 @@ export class ConnectionSessions extends Sessions {
   inherit(fences: readonly Fence[]): void {
     for (const fence of fences)
       if (fence.session === REJECTION) this.raiseCutoff(fence.grantedMs);
-      else if (fence.level > FIRST_LEVEL) this.raiseFence(fence, fence.level - 1 + (fence.level % 2));
+      else if (fence.level === ENDED_LEVEL) this.raiseFence(fence, ENDED_LEVEL);
+      else if (fence.level >= levelOf(2, 0)) this.raiseFence(fence, levelOf(fence.level >>> 16, 0));
   }
 
   // Fences.
@@ -222,7 +228,7 @@ export class ConnectionSessions extends Sessions {
     const isFull =
       this.fences.size >= factor * CONNECTION_SESSIONS_MAX ||
       (this.countsByOwner.get(owner) ?? 0) >= factor * this.userSessionsMax;
-    return isFull ? KvError.connectionsFull : this.raiseFence(tag, FIRST_LEVEL);
+    return isFull ? KvError.sessionsFull : this.raiseFence(tag, FIRST_LEVEL);
   }
 
   private isSame({ session, owner, grantedMs }: ConnectionGrant): boolean {
@@ -257,6 +263,11 @@ export class ConnectionSessions extends Sessions {
     this.countsByOwner.clear();
     super.rejectUpTo(grantedMs);
   }
+}
+
+/** See `Fence`. */
+function levelOf(attempt: number, round: number): number {
+  return attempt * (ROUND_MAX + 1) + round;
 }
 
 /** A receipt that was dropped or revoked is only an error. It fits a command of any shape, which is given as 0. */

@@ -177,9 +177,12 @@ export class PartRunner {
     while (reader.remaining > 0)
       receipts.push({ tag: new ConnectionTag().read(reader), result: reader.view(reader.u32()) });
     for (const { tag, result } of receipts) {
-      const error =
-        connections.check(tag, timestampMs, result.length > SHORT_RECEIPT_BYTES) ??
-        (connections.hasReceipt(tag) ? KvError.fenced : null);
+      // The `decide` itself is in its node's session, which would take a session's errors for its own.
+      let error = connections.check(tag, timestampMs);
+      if (error === KvError.sessionsFull) error = KvError.notStored;
+      else if (error === null && connections.hasReceipt(tag)) error = KvError.fenced;
+      else if (error === null && !connections.hasRoom(tag, result.length > SHORT_RECEIPT_BYTES))
+        error = KvError.notStored;
       if (error === null) continue;
       putError(out, error);
       return false;

@@ -84,9 +84,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.popsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
   [KvError.fenced]: FAILURE_TEXTS.UNAVAILABLE,
-  [KvError.connectionEnded]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
-  [KvError.connectionsFull]:
-    'TRYAGAIN the user or the shard has too many resumable sessions; nothing was applied. Reuse connections',
+  [KvError.connectionEnded]: "TRYAGAIN the connection's session has expired; nothing was applied",
+  [KvError.notStored]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notResent]:
     'TRYAGAIN the command was interrupted, and later commands of the connection may have run; nothing was applied',
   [KvError.severalShards]:

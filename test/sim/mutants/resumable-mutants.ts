@@ -4,7 +4,9 @@ import type { Mutant } from './mutant.js';
 const kind = 'resumable';
 const SHARD = 'src/kv/sessions/connection-sessions.ts';
 const GATEWAY = 'src/gateway/sessions/connection-sessions.ts';
+const IN_SHARD = 'src/gateway/sessions/connection-shard.ts';
 const FRONT_END = 'src/api/resp/resumable.ts';
+const ROUND_CHECK = 'levelOf(attempt, round) < (this.fences.get(number) as Fence).level';
 
 export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   {
@@ -12,8 +14,9 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: 'a shard rejects the writes of earlier attempts',
     arena: { kind, scenario: 'oldNodeContinues' },
     file: SHARD,
-    find: 'if (2 * tag.attempt < fence.level) return KvError.fenced;',
+    find: 'levelOf(tag.attempt, ROUND_MAX) < fence.level ||',
     replace: '',
+    without: [{ file: SHARD, find: ROUND_CHECK, replace: 'false' }],
   },
   {
     name: 'fences-not-inherited',
@@ -53,16 +56,72 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     arena: { kind },
     file: 'src/kv/requests/request-runner.ts',
     find: 'if (this.tagged !== null) this.addReceipt();',
-    replace: "if (this.tagged === 'write') this.addReceipt();",
-    without: [{ file: GATEWAY, find: 'tag.previous = carrier;', replace: 'tag.previous = 0;' }],
+    replace: "if (this.tagged !== null && this.tagged !== 'read') this.addReceipt();",
+    without: [{ file: IN_SHARD, find: 'tag.previous = this.lastSent;', replace: 'tag.previous = 0;' }],
   },
   {
     name: 'lost-command-overtaken',
     rule: "a command doesn't run if the one before it was lost on its way",
     arena: { kind, scenario: 'rejectedInFlight' },
-    file: GATEWAY,
-    find: 'tag.previous = carrier;',
+    file: IN_SHARD,
+    find: 'tag.previous = this.lastSent;',
     replace: 'tag.previous = 0;',
+  },
+  {
+    name: 'earlier-round-runs',
+    rule: "a write that has timed out doesn't run after a later one",
+    arena: { kind, scenario: 'unknownWriteArrivesLate' },
+    file: SHARD,
+    find: ROUND_CHECK,
+    replace: 'false',
+  },
+  {
+    name: 'read-overtakes-rejected-write',
+    rule: 'a read without a tag waits for the responses to the commands with one',
+    arena: { kind, scenario: 'waitsForRoom' },
+    file: IN_SHARD,
+    find: 'if (inFlight > 0 && (',
+    replace: 'if (inFlight > 0 && number > 0 && (',
+  },
+  {
+    name: 'acknowledgment-unread',
+    rule: 'a node reads on to the acknowledgment that a command waits for',
+    arena: { kind, scenario: 'waitsForRoom' },
+    file: FRONT_END,
+    find: 'this.awaitsAcknowledgment = true;',
+    replace: '',
+  },
+  {
+    name: 'unstored-read-resent',
+    rule: "a read that was too long to store doesn't run again after a later write",
+    arena: { kind, scenario: 'longReadIsNotRepeated' },
+    file: GATEWAY,
+    find: 'this.lastFailure = Math.max(this.lastFailure, sequence);',
+    replace: '',
+  },
+  {
+    name: 'unknown-pop-released',
+    rule: 'later commands wait until a pop with an unknown outcome is undone',
+    arena: { kind, scenario: 'unknownPop' },
+    file: IN_SHARD,
+    find: 'if (unknownPops.length > 0) return',
+    replace: 'if (false) return',
+  },
+  {
+    name: 'cut-off-node-replies',
+    rule: "a node that is cut off doesn't reply with errors that another node wouldn't give",
+    arena: { kind, scenario: 'nodeIsCutOff' },
+    file: FRONT_END,
+    find: 'this.deps.health.isWorseThanOthers()',
+    replace: 'false',
+  },
+  {
+    name: 'lost-shard-moves-connection',
+    rule: "a shard without a quorum doesn't close the connection",
+    arena: { kind, scenario: 'shardsLoseQuorum' },
+    file: FRONT_END,
+    find: 'this.deps.health.isWorseThanOthers()',
+    replace: "this.deps.health.problem() !== ''",
   },
   {
     name: 'failed-command-runs-late',

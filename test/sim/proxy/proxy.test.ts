@@ -269,6 +269,14 @@ describe('the state that carries over', () => {
     client.untilClosed();
   });
 
+  it('closes the caller of CLIENT KILL after its reply', () => {
+    const { world, client } = start();
+    const [id] = client.ask('CLIENT ID');
+    expect(client.ask(`CLIENT KILL ID ${id} SKIPME no`)).toEqual(['1']);
+    client.untilClosed();
+    expect(world.metric('reconnects_total')).toBe(0);
+  });
+
   it("includes a stream's position, and the time that a command has waited", () => {
     const { world, client } = start();
     client.ask('XADD s 1-1 f old');

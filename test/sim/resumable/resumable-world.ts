@@ -1,6 +1,10 @@
 /** A cluster whose clients speak the protocol of resumable connections by hand. */
 import assert from 'node:assert/strict';
 
+import { copyBytes, must } from '../../../src/base/index.js';
+import type { Host } from '../../../src/host/index.js';
+import { hasTag } from '../../../src/protocol/index.js';
+import { submitTo } from '../faults/late-commands.js';
 import type { ShardLimits } from '../../../src/kv/state/shard-state.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
@@ -30,6 +34,25 @@ export class ResumableWorld extends CacheWorld {
     const leader = this.leaderOf(1);
     return [leader, ...(this.cluster.machines.filter((each) => each !== leader) as [Machine, Machine])];
   }
+}
+
+/**
+ * Intercepts the next command with a tag that reaches the shard's leader, whose node never gets a response. Returns a
+ * function that lets the command run.
+ */
+export function holdNextCommand(world: PlainWorld, shard: number): () => void {
+  const { clusterNode } = world.leaderOf(shard).life?.node as unknown as { clusterNode: { host: Host } };
+  const replica = must(clusterNode.host.replica(shard), 'replica');
+  const submit = replica.submitWrite.bind(replica);
+  let held: Uint8Array | null = null;
+  replica.submitWrite = (command, start, end, ...rest) => {
+    if (held === null && hasTag(command, start)) held = copyBytes(command, start, end);
+    else submit(command, start, end, ...rest);
+  };
+  return () => {
+    submitTo(world, shard, must(held, 'held command'));
+    world.run(200);
+  };
 }
 
 /** One connection of a session. It acknowledges nothing, unless it follows a resend request. */
@@ -73,6 +96,26 @@ export class SessionClient extends ScriptedClient {
     if (this.pushes.length === 0) return replies;
     this.proceed();
     return [...replies, ...this.run(...commands.slice(replies.length))];
+  }
+
+  /** Like `run`, but acknowledges each reply when it arrives, after `delayMs`. The first command must have the number 1. */
+  runAcknowledging(commands: readonly string[], delayMs = 0): string[] {
+    const { inWorld, replies, pushes } = this;
+    this.send(...commands);
+    inWorld.run(delayMs);
+    for (let acknowledged = 0; acknowledged < commands.length;) {
+      inWorld.stepUntil(
+        'a reply',
+        30_000,
+        () => replies.length > acknowledged || pushes.length > 0 || this.isClosed,
+      );
+      assert.ok(!this.isClosed, 'the node closed the connection');
+      this.send(`SESSION ACK ${(acknowledged = replies.length)}`);
+      if (pushes.length === 0) continue;
+      this.proceed();
+      this.send(...commands.slice(acknowledged));
+    }
+    return replies.splice(0);
   }
 
   /** Answers a resend request. */

@@ -153,6 +153,7 @@ function transaction(commands: string[], expected: Step[1]): Step[] {
 class Application {
   readonly waiting: Step[] = [];
   readonly send: (steps: Step[]) => void;
+  readonly stream: ByteStream;
 
   constructor({ network, loop }: ResumableWorld, address: string) {
     const parser = new RespReplies();
@@ -168,6 +169,7 @@ class Application {
       onDrain: () => undefined,
       onClose: () => assert.fail('the proxy closed a connection'),
     });
+    this.stream = stream;
     this.send = (steps) => {
       this.waiting.push(...steps);
       stream.write(Buffer.concat(steps.map(([command]) => encodeRequest(command.split(' ')))));
@@ -210,9 +212,9 @@ export function beginFault(world: ResumableWorld, machine: Machine): () => void 
   };
 }
 
-/** Returns how often the proxy reconnected. */
-export function runResumable(seed: number): number {
-  const isTiny = seed % 4 === 0;
+/** Returns how often the proxy reconnected. Without faults, leaders are transferred and readers stall instead. */
+export function runResumable(seed: number, hasFaults = true): number {
+  const isTiny = seed % (hasFaults ? 4 : 2) === 0;
   const world = new ResumableWorld(
     1 + (seed % 3),
     seed,
@@ -267,6 +269,17 @@ export function runResumable(seed: number): number {
     if (prng.chance(0.6)) moveKeys(world);
     work(prng.below(400), 100);
     work(20, 3);
+    if (!hasFaults) {
+      const { application } = prng.pick(clients);
+      application.stream.pause();
+      for (const id of cluster.shardIds)
+        for (const leader of cluster.leaders(id))
+          cluster.transfer(leader, id, prng.pick(cluster.machines).nodeId);
+      work(1500, 50);
+      work(prng.pick([0, 12_000]), 1000);
+      application.stream.resume();
+      continue;
+    }
     if (prng.chance(0.5)) {
       // The replies to what runs now are lost.
       const lost = [...links];

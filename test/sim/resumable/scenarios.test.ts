@@ -5,7 +5,14 @@ import { RESUMABLE_SCENARIOS } from './scenarios.js';
 
 const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   nodesDie: 'E414 a pipeline runs once if its node dies, and the next one dies while resuming',
-  leaderDies: "E414 a write whose leader doesn't respond closes the connection, and runs once",
+  leaderDies: "E414 a pipeline runs once on an open connection if its shard's leader dies",
+  nodeIsCutOff: 'E414 a node that is cut off closes the connection instead of replying with an error',
+  shardsLoseQuorum: 'E419 a shard without a quorum fails the same commands as on a direct connection',
+  unknownWriteArrivesLate: "E416 a write that has timed out doesn't run after a later write",
+  unknownPop: 'E417 a pop that has timed out is undone once the client has its error, and not before',
+  longReadIsNotRepeated: "E416 a read that is too long to store doesn't see a later write when it is resent",
+  readIsSeparated: 'E416 a read whose keys a split separates gets its original reply',
+  waitsForRoom: "E419 commands wait in order for room, and for their client's acknowledgment",
   coordinatorDies: 'E414 a cross-shard transaction runs once if its node dies at any step',
   allRestart: 'E414 receipts and fences survive a power loss on all nodes',
   oldNodeContinues: 'E415 a node that the client has left can no longer write',
@@ -13,7 +20,7 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   receiptsStayBehind: 'E415 receipts are found after a split, and keep a merged shard from being deleted',
   abandonedReceiptsExpire: 'a merged shard is deleted once its abandoned receipts have expired',
   writeWaitsForRead: 'E416 a resent read sees no later write',
-  rejectedInFlight: "E416 a command that was rejected on its way isn't overtaken",
+  rejectedInFlight: "E416 a command that was rejected on its way doesn't run after the next one",
   failedWithoutReceipt: "E416 a failed write doesn't run after a later write",
   abortedAcrossShards: 'E416 an aborted cross-shard request gets its original reply',
   keyIsPlaced: "E416 a lost write runs although its key has moved to a later write's shard",
@@ -25,7 +32,7 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   recovered: "E418 a session can't be resumed after a shard was recovered",
   users: "E418 a user's sessions are limited, and useless to other users",
   replayed: "E418 an old attempt or position can't be replayed",
-  largeReplies: 'E419 every attempt advances if the replies exceed the limits',
+  largeReplies: 'E419 the connection stays open if the replies exceed the limits',
   hostile: "E419 misplaced SESSION commands and changed commands don't harm a node",
 };
 

@@ -24,7 +24,7 @@ import {
 } from '../transactions/transaction-world.js';
 import type { Machine } from '../world/cluster.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
-import { ResumableWorld, SessionClient } from './resumable-world.js';
+import { holdNextCommand, ResumableWorld, SessionClient } from './resumable-world.js';
 
 const INCREMENT_BOTH = INCREMENT.map((words) => words.join(' '));
 const MIDDLE_SLOT = 8192;
@@ -43,6 +43,9 @@ function connect(world: PlainWorld, via?: Machine): SessionClient {
 function ask(world: PlainWorld, command: string): string {
   return connect(world).exchange(command).join();
 }
+
+const repeat = (count: number, text: string): string[] => Array.from({ length: count }, () => text);
+const codesOf = (replies: string[]): string[] => replies.map((reply) => reply.split(' ')[0] as string);
 
 function restart(world: PlainWorld, ...machines: Machine[]): void {
   for (const machine of machines) world.cluster.start(machine);
@@ -84,15 +87,108 @@ function nodesDie(seed: number): void {
   }
 }
 
+/** The pipeline's commands are lost before they run, or after. */
 function leaderDies(seed: number): void {
-  const world = new ResumableWorld(1, seed);
-  const [leader, via] = world.nodes;
+  const world = new ResumableWorld(3, seed);
+  const commands = [`INCR ${A}`, `GET ${A}`, `INCR ${A}`, `MGET ${A} ${C}`];
+  for (let round = 0; round < 6; round++) {
+    const [leader, via] = world.nodes;
+    const client = connect(world, via).begin();
+    client.send(...commands);
+    world.run(round);
+    if (round % 2 === 0) world.cluster.pause(leader);
+    else world.cluster.crash(leader, 'kill');
+    const [first, second] = [2 * round + 1, 2 * round + 2];
+    assert.deepEqual(client.take(4), [`${first}`, `${first}`, `${second}`, `[${second} nil]`]);
+    assert.ok(!client.isClosed);
+    if (round % 2 === 0) world.cluster.resume(leader);
+    else restart(world, leader);
+    world.run(1000);
+  }
+}
+
+/** Most shards lose their majority, so that every node reports a problem. */
+function shardsLoseQuorum(seed: number): void {
+  const world = new TransactionWorld(seed, 5);
+  const lost = world.separate().primaryOnly;
+  const via = world.leaderOf(PARTICIPANT);
   const client = connect(world, via).begin();
-  client.run('INCR n');
-  world.cluster.pause(leader);
-  assert.deepEqual(client.exchange('INCR n'), []);
-  world.cluster.resume(leader);
-  assert.deepEqual(connect(world).resume(client.token).run('INCR n', 'INCR n', 'GET n'), ['1', '2', '2']);
+  client.run(`INCR ${C}`);
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(5000);
+  const commands = [
+    `GET ${C}`,
+    `INCR ${A}`,
+    `INCR ${C}`,
+    `GET ${C}`,
+    `INCR ${A}`,
+    `GET ${A}`,
+    `MSET ${A} 0 ${C} 0`,
+  ];
+  const direct = codesOf(connect(world, via).exchange(...commands));
+  assert.equal(direct.join(' '), 'CLUSTERDOWN 1 CLUSTERDOWN CLUSTERDOWN 2 2 TRYAGAIN');
+  assert.deepEqual(
+    codesOf(client.run(...commands)),
+    direct.map((code) => code.replace(/\d/, (digit) => `${Number(digit) + 2}`)),
+  );
+  assertRejected(connect(world, via), client.token, 'ATTEMPT 2 RECEIVED 8', 'TRYAGAIN');
+  const next = connect(world, via).begin();
+  assert.deepEqual(next.run(`INCR ${A}`), ['5']);
+  world.restart(...lost);
+  assert.deepEqual(next.run(`INCR ${C}`), ['2']);
+}
+
+function nodeIsCutOff(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  for (const at of [1, 0] as const) {
+    const via = world.nodes[at];
+    const client = connect(world, via).begin();
+    world.network.isolate(via.nodeId);
+    assert.deepEqual(client.exchange('INCR n', 'GET n'), []);
+    world.network.heal();
+    restart(world);
+    assert.deepEqual(connect(world).resume(client.token).run('INCR n'), [`${2 - at}`]);
+  }
+}
+
+/** A write times out, and reaches its shard after a later one. The client may not have its error when it resumes. */
+function unknownWriteArrivesLate(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const client = connect(world, world.nodes[1]).begin();
+  const release = holdNextCommand(world, 1);
+  const commands = ['SET k old', 'SET k new'];
+  assert.match(client.run('SET k old').join(), /^OUTCOMEUNKNOWN/);
+  assert.deepEqual(client.run('SET k new'), ['OK']);
+  release();
+  assert.equal(ask(world, 'GET k'), 'new');
+  assert.deepEqual(
+    codesOf(
+      connect(world)
+        .resume(client.token)
+        .run(...commands, 'GET k'),
+    ),
+    ['TRYAGAIN', 'OK', 'new'],
+  );
+}
+
+function unknownPop(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  ask(world, 'RPUSH q a b c');
+  const popWithoutReply = (): SessionClient => {
+    const client = connect(world, world.nodes[1]).begin();
+    const release = holdNextCommand(world, 1);
+    client.send('LPOP q');
+    world.run(200);
+    release();
+    assert.match(client.take(1).join(), /^OUTCOMEUNKNOWN/);
+    return client;
+  };
+  const { token } = popWithoutReply();
+  world.run(1000);
+  assert.deepEqual(connect(world).resume(token).run('LPOP q'), ['a']);
+  const client = popWithoutReply();
+  client.send('SESSION ACK 1');
+  assert.deepEqual(client.run('LPOP q', 'LRANGE q 0 -1'), ['b', '[c]']);
 }
 
 function coordinatorDies(seed: number): void {
@@ -197,16 +293,16 @@ function rejectedInFlight(seed: number): void {
   world.run(3000);
   const client = connect(world, world.leaderOf(PARTICIPANT)).begin();
   const commands = [`INCR ${A}`, `INCR ${NEAR_A}`];
-  assert.deepEqual(client.exchange(...commands), []);
-  assert.equal(askRedis(world, world.leaderOf(PARTICIPANT), ['INCRBY', NEAR_A, '0']), '0');
-  assertRejected(connect(world), client.token, 'ATTEMPT 2', 'TRYAGAIN');
+  assert.deepEqual(codesOf(client.exchange(...commands)), ['TRYAGAIN', '1']);
   world.restart(...lost);
   world.untilFinished();
   assert.deepEqual(
-    connect(world)
-      .resume(client.token, 3)
-      .run(...commands),
-    ['2', '1'],
+    codesOf(
+      connect(world)
+        .resume(client.token)
+        .run(...commands),
+    ),
+    ['TRYAGAIN', '1'],
   );
 }
 
@@ -380,8 +476,7 @@ function recovered(seed: number): void {
   submitTo(world, 1, w.view());
   world.run(3000);
   assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
-  assert.deepEqual(client.exchange('INCR n'), []);
-  assert.deepEqual(connect(world).begin().run('INCR n'), ['2']);
+  assert.deepEqual(codesOf([...client.run('INCR n'), ...client.run('INCR n')]), ['TRYAGAIN', '2']);
 }
 
 function users(seed: number): void {
@@ -396,7 +491,7 @@ function users(seed: number): void {
   const ann = logIn('ann').begin();
   const { token } = ann;
   ann.run('INCR n');
-  assert.match(logIn('ann').begin().run('INCR n').join(), /too many resumable sessions/);
+  assert.match(logIn('ann').begin().run('INCR n').join(), /^TRYAGAIN/);
   assertRejected(logIn('eve'), token, 'ATTEMPT 2', 'NOPERM');
   assert.match(logIn('eve').exchange(`SESSION END ${token} 0`).join(), /^NOPERM/);
   assert.deepEqual(ann.run('INCR n', 'AUTH eve pw', 'INCR n'), ['2', 'OK', '3']);
@@ -434,31 +529,81 @@ function allRestart(seed: number): void {
   );
 }
 
-/** The replies exceed the memory for receipts, the connection's buffer, or the size of a result. */
+const SMALL_LIMITS = { longReplyBytesMax: 4096, replyBytesMax: 32_768, slicedReplyBytesMax: 32_768 };
+const VALUE = 'x'.repeat(5000);
+const shortened = (replies: string[]): string[] => replies.map((reply) => reply.replaceAll(VALUE, 'x'));
+
+/** The replies exceed the shard's room for stored replies, the connection's buffer, or the size of a result. */
 function largeReplies(seed: number): void {
-  const limits = { longReplyBytesMax: 4096, replyBytesMax: 32_768, slicedReplyBytesMax: 32_768 };
-  const world = new ResumableWorld(1, seed, limits, 16_384);
-  const value = 'x'.repeat(5000);
-  for (let i = 0; i < 40; i++) ask(world, `RPUSH l ${value}`);
-  const repeat = (text: string): string[] => Array.from({ length: 20 }, () => text);
-  const commands = ['INCR n', 'LRANGE l 0 19', ...repeat('LPOP l'), 'INCR n', ...repeat('LINDEX l 0')];
-  let client = connect(world).begin();
-  const replies = client.run(...commands);
-  for (let attempt = 2; replies.length < commands.length; attempt++) {
-    client = connect(world).resume(
-      client.token,
-      attempt,
-      `RECEIVED ${replies.length} SENT ${commands.length}`,
-    );
-    const more = client.run(...commands.slice(replies.length));
-    assert.notEqual(more.length, 0);
-    replies.push(...more);
+  const world = new ResumableWorld(1, seed, SMALL_LIMITS, 16_384);
+  for (let i = 0; i < 20; i++) ask(world, `RPUSH l ${VALUE}`);
+  for (const [at, via] of world.nodes.slice(0, 2).entries()) {
+    for (let i = 0; i < 20; i++) ask(world, `RPUSH l ${VALUE}`);
+    const commands = [
+      'INCR n',
+      'LRANGE l 0 19',
+      ...repeat(20, 'LPOP l'),
+      'INCR n',
+      ...repeat(20, 'LINDEX l 0'),
+    ];
+    assert.deepEqual(shortened(connect(world, via).begin().runAcknowledging(commands)), [
+      `${2 * at + 1}`,
+      `[${repeat(20, 'x').join(' ')}]`,
+      ...repeat(20, 'x'),
+      `${2 * at + 2}`,
+      ...repeat(20, 'x'),
+    ]);
   }
+}
+
+/** The client acknowledges nothing for longer than the timeout, and then does so behind a command that waits. */
+function waitsForRoom(seed: number): void {
+  const world = new ResumableWorld(3, seed, SMALL_LIMITS);
+  const move = `LMOVE ${A} ${C} LEFT LEFT`;
+  for (const [pop, last, reply] of [
+    [`LPOP ${A}`, [`RPUSH ${A} y`, `BLPOP ${A} 1`], `1,[${A} y]`],
+    [`LPOP ${A}`, ['DBSIZE'], '0'],
+    [move, [`DEL ${A} ${C}`], '1'],
+  ] as const) {
+    for (let i = 0; i < 20; i++) ask(world, `RPUSH ${A} ${VALUE}`);
+    const replies = connect(world)
+      .begin()
+      .runAcknowledging([...repeat(20, pop), ...last], 12_000);
+    assert.equal(shortened(replies).join(), `${repeat(20, 'x').join()},${reply}`);
+  }
+}
+
+function longReadIsNotRepeated(seed: number): void {
+  const world = new ResumableWorld(1, seed, SMALL_LIMITS);
+  for (let i = 0; i < 20; i++) ask(world, `RPUSH l ${VALUE}`);
+  const client = connect(world).begin();
+  const commands = ['INCR n', 'LRANGE l 0 -1', 'DEL l'];
+  assert.deepEqual(shortened(client.run(...commands)), ['1', `[${repeat(20, 'x').join(' ')}]`, '1']);
   assert.deepEqual(
-    replies.map((reply) => reply.replaceAll(value, 'x')),
-    ['1', `[${repeat('x').join(' ')}]`, ...repeat('x'), '2', ...repeat('x')],
+    codesOf(
+      connect(world)
+        .resume(client.token)
+        .run(...commands),
+    ),
+    ['1', 'TRYAGAIN', '1'],
   );
-  assert.equal(ask(world, 'LLEN l'), '20');
+}
+
+/** A read among writes is routed to one shard, and a split then separates its keys. */
+function readIsSeparated(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const client = connect(world).begin();
+  const plan = world.beginSlotMigration(splitting(1, MIDDLE_SLOT));
+  world.stepTo('sealed');
+  const commands = [`INCR ${C}`, `MGET ${A} ${C}`, `INCR ${C}`];
+  assert.deepEqual(client.run(...commands), ['1', '[nil 1]', '2']);
+  world.finish(plan);
+  assert.deepEqual(
+    connect(world)
+      .resume(client.token)
+      .run(...commands),
+    ['1', '[nil 1]', '2'],
+  );
 }
 
 /** Clients send SESSION commands at the wrong time, and resend other commands than they first sent. */
@@ -513,6 +658,10 @@ function hostile(seed: number): void {
 export const RESUMABLE_SCENARIOS = {
   nodesDie,
   leaderDies,
+  shardsLoseQuorum,
+  nodeIsCutOff,
+  unknownWriteArrivesLate,
+  unknownPop,
   coordinatorDies,
   oldNodeContinues,
   oldNodeFollowsKeys,
@@ -533,5 +682,8 @@ export const RESUMABLE_SCENARIOS = {
   replayed,
   allRestart,
   largeReplies,
+  waitsForRoom,
+  longReadIsNotRepeated,
+  readIsSeparated,
   hostile,
 };

@@ -76,17 +76,6 @@ const REDIS_CASES: readonly Case[] = [
     script(LOOP),
     () => redis([['EVAL', LOOP, '0']], new RespHarness({}, gatewayWith({ debtStepsMax: 100_000 }))),
   ],
-  [
-    'resumable_sessions',
-    'command incr',
-    () => {
-      // The node answers the first write with a token, and the client sends the write again.
-      const commands = ['session begin', 'incr n', 'session continue', 'incr n'].map((line) =>
-        line.split(' '),
-      );
-      return redis(commands, new RespHarness({}, gatewayWith({ userSessionsMax: 0 })));
-    },
-  ],
   ofCommand('key_bytes', ['get', text(64 * KIB)]),
   ofCommand('value_bytes', ['set', 'k', text(9 * MIB)]),
   ofCommand('bit_offset', ['setbit', 'k', `${2 ** 31}`, '1']),

@@ -50,7 +50,7 @@ test('forwarded reads and writes that time out are counted, but local ones are n
   expect(countOf(w.node(1).metrics, 'forward_success_total')).toBe(1);
 });
 
-test('forwarded commands that a silent leader leaves unanswered after a leader change are also counted', () => {
+test('forwarded reads that a silent leader leaves unanswered after a leader change are counted, and resent', () => {
   const w = new GatewayWorld(3);
   w.lead(1, 2, 1);
   const sinks = Array.from({ length: 4 }, () => new RecordingSink());
@@ -58,7 +58,8 @@ test('forwarded commands that a silent leader leaves unanswered after a leader c
   w.run(10);
   w.lead(1, 3, 2);
   w.run(2000);
-  expect(sinks.map(({ lines }) => lines)).toEqual(sinks.map((_, i) => [`${i}: UNAVAILABLE`]));
+  expect(sinks.map(({ lines }) => lines)).toEqual(sinks.map(() => []));
+  expect(countOf(w.node(1).metrics, 'forward_total')).toBe(8);
   expect(countOf(w.node(1).metrics, 'forward_timeouts_total')).toBe(4);
 });
 

@@ -35,6 +35,7 @@ import {
   putWatchStamp,
   SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
+  SHAPE_UNDO,
   StampKind,
   Tag,
 } from '../../../src/protocol/index.js';
@@ -314,7 +315,7 @@ function tagged(tag: ConnectionTag, request: Uint8Array): Uint8Array {
   return encoded((w) => tag.appendRequest(w, request, 0, request.length));
 }
 
-/** One session is resumed, and then rejects its first attempt. Another is ended, which undoes its pop. */
+/** One session is resumed, and then rejects its first attempt. Another is ended, which undoes its pop. A third begins a new round. */
 function connections(): Uint8Array[] {
   const manage = (op: Op, tag: ConnectionTag): Uint8Array =>
     encoded((w) => {
@@ -347,6 +348,13 @@ function connections(): Uint8Array[] {
       tagged(tagOf(1, { session: 8 }), call('lpop', 'q')),
       manage(Op.endSession, tagOf(1, { session: 8 })),
       ...calls('lrange q 0 -1, get a'),
+    ]),
+    encodeEntry(NOW_MS + 3000, [
+      tagged(tagOf(1, { session: 9 }), call('lpop', 'q')),
+      tagged(tagOf(2, { session: 9, round: 2 }), Uint8Array.of(Op.resolve, 0, 0, 0)),
+      tagged(tagOf(2, { session: 9 }), call('lpop', 'q')),
+      manage(Op.releaseReceipts, tagOf(1, { session: 9, round: 2, shape: SHAPE_UNDO })),
+      ...calls('lrange q 0 -1'),
     ]),
   ];
 }
@@ -451,7 +459,7 @@ test('calls and entries have the documented layout', () => {
     hex('40 02 03 00 0002 00000001 6b 00000000 00000002 7078 00000001 39'),
   );
   expect(toHex(tagged(tagOf(4, { grantedMs: 258 }), cmd.dbsize()))).toBe(
-    hex('01 84 00 00 0000000000000007 0000000000000102 00000009 0001 0000000000000004 0003 00000005 0099'),
+    hex('01 84 00 00 0000000000000007 0000000000000102 00000009 0001 0001000000000004 0003 00000005 0099'),
   );
   expect(toHex(withWallClock(encodeEntry(258, [cmd.dbsize()]), 7))).toBe(
     hex('01 0000000000000102 00000001 00000006 01000000 0099 0000000000000007'),

@@ -113,7 +113,7 @@ function killByAddress(c: CommandContext): void {
 function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number {
   const caller = c.server.client(c.id);
   if (caller === undefined || !matcherOf(filters, c.nowMs)(caller)) return 0;
-  c.quit();
+  caller.kill(true);
   return 1;
 }
 

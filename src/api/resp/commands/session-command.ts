@@ -3,6 +3,7 @@ import type { ConnectionSession, FenceOutcome } from '../../../gateway/port.js';
 import {
   ArgumentError,
   ATTEMPT_MAX,
+  COMMAND_NUMBER_MAX,
   Outcome,
   parseInteger,
   reject,
@@ -90,6 +91,7 @@ function runBegin(c: CommandContext): void {
   ]);
   const { received, sent, token, attempt, waited: waitedMs, publisher } = options;
   if (routing.mode === 'moved') reject('ERR resumable connections need a listener without routing=moved');
+  if (received > COMMAND_NUMBER_MAX / 2) reject('ERR value is not an integer or out of range');
   if (client.resumable !== null) reject('ERR the connection is already resumable');
   if (client.wantedReplies !== 'on') reject('ERR a resumable connection needs CLIENT REPLY ON');
   if (token === '' ? attempt !== 0 : attempt < 2 || attempt > ATTEMPT_MAX)
@@ -115,15 +117,9 @@ function expectInTime(isInTime: boolean | undefined): void {
     reject('ERR this SESSION command is not allowed in the current state of the connection');
 }
 
-/** A client can't know whether a request has outlived its reply, and would mistake an error for its next reply. */
-function expectIdle(c: CommandContext, isInTime: boolean | undefined): void {
-  if (c.client.resumable?.hasPendingRequests === true) c.quit();
-  else expectInTime(isInTime);
-}
-
 function runContinue(c: CommandContext): void {
   const { waited, acked } = optionsOf(c.args, ['waited', 'acked']);
-  expectIdle(c, c.client.resumable?.proceed(waited, acked));
+  expectInTime(c.client.resumable?.proceed(waited, acked));
 }
 
 /** After an error, the client and the node may disagree about the commands that follow, so those must not run. */
@@ -153,7 +149,7 @@ export const SESSION_COMMAND: NodeCommand = {
     closingOnError('ack', (c) => expectInTime(c.client.resumable?.acknowledge(numberAt(c.args, 2)))),
     closingOnError('begin', runBegin),
     closingOnError('continue', runContinue),
-    closingOnError('release', (c) => expectIdle(c, c.client.resumable?.release())),
+    closingOnError('release', (c) => expectInTime(c.client.resumable?.release())),
     { name: 'watch', run: restoreWatch },
     { name: 'end', run: runEnd },
     { name: 'health', run: runHealth },

@@ -80,7 +80,13 @@ import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import { WATCH_FAILED, WatchedKeys } from '../transactions/watched-keys.js';
 import type { TransactionCaller, TransactionServer } from '../transactions/queued-context.js';
 import { NO_SLOT, TransactionBuilder } from '../transactions/transaction-builder.js';
-import { Resumable, shapeOfCommand, UNREPLAYABLE_SHAPE, type ResumePosition } from '../resumable.js';
+import {
+  FAILOVER_GRACE_MS,
+  Resumable,
+  shapeOfCommand,
+  UNREPLAYABLE_SHAPE,
+  type ResumePosition,
+} from '../resumable.js';
 
 /** The index in the command table that stands for an unknown command. */
 const UNKNOWN_COMMAND = -1;
@@ -268,6 +274,14 @@ export class CommandRunner
     return waitingFor !== 'pause' || this.server.pause.isActive;
   }
 
+  /** Whether to read on, and discard commands, in order to get to an acknowledgment that an earlier command waits for. */
+  get skipsInput(): boolean {
+    if (this.client.resumable?.awaitsAcknowledgment !== true) return false;
+    return (
+      this.waitingFor === 'nothing' || this.waitingFor === 'allReplies' || this.waitingFor === 'earlierReads'
+    );
+  }
+
   get waitsForPause(): boolean {
     return this.waitingFor === 'pause';
   }
@@ -301,7 +315,11 @@ export class CommandRunner
   /** Call this before `run` whenever bytes have been read. Commands are timed from this point. */
   startClock(): void {
     this.nowMs = this.server.clock.monoMs();
-    this.deadline = this.nowMs + this.server.limits.requestTimeoutMs;
+    this.deadline = this.nowMs + this.timeoutMs;
+  }
+
+  private get timeoutMs(): number {
+    return this.server.limits.requestTimeoutMs + (this.client.resumable === null ? 0 : FAILOVER_GRACE_MS);
   }
 
   /** Runs the parser's current command. If the command has to wait, it is requeued and `isWaiting` becomes true. */
@@ -470,6 +488,7 @@ export class CommandRunner
     }
     // A change gets a definite error here. If it were resent, its outcome would be unknown.
     if (!lease.isLost || resumable === null || command.isWrite || transaction.changesFunctions) return true;
+    if (!this.server.health.isWorseThanOthers()) return true;
     if (this.replies.count > 0) this.retryAfter('allReplies');
     else this.source.interrupt();
     return false;
@@ -593,7 +612,7 @@ export class CommandRunner
 
   private buildNextTurn(builder: TransactionBuilder, sequence: number): void {
     this.continueNextTurn(() => {
-      this.deadline = this.server.clock.monoMs() + this.server.limits.requestTimeoutMs;
+      this.deadline = this.server.clock.monoMs() + this.timeoutMs;
       this.server.turns.startTiming();
       if (builder.build()) this.sendTransaction(builder, sequence);
       else this.buildNextTurn(builder, sequence);
@@ -623,7 +642,7 @@ export class CommandRunner
     if (!reply.isWrite) allowStreams(encoded.buffer);
     const request = this.requestOf(encoded, token).toSlot(slot);
     request.slots = slots;
-    if (resumable === null || this.prepareNumbered(resumable, request, builder.shape))
+    if (resumable === null || this.prepareNumbered(resumable, request, sequence, builder.shape))
       server.gateway.submit(this, request);
   }
 
@@ -657,16 +676,13 @@ export class CommandRunner
       continuation();
     }
     this.encoder.queries.sendScanQueries(this, this.wake);
-    if (!this.replies.hasReadsToRepeat) return;
-    // If such a read ran again, the next one could later be answered from its older receipt.
-    if (this.client.resumable?.hasKeptReadAmong(this.replies.count) === true) return this.source.interrupt();
-    this.replies.advance(this);
+    if (this.replies.hasReadsToRepeat) this.replies.advance(this);
   }
 
   /** Encodes the next slice of a long reply, if it is due. Returns false if the reply can't be completed. */
   continueLongReply(stream: TurnTaker): boolean {
     const { replies, server } = this;
-    const state = replies.nextSlice(this.client.resumable !== null);
+    const state = replies.nextSlice();
     if (state !== 'ready' || !server.turns.takeSlice(stream)) return state !== 'failed';
     this.encoder.writeSlice((this.progressMs = server.clock.monoMs()));
     if (this.deferred.length > 0) this.startDeferred();
@@ -696,13 +712,17 @@ export class CommandRunner
   // Resumable connections.
 
   makeResumable(position: ResumePosition, session: ConnectionSession | null): void {
-    this.client.resumable = new Resumable(this.server, this.queue, position, session);
+    this.client.resumable = new Resumable(this.server, this.queue, this.wake, position, session);
+    this.startClock();
   }
 
   /** SESSION isn't numbered, paused, queued or monitored. */
   private runSessionCommand(spec: CommandSpec): void {
     const command = spec.command.resolve(this.args);
     const error = validateCommand(command, this.args, this);
+    // These say that the client has all replies. It would mistake an error for the next one.
+    const isEarly = this.replies.count > 0 && (command.word === 'continue' || command.word === 'release');
+    if (isEarly && this.client.resumable !== null) return this.quit();
     if (error === null) return dispatch(this, spec, command);
     this.replyErrorBytes(error.text);
     // The client may not expect a reply, and would mistake it for that of its next command.
@@ -768,10 +788,12 @@ export class CommandRunner
   }
 
   /** Returns false, after replying, if the request must not be submitted. */
-  private prepareNumbered(resumable: Resumable, request: Request, shape: number): boolean {
-    if (resumable.prepare(request, shape, this.nowMs)) return true;
-    this.onResult(request.token, NOT_RESENT, 0, NOT_RESENT.length);
-    return false;
+  private prepareNumbered(resumable: Resumable, request: Request, sequence: number, shape: number): boolean {
+    const mayRun = resumable.prepare(request, shape, this.nowMs);
+    if (!mayRun) this.onResult(request.token, NOT_RESENT, 0, NOT_RESENT.length);
+    // A read with a stored reply waits for room like a write. If it were repeated, it could differ from that reply.
+    else if (request.commandNumber !== 0) this.replies.runOnce(sequence, true);
+    return mayRun;
   }
 
   // Blocking commands.
@@ -829,7 +851,7 @@ export class CommandRunner
   private submitCommand(request: Request): void {
     const { resumable, tracking } = this.client;
     if (tracking !== null) tracking.writes?.onSent(request.token);
-    if (resumable === null || this.prepareNumbered(resumable, request, this.shape))
+    if (resumable === null || this.prepareNumbered(resumable, request, request.token, this.shape))
       this.server.gateway.submit(this, request);
   }
 

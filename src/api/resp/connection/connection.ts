@@ -106,6 +106,8 @@ export class Connection
   /** If the client may be gone, this many probes must succeed before a pop's reply is written. */
   private probesLeft = 0;
   private awaitsProbe = false;
+  /** True if a resumable client must be told not to resume. */
+  private isKilled = false;
   /** See `onOverflow`. */
   private isOverflowing = false;
 
@@ -245,6 +247,8 @@ export class Connection
     if (!this.holdsReplies()) this.flush();
     if (this.runner.replies.hasLongReplies) this.continueLongReply();
     if (this.phase === 'closed') return;
+    // The acknowledgment would never be read.
+    if (this.phase === 'draining' && this.client.resumable?.awaitsAcknowledgment) return this.interrupt();
     this.runner.continueCommands();
     this.reportMemory();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
@@ -289,21 +293,25 @@ export class Connection
 
   interrupt(reason: 'resumable' | 'partition' | 'missed_messages' = 'resumable'): void {
     if (this.phase === 'ended' || this.phase === 'closed') return;
-    const { output } = this.runner.replies;
     this.deps.metrics.cutOff(reason);
+    this.endNow();
+  }
+
+  private endNow(): void {
+    const { output, hasLongReplies } = this.runner.replies;
+    this.isKilled &&= !hasLongReplies;
     while (output.length > 0) if (!this.write(output.take())) return;
     this.runner.close();
     this.end();
   }
 
-  kill(): void {
+  kill(isCaller = false): void {
     const { client, replies } = this.runner;
+    this.isKilled = client.resumable !== null;
     // A message can't follow half of a reply.
-    if (client.resumable === null || this.hasEnded || replies.hasLongReplies) return this.destroy();
-    while (replies.output.length > 0) if (!this.write(replies.output.take())) return;
-    if (!this.write(KILLED)) return;
-    this.runner.close();
-    this.end();
+    if (isCaller || (this.isKilled && replies.hasLongReplies)) this.quit();
+    else if (this.isKilled && !this.hasEnded) this.endNow();
+    else this.destroy();
   }
 
   /** Closes the connection immediately. Unsent replies are lost. */
@@ -371,12 +379,16 @@ export class Connection
 
   private mustPause(): boolean {
     const { isWaiting, replies } = this.runner;
-    return isWaiting || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
+    const isFull =
+      isWaiting || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
+    return isFull && !this.runner.skipsInput;
   }
 
   private mayReadAgain(): boolean {
     const { isWaiting, replies } = this.runner;
-    if (this.waitsForInput || isWaiting) return false;
+    if (this.waitsForInput) return false;
+    if (this.runner.skipsInput) return true;
+    if (isWaiting) return false;
     return this.flow.mayResume(replies.inFlight, replies.commandBytes, replies.keptBytes);
   }
 
@@ -556,11 +568,13 @@ export class Connection
    * The size of the replies that are waiting only for the client to read them. While the stream is full, it also
    * includes long replies, and read results that were dropped for lack of space and will be fetched again. If those weren't counted, a
    * client that reads nothing might never be disconnected, depending on the size of the kernel's buffers. A connection
-   * that is closing counts as above the soft limit, however little is left.
+   * that is closing counts as above the soft limit, however little is left. A resumable client would only reconnect,
+   * so it may take its time.
    */
   private get readyBytes(): number {
     const { output, droppedBytes, longBytes } = this.runner.replies;
     if (this.phase === 'draining' && this.flow.isFull) return Infinity;
+    if (this.client.resumable !== null && !this.getsMessages) return 0;
     return output.length + (this.flow.isFull ? droppedBytes + longBytes : 0);
   }
 
@@ -620,6 +634,7 @@ export class Connection
   }
 
   private end(): void {
+    if (this.isKilled && !this.write(KILLED)) return;
     this.phase = 'ended';
     this.releaseInput();
     this.parser.release();

@@ -39,6 +39,19 @@ export class NodeHealth {
     return this.sources.whyNotReady()[0] ?? (this.isCutOff() ? 'the node is cut off from the majority' : '');
   }
 
+  /**
+   * Whether this node has a problem, and another one may reach every shard. That is impossible if some shards have their
+   * majority among the nodes that this one hears, and others don't.
+   */
+  isWorseThanOthers(): boolean {
+    if (this.problem() === '') return false;
+    const shards = this.directory.map().shards.filter(hasSlots);
+    const isHeard = (node: NodeId): boolean => this.sources.isAlive(node, SILENT_MS);
+    return [isHeard, (node: NodeId) => !isHeard(node)].some((side) =>
+      shards.every((shard) => hasMajority(shard, side)),
+    );
+  }
+
   isCutOff(): boolean {
     return !this.isMajority((node) => this.sources.isAlive(node, SILENT_MS));
   }
@@ -48,9 +61,7 @@ export class NodeHealth {
     const map = this.directory.map();
     if (map.nodes.every(({ id }) => includes(id))) return true;
     const shards = map.shards.filter(hasSlots);
-    const held = shards.filter(
-      ({ replicas }) => 2 * replicas.filter(({ node }) => includes(node)).length > replicas.length,
-    );
+    const held = shards.filter((shard) => hasMajority(shard, includes));
     return 2 * held.length > shards.length;
   }
 
@@ -87,4 +98,11 @@ export class NodeHealth {
         a.id - b.id,
     );
   }
+}
+
+function hasMajority(
+  { replicas }: { readonly replicas: readonly { readonly node: NodeId }[] },
+  includes: (node: NodeId) => boolean,
+): boolean {
+  return 2 * replicas.filter(({ node }) => includes(node)).length > replicas.length;
 }

@@ -424,7 +424,7 @@ function commandOf({ queue }: GatewayClient, request: Request): Uint8Array {
   const { commandNumber, shape, bytes, start, end } = request;
   if (queue.session === null || commandNumber === 0) return request.view().slice();
   const w = new ByteWriter(64);
-  queue.session.tagOf(commandNumber, shape).appendRequest(w, bytes, start, end);
+  queue.session.in(0).tagOf(commandNumber, shape).appendRequest(w, bytes, start, end);
   return w.take();
 }
 

@@ -8,6 +8,7 @@ import {
   ConnectionTag,
   PartFlag,
   putValue,
+  SHAPE_UNDO,
   Tag,
 } from '../../../../src/protocol/index.js';
 import type { Kv } from '../../../../src/kv/index.js';
@@ -62,6 +63,8 @@ function randomRequest(prng: Prng, grantedMs: number, position: number): Uint8Ar
     sequence,
     lowestPending: position,
     previous: prng.chance(0.1) ? sequence - 1 : 0,
+    round: prng.chance(0.1) ? 1 : 2,
+    shape: prng.chance(0.3) ? SHAPE_UNDO : 0,
   });
   const requests = [
     call('rpush', 'l', 'x'.repeat(prng.below(200)), 'y'),
@@ -72,6 +75,7 @@ function randomRequest(prng: Prng, grantedMs: number, position: number): Uint8Ar
     call('spop', 's'),
     call('srandmember', 's'),
   ];
+  if (prng.chance(0.05)) return tagged(tag, Uint8Array.of(Op.resolve, 0, 0, 0));
   if (prng.chance(0.6))
     return tagged(tag, prng.chance(0.1) ? cmd.transaction(requests) : prng.pick(requests));
   const w = new ByteWriter();

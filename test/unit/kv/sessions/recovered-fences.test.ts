@@ -21,7 +21,7 @@ it('rejects the sessions from before a recovery in the shards that get its keys'
   expect(third.fence(tagOf(1500, 2), 2000, false)).toEqual([]);
   second.inherit(recovered.raisedFences);
   third.inherit(second.raisedFences);
-  expect(third.check(tagOf(900, 1), 2000, false)).toBe(KvError.fenced);
+  expect(third.check(tagOf(900, 1), 2000, false)).toBe(KvError.connectionEnded);
   expect(third.fence(tagOf(900, 2), 2000, false)).toBe(KvError.connectionEnded);
   expect(third.check(tagOf(1500, 1), 2000, false)).toBe(KvError.fenced);
   expect(third.check(tagOf(1500, 2), 2000, false)).toBeNull();
@@ -31,6 +31,6 @@ it('rejects a fenced session that a fast clock granted', () => {
   const sessions = create();
   expect(sessions.fence(tagOf(30_000, 2), 2000, false)).toEqual([]);
   sessions.rejectUpTo(3000);
-  expect(sessions.check(tagOf(30_000, 1), 2000, false)).toBe(KvError.fenced);
+  expect(sessions.check(tagOf(30_000, 1), 2000, false)).toBe(KvError.connectionEnded);
   expect(sessions.check(tagOf(30_001, 1), 2000, false)).toBeNull();
 });
