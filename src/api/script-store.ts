@@ -13,8 +13,6 @@ import {
   copyBytes,
   decodeUtf8,
   EMPTY_BYTES,
-  hashBytes,
-  RecentTexts,
   type GroupId,
   type MonoMs,
   type NodeId,
@@ -29,44 +27,36 @@ import { SCRIPT_BYTES_MAX, SCRIPT_FLAGS } from '../lua/index.js';
 import { SCRIPT_KEPT_MS, type CompiledScripts } from '../kv/index.js';
 import type { Clock, CreateSha1 } from '../ports/index.js';
 import type { FunctionStore } from './function-store.js';
+import { DIGEST_LENGTH, ScriptCache } from './script-cache.js';
 import { describeScript, type StoredScript } from './stored-script.js';
 import { needsOf, type ScriptNeeds } from './script-needs.js';
 
-/** Beyond these limits, the least recently used scripts are evicted. */
-const SCRIPTS_MAX = 10_000;
-const SCRIPTS_BYTES_MAX = 16 * 1024 * 1024;
 /** How much script text is sent to a node that connects. */
 const SHARED_BYTES_MAX = 1024 * 1024;
 /** How long to wait for other nodes to respond. */
 const REPLY_MS = 300;
-const DIGEST_LENGTH = 40;
 
 export interface ScriptStoreDeps {
   readonly compiled: CompiledScripts;
   readonly bus: MessageBus;
   readonly functions: FunctionStore;
+  readonly clock: Pick<Clock, 'monoMs'>;
 }
 
-export class ScriptStore implements BusListener {
-  /** Keyed by digest, with the least recently used script first. */
-  private readonly scripts = new Map<string, StoredScript>();
-  private readonly recentDigests = new RecentTexts(DIGEST_LENGTH);
-  /** The same scripts keyed by a cheap hash of their text, to recognize a script without computing its digest. */
-  private readonly byHash = new Map<number, StoredScript>();
-  /** The last entry in `scripts`, which doesn't need to be moved when it is used again. */
-  private newest: StoredScript | null = null;
-  private bytes = 0;
+export class ScriptStore extends ScriptCache<StoredScript> implements BusListener {
+  /** When this node last saw SCRIPT FLUSH. */
+  flushedMs: MonoMs = -Infinity;
   /** The callbacks that wait for each script that was requested from the other nodes. */
   private readonly searches = new Map<string, (() => void)[]>();
-  private evictedCount = 0;
   /** Why the last script was rejected. */
   error = '';
 
   constructor(private readonly deps: ScriptStoreDeps) {
+    super();
     deps.bus.listen([BusTopic.script, BusTopic.scriptsFlushed], this);
     // The script is sent like any other, and the empty reply behind it says that nothing more will come.
     deps.bus.handle(BusTopic.scriptQuery, (r, reply, from) => {
-      const script = this.scripts.get(r.utf8(Math.min(r.remaining, DIGEST_LENGTH)));
+      const script = this.peek(r.utf8(Math.min(r.remaining, DIGEST_LENGTH)));
       if (script !== undefined) deps.bus.send(from, BusTopic.script, script.text);
       reply();
     });
@@ -74,24 +64,6 @@ export class ScriptStore implements BusListener {
 
   get functions(): FunctionStore {
     return this.deps.functions;
-  }
-
-  /** For INFO. */
-  get figures(): { readonly count: number; readonly bytes: number; readonly evicted: number } {
-    return { count: this.scripts.size, bytes: this.bytes, evicted: this.evictedCount };
-  }
-
-  /** Finds the script with this digest (case-insensitive), and marks it as used. */
-  find(digest: string): StoredScript | undefined {
-    const script = this.scripts.get(digest) ?? this.scripts.get(digest.toLowerCase());
-    return script && this.markUsed(script);
-  }
-
-  /** Like `find`, for the digest in argument `at`. */
-  findAt(args: Arguments, at: number): StoredScript | undefined {
-    const start = args.start(at);
-    if (args.end(at) - start !== DIGEST_LENGTH) return undefined;
-    return this.find(this.recentDigests.decode(args.bytes, start));
   }
 
   /** Like `find`, but takes a `Script.digest`, and also finds function libraries. */
@@ -111,13 +83,12 @@ export class ScriptStore implements BusListener {
       this.error = `ERR the script is longer than ${SCRIPT_BYTES_MAX} bytes`;
       return undefined;
     }
-    const hash = hashBytes(bytes, start, end);
-    const known = this.byHash.get(hash);
-    if (known !== undefined && isEqual(known.text, bytes, start, end)) return this.markUsed(known);
+    const known = this.findText(bytes, start, end);
+    if (known !== undefined) return known;
     const script = this.compile(bytes, start, end);
     if (script === undefined) return undefined;
-    if (!this.scripts.has(script.name)) this.sendToAll(BusTopic.script, script.text);
-    this.add(script, hash);
+    if (this.peek(script.name) === undefined) this.sendToAll(BusTopic.script, script.text);
+    this.add(script);
     return script;
   }
 
@@ -126,8 +97,7 @@ export class ScriptStore implements BusListener {
     const start = args.start(at);
     const end = args.end(at);
     if (end - start > SCRIPT_BYTES_MAX) return undefined;
-    const known = this.byHash.get(hashBytes(args.bytes, start, end));
-    return known?.text.length === end - start ? known.needs : needsOf(decodeUtf8(args.bytes, start, end));
+    return this.guess(args.bytes, start, end)?.needs ?? needsOf(decodeUtf8(args.bytes, start, end));
   }
 
   /** Whether there are other nodes to query. */
@@ -165,17 +135,19 @@ export class ScriptStore implements BusListener {
     if (topic === BusTopic.scriptsFlushed) return this.clear();
     // The sender has already checked that the script compiles, so a node that never runs it doesn't have to compile it.
     const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
-    this.add(script, hashBytes(bytes, start, end));
+    this.add(script);
     this.endSearch(script.name);
   }
 
   onLinkUp(node: NodeId): void {
     let bytesLeft = SHARED_BYTES_MAX;
-    const recent = [...this.scripts.values()].reverse().filter(({ text }) => {
-      if (text.length > bytesLeft) return false;
-      bytesLeft -= text.length;
-      return true;
-    });
+    const recent = this.list()
+      .reverse()
+      .filter(({ text }) => {
+        if (text.length > bytesLeft) return false;
+        bytesLeft -= text.length;
+        return true;
+      });
     for (const { text } of recent.reverse()) this.deps.bus.send(node, BusTopic.script, text);
   }
 
@@ -198,34 +170,9 @@ export class ScriptStore implements BusListener {
     return this.error === '' ? script : undefined;
   }
 
-  private markUsed(script: StoredScript): StoredScript {
-    if (script === this.newest) return script;
-    this.scripts.delete(script.name);
-    this.scripts.set(script.name, script);
-    return (this.newest = script);
-  }
-
-  private add(script: StoredScript, hash: number): void {
-    const { scripts } = this;
-    if (scripts.has(script.name)) return;
-    scripts.set(script.name, script);
-    this.newest = script;
-    this.byHash.set(hash, script);
-    this.bytes += script.text.length;
-    for (const oldest of scripts.values()) {
-      if (scripts.size <= SCRIPTS_MAX && this.bytes <= SCRIPTS_BYTES_MAX) return;
-      scripts.delete(oldest.name);
-      this.byHash.delete(hashBytes(oldest.text));
-      this.bytes -= oldest.text.length;
-      this.evictedCount++;
-    }
-  }
-
-  private clear(): void {
-    this.scripts.clear();
-    this.byHash.clear();
-    this.newest = null;
-    this.bytes = 0;
+  override clear(): void {
+    super.clear();
+    this.flushedMs = this.deps.clock.monoMs();
   }
 }
 
@@ -245,12 +192,6 @@ function firstLineOf(text: Uint8Array): string {
   const lineEnd = text.indexOf(10);
   const end = Math.min(lineEnd < 0 ? text.length : lineEnd + 1, 1024);
   return String.fromCharCode(...text.subarray(0, end));
-}
-
-function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
-  if (text.length !== end - start) return false;
-  for (let i = 0; i < text.length; i++) if (text[i] !== bytes[start + i]) return false;
-  return true;
 }
 
 // A script's first line can declare options, as in `#!lua flags=no-writes`.

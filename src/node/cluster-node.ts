@@ -278,7 +278,12 @@ export class ClusterNode {
       clusterVersion: (): number => view.state.clusterVersion,
       limits: settings.limits,
       limitHits: this.limitHits,
-      scripts: new ScriptStore({ compiled: options.compiledScripts, bus, functions }),
+      scripts: new ScriptStore({
+        compiled: options.compiledScripts,
+        bus,
+        functions,
+        clock: options.ports.clock,
+      }),
       scriptsEnabled: (): boolean => clusterSettingsOf(view.state).scriptsEnabled,
     };
     const resp = createRespServer({

@@ -24,7 +24,8 @@ const BACKLOG = 1024;
  */
 const HALF_OPEN_MS = 250;
 
-let nextStreamId = 1;
+/** Client IDs outlive a node behind the proxy, so a restarted node must not begin with the same ones. */
+let nextStreamId = 1 + Math.floor(Math.random() * 2 ** 30);
 
 /** `admit` also gets the listener's address. */
 type AdmitAt = (socket: Socket, isPlain: boolean, address: string) => boolean;

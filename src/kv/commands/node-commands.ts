@@ -102,12 +102,14 @@ select 2 loading,stale,fast connection - -
 session -2 no_auth - - -
 session|ack 3 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|begin -2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|cluster 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|continue -2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|end 4 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|health 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|help 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|nodes 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|release 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|script -4 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|watch 3 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 acl -2 - - - -
 acl|cat -2 noscript,loading,stale - - -

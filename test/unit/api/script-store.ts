@@ -31,5 +31,5 @@ export function createScriptStore(
       },
     },
   });
-  return new ScriptStore({ compiled, bus, functions });
+  return new ScriptStore({ compiled, bus, functions, clock: time });
 }

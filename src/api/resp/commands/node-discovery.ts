@@ -1,5 +1,6 @@
-/** SESSION NODES and SESSION HEALTH, with which a client finds a healthy node. Both reply immediately. */
-import { Outcome, writeArray, writeBulkText } from '../../../protocol/index.js';
+/** SESSION NODES, HEALTH and CLUSTER, with which a client finds a healthy node. They reply immediately. */
+import { encodeUtf8, hashBytes } from '../../../base/index.js';
+import { Outcome, writeArray, writeBulkText, writeInt } from '../../../protocol/index.js';
 import type { CommandContext } from '../command-context.js';
 
 export function runNodes(c: CommandContext): void {
@@ -16,4 +17,11 @@ export function runHealth(c: CommandContext): void {
   const problem = c.server.health.problem();
   if (problem === '') c.replyOk();
   else c.replyError(`TRYAGAIN ${problem}`);
+}
+
+/** It needs no login, so it reveals only a hash of the ID. */
+export function runCluster(c: CommandContext): void {
+  const id = c.server.directory.clusterId();
+  writeInt(c.beginReply(), id === '' ? 0 : 1 + (hashBytes(encodeUtf8(id)) >>> 0));
+  c.endReply(Outcome.ok);
 }

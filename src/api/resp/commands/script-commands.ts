@@ -9,6 +9,7 @@ import { commandNamed, type Command } from '../../../kv/index.js';
 import {
   isWord,
   Outcome,
+  reject,
   textOf,
   writeArray,
   writeBulkText,
@@ -24,12 +25,13 @@ import {
   ScriptError,
   scriptOfCall,
 } from '../../script-calls.js';
+import { DIGEST_LENGTH } from '../../script-cache.js';
 import { declaresNoWrites } from '../../script-store.js';
 import { ANY_SHARD } from '../client-state.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 import { appendFacts, prepareFacts } from './script-facts.js';
 
-const DIGEST_LENGTH = 40;
+const LOADING_COMMANDS = ['eval', 'eval_ro', 'script|load'].map(commandNamed);
 
 /** Returns the `run` function of EVAL, EVALSHA, FCALL or one of their read-only forms. */
 function runnerOf(name: string): (c: CommandContext) => void {
@@ -72,6 +74,28 @@ function runLoad(c: CommandContext): void {
   if (script === undefined) return c.replyErrorBytes(server.scripts.error);
   writeBulkText(c.beginReply(), script.name);
   c.endReply(Outcome.ok);
+}
+
+/** SESSION SCRIPT: makes sure that the node has a script that the client loaded `ageMs` ago. */
+export function restoreScript(c: CommandContext, ageMs: number): void {
+  const { args, server } = c;
+  const { scripts } = server;
+  const { permissions } = c.client.user ?? reject('NOAUTH Authentication required.');
+  const digest = textOf(args, 2);
+  const write = c.replyOnceDone();
+  const reply = (otherwise: number): void =>
+    write((w) => {
+      writeInt(w, scripts.find(digest) === undefined ? otherwise : 1);
+      return Outcome.ok;
+    });
+  const mayLoad =
+    permissions.allowsEverything ||
+    LOADING_COMMANDS.some((command) => permissions.commandGrantsFor(command).length > 0);
+  if (scripts.flushedMs > server.clock.monoMs() - ageMs) reply(-1);
+  else if (args.count > 4 && mayLoad) {
+    scripts.learn(args.bytes, args.start(4), args.end(4));
+    reply(-1);
+  } else if (findScripts(server, args, 2, 2, () => reply(0))) reply(0);
 }
 
 function runExists(c: CommandContext): void {

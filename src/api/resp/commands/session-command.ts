@@ -19,7 +19,8 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../command-context.js';
-import { runHealth, runNodes } from './node-discovery.js';
+import { runCluster, runHealth, runNodes } from './node-discovery.js';
+import { restoreScript } from './script-commands.js';
 import { restoreWatch, resumeWatch } from './transaction-commands.js';
 
 const NUMBER_MAX = 2 ** 52;
@@ -153,6 +154,8 @@ export const SESSION_COMMAND: NodeCommand = {
     { name: 'watch', run: restoreWatch },
     { name: 'end', run: runEnd },
     { name: 'health', run: runHealth },
+    { name: 'cluster', run: runCluster },
+    { name: 'script', run: (c) => restoreScript(c, numberAt(c.args, 3)) },
     {
       name: 'nodes',
       run: (c) => {
@@ -177,6 +180,10 @@ export const SESSION_COMMAND: NodeCommand = {
       '    List the addresses of the nodes, best first.',
       'HEALTH',
       '    Check whether this node can serve requests.',
+      'CLUSTER',
+      '    Get a number that identifies the cluster.',
+      'SCRIPT <sha1> <age-ms> [<script>]',
+      '    Load a script again, unless it was flushed.',
     ]),
   ],
 };
