@@ -4,8 +4,8 @@ import { NumberedCalls, type CallCounts, type SendCall } from '../workloads/numb
 import type { RespClient } from './resp-client.js';
 import { rest, type ClientContext } from './workers.js';
 
-/** Overlapping faults can leave a shard without a majority for longer than the proxy waits by default. */
-export const PROXY_FLAGS = ['--timeout', '180s'];
+/** Overlapping faults can leave a shard without a majority for longer than the proxy waits by default. It waits a third of this. */
+export const PROXY_FLAGS = ['--timeout', '540s'];
 const CONNECTIONS = 4;
 const PIPELINE_CALLS_MAX = 12;
 const PAUSE_MS_MAX = 200;

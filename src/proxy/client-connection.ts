@@ -1,5 +1,5 @@
 /** An application's connection to the proxy: its buffers, its flow control, and what happens when it ends. */
-import { ByteWriter } from '../base/index.js';
+import { assert, ByteWriter } from '../base/index.js';
 import type { ByteStream, StreamHandler } from '../ports/index.js';
 import { CommandReader } from './command-reader.js';
 import { Kind } from './commands.js';
@@ -17,6 +17,8 @@ const PIPELINE_SHARE = 1 / 4;
 const STUCK_MS_MAX = 60_000;
 /** How long an application gets to close its side, after its last reply was sent. */
 const LINGER_MS = 500;
+/** How long a closed socket gets to answer a probe with a reset. The first tick may come at once. */
+const PROBE_MS = 2 * TICK_MS;
 
 export interface ClientHost extends UpstreamDeps {
   readonly isStopping: boolean;
@@ -52,6 +54,9 @@ export class ClientConnection implements StreamHandler, Application {
   /** The number of the command that was waiting for its reply at the last tick, or 0. */
   private awaited = 0;
   private lastUnreadBytes = 0;
+  /** See `beforePop`. */
+  private probe: 'none' | 'due' | 'sent' | 'passed' = 'none';
+  private probeMs = 0;
 
   constructor(
     private readonly stream: ByteStream,
@@ -90,11 +95,20 @@ export class ClientConnection implements StreamHandler, Application {
     this.write(bytes, start, end);
   }
 
-  /** A half-closed connection looks the same as a closed one, so it isn't trusted with popped elements. */
+  /**
+   * A half-closed connection looks the same as a closed one. So it gets one byte as a probe before it is trusted with
+   * popped elements. If it is closed, the next write fails.
+   */
   beforePop(): void {
-    if (!this.hasInputEnded) return;
+    if (!this.hasInputEnded || this.probe !== 'none') return;
     this.flush();
-    this.isGone = true;
+    // As on a node, a canceled command takes nothing.
+    if (this.reader.upstream?.isBlocked === true) this.isGone = true;
+    else this.probe = 'due';
+  }
+
+  private get isProbing(): boolean {
+    return this.probe === 'due' || this.probe === 'sent';
   }
 
   advance(): void {
@@ -105,6 +119,7 @@ export class ClientConnection implements StreamHandler, Application {
 
   abort(reason: CloseReason): void {
     if (!this.isGone && !this.isFinished) this.host.onAborted(reason);
+    this.isGone ||= this.isProbing;
     this.flush();
     if (reason === 'memory' || reason === 'slow_reader' || reason === 'shutdown') {
       this.isGone = this.isStreamClosed = true;
@@ -122,6 +137,7 @@ export class ClientConnection implements StreamHandler, Application {
     this.lastUnreadBytes = unreadBytes;
     if (this.stuckMs >= (this.isFinished && unreadBytes === 0 ? LINGER_MS : STUCK_MS_MAX))
       return this.abort('slow_reader');
+    if (this.probe === 'sent' && (this.probeMs += TICK_MS) >= PROBE_MS) this.probe = 'passed';
     const { upstream } = this.reader;
     const isDue = upstream !== null && upstream.queue.length > 0 && !upstream.isBlocked;
     const awaited = isDue && upstream.queue.firstKind !== Kind.pop ? upstream.queue.received + 1 : 0;
@@ -147,7 +163,7 @@ export class ClientConnection implements StreamHandler, Application {
     const mayFinish =
       this.isGone ||
       upstream === null ||
-      (upstream.undeliveredPop === 0 && host.popHold.hasReached(this.closeAtMs));
+      (upstream.undeliveredPop === 0 && !this.isProbing && host.popHold.hasReached(this.closeAtMs));
     if (upstream?.isBlocked === true && (this.hasInputEnded || host.isStopping || hasMissedMessages)) {
       // As in Redis, the commands behind a blocked command don't run.
       reader.end();
@@ -166,6 +182,12 @@ export class ClientConnection implements StreamHandler, Application {
   private flush(): void {
     const { stream, output } = this;
     const { upstream } = this.reader;
+    if (this.probe === 'due' && output.length > 0) {
+      this.probe = 'sent';
+      stream.write(output.buffer.subarray(0, 1));
+      output.buffer.copyWithin(0, 1, output.length--);
+    }
+    if (this.isProbing) return;
     if (output.length > 0) {
       if (!flushTo(stream, output)) this.isFull = true;
       if (stream.isLost === true) this.isGone = true;
@@ -176,6 +198,7 @@ export class ClientConnection implements StreamHandler, Application {
   private finish(): void {
     const { upstream } = this.reader;
     if (this.isFinished) return;
+    assert(this.isGone || this.output.length === 0, 'a connection ended before its replies were sent');
     this.isFinished = true;
     this.stuckMs = 0;
     this.reader.end();

@@ -14,7 +14,6 @@ import type { Upstream, UpstreamDeps } from './upstream.js';
 const CHUNK_OVERHEAD_BYTES = 128;
 const LAST_ID = ['$'];
 const NO_SESSION = 'ERR SESSION is not available through quorate proxy, which manages the session itself';
-const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction through quorate proxy';
 
 export class CommandReader {
   /** Null until the first command, whose login selects a pooled connection. */
@@ -103,6 +102,7 @@ export class CommandReader {
     const upstream = (this.upstream ??= this.acquire(kind === Kind.login ? loginOf(this.words()) : []));
     if (!upstream.hasRoom) return false;
     if (upstream.queue.length === 0) this.isInTransaction = upstream.state.isInTransaction;
+    if (kind === Kind.restricted) return this.reject(upstream, NO_SESSION);
     if (kind >= Kind.setting) return this.addWithDetails(upstream, kind);
     const command = index < 0 ? undefined : COMMANDS[index];
     if (
@@ -117,8 +117,18 @@ export class CommandReader {
     else if (parser.count === 1 && (kind === Kind.multi || kind === Kind.discard))
       this.isInTransaction = kind === Kind.multi;
     parser.copyCommandTo(upstream.queue.writer);
-    upstream.queue.add(this.isInTransaction && kind === Kind.pop ? Kind.plain : kind);
+    if (kind === Kind.script && parser.count > 2) this.addScriptCall(upstream);
+    else upstream.queue.add(this.isInTransaction && kind === Kind.pop ? Kind.plain : kind);
     return true;
+  }
+
+  private addScriptCall(upstream: Upstream): void {
+    const { parser } = this;
+    const { scripts } = this.deps;
+    upstream.useScripts();
+    const hasDigest = isWord(parser, 0, 'evalsha') || isWord(parser, 0, 'evalsha_ro');
+    const script = scripts.onCall(parser, hasDigest, upstream.state.login, this.isInTransaction);
+    upstream.queue.add(Kind.script, script && { script });
   }
 
   private addBlocking(upstream: Upstream, kind: Kind, command: Command): boolean {
@@ -156,13 +166,6 @@ export class CommandReader {
   private addWithDetails(upstream: Upstream, kind: Kind): boolean {
     const { queue } = upstream;
     const words = this.words();
-    const rejection = this.rejectionOf(kind, words);
-    // MULTI may yet fail.
-    if (rejection === NOT_IN_TRANSACTION && queue.length > 0) return false;
-    if (rejection !== '') {
-      this.reject(upstream, rejection);
-      return true;
-    }
     const idAt = clientIdAt(words);
     const isAlone = kind === Kind.login || idAt > 0;
     if (isAlone && queue.length > 0) return false;
@@ -170,17 +173,11 @@ export class CommandReader {
     if (isClientReply(words)) writeCommand(queue.writer, ['client', 'reply', 'on']);
     else this.parser.copyCommandTo(queue.writer);
     queue.add(kind, idAt > 0 ? { words, idAt } : { words });
-    if (isAlone) upstream.markBarrier();
+    if (words[0] === 'script') upstream.useScripts();
+    // The reply to a flush would also remove the scripts of later commands.
+    if (isAlone || (words[0] === 'script' && optionAt(words, 1) === 'flush')) upstream.markBarrier();
     if (words[0] === 'reset' && words.length === 1) this.isInTransaction = false;
     return true;
-  }
-
-  private rejectionOf(kind: Kind, words: Words): string {
-    const [name] = words;
-    if (name === 'session') return NO_SESSION;
-    // With these, the reply to EXEC wouldn't have one element for each command.
-    const changesFrames = kind === Kind.subscription || name === 'monitor' || isClientReply(words);
-    return this.isInTransaction && changesFrames ? NOT_IN_TRANSACTION : '';
   }
 
   private rejectOversized(): void {
@@ -190,9 +187,10 @@ export class CommandReader {
     else this.reject((this.upstream ??= this.acquire([])), parser.excess);
   }
 
-  private reject({ queue }: Upstream, error: string): void {
+  private reject({ queue }: Upstream, error: string): true {
     writeCommand(queue.writer, REJECTED);
     queue.add(Kind.restricted, { words: REJECTED, reply: errorFrame(error) });
+    return true;
   }
 
   private words(): string[] {

@@ -1,40 +1,57 @@
 /** What the proxy knows about commands, and the queue of those that have no reply yet. */
-import { ByteWriter } from '../base/index.js';
+import { assert, ByteWriter } from '../base/index.js';
 import { COMMANDS } from '../kv/index.js';
 import { isWord, type Arguments } from '../protocol/index.js';
 import { shrink, trim, type Words } from './frames.js';
 
 export const Kind = {
   plain: 0,
+  /** EVAL or EVALSHA. */
+  script: 1,
   /** A pop that SESSION END can undo. */
-  pop: 1,
-  multi: 2,
-  exec: 3,
-  discard: 4,
-  watch: 5,
-  unwatch: 6,
-  // The remaining kinds are rare, and have `Details`.
-  /** May change the connection's state, such as SELECT. */
-  setting: 7,
+  pop: 2,
+  multi: 3,
+  exec: 4,
+  discard: 5,
+  watch: 6,
+  unwatch: 7,
+  // The remaining kinds are rare, and have `Details.words`.
+  /** May change what the proxy restores, such as SELECT. */
+  setting: 8,
   /** May change the connection's user. */
-  login: 8,
-  subscription: 9,
-  /** The proxy may answer it with an error. */
-  restricted: 10,
+  login: 9,
+  subscription: 10,
+  /** The proxy answers it with an error. */
+  restricted: 11,
   /** Sent by the proxy itself. */
-  lookup: 11,
+  lookup: 12,
   /** Never sent to a node. */
-  closing: 12,
+  closing: 13,
 } as const;
 export type Kind = (typeof Kind)[keyof typeof Kind];
 
+export interface Script {
+  /** The digest, in lowercase. */
+  readonly name: string;
+  /** Empty if the proxy has seen only the digest. */
+  readonly text: Uint8Array;
+  /** When an application last sent the text, or else first sent the digest. A later SCRIPT FLUSH isn't undone. */
+  loadedMs: number;
+  /** The script is restored with the permissions of its last user. */
+  login: Words;
+  /** False while the application may only be trying whether the script exists. */
+  isNeeded: boolean;
+}
+
 export interface Details {
   /** The command as the application sent it, with its name in lowercase. */
-  readonly words: Words;
+  readonly words?: Words;
   /** The position of a client ID in `words`. It is translated whenever the command is sent. */
   readonly idAt?: number;
   /** Replaces the node's reply. */
   readonly reply?: Uint8Array;
+  /** A script that may not exist, or has a new user. */
+  readonly script?: Script;
   /** Gets the reply instead of the application. */
   readonly onReply?: (reply: Uint8Array) => void;
 }
@@ -43,12 +60,13 @@ export interface Details {
 export const REJECTED: Words = ['rejected-by-proxy'];
 
 const NAMES: readonly (readonly [Kind, string])[] = [
+  [Kind.script, 'eval eval_ro evalsha evalsha_ro'],
   [Kind.multi, 'multi'],
   [Kind.exec, 'exec'],
   [Kind.discard, 'discard'],
   [Kind.watch, 'watch'],
   [Kind.unwatch, 'unwatch'],
-  [Kind.setting, 'select client monitor'],
+  [Kind.setting, 'select client monitor script'],
   [Kind.login, 'auth hello reset'],
   [Kind.subscription, 'subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe'],
   [Kind.restricted, 'session'],
@@ -79,7 +97,8 @@ export function loginOf(words: Words): Words {
 }
 
 export function isSameLogin(a: Words, b: Words): boolean {
-  return a === b || (a.length === b.length && a.every((word, i) => word === b[i]));
+  for (let at = 0; a !== b && at < a.length; at++) if (a[at] !== b[at]) return false;
+  return a.length === b.length;
 }
 
 export function optionAt(words: Words, at: number): string {
@@ -138,11 +157,13 @@ export class CommandQueue {
 
   /** Copies the commands from `after + 1` to `upTo`. */
   copyTo(w: ByteWriter, after: number, upTo: number): void {
+    assert(this.received <= after && after <= upTo && upTo <= this.last, 'a command is not in the queue');
     w.bytes(this.writer.buffer, this.endOf(after), this.endOf(upTo));
   }
 
   removeFirst(): void {
     const { writer, ends, kinds } = this;
+    assert(this.length > 0, 'a reply has no command');
     const start = this.endOf(++this.received);
     if (this.details.size > 0) this.details.delete(this.received);
     if (this.length > 0) {

@@ -25,8 +25,8 @@ const INVALIDATIONS = '__redis__:invalidate';
 const SESSION_WATCH = bytesOf('*3\r\n$7\r\nSESSION\r\n$5\r\nWATCH\r\n');
 
 export interface StateListener {
-  /** Called for each HELLO and CLIENT command that has succeeded. */
-  onClientCommand(words: Words, reply: Uint8Array): void;
+  /** Called for each command with `Details.words` that has succeeded. */
+  onCommand(words: Words, reply: Uint8Array): void;
 }
 
 export class ConnectionState {
@@ -84,12 +84,23 @@ export class ConnectionState {
 
   /** Whether the state depends on the content of the reply to such a command. */
   needsReply(kind: Kind): boolean {
-    return kind >= Kind.setting || (kind === Kind.exec && this.queuedSettings.size > 0);
+    return kind >= Kind.setting || this.mayTakeFrames(kind);
   }
 
-  /** The number of frames that confirm a command such as SUBSCRIBE. */
-  confirmationsOf(words: Words): number {
-    return words.length - 1 || this.namesOf(words).size || 1;
+  /** Whether the reply to such a command may have several frames. */
+  mayTakeFrames(kind: Kind): boolean {
+    return kind === Kind.subscription || (kind === Kind.exec && this.queuedSettings.size > 0);
+  }
+
+  /**
+   * The number of frames in the reply to the queue's first command, as far as its first frames show. SUBSCRIBE has one
+   * for each name. In a transaction, they all count as one element, so the reply to EXEC is followed by the rest.
+   */
+  framesOf(queue: CommandQueue, frames: Uint8Array): number {
+    if (queue.firstKind === Kind.subscription) return this.confirmationsOf(queue.firstDetails?.words ?? []);
+    const trial = new ConnectionState({ onCommand: () => undefined });
+    for (const [command, names] of this.subscriptions) trial.subscriptions.set(command, new Set(names));
+    return 1 + trial.applyQueued(this.queuedSettings, frames);
   }
 
   /** Takes the reply to the queue's first command. Returns whether the application wants that reply. */
@@ -102,7 +113,7 @@ export class ConnectionState {
     if (this.replies === 'skip') this.replies = 'on';
     if (bytes[start] === ERROR) this.onError(kind, words, contentOf(bytes.subarray(start, end)));
     else if (kind === Kind.exec || kind === Kind.discard) {
-      if (this.needsReply(kind)) this.applyQueued(elementsOf(bytes.subarray(start, end)));
+      if (this.needsReply(kind)) this.applyQueued(this.queuedSettings, bytes.subarray(start, end));
       this.endTransaction();
     } else if (this.isInTransaction && hasText(bytes, start, '+QUEUED')) this.enqueue(queue, words);
     else if (kind === Kind.multi) this.isInTransaction = true;
@@ -182,11 +193,21 @@ export class ConnectionState {
     this.queuedCount++;
   }
 
-  private applyQueued(replies: readonly Uint8Array[]): void {
-    for (const [index, words] of this.queuedSettings) {
-      const reply = replies[index];
-      if (reply !== undefined && reply[0] !== ERROR) this.apply(words, reply);
+  /** Returns the number of extra frames. */
+  private applyQueued(settings: ReadonlyMap<number, Words>, frames: Uint8Array): number {
+    const replies = elementsOf(frames);
+    let extra = 0;
+    for (const [index, words] of settings) {
+      const reply = replies[index + extra];
+      if (reply === undefined || reply[0] === ERROR) continue;
+      if (words[0]?.endsWith('subscribe')) extra += this.confirmationsOf(words) - 1;
+      this.apply(words, reply);
     }
+    return extra;
+  }
+
+  private confirmationsOf(words: Words): number {
+    return words.length - 1 || this.namesOf(words).size || 1;
   }
 
   private endTransaction(): void {
@@ -207,7 +228,7 @@ export class ConnectionState {
     else if (name.endsWith('subscribe')) this.applySubscription(words);
     else if (name === 'hello') this.applyHello(words);
     else if (name === 'client') this.applyClient(words);
-    if (name === 'hello' || name === 'client') this.listener.onClientCommand(words, reply);
+    this.listener.onCommand(words, reply);
   }
 
   private applyHello(words: Words): void {

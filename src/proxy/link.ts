@@ -24,12 +24,12 @@ export class Link implements OutgoingStreamHandler {
   silentMs = 0;
   ageMs = 0;
   hasReplied = false;
+  isPaused = false;
+  isClosed = false;
   private readonly stream: ByteStream;
   private readonly scanner = new FrameScanner();
   private readonly held = new ByteWriter();
   private isStreaming = false;
-  private isPaused = false;
-  private isClosed = false;
 
   constructor(
     connect: ConnectStream,

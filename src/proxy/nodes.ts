@@ -21,6 +21,8 @@ export class KnownNode implements LinkListener {
   isListed = false;
   /** The number of links that use this address, apart from the health check's. */
   users = 0;
+  /** `Scripts.doubts` when the node last got the scripts. */
+  restoredDoubts = 0;
   private link: Link | null = null;
   private isChecking = false;
   private restMs = 0;
@@ -59,6 +61,8 @@ export class KnownNode implements LinkListener {
   onHealth(reply: Uint8Array): void {
     if (reply[0] === ERROR) {
       const text = contentOf(reply);
+      // A full node still serves the connections that it has.
+      if (text.startsWith('ERR max number of clients')) return;
       return this.fail(/^(ERR unknown command|NOAUTH)/.test(text) ? NOT_QUORATE : text);
     }
     if (this.status === 'failing')

@@ -1,6 +1,6 @@
 /** What a proxy needs from its environment, and its settings. */
 import type { MetricsRegistry } from '../base/index.js';
-import type { Clock, ConnectStream, Crc32, Entropy, Logger, Timers } from '../ports/index.js';
+import type { Clock, ConnectStream, Crc32, CreateSha1, Entropy, Logger, Timers } from '../ports/index.js';
 
 export interface ProxyPorts {
   readonly clock: Clock;
@@ -9,6 +9,7 @@ export interface ProxyPorts {
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
   readonly crc32: Crc32;
+  readonly createSha1: CreateSha1;
   readonly connect: ConnectStream;
 }
 
@@ -17,7 +18,7 @@ export interface ProxyOptions {
   readonly seeds: readonly string[];
   /** Whether to also use the addresses that the nodes advertise. */
   readonly discovers: boolean;
-  /** How long commands wait for a usable node. */
+  /** How long faults may hold up a command before its connection is closed. */
   readonly timeoutMs: number;
   /** The limit on all connections' buffers. The limits of one connection are fractions of it. */
   readonly bufferBytesMax: number;

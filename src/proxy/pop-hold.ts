@@ -7,14 +7,14 @@ import { TICK_MS } from './options.js';
 
 const CLOSE_DELAY_MS = 500;
 const HOLD_MS = 2_000;
-/** A command for a shard without a majority must not hold up other clients' pops for long. */
-const STALL_MS_MAX = 10_000;
+/** Neither stalled commands nor further subscribers extend a hold beyond this. */
+const HOLD_MS_MAX = 12_000;
 
 export class PopHold {
   /** Stops while a command is stalled, as in a failover, because a worker that waits for it reads nothing else. */
   private clockMs = 0;
   private endMs = 0;
-  private stalledMs = 0;
+  private heldMs = 0;
 
   get isActive(): boolean {
     return this.clockMs < this.endMs;
@@ -22,7 +22,7 @@ export class PopHold {
 
   /** Starts or extends the hold. Returns the time at which the subscriber may be closed, for `hasReached`. */
   begin(): number {
-    if (!this.isActive) this.stalledMs = 0;
+    if (!this.isActive) this.heldMs = 0;
     this.endMs = this.clockMs + HOLD_MS;
     return this.clockMs + CLOSE_DELAY_MS;
   }
@@ -33,7 +33,7 @@ export class PopHold {
 
   /** Called every `TICK_MS` while the hold is active. */
   tick(isAnyCommandStalled: boolean): void {
-    if (isAnyCommandStalled && this.stalledMs < STALL_MS_MAX) this.stalledMs += TICK_MS;
-    else this.clockMs += TICK_MS;
+    if ((this.heldMs += TICK_MS) >= HOLD_MS_MAX) this.clockMs = this.endMs;
+    else if (!isAnyCommandStalled) this.clockMs += TICK_MS;
   }
 }

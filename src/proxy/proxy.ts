@@ -7,6 +7,7 @@ import type { Words } from './frames.js';
 import { Nodes } from './nodes.js';
 import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
 import { PopHold } from './pop-hold.js';
+import { Scripts } from './scripts.js';
 import { SessionEnder } from './session-ender.js';
 import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
 
@@ -16,11 +17,12 @@ const POOLED_MS_MAX = 60_000;
 /** How long a shutdown waits for replies, and how long it may take in all. */
 const DRAIN_MS_MAX = 10_000;
 const STOP_MS_MAX = 15_000;
-const FAILED_HELP = 'Commands that the proxy answered with an error because it gave up on them';
+const FAILED_HELP = 'Commands that had no reply when the proxy gave up on their connection';
 
 export class RespProxy implements ClientHost {
   readonly nodes: Nodes;
   readonly ender: SessionEnder;
+  readonly scripts: Scripts;
   readonly byClientId = new Map<string, Upstream>();
   readonly counters: UpstreamDeps['counters'];
   readonly popHold = new PopHold();
@@ -39,6 +41,7 @@ export class RespProxy implements ClientHost {
     const { metrics } = ports;
     this.nodes = new Nodes(ports, options);
     this.ender = new SessionEnder(ports, this.nodes);
+    this.scripts = new Scripts(ports);
     this.counters = {
       commands: metrics.counter('proxy_commands_total', 'Commands that applications sent to the proxy'),
       reconnects: metrics.counter(
@@ -182,12 +185,14 @@ export class RespProxy implements ClientHost {
       if (this.clients.size + this.ender.count === 0 || this.stoppingMs >= STOP_MS_MAX) {
         this.nodes.close();
         this.ender.close();
+        this.scripts.close();
         return this.onStopped();
       }
     }
     if (this.popHold.isActive) this.popHold.tick([...this.clients].some((client) => client.isStalled));
     this.nodes.tick();
     this.ender.tick();
+    this.scripts.tick();
     for (const client of this.clients) client.tick();
     for (const { upstream } of this.pool) {
       if (upstream.idleMs >= POOLED_MS_MAX) upstream.close();

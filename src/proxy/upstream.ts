@@ -6,12 +6,12 @@
  *
  * Invariants:
  * - A command that may have run is sent again only with the token under which it may have run.
- * - No command is sent on a link until the whole state has been restored.
+ * - No command is sent on a link until the whole state has been restored. If it can't be, the application is closed.
  * - A login, a blocking command or a command with a client ID is alone in the queue.
  * - Once a subscriber's link is lost, the application gets no more messages, and is closed after its commands in flight.
  * - A pop isn't acknowledged on any link until its reply has reached the application.
  */
-import { Backoff, ByteWriter, type Counter } from '../base/index.js';
+import { assert, Backoff, ByteWriter, must, type Counter } from '../base/index.js';
 import { writeBulkBytes } from '../protocol/index.js';
 import type { CancelTimer } from '../ports/index.js';
 import { CommandQueue, isSameLogin, Kind, optionAt } from './commands.js';
@@ -33,6 +33,7 @@ import {
 import { Link, NOT_RESP, type LinkListener } from './link.js';
 import { CONNECT_MS_MAX, HEALTH, SILENT_MS_MAX, type KnownNode, type Nodes } from './nodes.js';
 import { LOW_MEMORY_BYTES, TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
+import type { Scripts } from './scripts.js';
 import type { SessionEnder } from './session-ender.js';
 
 const WINDOW_MAX = 1024;
@@ -44,6 +45,10 @@ const TOKEN_AGE_MS_MAX = 4 * 60_000;
 const IDLE_MS = 10_000;
 /** How long to wait for a reply if no health check covers the wait. */
 const REPLY_MS_MAX = 15_000;
+/** The share of the timeout for which healthy nodes may fail to reach a shard. A new connection would then do better. */
+const REFUSED_SHARE = 1 / 3;
+/** Replies of this size are acknowledged at once, because later commands may be waiting for their room in a shard. */
+const UNACKNOWLEDGED_BYTES_MAX = 64 * 1024;
 const CANCEL_MS_MAX = 1_000;
 /** A link that lasts this long without owing a reply ends a series of failures. */
 const STABLE_MS = 2_000;
@@ -60,6 +65,14 @@ const FLUSH_RESP2 = bytesOf('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\
 /** Stands for a reply that was passed on in parts. */
 const STREAMED = bytesOf('+\r\n');
 const OK = bytesOf('+OK\r\n');
+
+type Phase = 'down' | 'greeting' | 'restoring' | 'ready' | 'closed';
+/** A link can also be lost, and the connection closed, at any time. */
+const NEXT_PHASES: Partial<Record<Phase, Phase>> = {
+  down: 'greeting',
+  greeting: 'restoring',
+  restoring: 'ready',
+};
 
 export type CloseReason =
   | 'missed_messages'
@@ -89,6 +102,7 @@ export interface UpstreamDeps {
   readonly options: ProxyOptions;
   readonly nodes: Nodes;
   readonly ender: SessionEnder;
+  readonly scripts: Scripts;
   readonly isMemoryLow: boolean;
   /** Connections by the client IDs that their applications were told. */
   readonly byClientId: Map<string, Upstream>;
@@ -121,10 +135,12 @@ export class Upstream implements LinkListener, StateListener {
   /** True if the application may have missed messages. */
   hasMissedMessages = false;
 
-  private phase: 'down' | 'greeting' | 'restoring' | 'ready' | 'closed' = 'down';
+  private phase: Phase = 'down';
   private link: Link | null = null;
   /** The node of the current or last link. */
   private node: KnownNode | null = null;
+  /** The reply to SESSION CLUSTER. It is null until a node is reached, and '0' while that node is in no cluster. */
+  private cluster: string | null = null;
   private expected: Expected[] = [];
   private session: Session | null = null;
   /** The token of a resend request that hasn't been answered yet. */
@@ -132,6 +148,7 @@ export class Upstream implements LinkListener, StateListener {
   private sent = 0;
   private sentOnEarlierLinks = 0;
   private acknowledged = 0;
+  private unacknowledgedBytes = 0;
   private window = WINDOW_MAX;
   /** No command is added until this one has its reply. */
   private barrier = 0;
@@ -143,7 +160,11 @@ export class Upstream implements LinkListener, StateListener {
 
   /** The number of links that were lost since the last progress. */
   private failures = 0;
+  /** How long faults have held up the commands. After a lost link, only the reply to `stalledUpTo` resets it. */
   private stalledMs = 0;
+  private stalledUpTo = 0;
+  /** How long ago a healthy node began an attempt to resume that failed, or 0. */
+  private refusedMs = 0;
   private problem = '';
   private cancelRetry: CancelTimer | null = null;
   /** The login with which SESSION NODES has failed. */
@@ -153,7 +174,12 @@ export class Upstream implements LinkListener, StateListener {
   private readonly passed = { bytes: 0, crc: 0 };
   private readonly arrived = { bytes: 0, crc: 0 };
   /** The frames so far of the reply to a command such as SUBSCRIBE. */
-  private confirmations: { readonly frames: ByteWriter; missing: number } | null = null;
+  private multiFrame: { readonly frames: ByteWriter; count: number; expected: number } | null = null;
+
+  /** `Scripts.losses` when the application last had its scripts, or null if it uses none. */
+  private scriptLosses: number | null = null;
+  /** `Scripts.doubts` when this link reached its node, or null once that node has the scripts. */
+  private scriptDoubts: number | null = 0;
 
   /** The ID on the current link, if it is known. */
   private clientId = '';
@@ -229,7 +255,19 @@ export class Upstream implements LinkListener, StateListener {
     return this.deps.ports.clock.monoMs();
   }
 
+  private enter(phase: Phase): void {
+    const isEnd = !this.isClosed && (phase === 'down' || phase === 'closed');
+    assert(isEnd || phase === NEXT_PHASES[this.phase], `a connection that is ${this.phase} became ${phase}`);
+    assert((this.link === null) === isEnd, `the link of a connection that is ${phase} is wrong`);
+    this.phase = phase;
+  }
+
   // Commands.
+
+  /** Notes that the application relies on loaded scripts. */
+  useScripts(): void {
+    this.scriptLosses ??= this.deps.scripts.losses;
+  }
 
   /** Makes later commands wait for the reply to the last one in the queue. */
   markBarrier(): void {
@@ -249,6 +287,7 @@ export class Upstream implements LinkListener, StateListener {
    */
   handTo(application: Application | null): void {
     this.application = application;
+    this.scriptLosses = null;
     this.forgetIds();
     writeCommand(this.queue.writer, ['reset']);
     this.queue.add(Kind.login, {
@@ -265,12 +304,24 @@ export class Upstream implements LinkListener, StateListener {
     const { link } = this;
     if (link === null || this.isCanceling) return;
     if (this.phase === 'greeting') this.restore(link);
-    else if (this.phase === 'ready' && this.undeliveredPop === 0) {
+    else if (this.phase === 'restoring' || !this.hasScripts()) return;
+    else if (this.undeliveredPop === 0) {
       if (this.offeredToken !== null) this.continueWith(link, this.offeredToken);
       if (this.sent === this.queue.received) this.askForNodes(link);
       if (this.sent < this.queue.last) this.sendCommands(link);
-    } else if (this.phase === 'ready' && this.application?.isGone === true) this.finishSession(link);
+      if (this.unacknowledgedBytes >= UNACKNOWLEDGED_BYTES_MAX) this.acknowledge(link);
+    } else if (this.application?.isGone === true) this.finishSession(link);
     link.flush();
+  }
+
+  /** Whether this link's node has the scripts that the application may rely on. */
+  private hasScripts(): boolean {
+    const { scripts } = this.deps;
+    if (this.scriptLosses === null || this.scriptDoubts === null) return true;
+    if (!scripts.areRestored(must(this.node, 'the node'), this.scriptDoubts, this)) return false;
+    if (scripts.losses === this.scriptLosses) this.scriptDoubts = null;
+    else this.giveUp('the nodes have lost a script that the proxy could not load again');
+    return !this.isClosed;
   }
 
   /** Undoing a pop ends the session, so the commands that may have run in it must finish first. */
@@ -312,7 +363,7 @@ export class Upstream implements LinkListener, StateListener {
       this.abandonSession();
     }
     this.forgetLink();
-    this.phase = 'closed';
+    this.enter('closed');
     this.application = null;
     this.cancelRetry?.();
     this.forgetIds();
@@ -330,14 +381,15 @@ export class Upstream implements LinkListener, StateListener {
       }
     }
     if (upTo <= this.sent) return;
-    const details = queue.firstDetails;
-    const target =
-      details?.idAt === undefined ? undefined : this.deps.byClientId.get(details.words[details.idAt] ?? '');
+    assert(this.phase === 'ready' && this.offeredToken === null, 'a node would discard these commands');
+    const words = queue.firstDetails?.words;
+    const idAt = queue.firstDetails?.idAt ?? 0;
+    const target = idAt === 0 ? undefined : this.deps.byClientId.get(words?.[idAt] ?? '');
     if (target?.clientId === '') return target.connect();
     if (target !== undefined) this.translatedId = target.clientId;
     this.acknowledge(link);
-    if (details?.idAt !== undefined && target !== undefined)
-      link.add(details.words.with(details.idAt, target.clientId));
+    if (this.cluster === '0' && this.sent === queue.received) this.askForCluster(link);
+    if (target !== undefined && words !== undefined) link.add(words.with(idAt, target.clientId));
     else queue.copyTo(link.output, this.sent, upTo);
     this.sent = upTo;
     this.idleMs = 0;
@@ -353,6 +405,8 @@ export class Upstream implements LinkListener, StateListener {
   }
 
   private acknowledge({ output }: Link): void {
+    assert(this.undeliveredPop === 0, 'a pop was acknowledged before it was delivered');
+    this.unacknowledgedBytes = 0;
     if (this.acknowledged === this.queue.received) return;
     this.acknowledged = this.queue.received;
     output.bytes(ACK);
@@ -388,6 +442,17 @@ export class Upstream implements LinkListener, StateListener {
     });
   }
 
+  /** A cluster that was replaced, or that restarted without its data, has nothing that the application has set up. */
+  private askForCluster(link: Link): void {
+    this.ask(link, ['SESSION', 'CLUSTER'], (reply) => {
+      const cluster = contentOf(reply);
+      if (reply[0] === ERROR) this.onLost(cluster);
+      else if (cluster === this.cluster || (this.cluster ?? '0') === '0') this.cluster = cluster;
+      else if (cluster === '0') this.onLost('it is in no cluster');
+      else this.giveUp('the nodes now belong to another cluster');
+    });
+  }
+
   /** Sends a command without a number. No numbered command may be in flight on the link. */
   private ask(link: Link, words: Words, take: Expected['take']): void {
     link.add(words);
@@ -410,7 +475,8 @@ export class Upstream implements LinkListener, StateListener {
       this.deps.counters.resendRequests.inc();
     } else if (bytes[start] === PUSH && hasText(bytes, start, KILLED)) {
       this.abort('killed');
-    } else if (this.isPush(bytes, start)) {
+    } else if (this.multiFrame !== null) this.onMultiFrame(bytes, start, end);
+    else if (this.isPush(bytes, start)) {
       const isTargetMoving =
         this.redirectTarget?.isClosed === false && hasText(bytes, start, BROKEN_REDIRECT);
       if (this.passed.bytes === 0 && !isTargetMoving && !this.hasMissedMessages)
@@ -421,8 +487,8 @@ export class Upstream implements LinkListener, StateListener {
       next.take(bytes.subarray(start, end));
     } else if (this.sent === queue.received) this.onLost('it sent an unexpected reply');
     else if (this.passed.bytes > 0) this.onRest(bytes, start, end, true);
-    else if (queue.firstKind === Kind.subscription && isList(bytes[start]))
-      this.onConfirmation(bytes, start, end);
+    else if (this.state.mayTakeFrames(queue.firstKind) && isList(bytes[start]))
+      this.onMultiFrame(bytes, start, end);
     else this.onReply(bytes, start, end);
   }
 
@@ -439,15 +505,13 @@ export class Upstream implements LinkListener, StateListener {
     );
   }
 
-  private onConfirmation(bytes: Uint8Array, start: number, end: number): void {
-    this.confirmations ??= {
-      frames: new ByteWriter(),
-      missing: this.state.confirmationsOf(this.queue.firstDetails?.words ?? []),
-    };
-    const { frames } = this.confirmations;
+  private onMultiFrame(bytes: Uint8Array, start: number, end: number): void {
+    const reply = (this.multiFrame ??= { frames: new ByteWriter(), count: 0, expected: 1 });
+    const { frames } = reply;
     frames.bytes(bytes, start, end);
-    if (--this.confirmations.missing > 0) return;
-    this.confirmations = null;
+    if (++reply.count === reply.expected) reply.expected = this.state.framesOf(this.queue, frames.view());
+    if (reply.count < reply.expected) return;
+    this.multiFrame = null;
     this.onReply(frames.buffer, 0, frames.length);
   }
 
@@ -473,7 +537,7 @@ export class Upstream implements LinkListener, StateListener {
     if (newAt < end && !this.state.isMuted) {
       passed.crc = arrived.crc = crc32(bytes.subarray(newAt, end), arrived.crc);
       passed.bytes = arrived.bytes += end - newAt;
-      this.stalledMs = 0;
+      this.onProgress(end - newAt);
       if (isLast && this.queue.firstKind === Kind.pop) this.notePop();
       this.application?.write(bytes, newAt, end);
     }
@@ -484,18 +548,25 @@ export class Upstream implements LinkListener, StateListener {
   }
 
   private onReply(bytes: Uint8Array, start: number, end: number): void {
-    this.failures = this.stalledMs = this.idleMs = 0;
     if (this.window < WINDOW_MAX) this.window++;
     this.answer(bytes, start, end);
+    this.onProgress(end - start);
     // The new node doesn't track the keys of the reads that it answered from receipts.
     if (this.queue.received === this.sentOnEarlierLinks) this.flushCache();
     if (this.state.isBroken) this.abort('state_lost');
+  }
+
+  private onProgress(bytes: number): void {
+    this.failures = this.idleMs = 0;
+    this.unacknowledgedBytes += bytes;
+    if (this.queue.received >= this.stalledUpTo) this.stalledMs = 0;
   }
 
   /** Gives the first command its reply. */
   private answer(bytes: Uint8Array, start: number, end: number): void {
     const { queue, state, application } = this;
     const details = queue.firstDetails;
+    if (details?.script !== undefined) this.deps.scripts.onReply(details.script, state.login, bytes, start);
     const isWanted = state.onReply(queue, bytes, start, end) && bytes !== STREAMED;
     if (details?.onReply !== undefined) details.onReply(bytes.subarray(start, end));
     else if (isWanted && details?.reply !== undefined)
@@ -518,24 +589,28 @@ export class Upstream implements LinkListener, StateListener {
   // Connecting.
 
   private connectIfNeeded(): void {
-    const wantsPushes = this.getsPushes && !this.hasMissedMessages;
-    // A watch needs a node that renews its markers.
-    if (this.queue.length > 0 || this.session !== null || wantsPushes || this.state.watchCount > 0)
-      this.connect();
+    // Even an idle application has to learn soon if its state is lost, and a watch needs a node that renews its markers.
+    const hasState = this.cluster !== null && (this.deps.nodes.hasHealthy || this.state.watchCount > 0);
+    const wantsLink = (hasState || this.getsPushes) && !this.hasMissedMessages;
+    if (this.queue.length > 0 || this.session !== null || wantsLink) this.connect();
   }
 
   private connect(): void {
     if (this.phase !== 'down' || this.cancelRetry !== null) return;
-    const { nodes, ports } = this.deps;
+    const { nodes, ports, scripts } = this.deps;
     const { login, version, name } = this.state;
     const node = (this.node = nodes.choose(this.failures > 1 ? this.node : null));
     const link = (this.link = new Link(ports.connect, node.address, this));
     node.users++;
-    this.phase = 'greeting';
+    this.enter('greeting');
     this.ask(link, HEALTH, (reply) => {
       node.onHealth(reply);
       if (node.isForeign || (node.status === 'failing' && nodes.hasHealthy)) this.onLost(node.problem);
+      else if (reply[0] === ERROR && node.status !== 'failing') this.onLost(contentOf(reply));
+      // The node may have restarted since it got the scripts, while this connection had no link.
+      else this.scriptDoubts = this.problem === '' ? scripts.doubts : ++scripts.doubts;
     });
+    this.askForCluster(link);
     if (login.length > 0) this.ask(link, login, (reply) => this.checkRestored(reply));
     if (version !== 2 || name !== '' || this.toldIds.length > 0) {
       this.ask(link, ['hello', String(version), 'setname', name], (reply) => {
@@ -551,13 +626,9 @@ export class Upstream implements LinkListener, StateListener {
     const { state, session, redirectTarget } = this;
     // Without the target, the application can't receive a full invalidation.
     if (state.tracking?.redirect && redirectTarget?.isClosed !== false)
-      return this.giveUp(
-        "the connection that gets its invalidations isn't open on this proxy",
-        this.queue.last,
-        true,
-      );
+      return this.giveUp("the connection that gets its invalidations isn't open on this proxy");
     if (redirectTarget?.clientId === '') return;
-    this.phase = 'restoring';
+    this.enter('restoring');
     const { checked, ignored } = state.restore(link.output, redirectTarget?.clientId);
     if (checked > 0) this.expected.push({ count: checked, take: (reply) => this.checkRestored(reply) });
     if (ignored > 0) this.expected.push({ count: ignored, take: () => undefined });
@@ -582,20 +653,22 @@ export class Upstream implements LinkListener, StateListener {
     const isTargetMoving = this.redirectTarget !== null && error.includes('redirect');
     const isFinal =
       /^(WRONGPASS|NOAUTH|NOPERM|ERR)/.test(error) && this.node?.status === 'healthy' && !isTargetMoving;
-    if (isFinal) this.giveUp(`the connection's state could not be restored: ${error}`, this.queue.last, true);
+    if (isFinal) this.giveUp(`the connection's state could not be restored: ${error}`);
     else this.onLost(error);
   }
 
   private onBegun(reply: Uint8Array): void {
     if (reply[0] !== ERROR) {
-      this.phase = 'ready';
+      this.enter('ready');
+      this.refusedMs = 0;
       return this.flushCache();
     }
     const error = contentOf(reply);
-    if (this.session !== null && /^(OUTCOMEUNKNOWN|NOPERM|NOAUTH)/.test(error))
-      return this.giveUp(`the session could not be resumed: ${error}`, this.mayHaveRun);
-    // Resuming needs every shard, whereas the next commands may not.
-    if (!this.hasInFlight && this.undeliveredPop === 0) this.abandonSession();
+    if (this.session !== null && /^(OUTCOMEUNKNOWN|NOPERM|NOAUTH)/.test(error)) {
+      if (this.hasInFlight) return this.giveUp(`the session could not be resumed: ${error}`);
+      this.abandonSession();
+    } else if (this.hasInFlight && this.node?.status === 'healthy')
+      this.refusedMs ||= TICK_MS + (this.link?.ageMs ?? 0);
     this.onLost(error);
   }
 
@@ -611,11 +684,11 @@ export class Upstream implements LinkListener, StateListener {
     if (this.application === null) return this.close();
     if (this.undeliveredPop !== 0) {
       if (this.application.isGone && !this.hasInFlight) this.abandonSession();
-    } else if (session !== null) {
-      // If the user has changed, at most a login is in flight, and that can be repeated.
-      const isIdle = !this.hasInFlight && this.idleMs >= IDLE_MS;
-      if (isIdle || !isSameLogin(session.login, this.state.login)) this.abandonSession();
+    } else if (session !== null && (!this.hasInFlight || !isSameLogin(session.login, this.state.login))) {
+      // Resuming needs every shard. If the user has changed, at most a login is in flight, and that can be repeated.
+      this.abandonSession();
     }
+    if (this.queue.received >= this.stalledUpTo) this.stalledUpTo = this.queue.last;
     if (this.failures++ > 0) {
       const { timers, entropy } = this.deps.ports;
       this.cancelRetry = timers.after(RETRY.jitteredMs(this.failures - 1, entropy), () => {
@@ -623,27 +696,23 @@ export class Upstream implements LinkListener, StateListener {
         this.advance();
       });
     }
-    if (this.isHopeless) this.giveUp(`no node is usable (${this.problem})`, this.queue.last);
+    if (this.deps.nodes.areAllForeign) this.giveUp(`no node is usable (${this.problem})`);
     else this.advance();
   }
 
-  private get isHopeless(): boolean {
-    return (
-      this.queue.length > 0 &&
-      (this.stalledMs >= this.deps.options.timeoutMs || this.deps.nodes.areAllForeign)
-    );
-  }
-
   private disconnect(): void {
+    const { scripts } = this.deps;
     if (this.link === null) return;
+    if (this.scriptDoubts === null && this.scriptLosses !== null) this.scriptLosses = scripts.losses;
     if (this.phase === 'ready') {
+      scripts.doubts++;
       this.noteMissedMessages();
       this.flushCache();
       if (this.expected.length > 0) this.deps.nodes.onListing(null);
     }
     this.link.destroy();
     this.forgetLink();
-    this.phase = 'down';
+    this.enter('down');
     this.sentOnEarlierLinks = this.mayHaveRun;
     this.sent = this.queue.received;
     for (const source of this.redirectSources) if (source.phase !== 'greeting') source.onLost(TARGET_MOVED);
@@ -657,10 +726,11 @@ export class Upstream implements LinkListener, StateListener {
 
   private forgetLink(): void {
     if (this.link !== null && this.node !== null) this.node.users--;
-    this.link = this.offeredToken = this.confirmations = null;
+    this.link = this.offeredToken = this.multiFrame = null;
     this.expected = [];
     this.arrived.bytes = this.arrived.crc = 0;
     this.clientId = this.translatedId = '';
+    this.scriptDoubts = 0;
   }
 
   /** Forgets the token, and ends the session if the shards may have anything to stop, undo or release. */
@@ -673,29 +743,20 @@ export class Upstream implements LinkListener, StateListener {
     this.undeliveredPop = 0;
   }
 
-  /** Answers the commands up to `upTo` with errors. The connection stays open if its state is still certain. */
-  private giveUp(why: string, upTo: number, mustClose = false): void {
-    const { queue, state, mayHaveRun } = this;
+  /** Closes the application's connection after the replies that are known, as the death of a node would. */
+  private giveUp(why: string): void {
+    const { queue, mayHaveRun } = this;
     const { counters, ports } = this.deps;
-    this.disconnect();
-    this.abandonSession();
-    if (this.passed.bytes > 0) return this.abort('partial_reply');
-    if (upTo > queue.received || mustClose)
-      ports.logger.warn('giving up on commands', { commands: upTo - queue.received, why });
-    const unknown = errorFrame(`OUTCOMEUNKNOWN the command may or may not have run, because ${why}`);
-    const unsent = errorFrame(`TRYAGAIN nothing was applied, because ${why}`);
-    let isStateLost = mustClose || this.application?.isGone === true;
-    while (queue.received < (isStateLost ? queue.last : upTo)) {
-      const error = queue.received < mayHaveRun ? unknown : unsent;
-      (error === unknown ? counters.unknown : counters.unsent).inc();
-      isStateLost ||= queue.firstKind < Kind.restricted && state.needsReply(queue.firstKind);
-      this.answer(error, 0, error.length);
+    ports.logger.warn('closing a connection that cannot continue', { commands: queue.length, why });
+    counters.unknown.inc(Math.max(0, mayHaveRun - queue.received));
+    counters.unsent.inc(queue.last - Math.max(mayHaveRun, queue.received));
+    // If the connection has never worked, the address is probably wrong, and the error says so.
+    if (mayHaveRun === 0 && !this.isBlocked) {
+      const error = errorFrame(`TRYAGAIN nothing was applied, because ${why}`);
+      this.application?.write(error, 0, error.length);
     }
-    this.sent = queue.received;
-    if (isStateLost) return this.abort('state_lost');
-    this.advance();
-    // The rest of a long pipeline has already waited, but a later command gets the whole timeout.
-    if (queue.length === 0) this.stalledMs = 0;
+    this.disconnect();
+    this.abort('state_lost');
   }
 
   private abort(reason: CloseReason): void {
@@ -706,21 +767,31 @@ export class Upstream implements LinkListener, StateListener {
   tick(): void {
     const { link, node, queue } = this;
     const isDue = queue.length > 0 && !(this.isBlocked && this.nowMs < this.blockedUntilMs);
-    const isUsable = this.phase === 'ready' && node?.status !== 'failing';
+    const { timeoutMs } = this.deps.options;
     if (queue.length === 0) this.idleMs += TICK_MS;
-    this.stalledMs = isDue && (!isUsable || this.failures > 0) ? this.stalledMs + TICK_MS : 0;
+    if (isDue && this.isStalled) this.stalledMs += TICK_MS;
+    if (this.refusedMs > 0) this.refusedMs += TICK_MS;
     const isIdle = this.idleMs === STABLE_MS || this.isBlocked;
     queue.trim(isIdle);
     this.state.trim(isIdle);
-    if (!isUsable && this.stalledMs >= this.deps.options.timeoutMs) {
+    if (this.stalledMs >= timeoutMs || this.refusedMs >= REFUSED_SHARE * timeoutMs) {
       const problem = node?.status === 'failing' ? `${node.address}: ${node.problem}` : this.problem;
-      return this.giveUp(`no node is usable (${problem || 'connecting takes too long'})`, queue.last);
+      return this.giveUp(`no node is usable (${problem || 'connecting takes too long'})`);
     }
     if (link === null || node === null) return;
     link.tick();
     if (node.status === 'failing' && this.deps.nodes.hasHealthy) return this.onLost(node.problem);
     if (link.silentMs >= this.silentMsMax(link, node, isDue)) return this.onLost("it doesn't respond");
     if (this.phase === 'ready' && !this.isCanceling) this.maintain(link, node, isDue);
+  }
+
+  /** Whether a fault is holding up the commands. A healthy node may take as long as it would on a direct connection. */
+  private get isStalled(): boolean {
+    if (this.phase !== 'ready') return true;
+    if (this.undeliveredPop !== 0) return this.application?.isGone === true;
+    if (this.sent === this.queue.received) return true;
+    if (this.isBlocked || this.link?.isPaused === true) return false;
+    return this.failures > 0 || this.node?.status === 'failing';
   }
 
   private maintain(link: Link, node: KnownNode, isDue: boolean): void {
@@ -742,15 +813,16 @@ export class Upstream implements LinkListener, StateListener {
     if (this.phase !== 'ready') return link.hasReplied ? REPLY_MS_MAX : CONNECT_MS_MAX;
     if (node.isListed || node.status === 'failing') return Infinity;
     if (this.expected.length > 0 || this.deps.nodes.hasHealthyListed) return SILENT_MS_MAX;
-    return isDue && this.failures === 0 ? REPLY_MS_MAX : Infinity;
+    return isDue ? REPLY_MS_MAX : Infinity;
   }
 
   // Client IDs and client-side caching.
 
-  onClientCommand(words: Words, reply: Uint8Array): void {
-    const { byClientId } = this.deps;
-    const subcommand = optionAt(words, 1);
-    if (words[0] === 'hello') this.noteId(idInHello(reply));
+  onCommand(words: Words, reply: Uint8Array): void {
+    const { byClientId, scripts } = this.deps;
+    const subcommand = words[0] === 'client' ? optionAt(words, 1) : '';
+    if (words[0] === 'script') scripts.onScriptCommand(words, this.state.login, reply);
+    else if (words[0] === 'hello') this.noteId(idInHello(reply));
     else if (subcommand === 'id') {
       this.noteId(contentOf(reply));
       this.isReferenced = true;

@@ -79,6 +79,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { SUBSCRIBER_SCENARIOS } = await import('../subscribers/scenarios.js');
       return throwing(SUBSCRIBER_SCENARIOS[arena.scenario]);
     }
+    case 'proxy': {
+      const { PROXY_SCENARIOS } = await import('../proxy/scenarios.js');
+      return throwing(PROXY_SCENARIOS[arena.scenario]);
+    }
     case 'watch': {
       const { runWatches } = await import('../resumable/watch-run.js');
       return throwing(runWatches);

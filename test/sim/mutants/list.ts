@@ -10,6 +10,7 @@ import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { ORDER_MUTANTS } from './order-mutants.js';
+import { PROXY_MUTANTS } from './proxy-mutants.js';
 import { RESUMABLE_MUTANTS } from './resumable-mutants.js';
 import { SCRIPT_MUTANTS } from './script-mutants.js';
 import { SUBSCRIBER_MUTANTS } from './subscriber-mutants.js';
@@ -31,6 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
   ...ORDER_MUTANTS,
+  ...PROXY_MUTANTS,
   ...RESUMABLE_MUTANTS,
   ...SCRIPT_MUTANTS,
   ...SUBSCRIBER_MUTANTS,

@@ -20,6 +20,7 @@
  *   (`transactions/scenarios.ts`).
  * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`), or else
  *   behind the proxy under random faults (`resumable/run.ts`).
+ * - `proxy`: Complete nodes behind the proxy, in a scripted scenario (`proxy/scenarios.ts`).
  * - `subscribers`: Complete nodes with publishers and subscribers, in a scripted scenario (`subscribers/scenarios.ts`).
  * - `watch`: Complete nodes whose clients watch keys under random faults (`resumable/watch-run.ts`).
  * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
@@ -33,6 +34,7 @@ import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { RESUMABLE_SCENARIOS } from '../resumable/scenarios.js';
+import type { PROXY_SCENARIOS } from '../proxy/scenarios.js';
 import type { SUBSCRIBER_SCENARIOS } from '../subscribers/scenarios.js';
 import type { LEASE_SCENARIOS } from './lease-arena.js';
 import type { ORDER_RUNS } from './order-arena.js';
@@ -53,6 +55,7 @@ export type ArenaOptions =
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'resumable'; readonly scenario?: keyof typeof RESUMABLE_SCENARIOS }
   | { readonly kind: 'subscribers'; readonly scenario: keyof typeof SUBSCRIBER_SCENARIOS }
+  | { readonly kind: 'proxy'; readonly scenario: keyof typeof PROXY_SCENARIOS }
   | { readonly kind: 'watch' }
   | { readonly kind: 'scripts' }
   | { readonly kind: 'order'; readonly run: keyof typeof ORDER_RUNS }

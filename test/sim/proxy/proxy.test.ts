@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { BALANCER, ProxyWorld } from '../worlds/proxy-world.js';
+import { PROXY_SCENARIOS } from './scenarios.js';
 
 const repeat = (count: number, text: string): string[] => Array.from({ length: count }, () => text);
 const upTo = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i + 1));
@@ -15,6 +16,10 @@ function start(...options: ConstructorParameters<typeof ProxyWorld>) {
   expect(client.ask('SET first 1')).toEqual(['OK']);
   return { world, client };
 }
+
+it.each(Object.entries(PROXY_SCENARIOS))('E409 E412 the scenario %s holds', (_, scenario) => {
+  expect(() => scenario(1)).not.toThrow();
+});
 
 describe('moving a connection', () => {
   it.each(['kill', 'pause', 'partition'])('E408 runs each command once after a %s', (fault) => {
@@ -75,11 +80,12 @@ describe('moving a connection', () => {
     expect(client.ask('INCR n')).toEqual(['1']);
   });
 
-  it('reconnects an idle connection only when it is used, and replaces an old token', () => {
+  it('moves an idle connection without its session, and replaces an old token', () => {
     const { world, client } = start();
     world.run(11_000);
+    const { name } = world.usedMachine;
     world.failOver();
-    expect(world.links).toHaveLength(1);
+    expect(world.usedMachine.name).not.toBe(name);
     expect(client.ask('INCR n')).toEqual(['1']);
     world.run(250_000);
     expect(client.ask('INCR n')).toEqual(['2']);
@@ -126,7 +132,7 @@ describe('the state that carries over', () => {
   it.each([
     [['MULTI', 'INCR n', 'MULTI'], '[1 2]'],
     [['MULTI', 'INCR n', 'NOPE'], 'EXECABORT'],
-    [['MULTI', 'SUBSCRIBE a b'], 'EXECABORT'],
+    [['MULTI', 'SESSION RELEASE'], 'EXECABORT'],
     [['WATCH n', 'WATCH first', 'MULTI'], '[1]'],
     [['WATCH n', 'SET n 1', 'DEL n', 'MULTI'], '[]'],
     [['WATCH first', 'INCR first', 'MULTI'], '[]'],
@@ -203,6 +209,29 @@ describe('the state that carries over', () => {
     client.stream.destroy();
     world.run(5000);
     expect([client.replies, world.number('LLEN', 'jobs')]).toEqual([[], 1]);
+  });
+
+  it('ends the hold on pops although subscribers keep being closed', () => {
+    const { world, client } = start();
+    client.ask('RPUSH jobs a');
+    for (let i = 0; i < 13; i++) {
+      world.connect().ask('SUBSCRIBE control');
+      world.links.at(-1)?.stream.destroy();
+      world.run(50);
+      if (i === 0) client.send('LPOP jobs');
+      if (i === 5) expect(client.replies).toEqual([]);
+      world.run(950);
+    }
+    expect(client.replies).toEqual(['a']);
+  });
+
+  it('includes a transaction that subscribes, whose reply was cut off', () => {
+    const { world, client } = start();
+    client.ask('MULTI', 'SUBSCRIBE a b', 'INCR n');
+    world.loseReplies(client, ['EXEC'], 66);
+    world.failOver();
+    world.ask(['PUBLISH', 'b', 'm']);
+    expect(client.take(3)).toEqual(['[[subscribe a 1] [subscribe b 2]]', '1', '[message b m]']);
   });
 
   it('includes a first SUBSCRIBE that has no reply yet', () => {
@@ -365,6 +394,29 @@ describe('an application that leaves', () => {
     expect(world.connect().ask('GET n', 'LLEN jobs')).toEqual(['1550', '1']);
   });
 
+  it.each([
+    [false, ':1\r\n$1\r\na\r\n', 0],
+    [true, ':1\r\n$', 1],
+  ])('E411 gets a pop after closing its sending side, unless it is gone (%s)', (isGone, expected, length) => {
+    const { world } = start();
+    let text = '';
+    const stream = {
+      ...{ id: 0, remoteAddress: '', localAddress: '', isLost: false, bufferedBytes: () => 0 },
+      ...{ pause() {}, resume() {}, end() {}, destroy() {} },
+      write(bytes: Uint8Array): boolean {
+        // A closed socket takes one write, and answers it with a reset.
+        stream.isLost = isGone && text.includes('$');
+        if (!stream.isLost) text += Buffer.from(bytes).toString();
+        return true;
+      },
+    };
+    const handler = world.sidecar.proxy.accept(stream);
+    handler.onData(Buffer.from('RPUSH jobs a\r\nLPOP jobs\r\n'));
+    handler.onEnd?.();
+    world.run(2000);
+    expect([text, world.number('LLEN', 'jobs')]).toEqual([expected, length]);
+  });
+
   it("doesn't use up sessions with a long pipeline of pops", () => {
     const { world, client } = start();
     client.ask(`RPUSH jobs ${upTo(3000).join(' ')}`);
@@ -405,7 +457,7 @@ describe('an application that leaves', () => {
 });
 
 describe('limits', () => {
-  it('E412 gives up after the timeout, except on a command that blocks forever', () => {
+  it('E412 closes a connection after the timeout, except with a command that blocks forever', () => {
     const { world, client } = start({ timeoutMs: 3000 });
     const worker = world.connect();
     worker.send('BLPOP jobs 0');
@@ -413,11 +465,14 @@ describe('limits', () => {
     world.loseReplies(client, ['INCR n', 'MULTI', 'INCR n']);
     for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
     world.replyBytesLeft = Infinity;
-    expect(codes(client.take(3))).toBe('OUTCOMEUNKNOWN OUTCOMEUNKNOWN OUTCOMEUNKNOWN');
-    expect(codes(client.ask('INCR n'))).toBe('TRYAGAIN');
+    expect(world.until('closed', 3500, () => (client.isClosed ? null : 'open'))).toBeGreaterThan(2500);
+    expect(client.replies).toEqual([]);
+    const late = world.connect();
+    expect(codes(late.ask('INCR n'))).toBe('TRYAGAIN');
+    late.untilClosed();
     for (const machine of world.cluster.machines) world.cluster.start(machine);
     world.run(15_000);
-    expect(codes(client.ask('INCR n', 'EXEC', 'GET n', 'RPUSH jobs a'))).toBe('QUEUED EXECABORT 1 1');
+    expect(world.connect().ask('GET n', 'RPUSH jobs a')).toEqual(['1', '1']);
     expect(worker.take(1)).toEqual(['[jobs a]']);
     expect(world.metric('ending_sessions')).toBe(0);
   });

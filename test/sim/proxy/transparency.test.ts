@@ -5,7 +5,7 @@ import { loadRecordings } from '../../unit/api/resp/recordings.js';
 import { encodeRequest } from '../clients/resp-replies.js';
 import { ProxyWorld } from '../worlds/proxy-world.js';
 
-/** Commands whose replies depend on time, chance or the connection, or that the proxy rejects. */
+/** Commands whose replies depend on time, chance or the connection. */
 const VARYING = /ttl|expiretime|rand|spop|time|info|cluster|xpending|scan|client (id|list)/i;
 const encode = (command: string): string => Buffer.from(encodeRequest(command.split(' '))).toString('latin1');
 
@@ -36,6 +36,22 @@ it('answers the recorded requests as a node does', () => {
       name,
       exchanges.filter(({ line }) => !VARYING.test(line)).map(({ request }) => request),
     );
+});
+
+it.each([2, 3])('passes on transactions that change how a RESP%i connection replies', (version) => {
+  const world = new ProxyWorld();
+  for (const queued of [
+    'SUBSCRIBE a b c,ECHO message,PSUBSCRIBE p*,UNSUBSCRIBE,INCR n,UNSUBSCRIBE',
+    `SUBSCRIBE a ${'c'.repeat(70_000)},SSUBSCRIBE s t,SELECT 1`,
+    'SUBSCRIBE a b,PUBLISH a m',
+    'SUBSCRIBE a b,NOPE',
+    'INCR n,MONITOR',
+    'INCR n,CLIENT REPLY SKIP,INCR n',
+    'CLIENT REPLY OFF,INCR n',
+  ]) {
+    const commands = `HELLO ${version},MULTI,${queued},EXEC,PING,INCR n,UNSUBSCRIBE,CLIENT REPLY ON,GET n`;
+    compare(world, queued.slice(0, 50), commands.split(',').map(encode));
+  }
 });
 
 it("doesn't let a reply forge a resend request", () => {

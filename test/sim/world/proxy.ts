@@ -1,5 +1,5 @@
 /** Runs `quorate proxy` as a process of a simulated world. */
-import { crc32 } from '../../../src/adapters/hashes.js';
+import { crc32, createSha1 } from '../../../src/adapters/hashes.js';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import type { ConnectStream } from '../../../src/ports/index.js';
 import { PROXY_DEFAULTS, RespProxy, type ProxyOptions } from '../../../src/proxy/index.js';
@@ -35,6 +35,7 @@ export function startSimProxy(
       logger: log.logger(),
       metrics,
       crc32,
+      createSha1,
       connect: intercept((to, handler) => network.connectStream(owner, to, handler)),
     },
     { ...PROXY_DEFAULTS, ...options },

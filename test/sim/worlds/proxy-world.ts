@@ -17,8 +17,13 @@ export class ProxyWorld extends PlainWorld {
   /** The links on which the proxy has begun a resumable connection. */
   readonly links: { readonly address: string; readonly stream: ByteStream }[] = [];
 
-  constructor(options: Partial<ProxyOptions> = {}, seed = 1, feed?: ClusterOptions['feed']) {
-    super(2, seed, { feed });
+  constructor(
+    options: Partial<ProxyOptions> = {},
+    seed = 1,
+    feed?: ClusterOptions['feed'],
+    { shards = 2, replicas = 3 } = {},
+  ) {
+    super(shards, seed, { feed, replicas });
     const { addresses } = this.cluster;
     let turn = 0;
     this.sidecar = startSimProxy(
@@ -65,6 +70,11 @@ export class ProxyWorld extends PlainWorld {
     );
   }
 
+  /** The size of the replies to SESSION HEALTH, CLUSTER and BEGIN, which a new link gets first. */
+  get greetingBytes(): number {
+    return `+OK\r\n:${this.number('SESSION', 'CLUSTER')}\r\n+OK\r\n`.length;
+  }
+
   /** Kills the node of the newest link, and restarts it once the others have taken over. */
   failOver(): void {
     const machine = this.usedMachine;
@@ -72,6 +82,15 @@ export class ProxyWorld extends PlainWorld {
     this.replyBytesLeft = Infinity;
     this.run(5_000);
     this.cluster.start(machine);
+    this.until('ready', 30_000, () => (this.cluster.ready ? null : 'not ready'));
+  }
+
+  /** Kills all nodes at once, and starts them again. */
+  restartAll(): void {
+    for (const machine of this.cluster.machines) this.cluster.crash(machine, 'kill');
+    this.replyBytesLeft = Infinity;
+    this.run(1_000);
+    for (const machine of this.cluster.machines) this.cluster.start(machine);
     this.until('ready', 30_000, () => (this.cluster.ready ? null : 'not ready'));
   }
 

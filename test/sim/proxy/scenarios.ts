@@ -1,0 +1,184 @@
+/** Scenarios in which the proxy has to restore what a move loses, or close the connection (decision 0144). */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+
+import { must } from '../../../src/base/index.js';
+import { startSimProxy } from '../world/proxy.js';
+import { MemoryWorld } from '../worlds/memory-world.js';
+import { BALANCER, ProxyWorld, ScriptedClient } from '../worlds/proxy-world.js';
+
+/** A script that increments its key. Each `id` gives another digest. */
+function script(id: number): { text: string; digest: string } {
+  const text = `return\tredis.call('incr',KEYS[1])--${id}`;
+  return { text, digest: createHash('sha1').update(text).digest('hex') };
+}
+
+const [FIRST, SECOND, THIRD] = [script(1), script(2), script(3)];
+
+function expectNoScript(client: ScriptedClient, digest: string): void {
+  assert.match(client.ask(`EVALSHA ${digest} 1 n`).join(), /^NOSCRIPT/);
+}
+
+export const PROXY_SCENARIOS = {
+  /** The scripts come from EVAL, from a closed connection of another user, and from an EVAL whose reply is lost. */
+  scriptsSurviveRestart(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const [client, admin, queued] = [world.connect(), world.connect(), world.connect()];
+    const login = 'AUTH app a-long-password';
+    admin.ask('ACL SETUSER app on >a-long-password ~* +@all -script', `SCRIPT LOAD ${SECOND.text}`, 'QUIT');
+    client.ask(login, `EVAL ${FIRST.text} 1 a`, 'MULTI', 'INCR b', `EVALSHA ${FIRST.digest} 1 a`);
+    queued.ask(login, 'INCR c');
+    world.loseReplies(client, ['EXEC']);
+    world.loseReplies(queued, [`EVAL ${THIRD.text} 1 c`]);
+    queued.send('MULTI', `EVALSHA ${THIRD.digest} 1 c`, `EVALSHA ${FIRST.digest} 1 c`);
+    world.restartAll();
+    assert.deepEqual(world.connect().ask(`EVALSHA ${SECOND.digest} 1 d`), ['1']);
+    assert.deepEqual(client.take(1), ['[1 2]']);
+    queued.send('EXEC');
+    assert.deepEqual(queued.take(5), ['2', 'OK', 'QUEUED', 'QUEUED', '[3 4]']);
+  },
+
+  /** The nodes share only their latest scripts with a node that connects. */
+  scriptsSurviveRollingRestart(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const client = world.connect();
+    client.ask(`SCRIPT LOAD ${FIRST.text}`);
+    for (let i = 0; i < 8; i++) world.ask(['SCRIPT', 'LOAD', `--${i}`.padEnd(128 * 1024, '.')]);
+    for (const machine of world.cluster.machines) {
+      world.cluster.crash(machine, 'kill');
+      world.run(500);
+      world.cluster.start(machine);
+      world.until('ready', 30_000, () => (world.cluster.ready ? null : 'not ready'));
+    }
+    assert.deepEqual(client.ask('MULTI', `EVALSHA ${FIRST.digest} 1 n`, 'EXEC').at(-1), '[1]');
+  },
+
+  /** The proxy never sees the text. That closes a connection only once the nodes have really lost the script. */
+  unknownScriptIsLost(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const [client, idle, other] = [world.connect(), world.connect(), world.connect()];
+    world.ask(['SCRIPT', 'LOAD', FIRST.text]);
+    idle.ask(`SCRIPT EXISTS ${FIRST.digest}`);
+    other.ask('INCR other');
+    client.ask('EVAL no-lua 0');
+    world.loseReplies(client, [`EVALSHA ${SECOND.digest} 0`]);
+    world.failOver();
+    assert.match(client.take(1).join(), /^NOSCRIPT/);
+    client.ask('MULTI', 'INCR m', `EVALSHA ${FIRST.digest} 1 n`);
+    assert.ok(!idle.isClosed);
+    world.restartAll();
+    client.send('EXEC');
+    client.untilClosed();
+    idle.untilClosed();
+    assert.deepEqual([client.replies, other.ask('GET m')], [[], ['nil']]);
+    expectNoScript(world.connect(), FIRST.digest);
+  },
+
+  flushedScriptsStayFlushed(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const client = world.connect();
+    client.ask(`EVAL ${FIRST.text} 1 n`);
+    world.run(100);
+    world.ask(['SCRIPT', 'FLUSH']);
+    world.failOver();
+    expectNoScript(client, FIRST.digest);
+    client.ask(`SCRIPT LOAD ${SECOND.text}`, 'SCRIPT FLUSH', `EVAL ${THIRD.text} 1 n`);
+    world.restartAll();
+    expectNoScript(client, SECOND.digest);
+    assert.deepEqual(client.ask(`EVALSHA ${THIRD.digest} 1 n`), ['3']);
+  },
+
+  /** A user who may only run vetted scripts doesn't get another one loaded. */
+  deniedScriptIsNotLoaded(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const [client, admin] = [world.connect(), world.connect()];
+    admin.ask('ACL SETUSER app on >a-long-password ~* +evalsha', `SCRIPT LOAD ${SECOND.text}`);
+    client.ask('AUTH app a-long-password');
+    world.loseReplies(client, [`EVAL ${FIRST.text} 1 n`]);
+    world.failOver();
+    assert.match(client.take(1).join(), /^NOPERM/);
+    expectNoScript(client, FIRST.digest);
+  },
+
+  /** Even an idle connection is closed, so that its application sets up its functions and settings again. */
+  clusterRestartsEmpty(seed: number): void {
+    const world = MemoryWorld.start(1, seed);
+    const { address } = startSimProxy(world, { seeds: world.cluster.addresses });
+    const client = new ScriptedClient(world, address);
+    client.ask('CONFIG SET notify-keyspace-events KEA');
+    world.renew(world.three[0]);
+    world.untilWhole();
+    world.run(1000);
+    assert.ok(!client.isClosed);
+    for (const machine of world.three) world.renew(machine);
+    world.untilWhole();
+    client.untilClosed();
+    assert.deepEqual(new ScriptedClient(world, address).ask('INCR n'), ['1']);
+  },
+
+  /** The keys b, c and a are in shards 1, 2 and 3, and each shard has one replica. */
+  moveWithoutQuorum(seed: number): void {
+    const world = new ProxyWorld({}, seed, undefined, { shards: 3, replicas: 1 });
+    const [client, idle, worker] = [world.connect(), world.connect(), world.connect()];
+    for (const each of [client, idle, worker]) each.ask('PING');
+    const victim = [1, 2, 3].find(
+      (id) => ![world.usedMachine, world.leaderOf(0)].includes(world.leaderOf(id)),
+    );
+    const key = victim === 1 ? 'c' : 'b';
+    for (const each of [client, idle]) each.ask(`INCR ${key}`);
+    worker.send(`BLPOP {${key}}jobs 0`);
+    world.cluster.crash(world.leaderOf(must(victim, 'a shard on another node')), 'kill');
+    world.run(3000);
+    world.loseReplies(client, [`INCR ${key}`, `INCR ${key}`], 4);
+    world.replyBytesLeft = Infinity;
+    for (const { stream } of world.links) stream.destroy();
+    world.run(100);
+    idle.send(`INCR ${key}`);
+    world.run(500);
+    assert.deepEqual(idle.replies, ['5']);
+    world.run(8000);
+    assert.ok(!client.isClosed, 'an election may take this long');
+    world.run(2500);
+    assert.deepEqual(
+      [client.isClosed, client.replies, worker.isClosed, worker.replies],
+      [true, ['3'], true, []],
+    );
+    assert.deepEqual(world.connect().ask(`INCR ${key}`), ['6']);
+  },
+
+  /** Each new link delivers one reply, and is then lost for a while. */
+  faultsInARow(seed: number): void {
+    const world = new ProxyWorld({ timeoutMs: 3000 }, seed);
+    const client = world.connect();
+    client.ask('SET first 1');
+    const { greetingBytes } = world;
+    world.loseReplies(client, Array<string>(20).fill('SET k v'));
+    for (let i = 0; i < 5; i++) {
+      world.replyBytesLeft = 0;
+      world.links.at(-1)?.stream.destroy();
+      world.run(1000);
+      world.links.at(-1)?.stream.destroy();
+      const replies = client.replies.length;
+      world.replyBytesLeft = greetingBytes + 5;
+      world.until('a reply', 5000, () =>
+        client.isClosed || client.replies.length > replies ? null : 'none',
+      );
+    }
+    assert.ok(client.isClosed && client.replies.length > 0, `open after ${client.replies.length} replies`);
+  },
+
+  /** Only silence shows that a node behind a load balancer has failed. Here the next one falls silent too. */
+  silentTwiceBehindBalancer(seed: number): void {
+    const world = new ProxyWorld({ seeds: [BALANCER], discovers: false }, seed);
+    const client = world.connect();
+    client.ask('SET first 1');
+    const { greetingBytes } = world;
+    world.loseReplies(client, ['INCR n']);
+    world.links.at(-1)?.stream.destroy();
+    world.replyBytesLeft = greetingBytes;
+    world.run(1000);
+    world.replyBytesLeft = Infinity;
+    assert.deepEqual([world.links.length, client.replies], [2, []]);
+    assert.deepEqual(client.take(1), ['1']);
+  },
+};
