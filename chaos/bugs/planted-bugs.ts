@@ -165,7 +165,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     edits: [
       {
         file: 'kv/sessions/sessions.js',
-        from: 'end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session)',
+        from: 'mayBeLong || end - start <= ALWAYS_STORED_BYTES_MAX || this.hasBytes(session, session.longBytes, 0)',
         to: 'end - start <= 31',
       },
       // Without this delay, a fault would rarely come between a pop's commit and its response.
@@ -206,7 +206,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     edits: [
       {
         file: 'kv/sessions/connection-sessions.js',
-        from: 'this.addReply(session, tag.sequence, w.buffer, start, w.length, nowMs);',
+        from: 'this.sessions.store(session, tag.sequence, w.buffer, start, w.length, mayBeLong);',
         to: '',
       },
     ],

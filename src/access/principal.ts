@@ -1,4 +1,5 @@
 /** A user's runtime state on one node, and the logins of that user's connections. */
+import { ownerOf } from '../protocol/index.js';
 import { count } from '../base/index.js';
 import type { MonoMs } from '../base/index.js';
 import type { Permissions } from '../kv/acl/index.js';
@@ -48,7 +49,12 @@ export class Principal {
   private tooManyRequests = '';
   private tooManyBytes = '';
 
-  constructor(readonly name: string) {}
+  /** Whose quota the user's sessions count against. */
+  readonly owner: number;
+
+  constructor(readonly name: string) {
+    this.owner = ownerOf(name);
+  }
 
   update(user: User, permissions: Permissions, isAudited: boolean): void {
     const { requestsPerSecondMax, bytesPerSecondMax } = user;

@@ -224,7 +224,7 @@ export class Orders {
         `${nameOf(group)} can't be recovered from its replica on node ${deps.nodeId}: ${problem}`,
       );
     const w = new ByteWriter(16);
-    encodeRecovered(w);
+    encodeRecovered(w, deps.host.sessionClock.nowMs());
     const replacement = successorOf({
       node: deps.nodeId,
       replica: successor,

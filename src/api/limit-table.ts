@@ -475,15 +475,15 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'sessions',
-    what: "A shard's [sessions](grpc.md#session-limits-and-expiration)",
-    value: { fixed: `${kv.SESSIONS_MAX}`, why: MEMORY },
-    effect: 'Writes in new sessions fail with `SESSIONS_FULL`',
+    what: "A shard's [sessions](../decisions/0012-sessions.md#limits), and the replies that it stores for them. A user gets more only while it holds less than is free",
+    value: { fixed: `${kv.SESSIONS_MAX} sessions and ${kv.STORED_REPLIES_MAX} replies`, why: MEMORY },
+    effect: "The user's writes wait",
   },
   {
-    name: 'kept_replies',
-    what: 'The replies to writes that a shard [keeps](../decisions/0012-sessions.md#the-reply-buffer) until they have been received',
-    value: { fixed: `${kv.LONG_REPLY_BYTES_MAX} bytes, and one more reply`, why: MEMORY },
-    effect: 'Writes that return data wait',
+    name: 'stored_replies',
+    what: 'The memory for the long replies that a shard [stores](../decisions/0012-sessions.md#limits) until they have been received. It is shared in the same way',
+    value: { fixed: `${kv.LONG_REPLY_BYTES_MAX} bytes, and one more reply for each user`, why: MEMORY },
+    effect: "The user's writes that return data wait",
   },
   {
     name: 'unacknowledged_pops',

@@ -378,11 +378,10 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   close(): Promise<void> {
-    const { waits, dispatcher, timers } = this.deps;
+    const { waits, dispatcher } = this.deps;
     waits.close();
-    dispatcher.close();
     // Pending calls are rejected in the next turn of the event loop, before this promise resolves.
-    return new Promise((closed) => timers.soon(closed));
+    return new Promise((closed) => dispatcher.close(closed));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -1,5 +1,5 @@
 /** Creates a node's gateway, and the parts that serve other nodes' gateways. */
-import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId, WallMs } from '../base/index.js';
+import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
 import { slicedReplyBytesMaxOf } from '../protocol/index.js';
 import type { Entropy, Logger, PeerNetwork, Tracer } from '../ports/index.js';
@@ -64,8 +64,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
   const { limits } = settings;
   const plan = memoryPlan(settings.memory.max);
   const metrics = createGatewayMetrics(deps.metrics);
-  const clusterWallMs = (): WallMs => host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs());
-  const sessions = new SessionGrants(nodeId, entropy, clusterWallMs);
+  const sessions = new SessionGrants(nodeId, entropy, host.sessionClock);
   const relays = new Relays({ ...deps, metrics, now: () => clock.monoMs() });
   const streams = new ResultStreams({
     ...deps,
@@ -92,7 +91,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     ...deps,
     dispatcher,
     streams,
-    clusterWallMs,
+    sessionClock: host.sessionClock,
     clusterId: () => directory.clusterId(),
     waiters: new Waiters({ bus, directory, bootNumber, metrics }),
     limits,

@@ -38,7 +38,7 @@ export {
   type ConnectionSession,
   type FenceOutcome,
 } from './sessions/connection-sessions.js';
-export { SESSION_LIFETIME_MS, type SessionGrants } from './sessions/sessions.js';
+export type { SessionGrants } from './sessions/sessions.js';
 export { FIRST_QUERY_TOKEN, ReplyKind } from './replies/pending-replies.js';
 export type { Queries } from './replies/ordered-window.js';
 export type { UnwrittenPops } from './replies/unwritten-pops.js';

@@ -53,6 +53,7 @@ type OptionalMember =
   | 'setSampler'
   | 'unacknowledgedPops'
   | 'isResumable'
+  | 'sessionClockMs'
   | 'changeCount'
   | 'watchRetainedValues'
   | 'transactions'

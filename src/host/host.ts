@@ -38,6 +38,7 @@ import type {
 import type { Message, RoleChange } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import { ClockOffsets, ClockWatch } from './clocks.js';
+import { SessionClock } from './session-clock.js';
 import { DiskStall, PeerDiskStatus } from './disk-health.js';
 import { createHostMetrics } from './host-metrics.js';
 import { LeaderTransfers } from './leader-transfers.js';
@@ -103,6 +104,7 @@ export class Host implements ReplicaHost {
   readonly observer: ReplicaObserver | null;
   readonly fatal: Fatal;
   readonly clockOffsets: ClockOffsets;
+  readonly sessionClock: SessionClock;
   readonly snapshotTraffic: SnapshotTraffic;
   readonly largeRequestSlot = new LargeRequestSlot();
   readonly largeBuffers = new LargeBuffers((run) => this.options.timers.soon(run));
@@ -127,6 +129,11 @@ export class Host implements ReplicaHost {
     this.clockOffsets = new ClockOffsets(options.clock);
     const { clock, logger, metrics, store, tickMs } = options;
     const { replicas } = this;
+    this.sessionClock = new SessionClock(clock, () => {
+      let latestMs = 0;
+      for (const { machine } of replicas.values()) latestMs = Math.max(latestMs, machine.sessionClockMs ?? 0);
+      return latestMs;
+    });
     this.nodeId = options.nodeId;
     this.clock = clock;
     this.store = store;
@@ -271,6 +278,7 @@ export class Host implements ReplicaHost {
   private onHeader(from: NodeId, header: RaftFrameHeader): void {
     const nowMs = this.clock.monoMs();
     this.clockOffsets.note(from, header.wallMs, nowMs);
+    this.sessionClock.observe(header.wallMs + header.sessionAheadMs);
     if (this.quiescence.liveness.noteFrame(from, header, nowMs)) this.restartWatch.onBack(nowMs);
     this.diskStatus.note(from, header.isLowOnDisk);
     if (header.mapVersion > this.options.mapVersion()) this.options.onMapVersion(from, header.mapVersion);
@@ -468,6 +476,7 @@ export class Host implements ReplicaHost {
       node: this.nodeId,
       bootNumber: this.options.bootNumber,
       wallMs: this.clock.wallMs() - (this.clock.skippedMs ?? 0),
+      sessionAheadMs: this.sessionClock.aheadMs(),
       mapVersion: this.options.mapVersion(),
       endings: this.quiescence.endedLeaderships.forHeader(this.clock.monoMs()),
       isLowOnDisk: this.isLowOnDisk,

@@ -205,6 +205,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly unacknowledgedPops: ReadonlyMap<number, SessionPops>;
   /** Whether the session belongs to a resumable connection. */
   isResumable(session: number): boolean;
+  /** The shard opens the sessions that are granted from this time on, and keeps them long enough. */
+  readonly sessionClockMs: number;
   /** Counts the loaded snapshots, and the applied entries that have any command other than `mark`. Not replicated. */
   readonly changeCount: number;
   /** Starts to watch the deleted values that the state retains now, including keys that have expired by `nowMs`. */

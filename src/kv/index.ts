@@ -95,7 +95,13 @@ export {
   UNDO_PIECE_BYTES,
   UndoPieces,
 } from './requests/pops.js';
-export { NODE_SESSION_WINDOW, SESSION_SHARE_BYTES, SESSION_WINDOW } from './sessions/sessions.js';
+export {
+  LONG_REPLY_BYTES_MAX,
+  NODE_SESSION_WINDOW,
+  SESSION_WINDOW,
+  SESSIONS_MAX,
+  STORED_REPLIES_MAX,
+} from './sessions/sessions.js';
 export type { Retention, RetentionCheck } from './state/retained-values.js';
 export type { SessionPops } from './sessions/unacknowledged-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
@@ -145,7 +151,6 @@ export { RequestClock } from './state/request-clock.js';
 export { ACTIONS_MAX as BITFIELD_ACTIONS_MAX } from './commands/bitfield.js';
 export { REPLY_ELEMENTS_MAX } from './commands/command-context.js';
 export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js';
-export { LONG_REPLY_BYTES_MAX, SESSIONS_MAX } from './sessions/sessions.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
 export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';

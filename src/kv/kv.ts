@@ -50,6 +50,7 @@ import {
   releaseResult,
   Tag,
   type MessageListener,
+  SessionKind,
 } from '../protocol/index.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
@@ -474,8 +475,8 @@ class ShardKv implements Kv, LocalState {
   }
 
   get heldBytes(): number {
-    const { sessions, connections, watches } = this.state;
-    return this.memoryBytes + sessions.longBytes + connections.longBytes + watches.bytes;
+    const { sessions, watches } = this.state;
+    return this.memoryBytes + sessions.longBytes + watches.bytes;
   }
 
   get pinnedBytes(): number {
@@ -548,7 +549,11 @@ class ShardKv implements Kv, LocalState {
   }
 
   isResumable(session: number): boolean {
-    return this.state.connections.has(session);
+    return this.state.sessions.get(session)?.kind === SessionKind.connection;
+  }
+
+  get sessionClockMs(): number {
+    return this.state.sessions.clockMs;
   }
 
   watchRetainedValues(nowMs: number): RetentionCheck {
@@ -666,7 +671,7 @@ class ShardKv implements Kv, LocalState {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
     const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
     const items = itemCount - this.state.slotMigration.orphans.keyCount;
-    const receipts = this.state.connections.keptReplies;
+    const receipts = this.state.connections.storedReplies;
     return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates, receipts };
   }
 

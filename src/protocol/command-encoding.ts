@@ -25,7 +25,9 @@
  *   setWorkLimits: state/work-limits.ts
  *   setOwnership, seal, receive, dropOrphans, and the reads readBatch, compareCopy, listCopy: slot-migration-encoding.ts
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
- *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
+ *   raiseVersion: u32 cluster version            mark, scanForRules: nothing
+ *   recovered, expireSessions: u64 time on the session clock
+ *   closeSessions: (u8 `SessionKind` | u64 session | u64 grantedMs | u32 owner | u8 isSettled)…
  *
  * Commands that manage a node's session in a shard (requests/pops.ts). A pop is a request that takes data out of a
  * shard, such as LPOP. It can be undone until the node acknowledges it, which confirms that the reply was delivered:
@@ -40,6 +42,8 @@
  */
 import {
   EMPTY_BYTES,
+  encodeUtf8,
+  hashBytes,
   readU32,
   RecentTexts,
   ShortBytesError,
@@ -142,6 +146,10 @@ export const Op = {
    * such a read. Returns OK.
    */
   addLinks: 252,
+  /** Returns OK. */
+  closeSessions: 253,
+  /** Makes the sessions expire that were granted up to a time. Returns OK. */
+  expireSessions: 254,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 
@@ -184,7 +192,7 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  * - `withVersion`: for a single-key command, turns the result into `array(2) [result, int version]`, with version 0 for
  *   a missing key. Errors are returned unchanged.
  * - `nodeSession`: the session belongs to a node, not to an SDK client. A node acknowledges its pops
- *   (requests/pops.ts). A shard's limits on sessions and stored replies are higher for nodes than for clients.
+ *   (requests/pops.ts). Nodes have their own capacity for sessions and stored replies.
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (base/linked-keys.ts). On the ops of a cross-shard transaction, it means that
  *   several requests share the transaction, which lowers its limits (docs/decisions/0138-transaction-batches.md).
@@ -398,20 +406,52 @@ export function putNumber(w: ByteWriter, value: number | bigint): void {
 
 // Sessions. Their fields identify a write, so that it is applied once even if it is sent again:
 //
-//   u64 session | u64 grantedMs | u32 lifetimeMs | u64 sequence | u64 lowestPending
+//   u64 session | u64 grantedMs | u32 owner | u64 sequence | u64 lowestPending
 
 export const SESSION_FIELDS_BYTES = 36;
 
 /**
- * All three fields together identify a session. The session expires `lifetimeMs` after `grantedMs`, measured by the
- * timestamps in the shard's log.
+ * A shard keeps a session for at least this long after it has seen a grant time that is as late. Holders replace a
+ * session after half of this time.
  */
+export const SESSION_LIFETIME_MS = 600_000;
+/** How far the grant time that a client claims may be ahead of the session clock without advancing it. */
+export const GRANT_AHEAD_MS_MAX = 60_000;
+
+export const SessionKind = { client: 0, node: 1, connection: 2 } as const;
+export type SessionKind = (typeof SessionKind)[keyof typeof SessionKind];
+
+/** All three fields together identify a session. */
 export interface SessionGrant {
   /** A safe integer; never 0. */
   readonly session: number;
-  /** Milliseconds since the epoch. */
+  /** The granting node's session clock (host/session-clock.ts). */
   readonly grantedMs: number;
-  readonly lifetimeMs: number;
+  /** Whose quota it uses: `ownerOf` its user, or any 30-bit number for a node's session. */
+  readonly owner: number;
+}
+
+export function ownerOf(user: string): number {
+  return hashBytes(encodeUtf8(user)) >>> 2;
+}
+
+/** Adds a session to a `closeSessions`. `isSettled` promises that none of its writes is still on its way. */
+export function appendClosed(
+  w: ByteWriter,
+  kind: SessionKind,
+  grant: SessionGrant,
+  isSettled: boolean,
+): void {
+  w.u8(kind);
+  w.u64(grant.session);
+  w.u64(grant.grantedMs);
+  w.u32(grant.owner);
+  w.u8(Number(isSettled));
+}
+
+export function encodeExpireSessions(w: ByteWriter, floorMs: number): void {
+  beginCommand(w, Op.expireSessions);
+  w.u64(floorMs);
 }
 
 export interface SessionFields extends SessionGrant {
@@ -428,19 +468,15 @@ export interface SessionFields extends SessionGrant {
 export class SessionFieldsSlot implements SessionFields {
   session = 0;
   grantedMs = 0;
-  lifetimeMs = 0;
+  owner = 0;
   sequence = 0;
   lowestPending = 0;
-
-  get endMs(): number {
-    return this.grantedMs + this.lifetimeMs;
-  }
 
   /** Reads the fields at the reader's position. Throws `ShortBytesError` when there are too few bytes. */
   read(reader: ByteReader): this {
     this.session = reader.u64();
     this.grantedMs = reader.u64();
-    this.lifetimeMs = reader.u32();
+    this.owner = reader.u32();
     this.sequence = reader.u64();
     this.lowestPending = reader.u64();
     return this;
@@ -453,7 +489,7 @@ export function putSessionFields(w: ByteWriter, commandStart: number, fields: Se
   w.length = commandStart + COMMAND_HEADER_BYTES;
   w.u64(fields.session);
   w.u64(fields.grantedMs);
-  w.u32(fields.lifetimeMs);
+  w.u32(fields.owner);
   w.u64(fields.sequence);
   w.u64(fields.lowestPending);
   w.length = end;

@@ -14,14 +14,19 @@
  *                     result: bytes that contain u64 ownership epoch | (u64 sequence | u32 size | u32 shape | slots)…
  *   readReceipt:      result: that of the command `sequence`
  *   releaseReceipts:  drops the receipts below `lowestPending`, and see `SHAPE_UNDO`. Result: OK
- *   endSession:       rejects all attempts, and undoes the pops from `lowestPending` on. Result: like `fence`
+ *   endSession:       undoes the pops from `lowestPending` on, and closes the session. Result: like `fence`
  *
  * A `decide` with `PartFlag.receipts` has (tag | value result)… in place of its part.
  */
 import { ByteReader, type ByteWriter, type MapVersion, type SlotRange } from '../base/index.js';
-import { COMMAND_HEADER_BYTES, HeaderFlag, malformed, SESSION_FIELDS_BYTES } from './command-encoding.js';
+import {
+  COMMAND_HEADER_BYTES,
+  HeaderFlag,
+  malformed,
+  SESSION_FIELDS_BYTES,
+  type SessionGrant,
+} from './command-encoding.js';
 
-export const CONNECTION_LIFETIME_MS = 600_000;
 /** The limit on a connection's unacknowledged commands. */
 export const CONNECTION_WINDOW = 1024;
 export const ATTEMPT_MAX = 0xffff;
@@ -34,18 +39,8 @@ export const SHAPE_AFTER_FAILURE = 1 << 28;
 /** For `releaseReceipts`: if the command `sequence` is a pop that has run, undo it. */
 export const SHAPE_UNDO = 1 << 27;
 
-/** Identifies a session. */
-export interface ConnectionGrant {
-  /** A safe integer; never 0. */
-  readonly session: number;
-  /** The session expires `CONNECTION_LIFETIME_MS` after this time, measured by the timestamps in a shard's log. */
-  readonly grantedMs: number;
-  /** A hash of the user's name. */
-  readonly owner: number;
-}
-
 /** Identifies one attempt at a command. Objects are reused, to avoid an allocation per command. */
-export class ConnectionTag implements ConnectionGrant {
+export class ConnectionTag implements SessionGrant {
   session = 0;
   grantedMs = 0;
   owner = 0;
@@ -146,7 +141,7 @@ export function readFenceResult(result: Uint8Array): { epoch: MapVersion; receip
  * Says which requests of a session a shard accepts. `level` is the latest attempt times 65,536, plus its latest round. The
  * round is 0 until the attempt has begun, after which its number can't be used to resume the session again.
  */
-export interface Fence extends ConnectionGrant {
+export interface Fence extends SessionGrant {
   readonly level: number;
 }
 

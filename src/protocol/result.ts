@@ -73,9 +73,9 @@ export const KvError = {
   notFloat: 7,
   /** The sum is infinite. */
   infinite: 8,
-  /** The session has expired, or the shard refuses to start it (kv/sessions/sessions.ts). Not applied. */
+  /** The session has expired or is closed (kv/sessions/sessions.ts). Not applied, unless by an earlier attempt. */
   sessionExpired: 9,
-  /** There are too many sessions, or too many replies are kept for this session. Not applied. */
+  /** The session or its user has no room for another session or stored reply. Not applied. */
   sessionsFull: 10,
   /**
    * The client had reported that it no longer waits for this write, so the shard has forgotten whether it was applied.
@@ -128,7 +128,7 @@ export const KvError = {
   popsFull: 67,
   /** The shard no longer accepts this attempt of a resumable connection, whose client has to resume. Not applied. */
   fenced: 68,
-  /** The connection's session can't be resumed. */
+  /** Like `sessionExpired`, for the session of a resumable connection. */
   connectionEnded: 69,
   /** The shard can't store a resumable connection's reply: a read's is too long, or a `decide` has no room. Not applied. */
   notStored: 70,

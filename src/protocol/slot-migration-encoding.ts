@@ -4,7 +4,8 @@
  * Near the end of the copy, the source shard is sealed: it stops serving the keys that move.
  *
  *   setOwnership:  ownership (base/ownership.ts)
- *                  result: array [int epoch, int isDropping, int unacknowledgedCount, int hasSameKeys] (`OwnershipStatus`)
+ *                  result: array [int epoch, int isDropping, int unacknowledgedCount, int hasSameKeys,
+ *                          int sessionFloorMs] (`OwnershipStatus`)
  *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax | record… (from the results of the next two commands)
  *                  result: a batch as bytes, or nil if this replica can't continue the copy
  *   compareCopy:   u64 epoch | offer…
@@ -215,17 +216,25 @@ export interface OwnershipStatus {
   readonly unacknowledgedCount: number;
   /** Whether the shard owns the keys that `setOwnership` specified, regardless of that command's epoch. */
   readonly hasSameKeys: boolean;
+  /** The sessions that were granted up to this time have expired in the shard. */
+  readonly sessionFloorMs: number;
 }
 
 /** Reads the result of `setOwnership`; null if it is a failure. */
 export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null {
   const r = new ByteReader(result);
-  if (r.u8() !== Tag.array || r.u32() !== 4) return null;
+  if (r.u8() !== Tag.array || r.u32() !== 5) return null;
   const next = (): number => {
     r.skip(1);
     return r.u64();
   };
-  return { epoch: next(), isDropping: next() === 1, unacknowledgedCount: next(), hasSameKeys: next() === 1 };
+  return {
+    epoch: next(),
+    isDropping: next() === 1,
+    unacknowledgedCount: next(),
+    hasSameKeys: next() === 1,
+    sessionFloorMs: next(),
+  };
 }
 
 /**

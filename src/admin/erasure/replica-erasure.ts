@@ -32,7 +32,7 @@ const RETENTION_TEXTS: Readonly<Record<Retention, string>> = {
   transaction: 'waiting for a cross-shard transaction to finish',
   pop: 'waiting for a pop to be acknowledged',
   reply: WAITS_FOR_REPLY,
-  expiredSession: WAITS_FOR_REPLY,
+  agingReply: WAITS_FOR_REPLY,
   watch: WAITS_FOR_WATCH,
   expiredWatch: WAITS_FOR_WATCH,
 };
@@ -148,7 +148,7 @@ export class ReplicaErasure {
       const retention = check(host.trustedWallMs());
       if (retention === null) return false;
       this.report(RETENTION_TEXTS[retention], false);
-      if (retention === 'expiredSession' || retention === 'expiredWatch')
+      if (retention === 'agingReply' || retention === 'expiredWatch')
         yield (resume) => this.appendEntry(resume);
       if (retention !== 'searching') return true;
       yield (resume) => timers.after(SEARCH_PAUSE_MS, resume);

@@ -191,7 +191,13 @@ export class BatchCall implements GatewayClient {
         reader.kind === OperationKind.get
           ? GET_IN_WRITE
           : ((reader.shard !== 0 || reader.isResolve ? SHARD_IN_BATCH : null) ??
-            encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
+            encodeWithSession(
+              scratch,
+              reader,
+              limits.valueBytesMax,
+              sessionFields,
+              this.guard.login.principal.owner,
+            ) ??
             (reader.sequence === 0 ? null : routingRejection(reader.header, this.deps.directory)) ??
             this.guard.admit(this, reader, bytes, this.startedMs));
       const item = newItem(reader.id, reader.kind, resultFlags(reader), rejection);
@@ -214,7 +220,8 @@ export class BatchCall implements GatewayClient {
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
     this.deadlineMax = this.startedMs + askedMsOf(header, callMs);
     this.readFlags = readFlagsOf(header);
-    const rejection = clusterRejection(header.clusterId, deps.directory) ?? rejectionOfHeader(header, true);
+    const rejection =
+      clusterRejection(header.clusterId, deps.directory) ?? rejectionOfHeader(header, true, deps.sessions);
     if (rejection !== null) this.fail(rejection.reason, rejection.message);
     else if (callMs <= 0) this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     else if (!deps.gateway.hasRoom) {

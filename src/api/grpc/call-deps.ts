@@ -2,7 +2,7 @@
 import type { Login } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
-import type { CommandGateway, Request } from '../../gateway/port.js';
+import type { CommandGateway, Request, SessionGrants } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import { hasSession, isWriteOp, type SessionFieldsSlot } from '../../protocol/index.js';
 import type { CallerOutput, Clock, Tracer } from '../../ports/index.js';
@@ -60,6 +60,7 @@ export interface SlowOperationLog {
 export interface CallDeps {
   readonly slowLog: SlowOperationLog;
   readonly gateway: CommandGateway;
+  readonly sessions: SessionGrants;
   readonly blockingCalls: BlockingCalls;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;

@@ -107,9 +107,9 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   },
   [KvError.sessionsFull]: {
     reason: 'SESSIONS_FULL',
-    message: "the shard's session table is full: retry later, or send the write without a session",
+    message:
+      'the user has too many sessions or unconfirmed results in this shard; nothing was applied, so retry later',
   },
-  // The reason isn't SESSIONS_FULL, because that would make the SDK resend the write without a session.
   [KvError.repliesFull]: {
     reason: 'OVERLOADED',
     message:

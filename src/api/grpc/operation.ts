@@ -26,7 +26,7 @@ import {
   type SessionFieldsSlot,
 } from '../../protocol/index.js';
 import { commandNamed, EXPIRY_MS_MAX, type Command } from '../../kv/index.js';
-import { SESSION_LIFETIME_MS } from '../../gateway/port.js';
+import type { SessionGrants } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 
 /** One operation. Its key and value are positions in the caller's bytes. `PipelineRequestReader` implements this. */
@@ -105,8 +105,8 @@ const BAD_EXPIRY = invalid(`the expiry must be from 1 to ${EXPIRY_MS_MAX} ms`);
 const TWO_EXPIRIES = invalid('keep_ttl cannot be combined with an expiry');
 const NO_EXPIRY = invalid('touch needs an expiry; use persist to remove the TTL');
 const BAD_CONDITION = invalid('unknown set condition');
-const NO_GRANT = invalid('session, session_granted_ms and session_lifetime_ms must be given together');
-const NOT_GRANTED = invalid('session_lifetime_ms is too long: copy it from the OpenSession response');
+const NO_GRANT = invalid('session and session_granted_ms must be given together');
+const NOT_GRANTED = invalid('session_granted_ms is too large: copy it from the OpenSession response');
 const NO_SEQUENCE = invalid('a write in a session needs a sequence, and lowest_pending must not exceed it');
 const NO_SESSION = invalid('the operation has a sequence, but the header has no session');
 const BAD_SEQUENCE = invalid('lowest_pending must not exceed the sequence');
@@ -124,11 +124,15 @@ const BAD_CONSISTENCY = invalid('unknown consistency level');
  *
  * @param hasSequences True if each operation has its own sequence.
  */
-export function rejectionOfHeader(header: RequestHeader, hasSequences: boolean): Rejection | null {
-  const { session, sequence, lowestPending, sessionGrantedMs, sessionLifetimeMs } = header;
+export function rejectionOfHeader(
+  header: RequestHeader,
+  hasSequences: boolean,
+  grants: SessionGrants,
+): Rejection | null {
+  const { session, sequence, lowestPending, sessionGrantedMs } = header;
   const isInSession = session !== 0;
-  if (isInSession !== (sessionGrantedMs !== 0) || isInSession !== (sessionLifetimeMs !== 0)) return NO_GRANT;
-  if (sessionLifetimeMs > SESSION_LIFETIME_MS) return NOT_GRANTED;
+  if (isInSession !== (sessionGrantedMs !== 0)) return NO_GRANT;
+  if (isInSession && !grants.clock.allows(sessionGrantedMs)) return NOT_GRANTED;
   if (hasSequences) {
     if (sequence !== 0 || lowestPending !== 0) return SEQUENCE_IN_HEADER;
   } else if (isInSession !== (sequence !== 0) || lowestPending > sequence) return NO_SEQUENCE;
@@ -276,6 +280,7 @@ export function encodeWithSession(
   reader: PipelineRequestReader,
   valueBytesMax: number,
   sessionFields: SessionFieldsSlot,
+  owner: number,
   encodeOwn: ((headerFlags: number) => Rejection | null) | null = null,
 ): Rejection | null {
   const { header, bytes, sequence, lowestPending } = reader;
@@ -292,7 +297,7 @@ export function encodeWithSession(
     return rejection;
   sessionFields.session = header.session;
   sessionFields.grantedMs = header.sessionGrantedMs;
-  sessionFields.lifetimeMs = header.sessionLifetimeMs;
+  sessionFields.owner = owner;
   sessionFields.sequence = sequence;
   sessionFields.lowestPending = lowestPending;
   putSessionFields(scratch, 0, sessionFields);

@@ -45,7 +45,14 @@ import {
   type UnorderedWindow,
   type Waiting,
 } from '../../gateway/port.js';
-import { beginCommand, hasSession, HeaderFlag, Op, putSessionFields } from '../../protocol/index.js';
+import {
+  beginCommand,
+  hasSession,
+  HeaderFlag,
+  Op,
+  putSessionFields,
+  SessionKind,
+} from '../../protocol/index.js';
 import { encodeAcknowledge } from '../../kv/index.js';
 import type { CallerOutput, MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
@@ -174,6 +181,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
    * Two are enough, for its current session and the previous one.
    */
   private readonly allowedReleases = new Map<number, number>();
+  /** Closing is a write, so the client gets one with each write in a session that it was allowed to make. */
+  private allowedCloses = 0;
   /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
   private readonly slowKeys = new InFlightMap<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
@@ -387,9 +396,11 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
     this.deadlineMax = this.nowMs + askedMsOf(header, Infinity);
     this.rejection =
-      clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, true);
+      clusterRejection(header.clusterId, this.deps.directory) ??
+      rejectionOfHeader(header, true, this.deps.sessions);
     this.readFlags = readFlagsOf(header);
     if (header.releaseBelow !== 0 && this.rejection === null) this.release(header);
+    if (header.closeSession && header.session !== 0 && this.rejection === null) this.closeSession(header);
     if (header.confirmId !== 0 || header.cancelId !== 0) this.endDelivery(header);
     if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
@@ -403,6 +414,17 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       this.responses.result(confirmId, false, false, null, 0, 0, 0, 0, 0);
     }
     this.deps.turns.schedule(this);
+  }
+
+  private closeSession({ session, sessionGrantedMs: grantedMs, releaseShard }: RequestHeader): void {
+    if (this.allowedCloses === 0 || this.deps.directory.map().shard(releaseShard) === null) return;
+    this.allowedCloses--;
+    const { owner } = this.guard.login.principal;
+    this.deps.gateway.connections.closer.close(releaseShard, SessionKind.client, {
+      session,
+      grantedMs,
+      owner,
+    });
   }
 
   /** Lets a shard drop the stored results that the client has received. If this fails, the next write does the same. */
@@ -576,6 +598,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
+    if (isInSession) this.allowedCloses++;
     // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. The exception is a
     // generic call that the client routed by the wrong key (`isMisrouted`). Such a call is never encoded or submitted,
     // so its resolve request gets the same response as the original call did.
@@ -619,16 +642,26 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const { reader } = this;
     const { scratch, limits, sessionFields } = this.deps;
     return (
-      encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
-      this.guard.admit(this, reader, reader.bytes, this.nowMs)
+      encodeWithSession(
+        scratch,
+        reader,
+        limits.valueBytesMax,
+        sessionFields,
+        this.guard.login.principal.owner,
+      ) ?? this.guard.admit(this, reader, reader.bytes, this.nowMs)
     );
   }
 
   private encodeOfShard(operation: ShardOperation | CommandCall): Rejection | null {
     const { reader } = this;
     const { scratch, limits, sessionFields } = this.deps;
-    return encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields, (headerFlags) =>
-      operation.encode(scratch, reader, headerFlags, this.nowMs),
+    return encodeWithSession(
+      scratch,
+      reader,
+      limits.valueBytesMax,
+      sessionFields,
+      this.guard.login.principal.owner,
+      (headerFlags) => operation.encode(scratch, reader, headerFlags, this.nowMs),
     );
   }
 

@@ -15,7 +15,7 @@ import {
   type SessionGrants,
 } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../topology/index.js';
-import { SessionFieldsSlot } from '../../protocol/index.js';
+import { SESSION_LIFETIME_MS, SessionFieldsSlot } from '../../protocol/index.js';
 import type {
   CacheFailure,
   CacheHandler,
@@ -297,7 +297,12 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   grantSession(): SessionMessage {
-    return { ...this.deps.sessions.grant(), routingVersion: this.directory.map().routingVersion };
+    const { routingVersion } = this.directory.map();
+    return { ...this.sessions.grant(), lifetimeMs: SESSION_LIFETIME_MS, routingVersion };
+  }
+
+  get sessions(): SessionGrants {
+    return this.deps.sessions;
   }
 
   onClosed(pipeline: Pipeline): void {

@@ -228,7 +228,8 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       null;
     if (command === undefined) this.span?.setKey(key);
     const headerRejection =
-      clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, false);
+      clusterRejection(header.clusterId, this.deps.directory) ??
+      rejectionOfHeader(header, false, this.deps.sessions);
     if (headerRejection !== null) return this.fail(headerRejection.reason, headerRejection.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     this.submit(request, callMs, false);
@@ -255,8 +256,8 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       const ended = routingRejection(header, deps.directory);
       if (ended !== null) return this.fail(ended.reason, ended.message);
       const { session, sequence, lowestPending } = header;
-      const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
-      putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestPending });
+      const [grantedMs, { owner }] = [header.sessionGrantedMs, this.guard.login.principal];
+      putSessionFields(scratch, 0, { session, grantedMs, owner, sequence, lowestPending });
     }
     this.valueKind = valueOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);

@@ -149,6 +149,8 @@ export class Resumable {
     if (!this.isDiscarding) return false;
     this.acknowledge(this.number, Math.min(released, this.number));
     if (this.offered !== null) {
+      // Otherwise the client may still undo a pop, and ends the session itself.
+      if (this.released === this.number) this.session?.close();
       this.released = this.number;
       this.use(this.offered);
     }
@@ -162,6 +164,7 @@ export class Resumable {
   release(): boolean {
     if (this.isDiscarding) return false;
     this.acknowledge(this.number);
+    this.session?.close();
     this.use(null);
     return true;
   }
@@ -267,6 +270,7 @@ export class Resumable {
   onResult(bytes: Uint8Array, start: number): boolean {
     if (bytes[start] !== Tag.error && bytes[start] !== Tag.failed) return true;
     if (this.session !== null) this.session.lastFailure = this.number;
+    if (this.session !== null && bytes[start] === Tag.failed) this.session.isSettled = false;
     const error = bytes[start] === Tag.error ? bytes[start + 1] : undefined;
     if (error === KvError.connectionEnded) this.session?.expire();
     return (

@@ -129,10 +129,7 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
-  /**
-   * The shard has no space for another session, or for another stored reply. The same write would be accepted if it
-   * were sent without a session.
-   */
+  /** The user's share of the shard has no room for another session, or for another stored reply. */
   SESSIONS_FULL: {
     number: 48,
     retry: 'backoff',

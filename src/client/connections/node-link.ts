@@ -104,7 +104,6 @@ export class NodeLink {
     traceParent: '',
     maxStalenessMs: 0,
     sessionGrantedMs: 0,
-    sessionLifetimeMs: 0,
     clusterId: '',
   };
 
@@ -223,15 +222,15 @@ export class NodeLink {
     if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
   }
 
-  /** Tells a shard that the results of the session's writes below this sequence number have arrived. */
-  release({ session, grantedMs, lifetimeMs }: SessionMessage, shard: number, belowSequence: number): void {
+  /** Tells a shard that the results of the session's writes below this sequence number have arrived, or closes it there. */
+  release({ session, grantedMs }: SessionMessage, shard: number, below: number | 'close'): void {
     this.flush();
     this.writer.begin({
       session,
       sessionGrantedMs: grantedMs,
-      sessionLifetimeMs: lifetimeMs,
       releaseShard: shard,
-      releaseBelow: belowSequence,
+      releaseBelow: below === 'close' ? 0 : below,
+      closeSession: below === 'close',
       clusterId: this.owner.clusterId(),
     });
     if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
@@ -305,7 +304,6 @@ export class NodeLink {
     const { header } = this;
     header.session = session.session;
     header.sessionGrantedMs = session.grantedMs;
-    header.sessionLifetimeMs = session.lifetimeMs;
   }
 
   /**

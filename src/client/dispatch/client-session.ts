@@ -2,12 +2,9 @@
  * The sessions in which the client sends its writes. A shard applies each write in a session once, no matter how often
  * it arrives, so a write that may have arrived can be retried.
  *
- *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced by a new session
+ *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced --no write is pending--> closed
  *
- * A write keeps the session of its first attempt. If no server grants a session within a second, or a shard rejects a
- * new session as expired, writes are sent without a session for a while. Such a write is never retried once it may have
- * arrived. If a shard has no capacity for the session, only the writes to that shard are sent without it. The client
- * doesn't replace the session in that case, because each new session uses capacity on all shards.
+ * A write keeps the session of its first attempt. It waits if there is no session yet, or if its shard has no room.
  */
 import { SequenceWindow } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
@@ -17,16 +14,9 @@ import type { SessionMessage } from '../../codec/cache/index.js';
  * How many of a session's responses a shard keeps. The window starts at the oldest write that is still pending.
  */
 const WINDOW = 1024;
-/** How long writes wait for the first session. */
-const GRANT_MS_MAX = 1000;
 const ASK_AGAIN_MS = 500;
-/**
- * How long writes are sent without a session after a shard had no capacity for the session, or rejected a new session
- * as expired (which suggests that the shard's clock is wrong).
- */
-const WITHOUT_MS = 5000;
-/** A session isn't used in the last seconds of its lifetime, because the client's and the shard's clocks may differ. */
-const MARGIN_MS = 2000;
+/** A shard keeps a session for at least its lifetime less this. */
+const MARGIN_MS = 90_000;
 /**
  * A shard stores a write's result until the session's next write acknowledges it, in memory that all clients share. So
  * after this many bytes of results, a client without further writes acknowledges them with a separate message.
@@ -36,7 +26,6 @@ const RELEASE_BYTES_MIN = 16 * 1024;
 export class ClientSession {
   private readonly windows: (SequenceWindow | undefined)[] = [];
   private readonly resultBytes: (number | undefined)[] = [];
-  private readonly fullUntil: (MonoMs | undefined)[] = [];
 
   constructor(
     /** The session's fields for request headers. */
@@ -59,40 +48,31 @@ export class ClientSession {
     return total >= RELEASE_BYTES_MIN ? 'now' : 'later';
   }
 
-  /** Whether the queue's shard recently had no capacity for this session. */
-  isShardFull(queue: number, now: MonoMs): boolean {
-    return now < (this.fullUntil[queue] ?? -Infinity);
+  /** The queues that have sent writes in this session. */
+  get usedQueues(): number[] {
+    return this.windows.flatMap((window, queue) => (window === undefined ? [] : [queue]));
   }
 
-  onShardFull(queue: number, now: MonoMs): void {
-    this.fullUntil[queue] = now + WITHOUT_MS;
+  get isIdle(): boolean {
+    return this.windows.every((window) => window === undefined || window.lowest(0) === 0);
   }
 }
+
+const NO_SESSIONS: readonly ClientSession[] = [];
 
 export class ClientSessions {
   private newest: ClientSession | null = null;
   private askedAt: MonoMs = -Infinity;
-  /** When writes started waiting for a session, or -1 if none are waiting. */
-  private waitingSince: MonoMs = -1;
-  private withoutUntil: MonoMs = -Infinity;
+  private replaced: ClientSession[] = [];
   private lastSequence = 0;
 
   /** If `isOn` is false, the client never uses sessions. */
   constructor(private readonly isOn: boolean) {}
 
-  /**
-   * Returns the session for a new write. 'wait' means that the write should wait for a session, at most until
-   * `waitEndsAt`. Null means that the write is sent without a session.
-   */
+  /** Returns the session for a new write, 'wait' if it has to wait for one, or null if sessions are turned off. */
   current(now: MonoMs): ClientSession | 'wait' | null {
-    if (!this.isOn || now < this.withoutUntil) return null;
-    if (this.newest !== null && now < this.newest.endAt) return this.newest;
-    if (this.waitingSince < 0) this.waitingSince = now;
-    return now < this.waitEndsAt ? 'wait' : null;
-  }
-
-  get waitEndsAt(): MonoMs {
-    return this.waitingSince + GRANT_MS_MAX;
+    if (!this.isOn) return null;
+    return this.newest !== null && now < this.newest.endAt ? this.newest : 'wait';
   }
 
   /** Sequence numbers increase across all of the client's shards and sessions. */
@@ -107,7 +87,7 @@ export class ClientSessions {
 
   /** Whether the client should request a session now. */
   isWanted(now: MonoMs): boolean {
-    if (!this.isOn || now < this.withoutUntil || now < this.askedAt + ASK_AGAIN_MS) return false;
+    if (!this.isOn || now < this.askedAt + ASK_AGAIN_MS) return false;
     return this.newest === null || now >= this.newest.renewAt;
   }
 
@@ -118,25 +98,38 @@ export class ClientSessions {
   onGranted(grant: SessionMessage, now: MonoMs): void {
     if (!this.isOn || grant.session === 0) return;
     const { lifetimeMs } = grant;
-    this.newest = new ClientSession({ ...grant }, now + lifetimeMs / 2, now + lifetimeMs - MARGIN_MS);
-    this.waitingSince = -1;
+    this.replace();
+    this.newest = new ClientSession(
+      { ...grant },
+      now + lifetimeMs / 2,
+      now + Math.max(lifetimeMs / 2, lifetimeMs - MARGIN_MS),
+    );
     this.askedAt = -Infinity;
   }
 
-  /** Drops the session, because the cluster that granted it has been replaced. */
+  /** Drops the sessions, because the cluster that granted them has been replaced. */
   forget(): void {
     this.newest = null;
-    this.waitingSince = -1;
-    this.askedAt = this.withoutUntil = -Infinity;
+    this.replaced = [];
+    this.askedAt = -Infinity;
   }
 
   /** A shard reported that the session has expired. */
-  onRejected(session: ClientSession, now: MonoMs): void {
-    if (this.newest !== session) return;
-    // If the session is old, it has probably really expired, and the next session will work. If it is new, the shard's
-    // clock must be far off, so the next session would be rejected too.
-    if (now < session.renewAt) this.withoutUntil = now + WITHOUT_MS;
+  onRejected(session: ClientSession): void {
+    if (this.newest === session) this.replace();
+  }
+
+  /** Returns the sessions that are due to be closed. If the client is closing, those are all of them. */
+  takeFinished(isClosing = false): readonly ClientSession[] {
+    if (isClosing) this.replace();
+    if (this.replaced.length === 0) return NO_SESSIONS;
+    const finished = this.replaced.filter(({ isIdle }) => isClosing || isIdle);
+    this.replaced = this.replaced.filter((session) => !finished.includes(session));
+    return finished;
+  }
+
+  private replace(): void {
+    if (this.newest !== null) this.replaced.push(this.newest);
     this.newest = null;
-    this.waitingSince = -1;
   }
 }

@@ -60,6 +60,8 @@ const SWEEP_MS_MIN = 5;
 const WAITING_REPORT_MS_MAX = 1000;
 /** Small results are released after this long, because they may hold deleted values, which erasure has to wait for. */
 const RELEASE_DELAY_MS = 10_000;
+/** How long `close` waits for the nodes to receive the request to close the session. */
+const CLOSE_MS_MAX = 200;
 
 export interface RequestDispatcherPorts {
   readonly clock: Clock;
@@ -115,6 +117,9 @@ export class RequestDispatcher {
   private loginRejection: QuorateError | null = null;
   private onReady: ((rejection: QuorateError | null) => void) | null = null;
   private isClosed = false;
+  /** After `close`, the streams whose nodes may not have received the request to close the session. */
+  private readonly closingLinks = new Set<NodeLink>();
+  private onSessionsClosed: (() => void) | null = null;
 
   constructor(
     private readonly ports: RequestDispatcherPorts,
@@ -246,11 +251,16 @@ export class RequestDispatcher {
    * Fails all operations. Writes that were already sent fail with OUTCOME_UNKNOWN, and everything else fails with
    * UNAVAILABLE.
    */
-  close(): void {
-    if (this.isClosed) return;
+  close(done: () => void = () => undefined): void {
+    if (this.isClosed) return this.ports.timers.soon(done);
     this.isClosed = true;
     this.watch.close();
-    this.links.close();
+    // Closing a stream discards what it hasn't sent. So each one is asked for a session, just to get a response.
+    const closing = this.closingLinks;
+    this.closeSessions();
+    for (const link of this.links)
+      if (closing.has(link)) link.askForSession();
+      else link.close();
     for (const timer of [this.deadlineTimer, this.sendTimer, this.streamTimer, this.releaseTimer])
       timer.cancel();
     // Callbacks are never invoked synchronously from a call.
@@ -263,8 +273,28 @@ export class RequestDispatcher {
           isUnknown ? lostWithStream('the cluster', 'the client was closed') : clientIsClosed(),
         );
       });
-      this.ports.transport.close();
+      const finish = (): void => {
+        cancel?.();
+        this.onSessionsClosed = null;
+        this.links.close();
+        this.ports.transport.close();
+        done();
+      };
+      const cancel = closing.size === 0 ? null : this.ports.timers.after(CLOSE_MS_MAX, finish);
+      if (cancel === null) finish();
+      else this.onSessionsClosed = finish;
     });
+  }
+
+  /** A session that isn't closed stays in its shards until it expires. */
+  private closeSessions(): void {
+    for (const { grant, usedQueues } of this.queues.sessions.takeFinished(this.isClosed)) {
+      for (const { index, shard, stream } of this.queues) {
+        if (stream?.isUsable !== true || !usedQueues.includes(index)) continue;
+        stream.release(grant, shard, 'close');
+        if (this.isClosed) this.closingLinks.add(stream);
+      }
+    }
   }
 
   private mayHaveArrived(pendingIndex: number): boolean {
@@ -305,6 +335,7 @@ export class RequestDispatcher {
     queues.remap((slot) => routes.shardOf(slot), routes.placements, now);
     for (const queue of queues.takeReady()) if (routes.isKnown) this.send(queue, now);
     this.askForSession(now);
+    this.closeSessions();
     for (const link of this.links) link.flush();
     this.scheduleTurn();
   }
@@ -345,7 +376,6 @@ export class RequestDispatcher {
     const entered = this.queues.enterSession(pendingIndex, now);
     if (entered === 'wait') {
       this.askForSession(now);
-      this.sendTimer.fireBy(this.queues.sessions.waitEndsAt);
       this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
     }
     return entered === 'done';
@@ -388,6 +418,7 @@ export class RequestDispatcher {
     const { reader, queues } = this;
     try {
       link.arrivingBytes = reader.reset(bytes).nextBytes;
+      if (this.isClosed) return reader.hasSession ? this.onLinkClosed(link) : undefined;
       while (reader.nextHint()) {
         if (this.routes.noteLeader(reader.hintShard, reader.hintTerm, reader.hintNode)) queues.wakeAll();
       }
@@ -517,7 +548,12 @@ export class RequestDispatcher {
 
   // Streams and deadlines
 
+  private onLinkClosed(link: NodeLink): void {
+    if (this.closingLinks.delete(link) && this.closingLinks.size === 0) this.onSessionsClosed?.();
+  }
+
   private onLinkLost(link: NodeLink, why: string): void {
+    if (this.isClosed) return this.onLinkClosed(link);
     for (const queue of this.queues) if (queue.stream === link) this.loseSent(queue, link, why);
     this.wakeAll();
   }

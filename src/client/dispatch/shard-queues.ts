@@ -414,20 +414,18 @@ export class ShardQueues<Stream> {
   /**
    * Assigns a write a sequence number in a session. The write keeps that number until it is released. Returns:
    * - 'done' if the operation can be sent, with or without a session.
-   * - 'wait' if it must wait for a session, at most until `sessions.waitEndsAt`.
+   * - 'wait' if it must wait for a session.
    * - 'full' if the session has too many pending writes on the shard. The queue becomes ready when one completes.
    */
   enterSession(pendingIndex: number, now: MonoMs): 'done' | 'wait' | 'full' {
     const { table } = this;
     if (isRead(table.operation(pendingIndex)) || table.sequenceOf(pendingIndex) !== 0) return 'done';
-    // If the last attempt was rejected because of its session, send the write without one.
-    const rejection = table.rejectionOf(pendingIndex)?.code;
-    if (rejection === 'SESSION_EXPIRED' || rejection === 'SEVERAL_SHARDS') return 'done';
+    if (table.rejectionOf(pendingIndex)?.code === 'SEVERAL_SHARDS') return 'done';
     if ((table.operation(pendingIndex).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(pendingIndex))
       return 'done';
     const session = this.sessions.current(now);
     if (session === 'wait') return 'wait';
-    if (session === null || session.isShardFull(table.queueOf(pendingIndex), now)) return 'done';
+    if (session === null) return 'done';
     const window = session.windowOf(table.queueOf(pendingIndex));
     if (window.isFull) return 'full';
     const sequence = this.sessions.nextSequence();
@@ -523,17 +521,14 @@ export class ShardQueues<Stream> {
     // The shard would repeat this response for the same sequence number, so the next attempt needs a new one.
     if (reason === 'NOT_APPLIED') this.leaveSession(pendingIndex, queue);
     else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
-      this.sessions.onRejected(session, now);
-      this.leaveSession(pendingIndex, queue);
-    } else if (session !== null && reason === 'SESSIONS_FULL') {
-      session.onShardFull(queue.index, now);
-      // An earlier attempt may still be applied, so the write can't be retried without its session. Fail it, because
-      // waiting for capacity would block all of the shard's later operations.
-      if (doubt !== null) return doubt;
+      this.sessions.onRejected(session);
       this.leaveSession(pendingIndex, queue);
     } else if (!mayRepeat(table.operation(pendingIndex), reason, session !== null)) {
       return doubt === null ? error : errorInDoubt(error, doubt);
-    } else if ((reason === 'OVERLOADED' || isLackOfMemory(reason)) && doubt === null) {
+    } else if (
+      (reason === 'OVERLOADED' || reason === 'SESSIONS_FULL' || isLackOfMemory(reason)) &&
+      doubt === null
+    ) {
       // The shard keeps the replies to later writes while this number is pending, and may have no room because of them.
       // If the write ran out of memory while it was applied, the shard would also repeat that error for this number.
       this.leaveSession(pendingIndex, queue);

@@ -2,9 +2,11 @@
  * The frame format of the `raft` channel. One frame contains all Raft messages that one node sends to another in one
  * turn of its Raft loop (host/turn-loop.ts). A frame without messages is a node-level heartbeat.
  *
- *   u8 version | u8 flags | u32 node | u64 bootNumber | u64 wallMs | u64 mapVersion | u32 count | endings | messages…
+ *   u8 version | u8 flags | u32 node | u64 bootNumber | u64 wallMs | u64 mapVersion | u32 count | ahead | endings
+ *   | messages…
  *   flag 1: endings (see `LeadershipEndings`) are present, as u64 number | u16 count | u32 group…
  *   flag 2: the sender is low on disk space and doesn't accept leadership
+ *   flag 4: ahead is present, as u64 `sessionAheadMs`
  *
  * The message encoding is in the second half of this file. `RaftFrameWriter` is reused across turns, and `finish`
  * returns a view that is valid until the next `begin`.
@@ -41,8 +43,9 @@ import {
 const VERSION = 1;
 const FLAG_ENDINGS = 1;
 const FLAG_SHORT = 2;
+const FLAG_AHEAD = 4;
 /** Other flags are invalid. Only a later protocol version could set them, and the handshake rejects such a version. */
-const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT;
+const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT | FLAG_AHEAD;
 const COUNT_AT = 30;
 export const RAFT_FRAME_HEADER_BYTES = 34;
 
@@ -51,6 +54,8 @@ export interface RaftFrameHeader {
   readonly bootNumber: number;
   /** The sender's wall clock when it built the frame. */
   readonly wallMs: WallMs;
+  /** How far the sender's session clock is ahead of `wallMs` (host/session-clock.ts), or 0. */
+  readonly sessionAheadMs: number;
   readonly mapVersion: MapVersion;
   /** Null if the sender hasn't lost leadership of any group since it started. */
   readonly endings: LeadershipEndings | null;
@@ -99,14 +104,19 @@ export class RaftFrameWriter {
   begin(header: RaftFrameHeader): void {
     this.messages = 0;
     resetWriter(this.w);
-    const { endings } = header;
+    const { endings, sessionAheadMs } = header;
     this.w.u8(VERSION);
-    this.w.u8((endings === null ? 0 : FLAG_ENDINGS) | (header.isLowOnDisk ? FLAG_SHORT : 0));
+    this.w.u8(
+      (endings === null ? 0 : FLAG_ENDINGS) |
+        (header.isLowOnDisk ? FLAG_SHORT : 0) |
+        (sessionAheadMs === 0 ? 0 : FLAG_AHEAD),
+    );
     putId(this.w, header.node);
     putSafe(this.w, header.bootNumber);
     putSafe(this.w, Math.floor(header.wallMs));
     putSafe(this.w, header.mapVersion);
     this.w.u32(0);
+    if (sessionAheadMs !== 0) putSafe(this.w, sessionAheadMs);
     if (endings === null) return;
     assert(
       endings.number > 0 && endings.groups.length <= 0xffff,
@@ -168,9 +178,10 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
     const wallMs = reader.u64();
     const mapVersion = reader.u64();
     const count = readCount(reader, MESSAGE_BYTES_MIN, 'raft frame');
+    const sessionAheadMs = (flags & FLAG_AHEAD) === 0 ? 0 : reader.u64();
     const endings = (flags & FLAG_ENDINGS) === 0 ? null : readEndings(reader);
     const isLowOnDisk = (flags & FLAG_SHORT) !== 0;
-    visitor.onHeader({ node, bootNumber, wallMs, mapVersion, endings, isLowOnDisk });
+    visitor.onHeader({ node, bootNumber, wallMs, sessionAheadMs, mapVersion, endings, isLowOnDisk });
     for (let i = 0; i < count; i++) {
       const group = reader.u32();
       visitor.onMessage(group, readMessage(reader, visitor.slabOf?.(group)));

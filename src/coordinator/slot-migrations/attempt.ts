@@ -401,7 +401,9 @@ export class Attempt {
     const ascending = summaries
       .flatMap((summary) => summary.fences)
       .sort((a, b) => a.level - b.level || a.grantedMs - b.grantedMs);
-    const fences = [...new Map(ascending.map((fence) => [fence.session, fence])).values()];
+    const fences = [
+      ...new Map(ascending.map((fence) => [`${fence.session} ${fence.owner}`, fence])).values(),
+    ];
     const prepareShard = (shard: Participant, done: () => void): void => {
       const keyCounts = shard.last?.summary?.keyCounts ?? new KeyCounts();
       const last = shard.isTarget

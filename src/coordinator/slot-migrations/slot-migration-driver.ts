@@ -13,7 +13,13 @@ import {
   type GroupId,
   type MonoMs,
 } from '../../base/index.js';
-import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../protocol/index.js';
+import {
+  encodeExpireSessions,
+  encodeSetOwnership,
+  readOwnershipStatus,
+  Tag,
+  type OwnershipStatus,
+} from '../../protocol/index.js';
 import {
   encodeSlotMigrationStep,
   encodePlanAction,
@@ -307,14 +313,26 @@ export class SlotMigrationDriver {
         continue;
       retireAtMs.set(id, nowMs + RETIRE_RETRY_MS);
       this.sendOwnership(state, shard, (status) => {
-        if (status?.unacknowledgedCount !== 0 || isRecovering(ports.state() ?? state, id)) return;
-        ports.propose(encodeRetire(id), (rejection) => {
-          if (rejection !== null) return;
-          retireAtMs.delete(id);
-          mergeSeenAtMs.delete(id);
+        if (status?.unacknowledgedCount !== 0) return;
+        this.passOnFloor(state, status.sessionFloorMs, () => {
+          if (isRecovering(ports.state() ?? state, id)) return;
+          ports.propose(encodeRetire(id), (rejection) => {
+            if (rejection !== null) return;
+            retireAtMs.delete(id);
+            mergeSeenAtMs.delete(id);
+          });
         });
       });
     }
+  }
+
+  /** Once a shard is retired, another one has to tell a resuming connection that its replies may have expired there. */
+  private passOnFloor({ shards }: MetaState, floorMs: number, done: () => void): void {
+    const heir = shards.find(hasSlots);
+    if (floorMs === 0 || heir === undefined) return done();
+    const w = new ByteWriter(16);
+    encodeExpireSessions(w, floorMs);
+    this.ports.askShard(heir.id, w.view(), (result) => result[0] === Tag.ok && done());
   }
 
   private sendOwnership(

@@ -78,6 +78,7 @@ import {
 import { Deadlines } from '../replies/deadline.js';
 import { Pops } from '../sessions/pops.js';
 import { mayGetSession, SessionWrites } from '../sessions/session-writes.js';
+import { SessionCloser } from '../sessions/session-closer.js';
 import { NodeSessions, type SessionGrants, type SubmitOwnWrite } from '../sessions/sessions.js';
 import { StrandedPops } from '../sessions/stranded-pops.js';
 import type { ShardView } from '../shard-view.js';
@@ -106,7 +107,7 @@ const TOO_LARGE = `the encoded command is larger than ${ENCODED_COMMAND_BYTES_MA
 /** The limit behind each error of a shard, and behind each rejection by its leader (api/limit-table.ts). */
 const SHARD_LIMITS = new Map<number | ErrorReason, string>([
   [KvError.sessionsFull, 'sessions'],
-  [KvError.repliesFull, 'kept_replies'],
+  [KvError.repliesFull, 'stored_replies'],
   [KvError.popsFull, 'unacknowledged_pops'],
   [KvError.transactionsFull, 'cross_shard_transactions'],
   [KvError.markersFull, 'watch_markers'],
@@ -235,7 +236,13 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const isStopped = (): boolean => this.isStopped;
     const submit: SubmitOwnWrite = (shard, w, client) =>
       this.route(client, Request.of(w.view(), now() + OWN_WRITE_MS).with(AWAITS_OUTCOME), shard, null, null);
-    this.sessions = new NodeSessions({ grants: deps.sessions, clock, timers, submit, isStopped });
+    const closer = new SessionCloser({
+      clock,
+      timers,
+      submit: (client, request) => this.submit(client, request),
+      maySend: (shard) => !this.isStopped && !this.isGone(shard),
+    });
+    this.sessions = new NodeSessions({ grants: deps.sessions, closer, clock, timers, submit, isStopped });
     this.pops = new Pops({
       table,
       timers,

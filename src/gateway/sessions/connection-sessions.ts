@@ -12,30 +12,33 @@ import {
   type GroupId,
   type MapVersion,
   type MonoMs,
-  type WallMs,
 } from '../../base/index.js';
 import {
   allowSlices,
   ATTEMPT_MAX,
   beginCommand,
-  CONNECTION_LIFETIME_MS,
   ConnectionTag,
   KvError,
   Op,
+  ownerOf,
   readFenceResult,
   ROUND_MAX,
+  SESSION_LIFETIME_MS,
+  SessionKind,
   SHAPE_AFTER_FAILURE,
   SHAPE_UNDO,
   Tag,
-  type ConnectionGrant,
+  type SessionGrant,
   type ReceiptInfo,
 } from '../../protocol/index.js';
+import type { SessionClock } from '../../host/index.js';
 import type { Clock, Entropy, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { QueueSession } from '../client-queue.js';
 import { parse, slotsOf } from '../fan-out/division.js';
 import { internalClient, Request, type GatewayClient, type ShardDispatcher } from '../request.js';
 import { ConnectionShard } from './connection-shard.js';
+import { SessionCloser } from './session-closer.js';
 
 /** How long an acknowledgment waits for a write that can carry it to a shard. */
 const RELEASE_MS = 100;
@@ -82,8 +85,7 @@ export interface ConnectionSessionsDeps {
   readonly clusterId: () => string;
   /** Returns hexadecimal digits. */
   readonly sha256: (bytes: Uint8Array) => string;
-  /** The node's wall clock, corrected if it disagrees with most other nodes. */
-  readonly clusterWallMs: () => WallMs;
+  readonly sessionClock: Pick<SessionClock, 'nowMs' | 'allows'>;
 }
 
 /** `ended`: the session can never be resumed with this attempt and position. */
@@ -94,10 +96,20 @@ export interface CommandReceipt extends ReceiptInfo {
 }
 
 export class ConnectionSessions {
+  /** It closes the sessions of SDK clients too. */
+  readonly closer: SessionCloser;
   /** The sessions that may have left small receipts in shards, roughly oldest first. Their connections may be closed. */
   private readonly releasable = new Set<ConnectionSession>();
 
-  constructor(private readonly deps: ConnectionSessionsDeps) {}
+  constructor(private readonly deps: ConnectionSessionsDeps) {
+    const { dispatcher, clock, timers } = deps;
+    this.closer = new SessionCloser({
+      clock,
+      timers,
+      submit: (client, request) => dispatcher.submit(client, request),
+      maySend: (shard) => dispatcher.isStopped !== true && deps.map().shard(shard) !== null,
+    });
+  }
 
   /** Makes the shards drop all receipts that their clients have acknowledged, for one session per millisecond. */
   releaseReceipts(): void {
@@ -107,6 +119,7 @@ export class ConnectionSessions {
 
   private readonly onReleasable = (session: ConnectionSession): void => {
     const { releasable } = this;
+    if (session.isExpired) return void releasable.delete(session);
     if (releasable.has(session)) return;
     for (const oldest of releasable) {
       if (!oldest.isExpired) break;
@@ -117,30 +130,25 @@ export class ConnectionSessions {
 
   /** Grants a session, without contacting other nodes. */
   create(user: string): ConnectionSession {
-    const { entropy, clusterWallMs } = this.deps;
+    const { entropy, sessionClock } = this.deps;
     const random = [entropy.u32(), entropy.u32()].map((half) => half.toString(16).padStart(8, '0')).join('');
-    return this.sessionOf(user, random, Math.floor(clusterWallMs()), 1);
+    return this.sessionOf(user, random, sessionClock.nowMs(), 1);
   }
 
   /** Returns null if the token isn't one of this user's. Call `resume` or `end` before anything else. */
   find(user: string, token: string, attempt = ATTEMPT_MAX): ConnectionSession | null {
     const [, random, grantedMs] = TOKEN.exec(token) ?? [];
-    const session = random === undefined ? null : this.sessionOf(user, random, Number(grantedMs), attempt);
-    return session?.token === token ? session : null;
+    if (random === undefined || !this.deps.sessionClock.allows(Number(grantedMs))) return null;
+    const session = this.sessionOf(user, random, Number(grantedMs), attempt);
+    return session.token === token ? session : null;
   }
 
   private sessionOf(user: string, random: string, grantedMs: number, attempt: number): ConnectionSession {
     const { deps } = this;
-    const hashOf = (...fields: unknown[]): string =>
-      deps.sha256(encodeUtf8(JSON.stringify([deps.clusterId(), user, ...fields])));
-    const hash = hashOf(random, grantedMs);
-    const grant = {
-      session: 1 + parseInt(hash.slice(16, 29), 16),
-      owner: parseInt(hashOf().slice(0, 7), 16),
-      grantedMs,
-    };
+    const hash = deps.sha256(encodeUtf8(JSON.stringify([deps.clusterId(), user, random, grantedMs])));
+    const grant = { session: 1 + parseInt(hash.slice(16, 29), 16), owner: ownerOf(user), grantedMs };
     const token = `${random}-${grantedMs}-${hash.slice(0, 16)}`;
-    return new ConnectionSession(deps, user, token, grant, attempt, this.onReleasable);
+    return new ConnectionSession(deps, user, token, grant, attempt, this.closer, this.onReleasable);
   }
 }
 
@@ -158,6 +166,10 @@ export class ConnectionSession implements QueueSession {
   readonly shards = new Map<GroupId, ConnectionShard>();
   /** Whether a request of the current round may still be on its way, although the node no longer waits for it. */
   private isRoundOver = false;
+  /** Whether every write that was ever sent in this session has its result, or is still awaited. */
+  isSettled: boolean;
+  private isClosed = false;
+  private readonly endMs: MonoMs;
   private readonly tag = new ConnectionTag();
   /** The receipts of earlier attempts that haven't been replayed yet. */
   private readonly receipts = new Map<number, CommandReceipt>();
@@ -167,17 +179,35 @@ export class ConnectionSession implements QueueSession {
     private readonly deps: ConnectionSessionsDeps,
     readonly user: string,
     readonly token: string,
-    grant: ConnectionGrant,
+    grant: SessionGrant,
     attempt: number,
+    private readonly closer: SessionCloser,
     private readonly onReleasable: (session: ConnectionSession) => void,
   ) {
     Object.assign(this.tag, grant, { attempt });
-    const ageMs = Math.max(0, deps.clusterWallMs() - grant.grantedMs);
-    this.renewAtMs = deps.clock.monoMs() + CONNECTION_LIFETIME_MS / 2 - ageMs;
+    this.isSettled = attempt === 1;
+    // After a step of the clocks, a session seems older than it is. It is then replaced early.
+    const ageMs = Math.max(0, deps.sessionClock.nowMs() - grant.grantedMs);
+    this.renewAtMs = deps.clock.monoMs() + SESSION_LIFETIME_MS / 2 - ageMs;
+    this.endMs = deps.clock.monoMs() + SESSION_LIFETIME_MS;
   }
 
+  /** Whether the session is closed, or so old that the shards are about to drop it. */
   get isExpired(): boolean {
-    return this.deps.clock.monoMs() > this.renewAtMs + CONNECTION_LIFETIME_MS / 2;
+    return this.deps.clock.monoMs() > this.endMs || (this.isClosed && this.shards.size === 0);
+  }
+
+  /** Frees what the shards store. The client must have all replies, and no request may be pending. */
+  close(): void {
+    this.isClosed = true;
+    for (const [shard, { unknownPops }] of this.shards) {
+      // Such pops have to be undone first, which needs their replies.
+      if (unknownPops.length > 0) continue;
+      this.closer.close(shard, SessionKind.connection, this.tag, this.isSettled);
+      this.shards.delete(shard);
+    }
+    this.releaseSoon();
+    this.onReleasable(this);
   }
 
   tagOf(sequence: number, shape: number): ConnectionTag {
@@ -217,6 +247,7 @@ export class ConnectionSession implements QueueSession {
           );
         const { epoch, receipts } = readFenceResult(result);
         fenced.add(shard);
+        this.in(shard);
         versionNeeded = Math.max(versionNeeded, epoch);
         for (const receipt of receipts) this.addReceipt({ ...receipt, shard });
         reply('done');
@@ -283,6 +314,7 @@ export class ConnectionSession implements QueueSession {
 
   onLost(): void {
     this.isRoundOver = true;
+    this.isSettled = false;
   }
 
   onUnstored(sequence: number): void {
@@ -332,13 +364,13 @@ export class ConnectionSession implements QueueSession {
   private readonly release = (): void => {
     const { acknowledged, deps } = this;
     this.isReleaseScheduled = false;
-    if (this.isExpired) return;
+    if (this.isExpired || deps.dispatcher.isStopped === true) return;
+    if (this.isClosed) this.close();
     this.onReleasable(this);
     for (const [shard, stored] of this.shards) {
       const { unknownPops } = stored;
       if (deps.map().shard(shard) === null) unknownPops.length = 0;
-      if (deps.map().shard(shard) === null || deps.dispatcher.isStopped === true || stored.isReleasing)
-        continue;
+      if (deps.map().shard(shard) === null || stored.isReleasing) continue;
       // The last pop is undone first, which restores a list's order.
       const pop = unknownPops.at(-1);
       if (

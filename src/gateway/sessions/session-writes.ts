@@ -17,7 +17,6 @@
  * A resumable connection's commands take the same steps in the connection's own session (connection-shard.ts).
  */
 import {
-  ByteReader,
   ByteWriter,
   reasonFromNumber,
   Slab,
@@ -101,7 +100,7 @@ export class SessionWrites {
     if (!isNeeded && (isLocal || !table.isWrite(pendingIndex) || !mayGetSession(bytes, start, end)))
       return false;
     const session = sessions.of(table.shardOf(pendingIndex));
-    if (!isNeeded && (session.isFull || session.isRejected)) return false;
+    if (!isNeeded && session.isFull) return false;
     table.setSession(pendingIndex, session, session.begin());
     table.unmark(pendingIndex, Mark.waitsForRoom);
     // The forwarder keeps a command's bytes until the deadline. So a copy is needed only if the command isn't
@@ -194,11 +193,10 @@ export class SessionWrites {
       session.onReply(end - start);
       table.unmark(pendingIndex, Mark.inDoubt);
     } else if (error === KvError.sessionExpired) {
-      sessions.onExpired(session, end - start > 2 ? new ByteReader(bytes, start + 2, end).u64() : null);
+      sessions.onExpired(session);
     } else {
-      if (error === KvError.sessionsFull) session.onRejected();
       // A lookup needs no room for a reply, so this error is the write's own stored reply.
-      else table.unmark(pendingIndex, Mark.inDoubt);
+      if (error !== KvError.sessionsFull) table.unmark(pendingIndex, Mark.inDoubt);
       table.mark(pendingIndex, Mark.waitsForRoom);
       if (!table.has(pendingIndex, Mark.inDoubt)) this.deps.deadlines.reserveTimeToRun(pendingIndex);
     }
@@ -331,8 +329,9 @@ export class SessionWrites {
 
 /**
  * Whether the node's session can be added to the write. False if the command is malformed or already has a session.
- * Also false for `acknowledge` (see pops.ts), which is safe to retry without one.
+ * Also false for `acknowledge` (see pops.ts) and `closeSessions`, which are safe to retry without one.
  */
 export function mayGetSession(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && bytes[start] !== Op.acknowledge;
+  const isIdempotent = bytes[start] === Op.acknowledge || bytes[start] === Op.closeSessions;
+  return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && !isIdempotent;
 }

@@ -2,31 +2,22 @@
  * Sessions let a shard apply a write at most once and store its reply (docs/decisions/0012-sessions.md). This file
  * grants sessions. It also holds the node's own sessions, which cover the writes of clients that don't use sessions.
  */
-import {
-  ByteWriter,
-  SequenceWindow,
-  type GroupId,
-  type MonoMs,
-  type NodeId,
-  type WallMs,
-} from '../../base/index.js';
+import { ByteWriter, SequenceWindow, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import {
   appendWithSession,
   HeaderFlag,
+  SESSION_LIFETIME_MS,
   SessionFieldsSlot,
+  SessionKind,
   Tag,
   type SessionGrant,
 } from '../../protocol/index.js';
-import { encodeAcknowledge, NODE_SESSION_WINDOW, SESSION_SHARE_BYTES } from '../../kv/index.js';
+import { encodeAcknowledge, NODE_SESSION_WINDOW } from '../../kv/index.js';
+import type { SessionClock } from '../../host/index.js';
 import type { Clock, Entropy, Timers } from '../../ports/index.js';
 import { ClientQueue } from '../client-queue.js';
 import type { GatewayClient } from '../request.js';
-
-/**
- * A session's lifetime. It is much longer than any deadline, but short enough that shards don't retain much for clients
- * that are gone. A node rejects writes whose session claims a longer lifetime.
- */
-export const SESSION_LIFETIME_MS = 600_000;
+import type { SessionCloser } from './session-closer.js';
 
 const NODES = 65_536;
 const RANDOM_HIGH = 32;
@@ -43,26 +34,18 @@ export class SessionGrants {
   constructor(
     private readonly nodeId: NodeId,
     private readonly entropy: Entropy,
-    /** The node's wall clock, corrected if it disagrees with most other nodes. */
-    private readonly wallMs: () => WallMs,
+    readonly clock: Pick<SessionClock, 'nowMs' | 'allows'>,
   ) {}
 
-  grant(): SessionGrant {
+  grant(): Omit<SessionGrant, 'owner'> {
     const random = (this.entropy.u32() % RANDOM_HIGH) * TWO_32 + this.entropy.u32();
     const session = (this.nodeId % NODES) * (RANDOM_HIGH * TWO_32) + random;
-    return {
-      session: Math.max(1, session),
-      grantedMs: Math.floor(this.wallMs()),
-      lifetimeMs: SESSION_LIFETIME_MS,
-    };
+    return { session: Math.max(1, session), grantedMs: this.clock.nowMs() };
   }
 }
 
-/**
- * For most forwarded writes, the node's session is optional. If a shard rejects the session because its session table
- * is full, those writes are sent without a session for this long.
- */
-const WITHOUT_SESSION_MS = 1_000;
+/** An idle session leaves less than this in its shard. */
+const RELEASE_BYTES = 64 * 1024;
 /**
  * How often the sessions in `NodeSessions.unacknowledged` check whether a `acknowledge` operation is due. That operation tells
  * the shard which stored replies it may drop (see `NodeSession`).
@@ -85,6 +68,7 @@ export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, client: Gatew
 
 export interface NodeSessionsDeps {
   readonly grants: SessionGrants;
+  readonly closer: SessionCloser;
   readonly clock: Pick<Clock, 'monoMs' | 'skippedMs'>;
   readonly timers: Timers;
   readonly submit: SubmitOwnWrite;
@@ -93,12 +77,10 @@ export interface NodeSessionsDeps {
 
 /**
  * The node's own sessions, one per shard. Each is replaced halfway through its lifetime. Writes in flight keep using
- * the old session.
+ * the old session, which is closed after them.
  */
 export class NodeSessions {
   private readonly current = new Map<GroupId, NodeSession>();
-  /** The session that each current one has replaced. It may not have expired yet. */
-  private readonly previous = new Map<GroupId, NodeSession>();
   /** Sessions that have, or soon may have, something to acknowledge. */
   private readonly unacknowledged = new Set<NodeSession>();
   private isTimerSet = false;
@@ -113,26 +95,22 @@ export class NodeSessions {
 
   of(shard: GroupId): NodeSession {
     const session = this.current.get(shard);
-    return session !== undefined && this.ageMs < session.renewAtMs ? session : this.renew(shard, null);
+    return session !== undefined && this.ageMs < session.renewAtMs ? session : this.renew(shard);
   }
 
-  /**
-   * Replaces a session that the shard has rejected as expired. `shardMs` is the shard's own time. It becomes the new
-   * session's grant time, so that the shard accepts the session no matter how wrong the shard's clock is.
-   */
-  onExpired(session: NodeSession, shardMs: WallMs | null): void {
-    if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);
+  /** Replaces a session that the shard has rejected as expired. */
+  onExpired(session: NodeSession): void {
+    if (this.current.get(session.shard) === session) this.renew(session.shard);
   }
 
   /** Makes the shards drop the replies that this node has received, without waiting for its next write. */
   releaseReplies(): void {
-    for (const session of [...this.previous.values(), ...this.current.values()]) session.releaseReplies();
+    for (const session of this.current.values()) session.releaseReplies();
   }
 
   /** Drops the sessions of retired shards. */
   dropWhere(isGone: (shard: GroupId) => boolean): void {
     for (const shard of this.current.keys()) if (isGone(shard)) this.current.delete(shard);
-    for (const shard of this.previous.keys()) if (isGone(shard)) this.previous.delete(shard);
     for (const session of this.unacknowledged) if (isGone(session.shard)) this.unacknowledged.delete(session);
   }
 
@@ -164,13 +142,9 @@ export class NodeSessions {
     return clock.monoMs() + (clock.skippedMs ?? 0);
   }
 
-  private renew(shard: GroupId, shardMs: WallMs | null): NodeSession {
-    const grant = this.deps.grants.grant();
-    // If the shard didn't report its time, reuse the previous session's offset from this node's clock.
-    const aheadMs = shardMs === null ? (this.current.get(shard)?.aheadMs ?? 0) : shardMs - grant.grantedMs;
-    const dated = { ...grant, grantedMs: Math.max(0, grant.grantedMs + aheadMs) };
-    const session = new NodeSession(this, shard, dated, aheadMs, this.ageMs + grant.lifetimeMs / 2);
-    this.previous.set(shard, this.current.get(shard) ?? session);
+  private renew(shard: GroupId): NodeSession {
+    const session = new NodeSession(this, shard, this.ageMs + SESSION_LIFETIME_MS / 2);
+    this.current.get(shard)?.closeWhenIdle();
     this.current.set(shard, session);
     return session;
   }
@@ -189,9 +163,9 @@ export class NodeSession implements GatewayClient {
   private lastSequence = 0;
   /** `lastSequence` at the last call to `releaseReplies`. */
   private releasedSequence = 0;
-  private rejectedUntilMs: MonoMs = 0;
+  private isClosing = false;
   /** An upper bound on the bytes that the shard stores for completed writes. */
-  private keptBytes = 0;
+  private storedBytes = 0;
   private wasUsed = false;
   private isWatched = false;
   /**
@@ -209,14 +183,11 @@ export class NodeSession implements GatewayClient {
   constructor(
     private readonly sessions: NodeSessions,
     readonly shard: GroupId,
-    grant: SessionGrant,
-    /** How far the shard's time is ahead of this node's wall clock. */
-    readonly aheadMs: number,
     readonly renewAtMs: MonoMs,
   ) {
-    this.fields.session = grant.session;
-    this.fields.grantedMs = grant.grantedMs;
-    this.fields.lifetimeMs = grant.lifetimeMs;
+    const { session, grantedMs } = sessions.deps.grants.grant();
+    // Each session is its own owner, so what a node left behind before a restart doesn't count against it.
+    Object.assign(this.fields, { session, grantedMs, owner: session % 2 ** 30 });
   }
 
   get number(): number {
@@ -227,22 +198,18 @@ export class NodeSession implements GatewayClient {
     return this.sequences.isFull;
   }
 
-  /** Whether the shard recently rejected this session because its session table was full. */
-  get isRejected(): boolean {
-    return this.rejectedUntilMs !== 0 && this.nowMs < this.rejectedUntilMs;
-  }
-
   get hasPopsToAcknowledge(): boolean {
     return this.written.length + (this.acknowledging?.length ?? 0) > 0;
   }
 
-  onRejected(): void {
-    this.rejectedUntilMs = this.nowMs + WITHOUT_SESSION_MS;
+  closeWhenIdle(): void {
+    this.isClosing = true;
+    this.watch();
   }
 
   /** Returns the sequence of a new write. The session must not be full. */
   begin(): number {
-    if (this.isIdle) this.keptBytes = 0;
+    if (this.isIdle) this.storedBytes = 0;
     this.wasUsed = true;
     this.sequences.add(++this.lastSequence);
     return this.lastSequence;
@@ -263,16 +230,16 @@ export class NodeSession implements GatewayClient {
 
   /** Records that the shard stores a reply of this length. */
   onReply(bytes: number): void {
-    if (this.keptBytes >= SESSION_SHARE_BYTES) return;
-    this.keptBytes += REPLY_OVERHEAD_BYTES + bytes;
-    if (this.keptBytes >= SESSION_SHARE_BYTES) this.watch();
+    if (this.storedBytes >= RELEASE_BYTES) return;
+    this.storedBytes += REPLY_OVERHEAD_BYTES + bytes;
+    if (this.storedBytes >= RELEASE_BYTES) this.watch();
   }
 
   /** Sends `acknowledge` as soon as the session is idle, unless another write makes that unnecessary. */
   releaseReplies(): void {
     if (this.releasedSequence === this.lastSequence) return;
     this.releasedSequence = this.lastSequence;
-    this.keptBytes = SESSION_SHARE_BYTES;
+    this.storedBytes = RELEASE_BYTES;
     this.watch();
   }
 
@@ -299,14 +266,20 @@ export class NodeSession implements GatewayClient {
 
   /** Sends `acknowledge` if it is due. Returns false if it can't become due until something else happens. */
   tick(): boolean {
-    const keepsMuch = this.keptBytes >= SESSION_SHARE_BYTES;
+    if (this.isClosing && this.isIdle) {
+      this.isClosing = false;
+      this.storedBytes = 0;
+      this.sessions.deps.closer.close(this.shard, SessionKind.node, this.fields);
+    }
+    const storesMuch = this.storedBytes >= RELEASE_BYTES;
     const isDue =
       this.written.length > 0 ||
       (this.openPops > 0 && this.nowMs - this.acknowledgedAtMs >= ALIVE_MS) ||
-      (keepsMuch && !this.wasUsed && this.isIdle);
+      (storesMuch && !this.wasUsed && this.isIdle);
     this.wasUsed = false;
     if (isDue && this.acknowledging === null) this.acknowledge();
-    return (this.isWatched = keepsMuch || this.openPops > 0 || this.acknowledging !== null);
+    return (this.isWatched =
+      this.isClosing || storesMuch || this.openPops > 0 || this.acknowledging !== null);
   }
 
   /** Handles the result of `acknowledge`. After a failure, the next tick resends it. */
@@ -315,7 +288,7 @@ export class NodeSession implements GatewayClient {
     this.acknowledging = null;
     if (bytes[start] !== Tag.failed) return;
     this.written = sequences.concat(this.written);
-    this.keptBytes = SESSION_SHARE_BYTES;
+    this.storedBytes = RELEASE_BYTES;
     this.acknowledgedAtMs = -Infinity;
   }
 
@@ -325,7 +298,7 @@ export class NodeSession implements GatewayClient {
     this.acknowledging = this.written;
     this.written = [];
     this.acknowledgedAtMs = this.nowMs;
-    if (this.isIdle) this.keptBytes = 0;
+    if (this.isIdle) this.storedBytes = 0;
     this.sessions.deps.submit(this.shard, w, this);
   }
 

@@ -1,4 +1,4 @@
-/** The ops that manage the session of a resumable connection. See encoding/connection-encoding.ts. */
+/** The ops that resume, release and close sessions. See protocol/connection-encoding.ts and command-encoding.ts. */
 import { ByteWriter, copyBytes } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import type { StoredReceipt } from '../sessions/connection-sessions.js';
@@ -6,14 +6,16 @@ import {
   ConnectionTag,
   expectEnd,
   keepResult,
-  KvError,
+  malformed,
   Op,
   putBytes,
   putError,
   putOk,
   putReceiptInfo,
   SHAPE_UNDO,
+  SessionKind,
 } from '../../protocol/index.js';
+import { SessionState } from '../sessions/session.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Pausable } from '../../compute/index.js';
 import { checkLockOf, undoUnacknowledged } from './pops.js';
@@ -26,21 +28,18 @@ export function* runConnectionOp(c: CommandContext, state: ShardState, op: numbe
   if (op === Op.readReceipt) return connections.putResult(tag, out);
   if (op === Op.releaseReceipts) {
     if ((tag.shape & SHAPE_UNDO) === 0) connections.releaseReceipts(tag);
-    else {
-      const error = connections.check(tag, state.timestampMs, true);
-      if (error === KvError.sessionsFull) return putError(out, KvError.notStored);
-      if (error === null) yield* undoPops(c, state, tag.session, connections.receiptOf(tag));
-    }
+    else if (connections.check(tag, true) === null)
+      yield* undoPops(c, state, tag.session, connections.receiptOf(tag));
     return putOk(out);
   }
-  const receipts = connections.fence(tag, state.timestampMs, op === Op.endSession);
+  const receipts = connections.fence(tag, op === Op.endSession);
   if (typeof receipts === 'number') return putError(out, receipts);
   state.sessions.pops.onHeard(tag.session, c.index);
   const w = new ByteWriter(64);
   w.u64(state.ownership.epoch);
   if (op === Op.endSession) {
     yield* undoPops(c, state, tag.session, receipts);
-    connections.release(tag.session, Number.MAX_SAFE_INTEGER);
+    connections.close(tag);
   } else for (const receipt of receipts) putReceiptInfo(w, receipt);
   putBytes(out, w.view());
 }
@@ -65,6 +64,34 @@ function* undoPops(
       keepResult(elements, 0, elements.length),
     );
     yield* undoUnacknowledged(c, state, session, sequence);
-    state.connections.revoke(session, sequence);
+    state.sessions.revoke(session, sequence);
   }
+}
+
+export function runCloseSessions(
+  { reader, out }: CommandContext,
+  { sessions, connections }: ShardState,
+): void {
+  const closed = [];
+  while (reader.remaining > 0) {
+    const kind = reader.u8() as SessionKind;
+    const grant = { session: reader.u64(), grantedMs: reader.u64(), owner: reader.u32() };
+    if (kind > SessionKind.connection || grant.session === 0) throw malformed('a session');
+    closed.push({ kind, grant, state: reader.u8() === 1 ? SessionState.settled : SessionState.closed });
+  }
+  for (const { kind, grant, state } of closed) {
+    // An unknown session's first write may still arrive.
+    const session = sessions.mayAdd(grant) ? sessions.add(kind, grant) : sessions.find(kind, grant);
+    if (session === undefined) continue;
+    if (kind === SessionKind.connection) connections.acknowledge(session, Number.MAX_SAFE_INTEGER);
+    sessions.close(session, state);
+  }
+  putOk(out);
+}
+
+export function runExpireSessions({ reader, out }: CommandContext, { sessions }: ShardState): void {
+  const floorMs = reader.u64();
+  expectEnd(reader);
+  sessions.expireUpTo(floorMs);
+  putOk(out);
 }

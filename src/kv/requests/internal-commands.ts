@@ -112,8 +112,9 @@ export function encodeRaiseVersion(w: ByteWriter, clusterVersion: number): void 
   w.u32(clusterVersion);
 }
 
-export function encodeRecovered(w: ByteWriter): void {
+export function encodeRecovered(w: ByteWriter, sessionClockMs: number): void {
   beginCommand(w, Op.recovered);
+  w.u64(sessionClockMs);
 }
 
 /**
@@ -251,8 +252,9 @@ export function runRaiseVersion(context: CommandContext, versions: VersionRange)
 /** Rejects all sessions granted so far, and restarts the change feed. */
 export function runRecovered(context: CommandContext): void {
   const { reader, state } = context;
+  const sessionClockMs = reader.u64();
   expectEnd(reader);
-  state.beginNewHistory(state.timestampMs + CLOCK_SKEW_MS);
+  state.beginNewHistory(Math.min(Number.MAX_SAFE_INTEGER - 1, sessionClockMs + CLOCK_SKEW_MS));
   putInt(context.out, context.index);
 }
 

@@ -40,6 +40,7 @@ import {
   readKey,
   readOp,
   readValue,
+  SessionKind,
   Tag,
 } from '../../protocol/index.js';
 import { TREE_CHARGE_MAX } from '../../store/index.js';
@@ -90,7 +91,8 @@ function isTakingCall({ isTaking }: Command, bytes: Uint8Array, start: number, e
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
-  if (op >= Op.fence && op <= Op.endSession) return true;
+  if ((op >= Op.fence && op <= Op.endSession) || op === Op.closeSessions || op === Op.expireSessions)
+    return true;
   return op === Op.resolve || op === Op.acknowledge || op === Op.requeue || op === Op.setOwnership;
 }
 
@@ -401,7 +403,8 @@ export function runAcknowledge({ reader, out, index }: CommandContext, { session
   const lowestPending = reader.u64();
   const sequences: number[] = [];
   while (reader.remaining > 0) sequences.push(reader.u64());
-  sessions.release(session, lowestPending);
+  const known = sessions.get(session);
+  if (known !== undefined && known.kind !== SessionKind.connection) sessions.release(known, lowestPending);
   let acknowledged = 0;
   for (const sequence of sequences) if (sessions.pops.remove(session, sequence) !== undefined) acknowledged++;
   sessions.pops.onHeard(session, index);
@@ -493,7 +496,6 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   let undone = 0;
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);
-    state.connections.revoke(session, sequence);
     if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
   }
   putInt(c.out, undone);

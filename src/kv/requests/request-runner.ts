@@ -94,7 +94,7 @@ import { NO_LINKS } from '../state/key-links.js';
 import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
 import { makeRoom, needsRoom } from '../long-values.js';
-import { runConnectionOp } from './connection-commands.js';
+import { runCloseSessions, runConnectionOp, runExpireSessions } from './connection-commands.js';
 
 /**
  * Deleted collections are freed gradually. Each slice frees `RECLAIMED_BLOCKS` of their memory blocks, plus one for
@@ -380,6 +380,10 @@ export class RequestRunner {
       case Op.releaseReceipts:
       case Op.endSession:
         return runConnectionOp(context, state, op);
+      case Op.closeSessions:
+        return runCloseSessions(context, state);
+      case Op.expireSessions:
+        return runExpireSessions(context, state);
       default:
         throw malformed(`op ${op} is unknown`);
     }
@@ -439,8 +443,7 @@ export class RequestRunner {
     const isNodeSession = ((bytes[start + 1] as number) & HeaderFlag.nodeSession) !== 0;
     const taking = takingOf(bytes, start, end);
     reader.position = start + COMMAND_HEADER_BYTES;
-    if (!state.sessions.admit(reader, state.timestampMs, out, isNodeSession, taking !== Taking.nothing))
-      return false;
+    if (!state.sessions.admit(reader, out, isNodeSession, taking !== Taking.nothing)) return false;
     reader.position = operandsAt;
     if (taking === Taking.pop && isNodeSession && (state.rules.redelivers || state.placements.hasQueues)) {
       if (state.sessions.pops.isFull) {
@@ -461,7 +464,7 @@ export class RequestRunner {
     if (local !== null || !(isCall(op) || isScript(op) || isTransaction(op) || op === Op.resolve))
       throw malformed('a tag');
     reader.position = start + COMMAND_HEADER_BYTES;
-    const error = connections.check(tag.read(reader), state.timestampMs, op === Op.resolve);
+    const error = connections.check(tag.read(reader), op === Op.resolve);
     if (error !== null) putError(out, error);
     else if (connections.hasReceipt(tag)) connections.putResult(tag, out);
     else if (op === Op.resolve) putError(out, KvError.notApplied);
@@ -505,7 +508,7 @@ export class RequestRunner {
       taggedPop !== null && hasElements(buffer, start)
         ? UndoPieces.of(taggedPop, buffer.subarray(start, out.length))
         : null;
-    state.connections.addReceipt(tag, out, start, state.ownership, state.timestampMs, undo);
+    state.connections.addReceipt(tag, out, start, state.ownership, this.tagged !== 'write', undo);
   }
 
   private *finishOrRollBack(rest: Pausable<void>): Pausable<void> {
@@ -615,7 +618,7 @@ export class RequestRunner {
     if (this.versionedKeyAt !== 0) this.addVersion();
     // A pop that gets here unrecorded has at most one element, and couldn't pause while copying it either.
     if (this.pop !== null) for (const rest = this.recordPop(this.pop); rest.next().done !== true;);
-    if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
+    if (this.isInSession) state.sessions.storeAdmitted(out.buffer, mark, out.length);
     if (this.tagged !== null) this.addReceipt();
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();

@@ -73,15 +73,16 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   if (ownership.epoch > state.ownership.epoch) state.setOwnership(ownership);
   // For a small shard, this one step drops all orphaned keys.
   dropSomeOrphans(state);
-  putArray(out, 4);
+  putArray(out, 5);
   putInt(out, state.ownership.epoch);
   putInt(out, state.slotMigration.isDropping ? 1 : 0);
   const { prepared, commits } = state.transactions;
   putInt(
     out,
-    state.sessions.pops.bySession.size + prepared.size + commits.size + state.connections.keptReplies,
+    state.sessions.pops.bySession.size + prepared.size + commits.size + state.connections.storedReplies,
   );
   putInt(out, areSameOwnedKeys(state.ownership, ownership) ? 1 : 0);
+  putInt(out, state.sessions.floorMs);
 }
 
 /**

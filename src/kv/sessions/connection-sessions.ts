@@ -1,43 +1,35 @@
 /**
- * The sessions of resumable connections in one shard (docs/decisions/0142-resumable-connections.md). Each has a fence,
- * which rejects the requests of nodes that the client has left, and the receipts that the client hasn't acknowledged. They
- * have limits of their own, so they can't crowd out the sessions of nodes and SDK clients.
+ * What a shard does for resumable connections, on top of its table of sessions
+ * (docs/decisions/0142-resumable-connections.md). Such a session has a fence, which rejects the requests of nodes that
+ * the client has left. Its stored replies also say what a resent command needs to know:
  *
- *   receipt:  result | [undo record without values | u32 size of the elements] | u32 size of the result | u32 shape | slots
- *
- * Invariants: a fence is never lowered, and is dropped only when its session has expired or is rejected after a recovery.
+ *   result | [undo record without values | u32 size of the elements] | u32 size of the result | u32 shape | slots
  */
 import { ALL_SLOTS, ByteReader, NO_SLOTS, type ByteWriter, type SlotRange } from '../../base/index.js';
 import {
   ATTEMPT_MAX,
-  CONNECTION_LIFETIME_MS,
   KvError,
   putError,
   readKeysApart,
   ROUND_MAX,
+  SessionKind,
   SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
   Tag,
-  type ConnectionGrant,
   type ConnectionTag,
   type Fence,
   type ReceiptInfo,
 } from '../../protocol/index.js';
-import { REJECTION, SESSION_AHEAD_MS_MAX, SESSION_SHARE_BYTES, Sessions, type Session } from './sessions.js';
-import { isStranded, type UnacknowledgedPops } from './unacknowledged-pops.js';
+import { SessionState, type Session } from './session.js';
+import type { Sessions } from './sessions.js';
+import { isStranded } from './unacknowledged-pops.js';
 
-const CONNECTION_SESSIONS_MAX = 65_536;
-export const USER_SESSIONS_MAX = 16_384;
-/** Resuming may exceed the two limits above by this factor, because it needs a fence in every shard. */
-const RESUMING_FACTOR = 2;
-/** Beyond this many receipts in total, a session may have only `RECEIPTS_SHARE`. */
-const RECEIPTS_MAX = 524_288;
-const RECEIPTS_SHARE = 4;
-/** The memory for long receipts, as a multiple of that for other sessions. A client is further away than a node. */
-const LONG_BYTES_FACTOR = 4;
+const KIND = SessionKind.connection;
 const TRAILER_BYTES = 12;
-const FIRST_LEVEL = levelOf(1, 1);
+const RESUMED_LEVEL = levelOf(2, 0);
 const ENDED_LEVEL = levelOf(ATTEMPT_MAX, ROUND_MAX);
+/** The owner of the fence that stands for the shard's floor. */
+const ALL_OWNERS = 0xffffffff;
 
 /** How to undo a pop. See `UndoPieces`. */
 export interface PopUndo {
@@ -50,80 +42,73 @@ export interface StoredReceipt extends ReceiptInfo {
   readonly undo: PopUndo | null;
 }
 
-export class ConnectionSessions extends Sessions {
-  protected override readonly restoredMax = Infinity;
-  private readonly fences = new Map<number, Fence>();
-  private readonly countsByOwner = new Map<number, number>();
+export class ConnectionSessions {
+  constructor(private readonly sessions: Sessions) {}
 
-  /** `recordedPops` has the shard's pops under a `redeliver` rule. */
-  constructor(
-    longBytesMax: number,
-    private readonly userSessionsMax: number,
-    private readonly recordedPops: UnacknowledgedPops,
-  ) {
-    super(LONG_BYTES_FACTOR * longBytesMax);
-  }
-
-  has(session: number): boolean {
-    return this.fences.has(session);
+  get storedReplies(): number {
+    return this.sessions.connectionReplies;
   }
 
   // Commands.
 
-  /** Returns null if the tag's attempt is the current one, and then rejects its earlier rounds from now on. */
-  check(tag: ConnectionTag, nowMs: number, isLookup = false): KvError | null {
-    const fence = this.fenceOf(tag, nowMs, isLookup ? RESUMING_FACTOR : 1);
-    if (typeof fence === 'number') return fence;
-    if (levelOf(tag.attempt, ROUND_MAX) < fence.level || fence.level === ENDED_LEVEL) return KvError.fenced;
-    if (levelOf(tag.attempt, tag.round) > fence.level) this.raiseFence(tag, levelOf(tag.attempt, tag.round));
-    return tag.sequence < this.acknowledge(tag).lowest ? KvError.fenced : null;
+  /**
+   * Returns null if the tag's attempt is the current one, and then rejects its earlier rounds from now on. A lookup needs
+   * no room, because only a node's failure leads to one.
+   */
+  check(tag: ConnectionTag, isLookup = false): KvError | null {
+    const { sessions } = this;
+    const session = sessions.find(KIND, tag) ?? sessions.open(KIND, tag, isLookup);
+    if (typeof session === 'number')
+      return session === KvError.sessionsFull ? session : KvError.connectionEnded;
+    if (levelOf(tag.attempt, ROUND_MAX) < session.level || session.level === ENDED_LEVEL)
+      return KvError.fenced;
+    sessions.raiseLevel(session, levelOf(tag.attempt, tag.round));
+    this.acknowledge(session, tag.lowestPending);
+    // Every command of a closed session is below `lowest`.
+    return tag.sequence < session.lowest ? KvError.fenced : null;
   }
 
   /** Whether there is room for the reply of a command that has passed `check`. */
   hasRoom(tag: ConnectionTag, mayBeLong: boolean): boolean {
-    const session = this.byNumber.get(tag.session) as Session;
-    const hasSlot = this.keptReplies < RECEIPTS_MAX || session.count < RECEIPTS_SHARE;
-    return hasSlot && (!mayBeLong || this.hasRoomForLong(session));
-  }
-
-  private hasRoomForLong({ longBytes }: Session): boolean {
-    return this.longBytes < (longBytes < SESSION_SHARE_BYTES ? 2 : 1) * this.longBytesMax;
+    return (
+      this.sessions.roomError(this.sessions.find(KIND, tag) as Session, tag.sequence, mayBeLong) === null
+    );
   }
 
   /** Whether a command that has passed `check` is from an earlier round, or the one before it hasn't run. */
-  isOutOfOrder({ session: number, attempt, round, previous }: ConnectionTag): boolean {
-    if (levelOf(attempt, round) < (this.fences.get(number) as Fence).level) return true;
-    const session = this.byNumber.get(number) as Session;
-    return previous >= session.lowest && session.find(previous) < 0;
+  isOutOfOrder(tag: ConnectionTag): boolean {
+    const session = this.sessions.find(KIND, tag) as Session;
+    if (levelOf(tag.attempt, tag.round) < session.level) return true;
+    return tag.previous >= session.lowest && session.find(tag.previous) < 0;
   }
 
   /** Returns the stored reply of the tag's command, if any. */
-  receiptOf({ session: number, sequence }: ConnectionTag): StoredReceipt[] {
-    const session = this.byNumber.get(number);
-    const place = session?.find(sequence) ?? -1;
+  receiptOf(tag: ConnectionTag): StoredReceipt[] {
+    const session = this.sessions.find(KIND, tag);
+    const place = session?.find(tag.sequence) ?? -1;
     return place < 0 ? [] : [receiptAt(session as Session, place)];
   }
 
-  hasReceipt({ session, sequence }: ConnectionTag): boolean {
-    return (this.byNumber.get(session)?.find(sequence) ?? -1) >= 0;
+  hasReceipt(tag: ConnectionTag): boolean {
+    return (this.sessions.find(KIND, tag)?.find(tag.sequence) ?? -1) >= 0;
   }
 
   /**
-   * Stores the rest of `w` from `start` as the receipt of a command that has passed `check`, unless the gateway will try
-   * the command again. A long result keeps its buffer.
+   * Stores the rest of `w` from `start` as the reply to a command that has passed `hasRoom` with the same `mayBeLong`,
+   * unless the gateway will try the command again. A long result keeps its buffer.
    */
   addReceipt(
     tag: ConnectionTag,
     w: ByteWriter,
     start: number,
     slots: SlotRange,
-    nowMs: number,
+    mayBeLong: boolean,
     undo: PopUndo | null = null,
   ): void {
     const end = w.length;
-    const session = this.byNumber.get(tag.session) as Session;
-    if (!isFinal(w.buffer, start, end, (tag.shape & SHAPE_TRY) !== 0)) return;
-    if (tag.sequence < session.lowest || session.find(tag.sequence) >= 0) return;
+    const session = this.sessions.find(KIND, tag) as Session;
+    if (!isFinal(w.buffer, start, end, (tag.shape & SHAPE_TRY) !== 0) || session.find(tag.sequence) >= 0)
+      return;
     if (undo !== null) {
       w.bytes(undo.head);
       w.u32(undo.elements.length);
@@ -133,135 +118,93 @@ export class ConnectionSessions extends Sessions {
     const { firstSlot, lastSlot } = (tag.shape & SHAPE_AFTER_FAILURE) === 0 ? NO_SLOTS : slots;
     w.u16(firstSlot);
     w.u16(lastSlot);
-    this.addReply(session, tag.sequence, w.buffer, start, w.length, nowMs);
+    this.sessions.store(session, tag.sequence, w.buffer, start, w.length, mayBeLong);
     w.length = end;
   }
 
   /** Writes the result of the command's receipt. */
   putResult(tag: ConnectionTag, out: ByteWriter): void {
-    const session = this.isSame(tag) ? this.byNumber.get(tag.session) : undefined;
+    const session = this.sessions.find(KIND, tag);
     const place = session?.find(tag.sequence) ?? -1;
     if (session === undefined || place < 0) return putError(out, KvError.fenced);
-    const { bytes: length } = receiptAt(session, place);
     const [bytes, start] = [session.bytesOf(place), session.replyStart(place)];
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.notApplied)
       putError(out, KvError.notResent);
-    else if (session.isSeparate(place) && out.length === 0) [out.buffer, out.length] = [bytes, length];
-    else out.bytes(bytes, start, start + length);
+    else session.putReply(place, receiptAt(session, place).bytes, out);
   }
 
-  /** Drops the receipts that the client has acknowledged. */
+  /** Drops the replies that the client has acknowledged. */
   releaseReceipts(tag: ConnectionTag): void {
-    if (this.isSame(tag)) this.acknowledge(tag);
+    const session = this.sessions.find(KIND, tag);
+    if (session !== undefined) this.acknowledge(session, tag.lowestPending);
   }
 
-  private acknowledge({ session: number, grantedMs, lowestPending }: ConnectionTag): Session {
-    const session = this.byNumber.get(number) ?? this.add(number, grantedMs, CONNECTION_LIFETIME_MS);
-    if (lowestPending <= session.lowest) return session;
-    this.raiseLowest(session, lowestPending);
-    const pops = this.recordedPops.bySession.get(number);
-    if (pops === undefined) return session;
-    for (const [sequence, undo] of pops.undos)
-      if (sequence < lowestPending && !isStranded(undo)) this.recordedPops.remove(number, sequence);
-    return session;
+  /** Drops the replies below `lowestPending`, and confirms that those of pops were delivered. */
+  acknowledge(session: Session, lowestPending: number): void {
+    if (lowestPending <= session.lowest) return;
+    const { pops } = this.sessions;
+    this.sessions.release(session, lowestPending);
+    const recorded = pops.bySession.get(session.session);
+    if (recorded === undefined) return;
+    for (const [sequence, undo] of recorded.undos)
+      if (sequence < lowestPending && !isStranded(undo)) pops.remove(session.session, sequence);
   }
 
-  // Resuming.
+  // Resuming and ending.
 
-  /** Begins the tag's attempt, or rejects all attempts if `isEnd` is set. Returns the receipts that remain. */
-  fence(tag: ConnectionTag, nowMs: number, isEnd: boolean): StoredReceipt[] | KvError {
-    const fence = this.fenceOf(tag, nowMs, RESUMING_FACTOR);
-    if (typeof fence === 'number') return fence;
-    const isOld =
-      levelOf(tag.attempt, 0) < fence.level ||
-      tag.lowestPending < (this.byNumber.get(tag.session)?.lowest ?? 0);
+  /** Begins the tag's attempt, or rejects all attempts if `isEnd` is set. Returns the replies that remain. */
+  fence(tag: ConnectionTag, isEnd: boolean): StoredReceipt[] | KvError {
+    const { sessions } = this;
+    const known = sessions.find(KIND, tag);
+    // The session may have had replies here, so an empty list could make a command run twice.
+    if (known === undefined && !sessions.mayAdd(tag)) return KvError.connectionEnded;
+    const session = known ?? (isEnd ? sessions.add(KIND, tag) : sessions.open(KIND, tag));
+    // Below its owner's floor, the session was closed or has never run here. The floor rejects all attempts.
+    if (typeof session === 'number') return session === KvError.sessionsFull ? session : [];
+    const isOld = levelOf(tag.attempt, 0) < session.level || tag.lowestPending < session.lowest;
     if (isOld && !isEnd) return KvError.connectionEnded;
-    this.raiseFence(tag, isEnd ? ENDED_LEVEL : levelOf(tag.attempt, 1));
-    if (!this.byNumber.has(tag.session)) return [];
-    const session = this.acknowledge(tag);
+    sessions.raiseLevel(session, isEnd ? ENDED_LEVEL : levelOf(tag.attempt, 1));
+    this.acknowledge(session, tag.lowestPending);
     return Array.from({ length: session.count }, (_, at) => receiptAt(session, session.firstPlace + at));
   }
 
-  /** The fences that a shard needs if it takes over keys of this one. Session 0 stands for a recovery. */
+  /** Closes a session that `fence` has ended. */
+  close(tag: ConnectionTag): void {
+    this.sessions.close(this.sessions.find(KIND, tag) as Session, SessionState.closed);
+  }
+
+  /** What a shard needs to reject the same requests if it takes over keys of this one. Session 0 stands for a floor. */
   get raisedFences(): Fence[] {
-    const fences = this.allFences.filter(({ level }) => level >= levelOf(2, 0));
-    const grantedMs = this.byNumber.get(REJECTION)?.grantedMs;
-    return grantedMs === undefined
-      ? fences
-      : [...fences, { session: REJECTION, grantedMs, owner: 0, level: 0 }];
+    const { sessions } = this;
+    const floors = sessions.ownerFloorsOf(KIND);
+    if (sessions.floorMs > 0) floors.push({ session: 0, grantedMs: sessions.floorMs, owner: ALL_OWNERS });
+    const fences = floors.map(({ grantedMs, owner }) => ({ session: 0, grantedMs, owner, level: 0 }));
+    for (const { kind, session, grantedMs, owner, level, state } of sessions.values()) {
+      if (kind !== KIND || (state !== SessionState.closed && level < RESUMED_LEVEL)) continue;
+      fences.push({ session, grantedMs, owner, level: state === SessionState.open ? level : ENDED_LEVEL });
+    }
+    return fences;
   }
 
-  /** Adds another shard's fences. Their latest attempts may have yet to begin in this shard. */
+  /** Adds another shard's fences. Their latest attempts may have yet to begin or end in this shard. */
   inherit(fences: readonly Fence[]): void {
-    for (const fence of fences)
-      if (fence.session === REJECTION) this.raiseCutoff(fence.grantedMs);
-      else if (fence.level === ENDED_LEVEL) this.raiseFence(fence, ENDED_LEVEL);
-      else if (fence.level >= levelOf(2, 0)) this.raiseFence(fence, levelOf(fence.level >>> 16, 0));
-  }
-
-  // Fences.
-
-  get allFences(): Fence[] {
-    return [...this.fences.values()];
-  }
-
-  /** Adds the fence, or raises its level. */
-  raiseFence(grant: ConnectionGrant, level: number): Fence {
-    const known = this.fences.get(grant.session);
-    if (known !== undefined && known.level >= level) return known;
-    const { session, grantedMs, owner } = known ?? grant;
-    const fence = { session, grantedMs, owner, level };
-    if (known !== undefined) this.countFence(known, -1);
-    this.fences.set(session, fence);
-    this.countFence(fence, 1);
-    return fence;
-  }
-
-  /** Returns the session's fence, and adds one if the limits, times `factor`, allow it. */
-  private fenceOf(tag: ConnectionTag, nowMs: number, factor: number): Fence | KvError {
-    const { grantedMs, owner } = tag;
-    const isLive = grantedMs + CONNECTION_LIFETIME_MS > nowMs && grantedMs > this.rejectedUpToMs;
-    if (!isLive || grantedMs > nowMs + SESSION_AHEAD_MS_MAX) return KvError.connectionEnded;
-    const fence = this.fences.get(tag.session);
-    if (fence !== undefined)
-      return fence.owner === owner && fence.grantedMs === grantedMs ? fence : KvError.connectionEnded;
-    const isFull =
-      this.fences.size >= factor * CONNECTION_SESSIONS_MAX ||
-      (this.countsByOwner.get(owner) ?? 0) >= factor * this.userSessionsMax;
-    return isFull ? KvError.sessionsFull : this.raiseFence(tag, FIRST_LEVEL);
-  }
-
-  private isSame({ session, owner, grantedMs }: ConnectionGrant): boolean {
-    const fence = this.fences.get(session);
-    return fence?.owner === owner && fence.grantedMs === grantedMs;
-  }
-
-  private countFence({ session, grantedMs, owner, level }: Fence, sign: 1 | -1): void {
-    const { digest, countsByOwner } = this;
-    const count = (countsByOwner.get(owner) ?? 0) + sign;
-    if (count === 0) countsByOwner.delete(owner);
-    else countsByOwner.set(owner, count);
-    digest.begin();
-    for (const field of [session, grantedMs, owner, level]) digest.integer(field);
-    digest.end();
-    this.sessionsA = (this.sessionsA + sign * digest.a) | 0;
-    this.sessionsB = (this.sessionsB + sign * digest.b) | 0;
-  }
-
-  protected override sweep(nowMs: number): void {
-    super.sweep(nowMs);
-    for (const fence of this.fences.values()) {
-      if (fence.grantedMs + CONNECTION_LIFETIME_MS > nowMs) continue;
-      this.fences.delete(fence.session);
-      this.countFence(fence, -1);
+    const { sessions } = this;
+    for (const fence of fences) {
+      if (fence.session !== 0) this.inheritLevel(fence);
+      else if (fence.owner === ALL_OWNERS) sessions.expireUpTo(fence.grantedMs);
+      else sessions.raiseOwnerFloor(KIND, fence);
     }
   }
 
-  override rejectUpTo(grantedMs: number): void {
-    for (const fence of this.fences.values()) grantedMs = Math.max(grantedMs, fence.grantedMs);
-    this.fences.clear();
-    this.countsByOwner.clear();
-    super.rejectUpTo(grantedMs);
+  private inheritLevel(fence: Fence): void {
+    const { sessions } = this;
+    const { level } = fence;
+    const known = sessions.find(KIND, fence);
+    const session = known ?? sessions.open(KIND, fence, true);
+    // A floor rejects the session already.
+    if (typeof session === 'number') return;
+    sessions.raiseLevel(session, level === ENDED_LEVEL ? level : levelOf(level >>> 16, 0));
+    if (known === undefined && level === ENDED_LEVEL) sessions.close(session, SessionState.closed);
   }
 }
 

@@ -1,285 +1,420 @@
 /**
- * Sessions ensure that each write is applied at most once. A write that is retried with the same session and sequence
- * number gets its original reply and changes nothing. Sessions are part of the replicated state, so everything here
- * depends only on log entries and their timestamps.
+ * A shard's table of sessions, for nodes, SDK clients and resumable connections (docs/decisions/0012-sessions.md). A
+ * write that is retried with the same session and sequence number gets its stored reply and changes nothing. The table
+ * is replicated state, so everything here depends only on log entries and their timestamps.
  *
- *   none --first write before expiry--> open --expires in log time--> expired --next sweep (every 5 s)--> none
+ *   unknown --first write--> open --its owner closes it--> closed --too many are closed--> below its owner's floor
+ *   any state --the floor passes its grant time--> expired
  *
- * After a shard recovers from a lost quorum (`recovered` in internal-commands.ts), it rejects all sessions granted
- * before the recovery. The cutoff time is stored as the start time of a special session with the number 0, which no
- * client can use. Session 0 is kept until all rejected sessions would have expired.
+ * The *floor* is the latest grant time that the shard had seen ten minutes ago. Grant times are only compared with each
+ * other, never with the log's time, which only decides when the floor rises.
  *
- * Replies are stored in full. Long replies share a fixed amount of memory. While that memory is full, a write that
- * removes and returns data is rejected before it runs (docs/decisions/0012-sessions.md).
- *
- * Invariants: except in a recovery, a session is never dropped before it expires. An expired session accepts no writes,
- * even before the sweep drops it. The numbers of sessions and replies are limited, and a write that would exceed a
- * limit changes nothing.
+ * Invariants: the floors never fall. A session that has stored a reply is forgotten only if a floor keeps it from
+ * opening again, or if it is settled. A write that finds no room changes nothing.
  */
+import { ByteWriter, equalBytes, type ByteReader } from '../../base/index.js';
 import {
-  ByteWriter,
-  copyBytes,
-  copyInto,
-  EMPTY_BYTES,
-  equalBytes,
-  readU32,
-  writeU32,
-  type ByteReader,
-} from '../../base/index.js';
-import {
+  GRANT_AHEAD_MS_MAX,
   KvError,
-  LONG_RESULT_BYTES,
   putError,
-  putValue,
-  RESULT_BYTES_MAX,
+  SESSION_LIFETIME_MS,
   SessionFieldsSlot,
+  SessionKind,
   SLICED_RESULT_BYTES_MAX,
   Tag,
   type SessionGrant,
 } from '../../protocol/index.js';
-import { UnacknowledgedPops } from './unacknowledged-pops.js';
 import { Digest } from '../../store/index.js';
+import { Session, SessionState, Usage } from './session.js';
+import { UnacknowledgedPops } from './unacknowledged-pops.js';
 
-/** Maximum number of sessions per shard, including expired sessions that haven't been dropped yet. */
-export const SESSIONS_MAX = 16_384;
-/** Maximum number of stored replies across all sessions. */
-export const KEPT_REPLIES_MAX = 131_072;
-/**
- * Sessions that belong to nodes may exceed the two limits above by this factor. Nodes need sessions for pops and
- * scripts, so SDK clients must never be able to use up all of the capacity.
- */
-const NODES_FACTOR = 2;
-/** Memory limit for long replies. The last reply admitted may exceed it. */
-export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
-/**
- * While the memory for long replies is full, a session that holds fewer bytes than this may still store more. This
- * applies until the long replies of all sessions reach twice the memory limit (four times for a node's session). That
- * way, inactive sessions that have filled the memory don't block active ones.
- */
-export const SESSION_SHARE_BYTES = 64 * 1024;
-/** While the memory for long replies is full, long replies are dropped once they reach this age. */
-export const LONG_REPLY_KEPT_MS = 60_000;
-/** A reply up to this length, such as a stream id or an error, is kept even if the memory for long replies is full. */
-const ALWAYS_KEPT_BYTES_MAX = 128;
-/** Longer lifetimes are rejected, so that every session is eventually dropped, whatever clients request. */
-export const SESSION_LIFETIME_MS_MAX = 3_600_000;
-/** A session's start time (`grantedMs`) may be at most this far ahead of the log's time. */
-export const SESSION_AHEAD_MS_MAX = 60_000;
-/** The number of the special session that records which sessions are rejected after a recovery. */
-export const REJECTION = 0;
-/** Expired sessions are dropped when log time passes a multiple of this. */
-export const SWEEP_MS = 5_000;
+// A shard's capacity for all users together. Nodes have the same capacity again, which users can't take.
+export const SESSIONS_MAX = 131_072;
+export const STORED_REPLIES_MAX = 524_288;
+/** For long replies. Their size isn't known in advance, so the last ones may exceed it. */
+export const LONG_REPLY_BYTES_MAX = 64 * 1024 * 1024;
+/** A user may hold this fraction of `LONG_REPLY_BYTES_MAX` even if others' replies exceed it up to `EXCESS_FACTOR`. */
+const SHARE_MIN = 1 / 64;
+const EXCESS_FACTOR = 16;
+/** A user that is out of room loses its long replies at this age. */
+export const LONG_REPLY_STORED_MS = 60_000;
+/** A reply up to this length, such as a stream id or an error, needs no room for long replies. */
+const ALWAYS_STORED_BYTES_MAX = 128;
+/** How many replies an SDK client's session may have in a shard. */
+export const SESSION_WINDOW = 1024;
+/** The same for a node's session, which serves all of the node's connections. */
+export const NODE_SESSION_WINDOW = 16_384;
+
+/** The table ticks when log time passes a multiple of this. */
+export const TICK_MS = 5_000;
+/** A longer gap between two entries may be a step of the clocks, which must not make sessions expire. */
+const TICKS_PER_ENTRY_MAX = 6;
+const LIFETIME_TICKS = SESSION_LIFETIME_MS / TICK_MS;
 /**
  * A session stores each reply in a slot of an array. This is the total number of unused slots that sessions may keep
- * until the next sweep. A pipelining client fills and empties its slots in every round trip, so its arrays would
+ * until the next tick. A pipelining client fills and empties its slots in every round trip, so its arrays would
  * otherwise be reallocated each time.
  */
 const SPARE_PLACES = 8192;
 
+/** Stored instead of a pop's reply when the pop was undone. */
+const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
+const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
+const NOT_STORED = Uint8Array.of(Tag.error, KvError.replyNotKept);
+
 export class Sessions {
   /** Pops whose replies may not have reached their clients yet. */
   readonly pops = new UnacknowledgedPops();
-  /** Bytes of all long replies. */
-  longBytes = 0;
-  /** The sum of all sessions' digests, as two 32-bit lanes (see `Digest`). */
-  protected sessionsA = 0;
-  protected sessionsB = 0;
   /** Duplicate writes since the process started. Not part of the state. */
   duplicates = 0;
-  protected readonly byNumber = new Map<number, Session>();
-  protected readonly restoredMax: number = NODES_FACTOR * SESSIONS_MAX;
-  private kept = 0;
-  /** Sessions granted up to this time can't be opened. */
-  protected rejectedUpToMs = 0;
-  protected readonly digest = new Digest();
+  /** The number of replies that are stored for resumable connections. */
+  connectionReplies = 0;
   /** The fields of the write that was admitted last. */
   readonly fields = new SessionFieldsSlot();
+  /** Sessions granted up to this time have expired. */
+  floorMs = 0;
+  /** The latest grant time that the shard has seen. */
+  private latestMs = 0;
+  /** `latestMs` at each of the recent ticks, oldest first. These are the next floors. */
+  private nextFloors: number[] = [];
+  private tick = 0;
+  private readonly byNumber = new Map<number, Session>();
+  private readonly ofUsers = new Usage();
+  private readonly ofNodes = new Usage();
+  /** By `usageKey`. */
+  private readonly usages = new Map<number, Usage>();
+  /** The closed sessions by `closedKey`, oldest first. */
+  private readonly closed = new Map<number, Session[]>();
+  private closedCount = 0;
+  /** By `closedKey`, the latest grant time among the closed sessions that were forgotten. */
+  private readonly ownerFloors = new Map<number, number>();
+  /** The sum of all sessions' digests, as two 32-bit lanes (see `Digest`). */
+  private sessionsA = 0;
+  private sessionsB = 0;
+  private readonly digest = new Digest();
   /** The current command's session, unless it has been dropped. */
   private current: Session | null = null;
-  private isNodeSession = false;
-  private timestampMs = 0;
+  private isCurrentTaking = false;
   /** The session last found in `byNumber`. The next write usually belongs to the same session. */
   private lastFound: Session | undefined = undefined;
   /** The reply or the elements whose pieces are being read from a snapshot. */
   private restoring: ByteWriter | null = null;
 
-  constructor(protected readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
+  constructor(
+    private readonly longBytesMax = LONG_REPLY_BYTES_MAX,
+    private readonly sessionsMax = SESSIONS_MAX,
+  ) {}
 
-  /** Sum of the digests of all sessions and unacknowledged pops, in two lanes. */
-  get sumA(): number {
-    return (this.sessionsA + this.pops.sumA) | 0;
+  /** The sum of the digests of the floors, all sessions and the unacknowledged pops, in two lanes. */
+  sums(): { a: number; b: number } {
+    const { digest, pops } = this;
+    const floors = this.encodeFloors();
+    digest.begin();
+    digest.bytes(floors, 0, floors.length);
+    digest.end();
+    const [a, b] = floors.length === 0 ? [0, 0] : [digest.a, digest.b];
+    return { a: (a + this.sessionsA + pops.sumA) >>> 0, b: (b + this.sessionsB + pops.sumB) >>> 0 };
   }
 
-  get sumB(): number {
-    return (this.sessionsB + this.pops.sumB) | 0;
-  }
-
+  /** The number of open sessions. */
   get count(): number {
-    return this.byNumber.size;
+    return this.byNumber.size - this.closedCount;
   }
 
-  get keptReplies(): number {
-    return this.kept;
+  get longBytes(): number {
+    return this.ofUsers.bytes + this.ofNodes.bytes;
+  }
+
+  /** What the nodes' session clocks must have reached. A client may have added a little to the latest grant time. */
+  get clockMs(): number {
+    return Math.max(this.floorMs + 1, this.latestMs - GRANT_AHEAD_MS_MAX);
   }
 
   values(): IterableIterator<Session> {
     return this.byNumber.values();
   }
 
+  get(number: number): Session | undefined {
+    return this.byNumber.get(number);
+  }
+
+  /** Returns the session only if it is the one that was granted, and doesn't just have its number. */
+  find(kind: SessionKind, grant: SessionGrant): Session | undefined {
+    if (this.lastFound?.session !== grant.session) this.lastFound = this.byNumber.get(grant.session);
+    const known = this.lastFound;
+    return known?.grantedMs === grant.grantedMs && known.owner === grant.owner && known.kind === kind
+      ? known
+      : undefined;
+  }
+
+  /** Returns the open session, which is added if necessary, or `sessionExpired` or `sessionsFull`. */
+  open(kind: SessionKind, grant: SessionGrant, ignoresLimit = false): Session | KvError {
+    const known = this.find(kind, grant);
+    if (known !== undefined) return known.state === SessionState.open ? known : KvError.sessionExpired;
+    const floorMs = this.ownerFloors.get(closedKey(kind, grant.owner, SessionState.closed)) ?? 0;
+    if (!this.mayAdd(grant) || grant.grantedMs <= floorMs) return KvError.sessionExpired;
+    const held = this.usages.get(usageKey(kind, grant.owner))?.sessions ?? 0;
+    const sessionsMax = kind === SessionKind.node ? SESSIONS_MAX : this.sessionsMax;
+    return ignoresLimit || held < sessionsMax - this.totalOf(kind).sessions
+      ? this.add(kind, grant)
+      : KvError.sessionsFull;
+  }
+
+  /** Whether the session hasn't expired, and no other one has its number. */
+  mayAdd({ session, grantedMs }: SessionGrant): boolean {
+    return grantedMs > this.floorMs && !this.byNumber.has(session);
+  }
+
+  /** Adds a session regardless of the limits. */
+  add(kind: SessionKind, { session: number, grantedMs, owner }: SessionGrant): Session {
+    const usage = this.usages.get(usageKey(kind, owner)) ?? new Usage();
+    const session = new Session(kind, number, grantedMs, owner, usage);
+    this.byNumber.set(number, session);
+    this.latestMs = Math.max(this.latestMs, grantedMs);
+    session.begin(this.digest);
+    this.addTotals(session, 1);
+    this.countOpen(session, 1);
+    return session;
+  }
+
+  // Stored replies.
+
   /**
-   * Checks a write whose session fields are at the reader's position. Returns true if the write must run, in which case
-   * the caller passes its reply to `keep`. Returns false if the reply has already been written to `out` and the write
-   * must not run. Throws `ShortBytesError`.
-   *
-   * @param isNodeSession See `HeaderFlag.nodeSession`.
-   * @param isTaking The write may run only if its whole reply can be kept.
+   * Returns null if there is room for the reply to this command, or else `sessionsFull` or `repliesFull`. A user gets
+   * more only while it holds less than is still free. The session's own replies count twice, so that it leaves room for
+   * its user's other sessions. For a client's oldest pending command they don't count, because they can't be released
+   * before it has run.
    */
-  admit(
-    reader: ByteReader,
-    timestampMs: number,
-    out: ByteWriter,
-    isNodeSession = false,
-    isTaking = false,
-  ): boolean {
+  roomError(session: Session, sequence: number, mayBeLong: boolean): KvError | null {
+    const isOldest = sequence === session.lowest && session.kind !== SessionKind.node;
+    const free = STORED_REPLIES_MAX - this.totalOf(session.kind).replies;
+    if (session.usage.replies + (isOldest ? -2 : 1) * session.count >= free) return KvError.sessionsFull;
+    if (!mayBeLong) return null;
+    const { longBytes } = session;
+    const hasRoom = isOldest
+      ? this.hasBytes(session, -longBytes, longBytes)
+      : this.hasBytes(session, longBytes, 0);
+    return hasRoom ? null : KvError.repliesFull;
+  }
+
+  /** Whether the session's user would have room for a long reply if it held `moreBytes`, and `freedBytes` were free. */
+  private hasBytes({ kind, usage }: Session, moreBytes: number, freedBytes: number): boolean {
+    const { longBytesMax } = this;
+    const total = this.totalOf(kind).bytes - freedBytes;
+    const held = usage.bytes + moreBytes;
+    return (
+      held < Math.max(longBytesMax - total, SHARE_MIN * longBytesMax) && total < EXCESS_FACTOR * longBytesMax
+    );
+  }
+
+  /**
+   * Stores `bytes[start, end)` as the reply to a command that had room. A long result isn't copied. If the command
+   * wasn't expected to have a long reply and there is no room for it, stores only that the command has run.
+   */
+  store(
+    session: Session,
+    sequence: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    mayBeLong: boolean,
+  ): void {
+    // An `acknowledge` can release its own sequence number.
+    if (sequence < session.lowest) return;
+    if (mayBeLong || end - start <= ALWAYS_STORED_BYTES_MAX || this.hasBytes(session, session.longBytes, 0))
+      this.addReply(session, sequence, bytes, start, end, this.tick);
+    else this.addReply(session, sequence, NOT_STORED, 0, NOT_STORED.length, 0);
+  }
+
+  /**
+   * Checks a write of a node or an SDK client, whose session fields are at the reader's position. Returns true if the
+   * write must run, in which case the caller passes its reply to `storeAdmitted`. Otherwise its result has been written
+   * to `out`. Throws `ShortBytesError`.
+   *
+   * @param isTaking The write may run only if its whole reply can be stored.
+   */
+  admit(reader: ByteReader, out: ByteWriter, isNodeSession = false, isTaking = false): boolean {
     const fields = this.fields.read(reader);
-    this.isNodeSession = isNodeSession;
-    this.timestampMs = timestampMs;
+    const { sequence, lowestPending } = fields;
     this.current = null;
-    const rejection = this.open(timestampMs);
-    const session = this.current as Session | null;
-    if (rejection !== null || session === null) {
-      putError(out, rejection ?? KvError.malformed);
-      // Append a timestamp for the node to use for its next session, since the node's clock may be far from log time.
-      if (isNodeSession && rejection === KvError.sessionExpired)
-        out.u64(Math.max(timestampMs, this.rejectedUpToMs + 1));
-      return false;
-    }
-    if (fields.lowestPending > session.lowest) {
-      this.raiseLowest(session, fields.lowestPending);
-    }
-    if (fields.sequence < session.lowest) {
-      putError(out, KvError.sequenceAcknowledged);
-      return false;
-    }
-    const place = session.find(fields.sequence);
+    if (fields.session === 0 || sequence === 0 || lowestPending > sequence)
+      return reject(out, KvError.malformed);
+    const session = this.open(isNodeSession ? SessionKind.node : SessionKind.client, fields);
+    if (typeof session === 'number') return reject(out, session);
+    if (lowestPending > session.lowest) this.release(session, lowestPending);
+    if (sequence < session.lowest) return reject(out, KvError.sequenceAcknowledged);
+    const place = session.find(sequence);
     if (place >= 0) {
       this.duplicates++;
-      if (session.isSeparate(place) && out.length === 0) {
-        out.buffer = session.bytesOf(place);
-        out.length = out.buffer.length;
-      } else out.bytes(session.bytesOf(place), session.replyStart(place), session.replyEnd(place));
+      session.putReply(place, session.replyEnd(place) - session.replyStart(place), out);
       return false;
     }
-    const window = isNodeSession ? NODE_SESSION_WINDOW : SESSION_WINDOW;
-    if (session.count >= window || this.kept >= this.limitOf(KEPT_REPLIES_MAX)) {
-      putError(out, KvError.sessionsFull);
-      return false;
-    }
+    if (session.count >= (isNodeSession ? NODE_SESSION_WINDOW : SESSION_WINDOW))
+      return reject(out, KvError.sessionsFull);
     // After one rejection, a node's other writes in flight are rejected too, even if there is room again. Otherwise one
     // of them would overtake the rejected write, which then couldn't be resent. The stored rejection is released by the
     // first write that the node sends after it has seen the rejection.
-    const isBehindRejected = session.rejectedSequence !== 0 && session.rejectedSequence >= session.lowest;
-    if (!isTaking || (!isBehindRejected && this.hasRoomFor(session))) return true;
-    if (isNodeSession && !isBehindRejected) {
-      session.rejectedSequence = fields.sequence;
-      this.addReply(session, fields.sequence, REPLIES_FULL, 0, REPLIES_FULL.length, 0);
+    if (isTaking && session.rejectedSequence !== 0 && session.rejectedSequence >= session.lowest)
+      return reject(out, KvError.repliesFull);
+    const error = this.roomError(session, sequence, isTaking);
+    if (error === KvError.repliesFull && isNodeSession) {
+      session.rejectedSequence = sequence;
+      this.addReply(session, sequence, REPLIES_FULL, 0, REPLIES_FULL.length, 0);
     }
-    putError(out, KvError.repliesFull);
-    return false;
+    if (error !== null) return reject(out, error);
+    this.current = session;
+    this.isCurrentTaking = isTaking;
+    return true;
   }
 
-  /** Keeps `bytes[start, end)` as the reply of the write that was admitted last. A long result isn't copied. */
-  keep(bytes: Uint8Array, start: number, end: number): void {
-    const session = this.current;
-    // The write itself can drop its session, as the last batch of a slot migration does by advancing the log's time.
-    if (session === null) return;
-    const { sequence } = this.fields;
-    // An `acknowledge` can release its own sequence number.
-    if (sequence < session.lowest) return;
-    if (end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session))
-      this.addReply(session, sequence, bytes, start, end, this.timestampMs);
-    else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);
+  storeAdmitted(bytes: Uint8Array, start: number, end: number): void {
+    const { current, fields } = this;
+    // The write itself can drop its session, as the last batch of a slot migration does by raising the floor.
+    if (current !== null) this.store(current, fields.sequence, bytes, start, end, this.isCurrentTaking);
   }
 
-  /** Drops the session's replies below this sequence, as its next write would. */
-  release(number: number, lowestPending: number): void {
-    const session = this.byNumber.get(number);
-    if (session !== undefined && number !== REJECTION) this.raiseLowest(session, lowestPending);
+  /** Drops the session's replies below this sequence number. */
+  release(session: Session, lowestPending: number): void {
+    this.addTotals(session, -1);
+    session.raiseLowest(lowestPending, this.digest);
+    this.addTotals(session, 1);
+    session.shrink(SPARE_PLACES / this.count);
   }
 
-  /** Whether the session's replies up to this sequence have been dropped. */
-  isReleased(number: number, sequence: number): boolean {
-    return (this.byNumber.get(number)?.lowest ?? Infinity) > sequence;
-  }
-
-  /** Marks a write as undone. A node that requests its reply gets `notApplied`. */
+  /** Marks a write as undone. A request for its reply gets `notApplied`. */
   revoke(number: number, sequence: number): void {
     const session = this.byNumber.get(number);
     const place = session?.find(sequence) ?? -1;
     if (session !== undefined && place >= 0) this.replaceReply(session, place, NOT_APPLIED);
   }
 
-  /** Every few seconds of log time, drops expired sessions, and old long replies if their memory is full. */
+  raiseLevel(session: Session, level: number): void {
+    if (level <= session.level) return;
+    this.addTotals(session, -1);
+    session.setLevel(level, this.digest);
+    this.addTotals(session, 1);
+  }
+
+  // Closing and expiry.
+
+  /** Frees the session's replies and its part of its user's quota. Its later writes are rejected. */
+  close(session: Session, state: SessionState): void {
+    if (session.state !== SessionState.open) return;
+    const list = this.addClosed(session, state);
+    // Like everything else, the memory for closed sessions is shared by holding less than is free.
+    for (let left = 2; left > 0 && list.length > this.sessionsMax / 2 - this.closedCount; left--) {
+      const oldest = list.shift();
+      if (oldest === undefined) break;
+      this.remove(oldest);
+      if (state === SessionState.closed) this.raiseOwnerFloor(oldest.kind, oldest);
+    }
+  }
+
+  /** Like `close`, but forgets no other session. Returns the closed sessions of the same owner, kind and state. */
+  addClosed(session: Session, state: SessionState): Session[] {
+    const key = closedKey(session.kind, session.owner, state);
+    const list = this.closed.get(key) ?? [];
+    this.addTotals(session, -1);
+    session.close(state, this.digest);
+    this.addTotals(session, 1);
+    this.countOpen(session, -1);
+    this.closedCount++;
+    this.closed.set(key, list);
+    list.push(session);
+    // A snapshot lists the sessions in the order of this map, and so preserves the order of `list`.
+    this.byNumber.delete(session.session);
+    this.byNumber.set(session.session, session);
+    return list;
+  }
+
+  /** Keeps the owner's sessions of this kind from opening if they were granted up to `grantedMs`. */
+  raiseOwnerFloor(kind: SessionKind, { owner, grantedMs }: SessionGrant): void {
+    const key = closedKey(kind, owner, SessionState.closed);
+    if (grantedMs > (this.ownerFloors.get(key) ?? this.floorMs)) this.ownerFloors.set(key, grantedMs);
+    this.latestMs = Math.max(this.latestMs, grantedMs);
+  }
+
+  /** The owners' floors for one kind of session. */
+  ownerFloorsOf(kind: SessionKind): SessionGrant[] {
+    return [...this.ownerFloors]
+      .map(([key, grantedMs]) => ({ key, session: 0, grantedMs, owner: Math.floor(key / 16) }))
+      .filter(({ key, owner }) => key === closedKey(kind, owner, SessionState.closed));
+  }
+
   onTime(beforeMs: number, nowMs: number): void {
-    if (Math.floor(beforeMs / SWEEP_MS) !== Math.floor(nowMs / SWEEP_MS)) this.sweep(nowMs);
-  }
-
-  protected sweep(nowMs: number): void {
-    const isFull = this.longBytes >= this.longBytesMax;
+    const ticks = Math.floor(nowMs / TICK_MS) - Math.floor(beforeMs / TICK_MS);
+    if (ticks === 0 || this.latestMs <= this.floorMs) return;
+    for (let left = Math.min(ticks, TICKS_PER_ENTRY_MAX); left > 0; left--) {
+      this.tick++;
+      if (this.nextFloors.push(this.latestMs) > LIFETIME_TICKS)
+        this.expireUpTo(this.nextFloors.shift() as number);
+    }
     for (const session of this.byNumber.values()) {
-      if (isFull) this.dropLongReplies(session, nowMs - LONG_REPLY_KEPT_MS);
+      if (session.longBytes > 0 && !this.hasBytes(session, 0, 0)) this.dropOldReplies(session);
       session.shrink(0);
-      if (session.endMs > nowMs) continue;
-      this.byNumber.delete(session.session);
-      this.lastFound = undefined;
-      if (session === this.current) this.current = null;
-      this.addTotals(session, -1);
     }
   }
 
-  private dropLongReplies(session: Session, keptUpToMs: number): void {
+  private dropOldReplies(session: Session): void {
+    const storedBefore = this.tick - LONG_REPLY_STORED_MS / TICK_MS;
     for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
-      if (session.isLong(place) && session.keptAtMs(place) <= keptUpToMs)
-        this.replaceReply(session, place, NOT_KEPT);
+      if (session.isLong(place) && session.storedAt(place) < storedBefore)
+        this.replaceReply(session, place, NOT_STORED);
     }
   }
 
-  /**
-   * Drops all sessions, and rejects any session granted up to this time. A dropped session must not reopen without its
-   * replies, so the time is raised if a node with a fast clock granted one later.
-   */
-  rejectUpTo(grantedMs: number): void {
-    for (const session of this.byNumber.values()) grantedMs = Math.max(grantedMs, session.grantedMs);
-    this.byNumber.clear();
+  /** Raises the floor, and drops the sessions below it. */
+  expireUpTo(floorMs: number): void {
+    if (floorMs <= this.floorMs) return;
+    this.floorMs = floorMs;
+    if (floorMs >= this.latestMs) this.nextFloors = [];
+    for (const session of this.byNumber.values()) if (session.grantedMs <= floorMs) this.remove(session);
+    for (const [key, grantedMs] of this.ownerFloors) if (grantedMs <= floorMs) this.ownerFloors.delete(key);
+    for (const [key, list] of this.closed) {
+      const rest = list.filter(({ grantedMs }) => grantedMs > floorMs);
+      if (rest.length > 0) this.closed.set(key, rest);
+      else this.closed.delete(key);
+    }
+  }
+
+  /** Expires all known sessions, and the others that were granted up to this time. */
+  expireAll(grantedMs: number): void {
+    this.expireUpTo(Math.max(grantedMs, this.latestMs));
+  }
+
+  private remove(session: Session): void {
+    this.byNumber.delete(session.session);
     this.lastFound = undefined;
-    this.current = null;
-    this.kept = this.longBytes = this.sessionsA = this.sessionsB = 0;
-    this.raiseCutoff(grantedMs);
+    if (session === this.current) this.current = null;
+    this.addTotals(session, -1);
+    if (session.state === SessionState.open) this.countOpen(session, -1);
+    else this.closedCount--;
   }
 
-  protected raiseCutoff(grantedMs: number): void {
-    const former = this.byNumber.get(REJECTION);
-    if (former !== undefined && former.grantedMs >= grantedMs) return;
-    if (former !== undefined) this.addTotals(former, -1);
-    this.byNumber.delete(REJECTION);
-    this.restore(REJECTION, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
+  // Snapshots (session-chunks.ts).
+
+  /** Empty if the shard has never had a session. */
+  encodeFloors(): Uint8Array {
+    const w = new ByteWriter(64);
+    if (this.floorMs + this.latestMs === 0) return w.view();
+    for (const number of [this.floorMs, this.latestMs, this.tick, this.nextFloors.length]) w.u64(number);
+    for (const number of [...this.nextFloors, ...[...this.ownerFloors].flat()]) w.u64(number);
+    return w.view();
   }
 
-  /** Adds a session from a snapshot. Returns null if the number is already in use or there are too many sessions. */
-  restore(session: number, grantedMs: number, lifetimeMs: number, lowest: number): Session | null {
-    if (this.byNumber.has(session) || this.byNumber.size >= this.restoredMax) return null;
-    if (session === REJECTION) this.rejectedUpToMs = grantedMs;
-    const opened = this.add(session, grantedMs, lifetimeMs);
-    this.raiseLowest(opened, lowest);
-    return opened;
+  /** @throws ShortBytesError */
+  restoreFloors(r: ByteReader): void {
+    [this.floorMs, this.latestMs, this.tick] = [r.u64(), r.u64(), r.u64()];
+    for (let left = r.u64(); left > 0; left--) this.nextFloors.push(r.u64());
+    while (r.remaining > 0) this.ownerFloors.set(r.u64(), r.u64());
   }
 
-  /** Adds a reply from a snapshot, and may keep its buffer. Returns false if the reply isn't valid for its session. */
-  restoreReply(number: number, sequence: number, reply: Uint8Array, keptAtMs: number): boolean {
+  /** May keep the reply's buffer. Returns false if the reply isn't valid for its session. */
+  restoreReply(number: number, sequence: number, reply: Uint8Array, tick: number): boolean {
     const session = this.byNumber.get(number);
     if (session === undefined || session.count >= NODE_SESSION_WINDOW) return false;
     if (sequence < session.lowest || session.find(sequence) >= 0) return false;
-    this.addReply(session, sequence, reply, 0, reply.length, keptAtMs);
+    this.addReply(session, sequence, reply, 0, reply.length, tick);
     if (equalBytes(reply, REPLIES_FULL)) session.rejectedSequence = sequence;
     return true;
   }
@@ -295,67 +430,18 @@ export class Sessions {
     return restore(w.buffer);
   }
 
-  private limitOf(limitForClients: number): number {
-    return this.isNodeSession ? NODES_FACTOR * limitForClients : limitForClients;
-  }
+  // Totals.
 
-  private hasRoomFor(session: Session): boolean {
-    if (this.longBytes < this.longBytesMax) return true;
-    // A client can't release its later replies until its oldest pending write has run.
-    const isOldest = !this.isNodeSession && this.fields.sequence === session.lowest;
-    if (isOldest && this.longBytes - session.longBytes < this.longBytesMax) return true;
-    return session.longBytes < SESSION_SHARE_BYTES && this.longBytes < this.limitOf(2 * this.longBytesMax);
-  }
-
-  /**
-   * Sets `current` to the session named in `fields`, creating it if necessary. Returns an error if that isn't possible.
-   */
-  private open(timestampMs: number): KvError | null {
-    const { session, grantedMs, lifetimeMs, sequence, lowestPending, endMs } = this.fields;
-    if (session === 0 || sequence === 0 || lowestPending > sequence) return KvError.malformed;
-    if (endMs <= timestampMs) return KvError.sessionExpired;
-    if (this.lastFound?.session !== session) this.lastFound = this.byNumber.get(session);
-    const known = this.lastFound;
-    if (known !== undefined) {
-      // Two clients picked the same random number, so the second client needs a new session.
-      if (known.grantedMs !== grantedMs || known.lifetimeMs !== lifetimeMs) return KvError.sessionExpired;
-      this.current = known;
-      return null;
-    }
-    if (lifetimeMs > SESSION_LIFETIME_MS_MAX || grantedMs > timestampMs + SESSION_AHEAD_MS_MAX) {
-      return KvError.sessionExpired;
-    }
-    if (grantedMs <= this.rejectedUpToMs) return KvError.sessionExpired;
-    if (this.byNumber.size >= this.limitOf(SESSIONS_MAX)) return KvError.sessionsFull;
-    this.current = this.add(session, grantedMs, lifetimeMs);
-    return null;
-  }
-
-  protected add(number: number, grantedMs: number, lifetimeMs: number): Session {
-    const session = new Session(number, grantedMs, lifetimeMs);
-    this.byNumber.set(number, session);
-    session.begin(this.digest);
-    this.addTotals(session, 1);
-    return session;
-  }
-
-  protected raiseLowest(session: Session, lowest: number): void {
-    this.addTotals(session, -1);
-    session.raiseLowest(lowest, this.digest);
-    this.addTotals(session, 1);
-    session.shrink(SPARE_PLACES / this.byNumber.size);
-  }
-
-  protected addReply(
+  private addReply(
     session: Session,
     sequence: number,
     bytes: Uint8Array,
     start: number,
     end: number,
-    nowMs: number,
+    tick: number,
   ): void {
     this.addTotals(session, -1);
-    session.keep(sequence, bytes, start, end, nowMs, this.digest);
+    session.store(sequence, bytes, start, end, tick, this.digest);
     this.addTotals(session, 1);
   }
 
@@ -365,439 +451,42 @@ export class Sessions {
     this.addTotals(session, 1);
   }
 
-  /** A session is taken out of the totals before it changes, and added again afterwards. */
+  private totalOf(kind: SessionKind): Usage {
+    return kind === SessionKind.node ? this.ofNodes : this.ofUsers;
+  }
+
+  private countOpen({ kind, owner, usage }: Session, sign: 1 | -1): void {
+    this.totalOf(kind).sessions += sign;
+    if ((usage.sessions += sign) === 0) this.usages.delete(usageKey(kind, owner));
+    else this.usages.set(usageKey(kind, owner), usage);
+  }
+
+  /** A session is taken out of the totals before it changes, and added again afterward. */
   private addTotals(session: Session, sign: 1 | -1): void {
+    const { usage } = session;
+    const total = this.totalOf(session.kind);
+    const replies = Math.imul(sign, session.count);
+    const bytes = Math.imul(sign, session.longBytes);
     this.sessionsA = (this.sessionsA + Math.imul(sign, session.sumA)) | 0;
     this.sessionsB = (this.sessionsB + Math.imul(sign, session.sumB)) | 0;
-    this.kept += Math.imul(sign, session.count);
-    this.longBytes += Math.imul(sign, session.longBytes);
+    usage.replies += replies;
+    usage.bytes += bytes;
+    total.replies += replies;
+    total.bytes += bytes;
+    if (session.kind === SessionKind.connection) this.connectionReplies += replies;
   }
 }
 
-/** Maximum number of replies kept per session and shard. */
-export const SESSION_WINDOW = 1024;
-/** The same limit for a node's session, which serves all of the node's connections. */
-export const NODE_SESSION_WINDOW = 16_384;
-/**
- * The longest reply that fits into a slot. A longer reply is called a long reply, and is stored in a separate buffer.
- */
-const SHORT_REPLY_BYTES_MAX = 31;
-
-/**
- * The size of a reply's slot. A short reply is stored as `u8 length | reply`. A long reply is stored as `u8 LONG | u32
- * offset | u32 length | u64 time when it was kept`.
- */
-const PLACE_BYTES = 1 + SHORT_REPLY_BYTES_MAX;
-const LONG = 255;
-/** Replaces `LONG` for a reply above `LONG_RESULT_BYTES`, which keeps the buffer that it was written in. */
-const SEPARATE = 254;
-const TWO_32 = 4294967296;
-/**
- * The size that a session's long-reply buffer may keep while unused, in bytes per spare slot (see `SPARE_PLACES`). A
- * larger buffer is shrunk as soon as most of it is unused.
- */
-const LONG_SPARE_BYTES_PER_PLACE = 128;
-const PLACES_MIN = 4;
-/** Kept instead of a pop's reply when the pop was undone. */
-const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
-/** Kept instead of a long reply that exceeds the memory limit. */
-const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
-const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
-
-/**
- * The replies that a shard keeps for one session, sorted by sequence number, starting at the lowest sequence number
- * that the client is still waiting for. They are stored in parallel arrays with a fixed-size slot per reply, so keeping
- * a reply allocates nothing. Long replies are appended to a single buffer. Writes nearly always arrive in sequence
- * order.
- *
- * Invariants: there are at most `NODE_SESSION_WINDOW` replies, none is below `lowest`, and `lowest` never decreases.
- */
-export class Session implements SessionGrant {
-  /** The last write whose stored reply is `repliesFull`, or 0. It is derived from the replies. */
-  rejectedSequence = 0;
-  /**
-   * The client no longer waits for replies to writes with a sequence number below this value. Those writes are never
-   * applied again.
-   */
-  lowest = 0;
-  /** Sum of the digests of the session's fields and of its replies, in two lanes. */
-  sumA = 0;
-  sumB = 0;
-  /** Number of replies. Their sequence numbers are `sequences[first, first + count)`. */
-  count = 0;
-  /** Bytes of the long replies. `packedBytes` of them are in `long[0, longEnd)`, with gaps. */
-  longBytes = 0;
-  private packedBytes = 0;
-  /** The other long replies, by sequence number. */
-  private separate: Map<number, Uint8Array> | null = null;
-  private long: Uint8Array = EMPTY_BYTES;
-  private longEnd = 0;
-  private first = 0;
-  /** The digest's lanes after hashing `session` and `grantedMs`. All of this session's digests start from here. */
-  private prefixA = 0;
-  private prefixB = 0;
-  private sequences = new Float64Array(PLACES_MIN);
-  private sums = new Int32Array(2 * PLACES_MIN);
-  private places = new Uint8Array(PLACE_BYTES * PLACES_MIN);
-
-  constructor(
-    readonly session: number,
-    readonly grantedMs: number,
-    readonly lifetimeMs: number,
-  ) {}
-
-  get endMs(): number {
-    return this.grantedMs + this.lifetimeMs;
-  }
-
-  /** Must be called first: adds the session's fields to the sums. */
-  begin(digest: Digest): void {
-    digest.begin();
-    digest.integer(this.session);
-    digest.integer(this.grantedMs);
-    this.prefixA = digest.a;
-    this.prefixB = digest.b;
-    this.addHead(digest, 1);
-  }
-
-  /** Raises `lowest`, and drops the replies below it. */
-  raiseLowest(lowest: number, digest: Digest): void {
-    if (lowest <= this.lowest) return;
-    this.addHead(digest, -1);
-    this.lowest = lowest;
-    this.addHead(digest, 1);
-    let dropped = 0;
-    while (dropped < this.count && (this.sequences[this.first + dropped] as number) < lowest) {
-      this.clear(this.first + dropped++);
-    }
-    this.first += dropped;
-    this.count -= dropped;
-    if (this.count === 0) this.first = 0;
-  }
-
-  /** Frees memory if most slots are unused and the session has more than `placesKept` slots. */
-  shrink(placesKept: number): void {
-    const placesMin = Math.max(4 * PLACES_MIN, placesKept);
-    let places = this.sequences.length;
-    while (places > placesMin && this.count * 8 <= places) places /= 4;
-    if (places !== this.sequences.length) this.move(places);
-    if (this.long.length > Math.max(8 * this.packedBytes, LONG_SPARE_BYTES_PER_PLACE * placesKept))
-      this.moveLong(0);
-  }
-
-  /** Returns the slot of the reply with this sequence number, or -1. */
-  find(sequence: number): number {
-    const at = this.firstFrom(sequence);
-    return at < this.first + this.count && this.sequences[at] === sequence ? at : -1;
-  }
-
-  isLong(place: number): boolean {
-    return (this.places[place * PLACE_BYTES] as number) >= SEPARATE;
-  }
-  /** Whether the reply has a buffer of its own, which never changes. */
-  isSeparate(place: number): boolean {
-    return this.places[place * PLACE_BYTES] === SEPARATE;
-  }
-  /** The reply in a slot is `bytesOf(slot)[replyStart(slot), replyEnd(slot))`. */
-  bytesOf(place: number): Uint8Array {
-    if (this.isSeparate(place)) return this.separate?.get(this.sequenceAt(place)) as Uint8Array;
-    return this.isLong(place) ? this.long : this.places;
-  }
-  replyStart(place: number): number {
-    const at = place * PLACE_BYTES + 1;
-    return this.isLong(place) ? readU32(this.places, at) : at;
-  }
-  replyEnd(place: number): number {
-    const at = place * PLACE_BYTES;
-    return (
-      this.replyStart(place) +
-      (this.isLong(place) ? readU32(this.places, at + 5) : (this.places[at] as number))
-    );
-  }
-  /** When the reply in this slot was kept. Only valid for a long reply. */
-  keptAtMs(place: number): number {
-    const at = place * PLACE_BYTES + 9;
-    return readU32(this.places, at) * TWO_32 + readU32(this.places, at + 4);
-  }
-  sequenceAt(place: number): number {
-    return this.sequences[place] as number;
-  }
-  get firstPlace(): number {
-    return this.first;
-  }
-
-  /** Keeps the reply `bytes[start, end)`. The session must not have a reply for this sequence yet. */
-  keep(sequence: number, bytes: Uint8Array, start: number, end: number, nowMs: number, digest: Digest): void {
-    const length = end - start;
-    const isPacked = length > SHORT_REPLY_BYTES_MAX && length <= LONG_RESULT_BYTES;
-    if (isPacked && this.longEnd + length > this.long.length) this.moveLong(length);
-    if (this.first + this.count === this.sequences.length) this.makeRoom();
-    const place = this.firstFrom(sequence);
-    const behind = this.first + this.count;
-    if (place < behind) {
-      this.sequences.copyWithin(place + 1, place, behind);
-      this.sums.copyWithin(2 * place + 2, 2 * place, 2 * behind);
-      this.places.copyWithin((place + 1) * PLACE_BYTES, place * PLACE_BYTES, behind * PLACE_BYTES);
-    }
-    this.count++;
-    this.sequences[place] = sequence;
-    this.fill(place, bytes, start, end, nowMs, digest);
-  }
-
-  /** `reply` must be short. */
-  replace(place: number, reply: Uint8Array, digest: Digest): void {
-    this.clear(place);
-    this.fill(place, reply, 0, reply.length, 0, digest);
-  }
-
-  private fill(
-    place: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    nowMs: number,
-    digest: Digest,
-  ): void {
-    const { places } = this;
-    const length = end - start;
-    let at = place * PLACE_BYTES;
-    this.beginDigest(digest);
-    digest.integer(this.sequences[place] as number);
-    if (length <= SHORT_REPLY_BYTES_MAX) {
-      places[at++] = length;
-      for (let i = start; i < end; i++) places[at++] = bytes[i] as number;
-    } else {
-      const isSeparate = length > LONG_RESULT_BYTES;
-      places[at] = isSeparate ? SEPARATE : LONG;
-      writeU32(places, at + 1, isSeparate ? 0 : this.longEnd);
-      writeU32(places, at + 5, length);
-      writeU32(places, at + 9, Math.floor(nowMs / TWO_32));
-      writeU32(places, at + 13, nowMs >>> 0);
-      if (isSeparate)
-        (this.separate ??= new Map<number, Uint8Array>()).set(
-          this.sequenceAt(place),
-          bytes.subarray(start, end),
-        );
-      else {
-        copyInto(this.long, this.longEnd, bytes, start, end);
-        this.longEnd += length;
-        this.packedBytes += length;
-      }
-      this.longBytes += length;
-      digest.integer(nowMs);
-    }
-    // Hashing can't pause, so it leaves out the end of a very long reply.
-    digest.bytes(bytes, start, Math.min(end, start + RESULT_BYTES_MAX));
-    digest.end();
-    this.sums[2 * place] = digest.a;
-    this.sums[2 * place + 1] = digest.b;
-    this.sumA = (this.sumA + digest.a) | 0;
-    this.sumB = (this.sumB + digest.b) | 0;
-  }
-
-  /** Memory of the arrays, in bytes. */
-  get heldBytes(): number {
-    return this.sequences.length * (8 + 8 + PLACE_BYTES) + this.long.length;
-  }
-
-  /** Takes the slot's reply out of the sums. */
-  private clear(place: number): void {
-    this.sumA = (this.sumA - (this.sums[2 * place] as number)) | 0;
-    this.sumB = (this.sumB - (this.sums[2 * place + 1] as number)) | 0;
-    if (this.longBytes === 0 || !this.isLong(place)) return;
-    const length = readU32(this.places, place * PLACE_BYTES + 5);
-    this.longBytes -= length;
-    if (this.isSeparate(place)) this.separate?.delete(this.sequenceAt(place));
-    else this.packedBytes -= length;
-    if (this.packedBytes === 0) this.longEnd = 0;
-  }
-
-  /** Copies the long replies to a new buffer without gaps, with space for `moreBytes`. */
-  private moveLong(moreBytes: number): void {
-    const long = new Uint8Array(2 * this.packedBytes + moreBytes);
-    let end = 0;
-    for (let place = this.first; end < this.packedBytes; place++) {
-      if (!this.isLong(place) || this.isSeparate(place)) continue;
-      const from = this.replyStart(place);
-      const to = this.replyEnd(place);
-      copyInto(long, end, this.long, from, to);
-      writeU32(this.places, place * PLACE_BYTES + 1, end);
-      end += to - from;
-    }
-    this.long = long;
-    this.longEnd = end;
-  }
-
-  private beginDigest(digest: Digest): void {
-    digest.a = this.prefixA;
-    digest.b = this.prefixB;
-  }
-
-  private addHead(digest: Digest, sign: 1 | -1): void {
-    this.beginDigest(digest);
-    digest.integer(this.lifetimeMs);
-    digest.integer(this.lowest);
-    digest.end();
-    this.sumA = (this.sumA + sign * digest.a) | 0;
-    this.sumB = (this.sumB + sign * digest.b) | 0;
-  }
-
-  /** The first slot whose sequence number is at least `sequence`. */
-  private firstFrom(sequence: number): number {
-    let low = this.first;
-    let high = this.first + this.count;
-    if (high > low && (this.sequences[high - 1] as number) < sequence) return high;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.sequences[middle] as number) < sequence) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  }
-
-  /** Moves the replies to the front if half of the slots are unused, else doubles the arrays. */
-  private makeRoom(): void {
-    const places = this.sequences.length;
-    this.move(this.count * 2 > places ? 2 * places : places);
-  }
-
-  private move(places: number): void {
-    const { sequences, sums, places: replies, first, count } = this;
-    if (places !== sequences.length) {
-      this.sequences = new Float64Array(places);
-      this.sums = new Int32Array(2 * places);
-      this.places = new Uint8Array(PLACE_BYTES * places);
-    }
-    this.sequences.set(sequences.subarray(first, first + count));
-    this.sums.set(sums.subarray(2 * first, 2 * (first + count)));
-    this.places.set(replies.subarray(PLACE_BYTES * first, PLACE_BYTES * (first + count)));
-    this.first = 0;
-  }
+function reject(out: ByteWriter, error: KvError): false {
+  putError(out, error);
+  return false;
 }
 
-// Encoding of sessions in a shard's snapshot, as chunks of
-//
-//   u8 3 (sessions) | (u64 session | u64 grantedMs | u32 lifetimeMs | u64 lowest | u16 replies
-//                      | (u64 sequence | u8 length | reply)…)…
-//
-// with the short replies, followed by chunks of
-//
-//   u8 21 (kept) | (u8 0 (long reply) | u64 session | u64 sequence | u64 keptAtMs | value reply
-//                  or u8 1 (unacknowledged pop) | u64 session | u64 sequence | u64 heardAt | value undo
-//                  or u8 2 (next piece of a reply) | u64 session | u64 sequence | u64 keptAtMs | u32 length | value piece
-//                  or u8 3 (next piece of a long pop's elements) | the same fields, with heardAt)…
-//
-// All sessions are copied when the snapshot starts, because they keep changing. The exceptions are a reply above
-// `LONG_RESULT_BYTES` and a long pop's elements, which never change. Their pieces are encoded when they are needed.
-
-export const CHUNK_SESSIONS = 3;
-export const CHUNK_KEPT = 21;
-const Kept = { longReply: 0, unacknowledgedPop: 1, replyPiece: 2, popPiece: 3 } as const;
-/** A chunk ends after the session or record that makes it this long. */
-const CHUNK_BYTES = 64 * 1024;
-
-/** Returns the chunks. A function stands for a chunk that it encodes. */
-export function encodeSessions(sessions: Sessions): (Uint8Array | (() => Uint8Array))[] {
-  const chunks: Uint8Array[] = [];
-  const pieces: (() => Uint8Array)[] = [];
-  const w = new ByteWriter(256);
-  const endChunk = (bytesMin: number): void => {
-    if (w.length < bytesMin) return;
-    chunks.push(w.take());
-    w.reset();
-  };
-  const putKept = (kind: number, session: number, sequence: number, at: number, bytes: Uint8Array): void => {
-    if (w.length === 0) w.u8(CHUNK_KEPT);
-    w.u8(kind);
-    w.u64(session);
-    w.u64(sequence);
-    w.u64(at);
-    putValue(w, bytes);
-    endChunk(CHUNK_BYTES);
-  };
-  const addPieces = (kind: number, head: readonly number[], bytes: Uint8Array): void => {
-    for (let at = 0; at < bytes.length; at += LONG_RESULT_BYTES)
-      pieces.push(() => encodePiece(kind, head, bytes, at));
-  };
-  for (const session of sessions.values()) {
-    if (w.length === 0) w.u8(CHUNK_SESSIONS);
-    putSession(w, session);
-    endChunk(CHUNK_BYTES);
-  }
-  endChunk(1);
-  for (const session of sessions.values()) {
-    for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
-      if (!session.isLong(place)) continue;
-      const reply = session.bytesOf(place).subarray(session.replyStart(place), session.replyEnd(place));
-      const head = [session.session, session.sequenceAt(place), session.keptAtMs(place)] as const;
-      if (!session.isSeparate(place)) putKept(Kept.longReply, ...head, reply);
-      else addPieces(Kept.replyPiece, head, reply);
-    }
-  }
-  for (const [session, { heardAt, undos, longElements }] of sessions.pops.bySession) {
-    for (const [sequence, undo] of undos) putKept(Kept.unacknowledgedPop, session, sequence, heardAt, undo);
-    for (const [sequence, elements] of longElements)
-      addPieces(Kept.popPiece, [session, sequence, heardAt], elements);
-  }
-  endChunk(1);
-  return [...chunks, ...pieces];
+function usageKey(kind: SessionKind, owner: number): number {
+  return kind === SessionKind.node ? -1 - owner : owner;
 }
 
-function encodePiece(kind: number, head: readonly number[], whole: Uint8Array, at: number): Uint8Array {
-  const w = new ByteWriter(LONG_RESULT_BYTES + 64);
-  w.u8(CHUNK_KEPT);
-  w.u8(kind);
-  for (const number of head) w.u64(number);
-  w.u32(whole.length);
-  putValue(w, whole, at, Math.min(whole.length, at + LONG_RESULT_BYTES));
-  return w.view();
-}
-
-function putSession(w: ByteWriter, session: Session): void {
-  const { firstPlace, count } = session;
-  w.u64(session.session);
-  w.u64(session.grantedMs);
-  w.u32(session.lifetimeMs);
-  w.u64(session.lowest);
-  let shortCount = 0;
-  for (let place = firstPlace; place < firstPlace + count; place++) if (!session.isLong(place)) shortCount++;
-  w.u16(shortCount);
-  for (let place = firstPlace; place < firstPlace + count; place++) {
-    if (session.isLong(place)) continue;
-    w.u64(session.sequenceAt(place));
-    const start = session.replyStart(place);
-    const end = session.replyEnd(place);
-    w.u8(end - start);
-    w.bytes(session.bytesOf(place), start, end);
-  }
-}
-
-/** Reads one session at the reader's position. Returns false if the session isn't valid for this shard. */
-export function readSession(reader: ByteReader, into: Sessions): boolean {
-  const session = into.restore(reader.u64(), reader.u64(), reader.u32(), reader.u64());
-  if (session === null) return false;
-  for (let left = reader.u16(); left > 0; left--) {
-    const sequence = reader.u64();
-    const reply = reader.view(reader.u8());
-    if (reply.length > SHORT_REPLY_BYTES_MAX || !into.restoreReply(session.session, sequence, reply, 0))
-      return false;
-  }
-  return true;
-}
-
-/** Like `readSession`, for one record of a `CHUNK_KEPT` chunk. */
-export function readKept(reader: ByteReader, into: Sessions): boolean {
-  const kind = reader.u8();
-  const session = reader.u64();
-  const sequence = reader.u64();
-  const at = reader.u64();
-  if (kind === Kept.replyPiece || kind === Kept.popPiece)
-    return into.restorePiece(reader.u32(), reader.view(reader.u32()), (whole) =>
-      kind === Kept.popPiece
-        ? into.pops.addElements(session, sequence, whole)
-        : into.restoreReply(session, sequence, whole, at),
-    );
-  const bytes = reader.view(reader.u32());
-  if (kind === Kept.unacknowledgedPop) return into.pops.add(session, sequence, copyBytes(bytes), at);
-  return kind === Kept.longReply && into.restoreReply(session, sequence, copyBytes(bytes), at);
+/** Each kind has its own floor, so that short-lived SDK clients don't make resumable connections renew their sessions. */
+function closedKey(kind: SessionKind, owner: number, state: SessionState): number {
+  return 16 * owner + 4 * kind + state;
 }

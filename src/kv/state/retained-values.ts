@@ -4,12 +4,12 @@
  */
 import { readU32 } from '../../base/index.js';
 import { ARRAY_HEAD_BYTES, KvError, Tag } from '../../protocol/index.js';
-import { SWEEP_MS, type Session } from '../sessions/sessions.js';
+import type { Session } from '../sessions/session.js';
 import type { ShardState } from './shard-state.js';
 
 /**
- * Why values are still retained. `searching` means that the caller must ask again. `expiredSession` and `expiredWatch`
- * last until the shard applies another entry.
+ * Why values are still retained. `searching` means that the caller must ask again. `agingReply` and `expiredWatch`
+ * ask for another entry, because only entries advance a shard's time.
  */
 export type Retention =
   | 'searching'
@@ -19,7 +19,7 @@ export type Retention =
   | 'pop'
   | 'reply'
   | 'watch'
-  | 'expiredSession'
+  | 'agingReply'
   | 'expiredWatch';
 
 /** Returns null once everything that was retained at the start is gone. Call it only between entries. */
@@ -29,6 +29,7 @@ type Check = (state: ShardState, nowMs: number) => Retention | null;
 
 /** One search reads a few hundred items. */
 const SEARCHES_MAX = 32;
+const AGING_MS = 15_000;
 const INT_BYTES = 9;
 /** The offset of the RESP type in a script's reply, and the types for an integer, a null and a boolean. */
 const RESP_TYPE_AT = 5;
@@ -49,16 +50,17 @@ export function watchRetainedValues(stateNow: () => ShardState, sinceMs: number)
 
 /** The checks run in reverse order. They must not capture `first`, which would keep a replaced state in memory. */
 function* checksFor(first: ShardState, sinceMs: number): Iterable<Check> {
-  for (const kind of ['sessions', 'connections'] as const) {
-    for (const session of first[kind].values()) {
-      const { session: number, endMs } = session;
-      const sequence = lastReplyWithValue(session);
-      if (sequence === 0) continue;
-      yield (state, nowMs) => {
-        if (state[kind].isReleased(number, sequence)) return null;
-        return nowMs > endMs + SWEEP_MS ? 'expiredSession' : 'reply';
-      };
-    }
+  let agedMs = sinceMs;
+  for (const session of first.sessions.values()) {
+    const { session: number } = session;
+    const sequence = lastReplyWithValue(session);
+    if (sequence === 0) continue;
+    yield ({ sessions }, nowMs) => {
+      if ((sessions.get(number)?.lowest ?? Infinity) > sequence) return null;
+      if (Math.abs(nowMs - agedMs) < AGING_MS) return 'reply';
+      agedMs = nowMs;
+      return 'agingReply';
+    };
   }
   for (const [session, { undos }] of first.sessions.pops.bySession) {
     const sequences = [...undos.keys()];

@@ -66,7 +66,7 @@ import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
 import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
-import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions/sessions.js';
+import { LONG_REPLY_BYTES_MAX, Sessions, SESSIONS_MAX } from '../sessions/sessions.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
@@ -95,7 +95,7 @@ import { NO_LINKS } from './key-links.js';
 import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
-import { ConnectionSessions, USER_SESSIONS_MAX } from '../sessions/connection-sessions.js';
+import { ConnectionSessions } from '../sessions/connection-sessions.js';
 import { IdleTimes } from './idle-times.js';
 import { KeyWatches } from './key-watches.js';
 import { KeyObservers, type ScriptKeyUse } from './key-observers.js';
@@ -112,7 +112,7 @@ export const SHARD_LIMITS = {
   replyBytesMax: RESULT_BYTES_MAX,
   slicedReplyBytesMax: SLICED_RESULT_BYTES_MAX,
   longReplyBytesMax: LONG_REPLY_BYTES_MAX,
-  userSessionsMax: USER_SESSIONS_MAX,
+  sessionsMax: SESSIONS_MAX,
 };
 /** These limits affect command results, so they must be the same on all of a shard's replicas. */
 export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
@@ -257,12 +257,8 @@ export class ShardState {
   ) {
     this.hashSeed = seed.hashSeed;
     this.ownership = initialOwnership(seed);
-    this.sessions = new Sessions(limits.longReplyBytesMax);
-    this.connections = new ConnectionSessions(
-      limits.longReplyBytesMax,
-      limits.userSessionsMax,
-      this.sessions.pops,
-    );
+    this.sessions = new Sessions(limits.longReplyBytesMax, limits.sessionsMax);
+    this.connections = new ConnectionSessions(this.sessions);
     this.scripts = new ScriptTable(limits);
     const { requestStepsMax, stepsPerElement, requestMemoryBytesMax } = limits;
     this.workLimits = { version: 0, requestStepsMax, stepsPerElement, requestMemoryBytesMax };
@@ -451,7 +447,6 @@ export class ShardState {
   advanceTime(timestampMs: number): void {
     if (timestampMs <= this.timestampMs) return;
     this.sessions.onTime(this.timestampMs, timestampMs);
-    this.connections.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
     this.keptVersions.onTime(timestampMs);
     this.watches.onTime(timestampMs);
@@ -475,8 +470,7 @@ export class ShardState {
 
   /** Invalidates all sessions that were granted up to this time, and all change feed positions. */
   beginNewHistory(grantedMs: number): void {
-    this.sessions.rejectUpTo(grantedMs);
-    this.connections.rejectUpTo(grantedMs);
+    this.sessions.expireAll(grantedMs);
     this.feed.restartAt(this.feed.index, this.feed.term);
   }
 

@@ -20,8 +20,7 @@
  *   if a request has taken a tick:  u8 14 | u64 the latest tick (request-clock.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
- *   if it has sessions:  u8 3 (sessions) and u8 21 (long replies and unacknowledged pops), see sessions.ts
- *   if it has resumable connections:  u8 32 | fences (connection-encoding.ts), and u8 33 | a chunk of kind 3 or 21
+ *   if it has had sessions:  u8 32, u8 3 and u8 21 (sessions/session-chunks.ts)
  *   in-memory items of databases other than 0:  u8 4 | u8 database | u64 items in that database | item…
  *   in-memory items of database 0:  u8 2 | item…
  *   cold items:  u8 5 | u8 database | item…
@@ -78,16 +77,9 @@ import {
   type ColdTierDeps,
   type RecordView,
 } from '../../store/index.js';
-import { DATABASE_COUNT, putFences, readFences } from '../../protocol/index.js';
+import { DATABASE_COUNT, readFences } from '../../protocol/index.js';
 import { ShardRules } from '../rules/shard-rules.js';
-import {
-  CHUNK_KEPT,
-  CHUNK_SESSIONS,
-  encodeSessions,
-  readKept,
-  readSession,
-  type Sessions,
-} from '../sessions/sessions.js';
+import { encodeSessions, readSessions, SESSION_CHUNKS } from '../sessions/session-chunks.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
@@ -108,10 +100,7 @@ const CHUNK_LINKS = 23;
 const CHUNK_TRANSACTION = 24;
 const CHUNK_HISTORY = 30;
 const CHUNK_PUBLISHED = 40;
-const CHUNK_FENCES = 32;
-const CHUNK_RECEIPTS = 33;
 const CHUNK_WATCHES = 34;
-const CHUNK_FENCES_MAX = 2048;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -138,7 +127,6 @@ export class KvSnapshotSource implements SnapshotSource {
 
   constructor(state: ShardState) {
     this.head = [
-      ...encodeConnections(state).reverse(),
       ...encodeSessions(state.sessions).reverse(),
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
@@ -339,13 +327,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
       rejectIf(reader.remaining !== 0, 'the clock has the wrong length');
     } else if (kind === CHUNK_SCRIPT) {
       rejectIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
-    } else if (kind === CHUNK_SESSIONS || kind === CHUNK_KEPT) {
+    } else if (SESSION_CHUNKS.includes(kind)) {
       rejectIf(this.state.databases.itemCount > 0, 'sessions come after items');
-      readSessions(reader, kind, this.state.sessions);
-    } else if (kind === CHUNK_RECEIPTS) {
-      readSessions(reader, reader.u8(), this.state.connections);
-    } else if (kind === CHUNK_FENCES) {
-      for (const fence of readFences(reader)) this.state.connections.raiseFence(fence, fence.level);
+      rejectIf(!readSessions(reader, kind, this.state.sessions), 'invalid session, reply or pop');
     } else {
       rejectIf(
         kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS,
@@ -384,11 +368,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const { a: sumA, b: sumB } = digestsOf(state);
     rejectIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
     rejectIf(sumA !== expected.sumA || sumB !== expected.sumB, 'its items are not those that were written');
-    const { sessions, connections } = state;
+    const { a, b } = state.sessions.sums();
     rejectIf(
-      sessions.count !== expected.sessions ||
-        (sessions.sumA + connections.sumA) >>> 0 !== expected.sessionsA ||
-        (sessions.sumB + connections.sumB) >>> 0 !== expected.sessionsB,
+      state.sessions.count !== expected.sessions || a !== expected.sessionsA || b !== expected.sessionsB,
       'its sessions are not those that were written',
     );
   }
@@ -544,7 +526,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
 }
 
 function encodeHeader(state: ShardState): Uint8Array {
-  const { databases, budget, sessions, connections } = state;
+  const { databases, budget, sessions } = state;
+  const sums = sessions.sums();
   const { a: sumA, b: sumB } = digestsOf(state);
   const w = new ByteWriter(64);
   w.u8(CHUNK_HEADER);
@@ -561,8 +544,8 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u64(budget.bytesMax);
   w.u64(budget.itemsMax);
   w.u32(sessions.count);
-  w.u32((sessions.sumA + connections.sumA) >>> 0);
-  w.u32((sessions.sumB + connections.sumB) >>> 0);
+  w.u32(sums.a);
+  w.u32(sums.b);
   if (state.rules.version !== 0) state.rules.encode(w);
   return w.take();
 }
@@ -639,31 +622,6 @@ function encodeClock({ clock }: ShardState): Uint8Array[] {
   w.u8(CHUNK_CLOCK);
   w.u64(clock.lastUs);
   return [w.take()];
-}
-
-function encodeConnections({ connections }: ShardState): (() => Uint8Array)[] {
-  const chunks: (() => Uint8Array)[] = [];
-  for (const { allFences } = connections; allFences.length > 0;) {
-    const fences = allFences.splice(0, CHUNK_FENCES_MAX);
-    chunks.push(() => {
-      const w = new ByteWriter(256);
-      w.u8(CHUNK_FENCES);
-      putFences(w, fences);
-      return w.view();
-    });
-  }
-  for (const chunk of encodeSessions(connections))
-    chunks.push(() =>
-      concatBytes([Uint8Array.of(CHUNK_RECEIPTS), typeof chunk === 'function' ? chunk() : chunk]),
-    );
-  return chunks;
-}
-
-function readSessions(reader: ByteReader, kind: number, into: Sessions): void {
-  while (reader.remaining > 0) {
-    if (kind === CHUNK_SESSIONS) rejectIf(!readSession(reader, into), 'invalid session');
-    else rejectIf(kind !== CHUNK_KEPT || !readKept(reader, into), 'invalid reply or pop');
-  }
 }
 
 function encodeScripts({ scripts }: ShardState): Uint8Array[] {

@@ -68,8 +68,9 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.word(state.watches.sumB);
   }
   digest.end();
-  digest.a = (digest.a + state.sessions.sumA + state.connections.sumA + state.scripts.sumA) | 0;
-  digest.b = (digest.b + state.sessions.sumB + state.connections.sumB + state.scripts.sumB) | 0;
+  const sessions = state.sessions.sums();
+  digest.a = (digest.a + sessions.a + state.scripts.sumA) | 0;
+  digest.b = (digest.b + sessions.b + state.scripts.sumB) | 0;
   state.databases.addDigests(digest);
 }
 

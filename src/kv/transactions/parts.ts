@@ -172,13 +172,13 @@ export class PartRunner {
   /** Stores the receipts at the end of a `decide`. If any of them is rejected, stores none, and returns false. */
   private *addReceipts(): Pausable<boolean> {
     const { reader, out } = this.c;
-    const { connections, timestampMs, work } = this.state;
+    const { connections, work } = this.state;
     const receipts: { tag: ConnectionTag; result: Uint8Array }[] = [];
     while (reader.remaining > 0)
       receipts.push({ tag: new ConnectionTag().read(reader), result: reader.view(reader.u32()) });
     for (const { tag, result } of receipts) {
       // The `decide` itself is in its node's session, which would take a session's errors for its own.
-      let error = connections.check(tag, timestampMs);
+      let error = connections.check(tag);
       if (error === KvError.sessionsFull) error = KvError.notStored;
       else if (error === null && connections.hasReceipt(tag)) error = KvError.fenced;
       else if (error === null && !connections.hasRoom(tag, result.length > SHORT_RECEIPT_BYTES))
@@ -190,7 +190,7 @@ export class PartRunner {
     for (const { tag, result } of receipts) {
       const w = new ByteWriter(result.length + SHORT_RECEIPT_BYTES);
       yield* forEachPiece(work, 0, result.length, (from, to) => w.bytes(result, from, to));
-      connections.addReceipt(tag, w, 0, ALL_SLOTS, timestampMs);
+      connections.addReceipt(tag, w, 0, ALL_SLOTS, true);
     }
     return true;
   }

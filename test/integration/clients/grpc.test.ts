@@ -287,7 +287,7 @@ describe('gRPC on a cluster of three', () => {
     const session = await client().call('Get', { header: { session: 7 }, key: key('text') });
     expect(session).toMatchObject({
       code: 'INVALID_ARGUMENT',
-      message: 'session, session_granted_ms and session_lifetime_ms must be given together',
+      message: 'session and session_granted_ms must be given together',
       error: { reason: 'REASON_INVALID_ARGUMENT' },
     });
     const tooLarge = await client().call('Set', { key: key('k'), value: Buffer.alloc(12 * MIB + 1) });

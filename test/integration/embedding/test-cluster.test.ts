@@ -146,7 +146,7 @@ describe('the clock of a test cluster', () => {
       expect(await cache.increment('days')).toBe(day);
       for (const node of cluster.nodes) await withRedis(node, (redis) => redis.incr('forwarded'));
       // Each of the three replicas has a new session for the client and for the two forwarding nodes. The old sessions
-      // have expired. The client keeps writing, since it waits only a second for its session.
+      // are closed.
       const sessions = (): Promise<number> => cache.set('k', 'v').then(() => sumOf(cluster, 'sessions'));
       await expect.poll(sessions, { timeout: 60_000 }).toBe(9);
     }

@@ -114,7 +114,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     mapVersion: uint64,
     traceParent: text,
     sessionGrantedMs: uint64,
-    sessionLifetimeMs: uint32,
+    closeSession: fc.boolean(),
     sessionRoutingVersion: uint64,
     releaseShard: uint32,
     releaseBelow: uint64,

@@ -130,7 +130,12 @@ describe('frames of any content', () => {
       const plain = { node: prng.u32(), bootNumber: safe(prng), wallMs: safe(prng), mapVersion: safe(prng) };
       const groups = Array.from({ length: prng.below(65) }, () => prng.u32());
       const endings = prng.chance(0.5) ? null : { number: 1 + safe(prng), groups };
-      const header = { ...plain, endings, isLowOnDisk: prng.chance(0.5) };
+      const header = {
+        ...plain,
+        endings,
+        isLowOnDisk: prng.chance(0.5),
+        sessionAheadMs: prng.pick([0, 1, 2 ** 40]),
+      };
       const said = Array.from({ length: prng.below(8) }, () => [prng.u32(), drawMessage(prng)] as const);
       writer.begin(header);
       for (const [group, message] of said) writer.add(group, message);

@@ -164,7 +164,7 @@ test('a reply that nobody acknowledges is kept until its session expires, and de
   const { code, out } = await world.quorate('erase --timeout 10s');
   expect([code, found()]).toEqual([1, [SECRET]]);
   expect(out).toContain('waiting for a client to acknowledge a reply');
-  world.run(610_000);
+  world.run(650_000);
   expect(found()).toEqual([]);
 });
 

@@ -13,7 +13,7 @@ import {
   PipelineRequestWriter,
   PipelineResponseReader,
 } from '../../../src/codec/cache/index.js';
-import { LONG_REPLY_KEPT_MS } from '../../../src/kv/sessions/sessions.js';
+import { LONG_REPLY_STORED_MS } from '../../../src/kv/sessions/sessions.js';
 import type { HttpListeners } from '../../../src/ports/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { FakeCaller } from '../../support/access.js';
@@ -31,7 +31,7 @@ const TAKES_PER_CLIENT = 40;
 /** Longer than a request's timeout, and shorter than the grace period of a client that reads nothing. */
 const PAUSE_MS_MAX = 8000;
 /** An idle session may keep a fixed share of replies. Here that can fill the shard's limit, until they are dropped. */
-const DEADLINE_MS = 2 * LONG_REPLY_KEPT_MS;
+const DEADLINE_MS = 2 * LONG_REPLY_STORED_MS;
 
 /** Unlike JSON, this shows the contents of sets and maps. */
 const textOf = (reply: unknown): string =>

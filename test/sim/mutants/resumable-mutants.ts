@@ -3,10 +3,11 @@ import type { Mutant } from './mutant.js';
 
 const kind = 'resumable';
 const SHARD = 'src/kv/sessions/connection-sessions.ts';
+const TABLE = 'src/kv/sessions/sessions.ts';
 const GATEWAY = 'src/gateway/sessions/connection-sessions.ts';
 const IN_SHARD = 'src/gateway/sessions/connection-shard.ts';
 const FRONT_END = 'src/api/resp/resumable.ts';
-const ROUND_CHECK = 'levelOf(attempt, round) < (this.fences.get(number) as Fence).level';
+const ROUND_CHECK = 'levelOf(tag.attempt, tag.round) < session.level';
 
 export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   {
@@ -14,7 +15,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: 'a shard rejects the writes of earlier attempts',
     arena: { kind, scenario: 'oldNodeContinues' },
     file: SHARD,
-    find: 'levelOf(tag.attempt, ROUND_MAX) < fence.level ||',
+    find: 'levelOf(tag.attempt, ROUND_MAX) < session.level ||',
     replace: '',
     without: [{ file: SHARD, find: ROUND_CHECK, replace: 'false' }],
   },
@@ -136,7 +137,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: 'a merged shard is kept while it has receipts',
     arena: { kind, scenario: 'receiptsStayBehind' },
     file: 'src/kv/requests/slot-migration-commands.ts',
-    find: ' + state.connections.keptReplies',
+    find: ' + state.connections.storedReplies',
     replace: '',
   },
   {
@@ -144,8 +145,8 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: 'a token belongs to one user',
     arena: { kind, scenario: 'users' },
     file: GATEWAY,
-    find: '[deps.clusterId(), user, ...fields]',
-    replace: '[deps.clusterId(), fields.length === 0 && user, ...fields]',
+    find: '[deps.clusterId(), user, random, grantedMs]',
+    replace: '[deps.clusterId(), random, grantedMs]',
   },
   {
     name: 'old-attempt-resumed',
@@ -154,5 +155,53 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     file: SHARD,
     find: 'if (isOld && !isEnd) return KvError.connectionEnded;',
     replace: '',
+  },
+  {
+    name: 'expired-session-resumed',
+    rule: "an expired session isn't mistaken for one that never ran in the shard",
+    arena: { kind, scenario: 'expired' },
+    file: SHARD,
+    find: 'if (known === undefined && !sessions.mayAdd(tag)) return KvError.connectionEnded;',
+    replace: '',
+  },
+  {
+    name: 'closed-session-reopens',
+    rule: 'a closed session stays rejected after the shard has forgotten it',
+    arena: { kind, scenario: 'closed' },
+    file: TABLE,
+    find: 'if (state === SessionState.closed) this.raiseOwnerFloor(oldest.kind, oldest);',
+    replace: '',
+  },
+  {
+    name: 'resumed-session-settled',
+    rule: 'a session that another node has served may have late writes',
+    arena: { kind, scenario: 'closed' },
+    file: GATEWAY,
+    find: 'this.isSettled = attempt === 1;',
+    replace: 'this.isSettled = true;',
+  },
+  {
+    name: 'floor-retired-with-shard',
+    rule: "a merged shard's expired sessions can't be resumed once it is deleted",
+    arena: { kind, scenario: 'abandonedReceiptsExpire' },
+    file: 'src/coordinator/slot-migrations/slot-migration-driver.ts',
+    find: 'this.passOnFloor(state, status.sessionFloorMs,',
+    replace: 'this.passOnFloor(state, 0,',
+  },
+  {
+    name: 'clock-step-expires-sessions',
+    rule: "a step of the clocks doesn't make sessions expire",
+    arena: { kind, scenario: 'clocksStep' },
+    file: TABLE,
+    find: 'Math.min(ticks, TICKS_PER_ENTRY_MAX)',
+    replace: 'ticks',
+  },
+  {
+    name: 'session-clock-not-shared',
+    rule: 'a node dates its sessions after those in shards that it has no replica of',
+    arena: { kind, scenario: 'clocksStep' },
+    file: 'src/host/host.ts',
+    find: 'header.wallMs + header.sessionAheadMs',
+    replace: 'header.wallMs',
   },
 ];

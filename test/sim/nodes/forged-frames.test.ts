@@ -32,7 +32,15 @@ function replicaOn(world: PlainWorld, machine: Machine, group: number): number {
 function raftFrame(world: PlainWorld, from: number, group: number, message: Message): Uint8Array {
   const writer = new RaftFrameWriter();
   const wallMs = 1_000_000 + Math.floor(world.loop.now());
-  writer.begin({ node: from, bootNumber: 1, wallMs, mapVersion: 1, endings: null, isLowOnDisk: false });
+  writer.begin({
+    node: from,
+    bootNumber: 1,
+    wallMs,
+    sessionAheadMs: 0,
+    mapVersion: 1,
+    endings: null,
+    isLowOnDisk: false,
+  });
   writer.add(group, message);
   return writer.finish().slice();
 }

@@ -184,7 +184,7 @@ test('E206 pops that exceed the capacity wait, and the idle node releases its ca
     return lengths.length === count;
   });
   expect(lengths).toEqual(Array<number>(count).fill(bytes));
-  expect(Math.floor(keptBytesMax / bytes)).toBe(3);
+  expect(Math.floor(keptBytesMax / bytes)).toBe(4);
   world.run(200);
   expect(kvOf(leader).state.sessions.longBytes).toBe(0);
 });

@@ -29,6 +29,8 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   blockedGoFirst: 'E417 a resumed blocked client gets the element, and not its old connection or a later pop',
   renewed: 'E418 nothing runs in a new session before the client has its token',
   expired: "E418 an expired session can't be resumed, and is dropped",
+  clocksStep: 'E418 sessions work and can be resumed after the clocks step forward, or back with a restart',
+  closed: "E418 closed sessions don't count toward the limit, and their late writes are rejected",
   recovered: "E418 a session can't be resumed after a shard was recovered",
   users: "E418 a user's sessions are limited, and useless to other users",
   replayed: "E418 an old attempt or position can't be replayed",

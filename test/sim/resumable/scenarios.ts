@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 
 import { ByteWriter, must } from '../../../src/base/index.js';
-import { CONNECTION_LIFETIME_MS } from '../../../src/protocol/index.js';
+import { SESSION_LIFETIME_MS } from '../../../src/protocol/index.js';
 import { encodeRecovered } from '../../../src/kv/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import { submitTo } from '../faults/late-commands.js';
@@ -23,6 +23,7 @@ import {
   TransactionWorld,
 } from '../transactions/transaction-world.js';
 import type { Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { holdNextCommand, ResumableWorld, SessionClient } from './resumable-world.js';
 
@@ -265,11 +266,13 @@ function abandonedReceiptsExpire(seed: number): void {
   const world = new ResumableWorld(1, seed);
   world.set('internal.retireAfterMs', '0');
   const target = world.split(1, MIDDLE_SLOT);
-  connect(world).begin().run(`INCR ${C}`);
+  const client = connect(world).begin();
+  client.run(`INCR ${C}`);
   world.beginSlotMigration(merging(1, target));
   world.run(20_000);
   assert.ok(world.cluster.shardIds.includes(target));
   world.until('retired', 600_000, () => (world.cluster.shardIds.includes(target) ? 'it is there' : null));
+  assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
 }
 
 function writeWaitsForRead(seed: number): void {
@@ -416,8 +419,7 @@ function tokenOfAge({ cluster, checkers }: PlainWorld, ageMs: number): string {
 
 function renewed(seed: number): void {
   const world = new ResumableWorld(1, seed);
-  const aged = (): SessionClient =>
-    connect(world).resume(tokenOfAge(world, CONNECTION_LIFETIME_MS / 2 - 3000));
+  const aged = (): SessionClient => connect(world).resume(tokenOfAge(world, SESSION_LIFETIME_MS / 2 - 3000));
   const [client, blocked] = [aged(), aged()];
   assert.deepEqual(client.exchange('INCR n'), ['1']);
   blocked.send('BLPOP q 0');
@@ -431,11 +433,71 @@ function renewed(seed: number): void {
   assert.deepEqual(connect(world).resume(resumed.token, 2, 'RECEIVED 1').run('INCR n'), ['2']);
 }
 
+function stepClocks(world: PlainWorld, byMs: number): void {
+  for (const { clock } of world.cluster.machines) clock.wallOffsetMs += byMs;
+  world.run(300);
+}
+
+/** Makes the sessions expire in the key's shard, without simulating ten minutes. */
+function ageSessions(world: PlainWorld, key: string): void {
+  for (let ms = 0; ms <= SESSION_LIFETIME_MS; ms += 30_000) {
+    stepClocks(world, 30_000);
+    ask(world, `DEL ${key}`);
+  }
+}
+
+/** Only the shard of `A` sees the fast clocks, and some nodes have no replica of it. */
+function clocksStep(seed: number): void {
+  const world = new CacheWorld({ shards: 2, seed, nodes: 5 });
+  const early = connect(world).begin();
+  early.run(`INCR ${A}`);
+  stepClocks(world, 3_600_000);
+  ask(world, `INCR ${A}`);
+  assert.deepEqual(connect(world).resume(early.token).run(`INCR ${A}`), ['1']);
+  connect(world).begin().run(`INCR ${A}`);
+  ageSessions(world, A);
+  for (const machine of world.cluster.machines) {
+    world.cluster.crash(machine, 'kill');
+    machine.clock.wallOffsetMs = 0;
+  }
+  restart(world, ...world.cluster.machines);
+  world.run(1000);
+  for (const [i, via] of world.cluster.machines.entries()) {
+    const client = connect(world, via).begin();
+    assert.deepEqual(client.run(`INCR ${C}`), [`${i + 1}`]);
+    assert.deepEqual(connect(world).resume(client.token).run(`INCR ${C}`, `SET ${A} 1`), [`${i + 1}`, 'OK']);
+    assert.equal(connect(world, via).exchange(`GETDEL ${A}`).join(), '1');
+  }
+}
+
+/** The shard has room for four sessions of a user, and remembers two closed ones. */
+function closed(seed: number): void {
+  const world = new ResumableWorld(1, seed, { sessionsMax: 8 });
+  const [leader, paused] = world.nodes;
+  const old = connect(world, paused).begin();
+  world.cluster.pause(paused);
+  old.send('INCR late');
+  const moved = connect(world, leader).resume(old.token);
+  assert.deepEqual(moved.run('INCR late'), ['1']);
+  moved.send('SESSION RELEASE');
+  for (let i = 1; i <= 12; i++) {
+    world.run(150);
+    const client = connect(world, leader).begin();
+    assert.deepEqual(client.run('INCR n'), [`${i}`]);
+    if (i % 2 === 0) client.send('SESSION RELEASE');
+    else assert.deepEqual(connect(world, leader).exchange(`SESSION END ${client.token} 1`), ['OK']);
+  }
+  world.cluster.resume(paused);
+  world.run(3000);
+  assert.equal(ask(world, 'GET late'), '1');
+}
+
 function expired(seed: number): void {
-  const world = new ResumableWorld(1, seed, { userSessionsMax: 1 });
-  const { token } = connect(world).resume(tokenOfAge(world, CONNECTION_LIFETIME_MS - 3000));
-  world.run(16_000);
-  assertRejected(connect(world), token, 'ATTEMPT 3', 'OUTCOMEUNKNOWN');
+  const world = new ResumableWorld(1, seed, { sessionsMax: 2 });
+  const client = connect(world).begin();
+  client.run('INCR m');
+  ageSessions(world, 'k');
+  assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
   // The expired session no longer counts toward the limit.
   assert.deepEqual(connect(world).begin().run('INCR n'), ['1']);
 }
@@ -472,7 +534,7 @@ function recovered(seed: number): void {
   const client = connect(world).begin();
   client.run('INCR n');
   const w = new ByteWriter();
-  encodeRecovered(w);
+  encodeRecovered(w, Math.floor(world.cluster.usualWallMs()));
   submitTo(world, 1, w.view());
   world.run(3000);
   assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
@@ -480,7 +542,7 @@ function recovered(seed: number): void {
 }
 
 function users(seed: number): void {
-  const world = new ResumableWorld(1, seed, { userSessionsMax: 1 });
+  const world = new ResumableWorld(1, seed, { sessionsMax: 2 });
   for (const user of ['ann', 'eve']) ask(world, `ACL SETUSER ${user} on >pw ~* +@all`);
   world.run(1000);
   const logIn = (user: string): SessionClient => {
@@ -676,6 +738,8 @@ export const RESUMABLE_SCENARIOS = {
   blockedGoFirst,
   renewed,
   expired,
+  clocksStep,
+  closed,
   keyIsPlaced,
   recovered,
   users,

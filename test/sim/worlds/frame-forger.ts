@@ -111,6 +111,7 @@ export class FrameForger {
       wallMs: this.number(),
       mapVersion: this.number(),
       endings: prng.chance(0.8) ? null : { number: Math.max(1, this.number()), groups: [this.id()] },
+      sessionAheadMs: 0,
       isLowOnDisk: prng.chance(0.1),
     });
     const group = prng.pick([0, 1, 2, 0, 1, 2, 9, LAST_ID]);

@@ -17,6 +17,7 @@ import { Relays } from '../../../src/gateway/forwarding/relays.js';
 import { createGatewayMetrics } from '../../../src/gateway/gateway-metrics.js';
 import { Request } from '../../../src/gateway/request.js';
 import { Dispatcher } from '../../../src/gateway/routing/dispatcher.js';
+import { SessionClock } from '../../../src/host/session-clock.js';
 import { SessionGrants } from '../../../src/gateway/sessions/sessions.js';
 import {
   CommandFlag,
@@ -243,7 +244,7 @@ export class GatewayNode {
       writeRejection: () => this.rejection,
       readOnlyReason: () => null,
       isRestoring: () => this.isRestoring,
-      sessions: new SessionGrants(id, world.entropy, () => clock.wallMs()),
+      sessions: new SessionGrants(id, world.entropy, new SessionClock(clock)),
     });
     this.server = new ForwardServer({
       sources,

@@ -2,5 +2,13 @@
 import type { RaftFrameHeader } from '../../../src/codec/index.js';
 
 export function raftHeader(told: Partial<RaftFrameHeader> & { readonly node: number }): RaftFrameHeader {
-  return { bootNumber: 1, wallMs: 1, mapVersion: 1, endings: null, isLowOnDisk: false, ...told };
+  return {
+    bootNumber: 1,
+    wallMs: 1,
+    sessionAheadMs: 0,
+    mapVersion: 1,
+    endings: null,
+    isLowOnDisk: false,
+    ...told,
+  };
 }

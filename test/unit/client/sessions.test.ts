@@ -77,7 +77,6 @@ describe('a write in a session', () => {
     ['TOO_LARGE', 'OUTCOME_UNKNOWN'],
     ['INVALID_ARGUMENT', 'OUTCOME_UNKNOWN'],
     ['SESSION_EXPIRED', 'OUTCOME_UNKNOWN'],
-    ['SESSIONS_FULL', 'OUTCOME_UNKNOWN'],
     ['OVERFLOW', 'OVERFLOW'],
     ['NOT_A_NUMBER', 'NOT_A_NUMBER'],
   ] as const)(
@@ -194,13 +193,14 @@ describe('the session', () => {
     );
   });
 
-  it('E109 is silently skipped if it expired before the first attempt', async () => {
+  it('E109 is replaced if it expired before the first attempt', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).reject = ({ session }) => (session === '' ? null : { reason: 'SESSION_EXPIRED' });
+    world.cluster.node(1).reject = ({ session }) =>
+      session === '1/1' ? { reason: 'SESSION_EXPIRED' } : null;
     const outcome = outcomeOf(client.increment('n'));
     await world.run(500);
     expect(outcome.value).toBe(1);
-    expect(sessionsSeen(world)).toEqual(['1/1', '']);
+    expect(sessionsSeen(world)).toEqual(['1/1', '2/2']);
   });
 
   it.each(['SESSION_EXPIRED', 'SESSIONS_FULL'] as const)(
@@ -217,36 +217,26 @@ describe('the session', () => {
     },
   );
 
-  it('is skipped on a shard whose session table is full, kept on other shards, and tried again later', async () => {
-    const world = new ClientWorld();
-    world.cluster.map = world.cluster.mapOf(1, 1, [1, 2]);
-    const client = await world.client({ sessions: true });
-    world.cluster.node(1).reject = ({ session }) => (session === '' ? null : { reason: 'SESSIONS_FULL' });
-    const writeToBoth = async (): Promise<void> => {
-      const outcomes = ['b', 'a'].map((key) => outcomeOf(client.increment(key)));
-      await world.run(500);
-      expect(outcomes.map(({ state }) => state)).toEqual(['ok', 'ok']);
-    };
-    await writeToBoth();
-    await writeToBoth();
-    world.cluster.node(1).reject = () => null;
-    await world.run(5000);
-    await writeToBoth();
-    const inSession = (node: number) => world.cluster.node(node).seen.map(({ session }) => session !== '');
-    expect(inSession(1)).toEqual([true, false, false, true]);
-    expect(inSession(2)).toEqual([true, true, true]);
-    expect([world.cluster.granted, world.cluster.applied.length]).toEqual([1, 6]);
-  });
+  it.each(['SESSIONS_FULL', 'OUTCOME_UNKNOWN'] as const)(
+    'makes a write wait for room (first: %s)',
+    async (first) => {
+      const { world, client } = await oneShard();
+      let times = 0;
+      world.cluster.node(1).reject = () =>
+        times++ < 4 ? { reason: times === 1 ? first : 'SESSIONS_FULL' } : null;
+      const outcome = outcomeOf(client.increment('n'));
+      await world.run(3000);
+      expect([outcome.value, world.cluster.granted]).toEqual([1, 1]);
+      expect(sessionsSeen(world)).not.toContain('');
+    },
+  );
 
-  it('is skipped after a second if no node grants it', async () => {
+  it('is awaited until the deadline if no node grants it', async () => {
     const { world, client } = await oneShard();
     world.cluster.grants = false;
-    const outcome = outcomeOf(client.increment('n'));
-    await world.run(900);
-    expect(outcome.state).toBe('pending');
-    await world.run(200);
-    expect(outcome.value).toBe(1);
-    expect(sessionsSeen(world)).toEqual(['']);
+    const outcome = outcomeOf(client.increment('n', 1, { deadline: '2s' }));
+    await world.run(2100);
+    expect([outcome.code, sessionsSeen(world)]).toEqual(['DEADLINE_EXCEEDED', []]);
   });
 
   it('E109 limits in-flight writes to the number of responses that a shard keeps', async () => {

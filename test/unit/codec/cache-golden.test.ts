@@ -39,7 +39,7 @@ const HEADER: RequestHeader = {
   traceParent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01',
   maxStalenessMs: 0,
   sessionGrantedMs: 0,
-  sessionLifetimeMs: 0,
+  closeSession: false,
   sessionRoutingVersion: 0,
   releaseShard: 0,
   releaseBelow: 0,

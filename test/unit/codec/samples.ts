@@ -8,6 +8,7 @@ export const HEADER: RaftFrameHeader = {
   wallMs: 1_790_000_000_123,
   mapVersion: 2 ** 40 + 5,
   endings: null,
+  sessionAheadMs: 0,
   isLowOnDisk: false,
 };
 

@@ -5,7 +5,7 @@
  */
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ERROR_REASONS, type ErrorReason } from '../../../src/base/index.js';
-import { KvError, SessionFieldsSlot, Tag } from '../../../src/protocol/index.js';
+import { KvError, Op, SessionFieldsSlot, Tag } from '../../../src/protocol/index.js';
 import { RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
 import { type FakeReplica, GatewayWorld } from '../../support/loop/gateway.js';
 
@@ -195,44 +195,31 @@ describe('E69 E117 a forwarded write', () => {
     expect([s.sink.lines, next.texts()]).toEqual([['2: ok', '1: UNAVAILABLE'], []]);
   });
 
-  it('whose session has expired gets a new one, timestamped with the shard’s time', () => {
+  it('whose session has expired gets a new one, and the old one is closed', () => {
     const s = scene(2);
-    s.w.node(2).replica(1).reply(Tag.error, KvError.sessionExpired, 0, 0, 0, 0, 0, 1, 0, 0);
+    const old = sessionOf(s.handedBytes());
+    const replica = s.w.node(2).replica(1);
+    const handed: Uint8Array[] = [];
+    replica.onHanded = ({ bytes }) => void handed.push(bytes);
+    replica.reply(Tag.error, KvError.sessionExpired);
     s.w.run(200);
-    expect(sessionOf(s.handedBytes())).toMatch(/\/65536\/1$/);
-    s.w.node(2).replica(1).ok();
+    expect(handed.map(([op]) => op)).toEqual([WRITE[0], Op.closeSessions]);
+    expect([old, null]).not.toContain(sessionOf(handed[0] as Uint8Array));
+    replica.ok();
+    replica.ok();
     s.w.run(FOR_EVER_MS);
     expect(s.sink.lines).toEqual(['1: ok']);
-  });
-
-  it('is sent without a session only to the shard that has no capacity for one', () => {
-    const s = scene(2);
-    const identity = sessionOf(s.handedBytes())?.replace(/\/1$/, '');
-    const leader = s.w.node(2);
-    s.w.lead(2, 2, 1);
-    leader.replica(1).reply(Tag.error, KvError.sessionsFull);
-    s.w.run(200);
-    leader.replica(1).ok();
-    const sessionOn = (shard: number, slot: number): unknown => {
-      let session: unknown;
-      leader.replica(shard).onHanded = ({ bytes }) => (session = sessionOf(bytes));
-      s.w.node(1).submit(new RecordingSink(), 1, WRITE, 5000, slot);
-      s.w.run(10);
-      leader.replica(shard).ok();
-      return session;
-    };
-    expect([sessionOn(1, 0), sessionOn(2, 16_383)]).toEqual([null, expect.any(String)]);
-    s.w.run(1000);
-    expect(sessionOn(1, 0)).toBe(`${identity}/2`);
   });
 
   it('whose session expired before the retry has an unknown outcome', () => {
     const s = scene(2);
     s.w.peers.cut(1, 2);
     moved(s).reply(Tag.error, KvError.sessionExpired);
+    const ops = new Set<unknown>();
+    s.w.node(3).replica(1).onHanded = ({ bytes }) => void ops.add(bytes[0]);
     s.w.run(FOR_EVER_MS);
     expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
-    expect(s.handed()).toBe(2);
+    expect([...ops]).toEqual([Op.closeSessions]);
   });
 
   it('reports which replies its connection still needs, so that no others are kept', () => {

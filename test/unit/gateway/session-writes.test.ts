@@ -82,7 +82,7 @@ test('a write that awaits its outcome is resolved if its answer never comes, and
 });
 
 test.each([
-  ['kept_replies', KvError.repliesFull],
+  ['stored_replies', KvError.repliesFull],
   ['sessions', KvError.sessionsFull],
   ['unacknowledged_pops', KvError.popsFull],
 ])(

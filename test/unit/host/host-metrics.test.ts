@@ -31,7 +31,7 @@ function leaderWithMetrics(): { t: ReplicaUnderTest; registry: MetricsRegistry }
 test('session duplicates are counted once, even after a checkpoint replaced the state', () => {
   const { t, registry } = leaderWithMetrics();
   const sink = new RecordingSink();
-  const session = { grantedMs: t.host.clock.wallMs(), lifetimeMs: 600_000 };
+  const session = { grantedMs: t.host.clock.wallMs(), owner: 5 };
   const increment = (sequence: number): void => {
     const command = cmd.inSession(incrCommand('n'), { ...session, sequence });
     t.replica.submitWrite(command, 0, command.length, sink, sequence);

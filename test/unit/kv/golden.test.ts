@@ -23,7 +23,10 @@ import {
   type Kv,
 } from '../../../src/kv/index.js';
 import {
+  appendClosed,
   beginCommand,
+  encodeExpireSessions,
+  SessionKind,
   ConnectionTag,
   encodeStoreScript,
   HeaderFlag,
@@ -184,10 +187,10 @@ function scripts(): Uint8Array[] {
 
 /**
  * Starts with a version raise. Then come session writes: a stored one, a duplicate, a long one, one below the lowest
- * sequence number, a malformed one, a read, and one in an expired session. The ops that nodes send come last.
+ * sequence number, a malformed one, a read, and one in another session with the same number. The ops that nodes send come last.
  */
 function sessions(): Uint8Array[] {
-  const grant = { session: 2 ** 52 + 3, grantedMs: NOW_MS - 5, lifetimeMs: 600_000 };
+  const grant = { session: 2 ** 52 + 3, grantedMs: NOW_MS - 5, owner: 5 };
   const inSession = (sequence: number, lowestPending: number, command: Uint8Array): Uint8Array =>
     cmd.inSession(command, { ...grant, sequence, lowestPending });
   const increment = call('incr', 'n');
@@ -203,7 +206,7 @@ function sessions(): Uint8Array[] {
       inSession(1, 1, increment),
       inSession(3, 9, increment),
       inSession(7, 2, cmd.get('n')),
-      cmd.inSession(increment, { ...grant, session: 9, lifetimeMs: 1, sequence: 1 }),
+      cmd.inSession(increment, { ...grant, owner: 6, sequence: 1 }),
     ]),
     encodeEntry(NOW_MS + 2000, [
       inSession(5, 2, Uint8Array.of(Op.resolve, 0, 0, 0)),
@@ -211,6 +214,14 @@ function sessions(): Uint8Array[] {
       encoded((w) => encodeAcknowledge(w, grant.session, 3, [4])),
       inSession(9, 3, Uint8Array.of(Op.requeue, 0, 0, 0)),
       encoded((w) => encodeRedeliver(w, grant.session, 1)),
+    ]),
+    encodeEntry(NOW_MS + 9000, [
+      encoded((w) => {
+        beginCommand(w, Op.closeSessions);
+        appendClosed(w, SessionKind.node, { ...grant, session: 10 }, false);
+        appendClosed(w, SessionKind.connection, { ...grant, session: 11 }, true);
+      }),
+      encoded((w) => encodeExpireSessions(w, NOW_MS - 6)),
     ]),
   ];
 }

@@ -176,13 +176,13 @@ export const cmd = {
       for (const command of commands) appendCommand(w, command, 0, command.length);
       finishTransaction(w, 0, at, commands.length, isRead);
     }),
-  /** Wraps a command in a session. By default, the session was granted at 1,000,000 for 10 minutes. */
+  /** Wraps a command in a session. By default, the session was granted to owner 5 at 1,000,000. */
   inSession: (command: Uint8Array, fields: Partial<SessionFields> & { readonly sequence: number }) =>
     encode((w) =>
       appendWithSession(w, command, 0, command.length, {
         session: 77,
         grantedMs: 1_000_000,
-        lifetimeMs: 600_000,
+        owner: 5,
         lowestPending: 1,
         ...fields,
       }),

@@ -19,6 +19,7 @@ import {
   beginCompareCopy,
   beginReceive,
   encodeDropOrphans,
+  encodeExpireSessions,
   encodeListCopy,
   encodeReadBatch,
   encodeSeal,
@@ -759,9 +760,10 @@ test('E348 a hash at the thresholds of Redis keeps its order in its new shard', 
   expect(pair.target.run(call('hgetall', '{a}h'))).toEqual(words.map((word) => `$${word}`));
 });
 
-test('the target’s snapshot loads if the source’s time expires the session of the last batch', () => {
+test('the target’s snapshot loads if the source’s floor expires the session of the last batch', () => {
   const pair = new Pair();
   pair.source.nowMs += 700_000;
+  pair.source.run(encode((w) => encodeExpireSessions(w, 1_000_000)));
   const summary = pair.begin().catchUp().seal().catchUp().read(0)?.summary as Summary;
   pair.target.run(cmd.inSession(pair.receiveCommand(new Uint8Array(0), summary), { sequence: 1 }));
   expect(pair.target.kv.timestampMs()).toBe(pair.source.nowMs);

@@ -22,9 +22,10 @@ export interface RequestHeader {
   readonly traceParent: string;
   /** The maximum age of a STALE read's result, in milliseconds. Default: 10,000. With 4294967295, any age is accepted, and the replica responds from its current state even if the shard has no leader. Ignored for other reads. */
   readonly maxStalenessMs: number;
-  /** Required with `session`. Copy these two fields from the Session's `granted_ms` and `lifetime_ms`. */
+  /** Required with `session`. Copy it from the Session's `granted_ms`. */
   readonly sessionGrantedMs: number;
-  readonly sessionLifetimeMs: number;
+  /** Pipeline only, with `session`. Closes the session in the shard `release_shard`, which frees its results and rejects its later writes. It has no result, and is ignored unless this stream has carried a write in a session for each close. */
+  readonly closeSession: boolean;
   /** Pipeline only. Requests a session, which arrives in the next response. */
   readonly wantSession: boolean;
   /** The cluster ID from the client's shard map. If it is set, a node of any other cluster fails with WRONG_CLUSTER. */
@@ -46,7 +47,7 @@ export interface RequestHeader {
   readonly acceptsLargeValues: boolean;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -58,7 +59,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 7: m.traceParent = r.expect(tag, 2).text(); return;
       case 8: m.maxStalenessMs = r.expect(tag, 0).uint32(); return;
       case 9: m.sessionGrantedMs = r.expect(tag, 0).uint64(); return;
-      case 10: m.sessionLifetimeMs = r.expect(tag, 0).uint32(); return;
+      case 10: m.closeSession = r.expect(tag, 0).bool(); return;
       case 11: m.wantSession = r.expect(tag, 0).bool(); return;
       case 12: m.clusterId = r.expect(tag, 2).text(); return;
       case 13: m.sessionRoutingVersion = r.expect(tag, 0).uint64(); return;
@@ -82,7 +83,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeString(w, 7, m.traceParent);
     pb.writeUint32(w, 8, m.maxStalenessMs);
     pb.writeUint64(w, 9, m.sessionGrantedMs);
-    pb.writeUint32(w, 10, m.sessionLifetimeMs);
+    pb.writeBool(w, 10, m.closeSession);
     pb.writeBool(w, 11, m.wantSession);
     pb.writeString(w, 12, m.clusterId);
     pb.writeUint64(w, 13, m.sessionRoutingVersion);
@@ -112,10 +113,10 @@ export const OPEN_SESSION_REQUEST: pb.MessageType<OpenSessionRequest> = /* @__PU
   },
 });
 
-/** A session expires `lifetime_ms` after `granted_ms`, according to the timestamps in each shard's log. Writes then fail with SESSION_EXPIRED, so open the next session before that. */
+/** A session works for `lifetime_ms` after it was opened, less a minute at most. Writes then fail with SESSION_EXPIRED, so open the next session after half of that time. Only the user that has written in a session can retry those writes. */
 export interface SessionMessage {
   readonly session: number;
-  /** Milliseconds since the Unix epoch. */
+  /** Part of the session's identity. Don't compare it with a clock. */
   readonly grantedMs: number;
   readonly lifetimeMs: number;
   /** The cluster's routing version, which changes when keys move to another shard. Only the shard that applied a write can recognize its retry, and after a move the node might route the retry to a different shard. So once the routing version has changed, this session works only for operations that set `shard`. */

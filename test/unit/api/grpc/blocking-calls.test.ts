@@ -203,7 +203,7 @@ describe('a unary call', () => {
 
   it('cannot use a session', () => {
     const h = new Harness();
-    const header = { session: 5, sequence: 1, sessionGrantedMs: h.gateway.nowMs, sessionLifetimeMs: 60_000 };
+    const header = { session: 5, sequence: 1, sessionGrantedMs: h.gateway.nowMs };
     h.run('RPUSH q x');
     expect([h.run('BLPOP q 0', header).text, h.elements('q')]).toEqual(['INVALID_ARGUMENT', 'x']);
   });

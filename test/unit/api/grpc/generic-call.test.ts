@@ -97,7 +97,7 @@ function stream(
 }
 
 function sessionOf({ gateway }: GrpcHarness): Partial<RequestHeader> {
-  return { session: 5, sessionGrantedMs: gateway.nowMs, sessionLifetimeMs: 60_000 };
+  return { session: 5, sessionGrantedMs: gateway.nowMs };
 }
 
 function restrict({ access }: GrpcHarness | RespHarness, rules: string): void {
@@ -395,7 +395,7 @@ it('E281 sends the reply to a write even if it exceeds the message size limit', 
 
 it('a command with keys in several shards is atomic, and a write of that kind has no session', () => {
   const harness = new GrpcHarness();
-  const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
+  const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs };
   const inSession = { header: { ...header, sequence: 1 } };
   expect(call(harness, 'MSET a 1 b 2', inSession)).toMatch(/^SEVERAL_SHARDS: .*without a session/);
   expect(stream(harness, 'a', 'MSET a 1 b 2', header)).toMatch(/^SEVERAL_SHARDS/);

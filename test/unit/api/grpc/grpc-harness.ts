@@ -204,7 +204,7 @@ export class GrpcHarness {
       limitHits: this.limitHits,
       changes: { listen: () => undefined, want: () => true, release: () => undefined },
       clusterVersion: () => this.clusterVersion,
-      sessions: new SessionGrants(1, ONES, () => gateway.nowMs),
+      sessions: new SessionGrants(1, ONES, { nowMs: () => gateway.nowMs, allows: (ms) => ms < 2 ** 47 }),
     });
     this.access = createAccess(this.time, this.metrics, this.auditFiles);
     const onLoginEnded = (why: string): void => guard.end(why);

@@ -23,7 +23,7 @@ function transaction(...steps: Write[]): Write {
 function errorsOf(...writes: Write[]): (string | undefined)[] {
   const harness = new GrpcHarness();
   const stream = harness.open();
-  const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
+  const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs };
   for (const write of writes) {
     const message = batch((w) => {
       w.inSession(1, 1);

@@ -16,7 +16,7 @@ const KEY = utf8('a');
 const PLACED = NO_PLACEMENTS.with({ prefix: 'a', slot: 0, isQueue: false });
 
 function sessionOf({ gateway }: GrpcHarness, session = 9): Partial<RequestHeader> {
-  return { session, sessionGrantedMs: gateway.nowMs, sessionLifetimeMs: 600_000, mapVersion: 7 };
+  return { session, sessionGrantedMs: gateway.nowMs, mapVersion: 7 };
 }
 
 function run(

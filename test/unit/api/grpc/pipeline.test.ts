@@ -134,8 +134,8 @@ describe('a pipeline', () => {
   });
 
   it.each([
-    [{ session: 4 }, 'session, session_granted_ms and session_lifetime_ms must be given together'],
-    [{ sessionGrantedMs: 4 }, 'session, session_granted_ms and session_lifetime_ms must be given together'],
+    [{ session: 4 }, 'session and session_granted_ms must be given together'],
+    [{ sessionGrantedMs: 4 }, 'session and session_granted_ms must be given together'],
     [{ sequence: 1 }, 'in a batch or a Pipeline, set the sequence in each operation instead of the header'],
     [
       { lowestPending: 1 },

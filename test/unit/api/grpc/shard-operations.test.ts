@@ -114,7 +114,7 @@ describe('a transaction', () => {
     const other = utf8('b');
     const get = { key: other, get: { withMeta: true } };
     const both = transaction([set(A), set(other), get], [{ key: other }]);
-    const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
+    const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs };
     expect(reasonOf(run(harness, { ...both, sequence: 1 }, header))).toBe('SEVERAL_SHARDS');
     const found = { found: true, value: Buffer.from('v') };
     expect(run(harness, both).transaction?.results).toEqual([{ applied: true }, { applied: true }, found]);
@@ -128,7 +128,7 @@ describe('a transaction', () => {
 
   it('is applied once in a session, and a retry gets all its results', () => {
     const harness = new GrpcHarness();
-    const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
+    const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs };
     const increments = (count: number, sequence: number): object => ({
       ...transaction(Array<object>(count).fill({ key: A, increment: { delta: 1 } })),
       sequence,

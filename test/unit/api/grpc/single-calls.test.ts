@@ -10,6 +10,9 @@ import {
   type SetRequest,
 } from '../../../../src/codec/cache/index.js';
 import { readFlags } from '../../../../src/group/index.js';
+import { ownerOf, SessionKind } from '../../../../src/protocol/index.js';
+import type { Kv } from '../../../../src/kv/index.js';
+import type { LocalState } from '../../../../src/kv/commands/command-context.js';
 import { SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
 import { Consistency, slotOfKey } from '../../../../src/base/index.js';
 import { GrpcHarness, errorOf, utf8 } from './grpc-harness.js';
@@ -188,7 +191,6 @@ describe('single calls', () => {
     const header = {
       session: grant.session,
       sessionGrantedMs: grant.grantedMs,
-      sessionLifetimeMs: grant.lifetimeMs,
       sequence: 1,
     } as RequestHeader;
     const request = UNARY_REQUESTS.Increment.encode({ header, key: utf8('n'), delta: 5 });
@@ -210,7 +212,6 @@ describe('single calls', () => {
     const header = {
       session: 1,
       sessionGrantedMs: harness.gateway.nowMs,
-      sessionLifetimeMs: 1000,
       sequence: 1,
     } as RequestHeader;
     const request = { header, key: utf8('n') };
@@ -228,29 +229,29 @@ describe('single calls', () => {
     { sequence: 1 },
     { lowestPending: 1 },
     { sessionGrantedMs: 1 },
-    { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1 },
-    { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1, sequence: 1, lowestPending: 2 },
+    { session: 1, sessionGrantedMs: 1 },
+    { session: 1, sessionGrantedMs: 1, sequence: 1, lowestPending: 2 },
   ])('reject the incomplete session header %j', (header) => {
     const harness = new GrpcHarness();
     const request = UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') });
     const { failure } = harness.call('Set', request);
     expect(failure?.code).toBe('INVALID_ARGUMENT');
-    expect(failure?.message).toMatch(/^(session, session_granted_ms|a write in a session needs)/);
+    expect(failure?.message).toMatch(/^(session and session_granted_ms|a write in a session needs)/);
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it('distinguish a full shard from overload, serve it without a session, and let no client keep it full for long', () => {
+  it("reject a made-up grant time, and count a session toward its user's share", () => {
     const harness = new GrpcHarness();
     const set = (header: Partial<RequestHeader>): string =>
       harness.call('Set', UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') }))
         .failure?.code ?? 'ok';
-    const setIn = (session: number, sessionLifetimeMs = 600_000): string =>
-      set({ session, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs, sequence: 1 });
-    expect(setIn(1, 600_001)).toBe('INVALID_ARGUMENT');
-    expect(new Set(Array.from({ length: SESSIONS_MAX }, (_, i) => setIn(i + 1)))).toEqual(new Set(['ok']));
-    expect([setIn(SESSIONS_MAX + 1), set({})]).toEqual(['SESSIONS_FULL', 'ok']);
-    harness.gateway.nowMs += 605_000;
-    expect(setIn(SESSIONS_MAX + 1)).toBe('ok');
+    const setIn = (session: number, sessionGrantedMs = harness.gateway.nowMs): string =>
+      set({ session, sessionGrantedMs, sequence: 1 });
+    expect(setIn(1, 2 ** 50)).toBe('INVALID_ARGUMENT');
+    const { sessions } = (harness.gateway['machines'][1] as Kv & LocalState).state;
+    for (let session = 2; session <= SESSIONS_MAX / 2; session++)
+      sessions.add(SessionKind.client, { session, grantedMs: 1, owner: ownerOf('default') });
+    expect([setIn(1), setIn(SESSIONS_MAX), set({})]).toEqual(['ok', 'SESSIONS_FULL', 'ok']);
   });
 
   it('pass the consistency in the header to the gateway, with a default bound for stale reads', () => {

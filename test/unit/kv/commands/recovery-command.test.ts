@@ -9,15 +9,15 @@ const NOW_MS = 1_700_000_000_000;
 const HOUR_MS = 3_600_000;
 const OPTIONS = { hashSeed: 5, valueBytesMax: 1024, firstSlot: 0, lastSlot: 16_383 };
 
-function recovered(): Uint8Array {
+function recovered(sessionClockMs = NOW_MS): Uint8Array {
   const w = new ByteWriter();
-  encodeRecovered(w);
+  encodeRecovered(w, sessionClockMs);
   return w.take();
 }
 
 /** An INCR of the key in a session that was granted at `grantedMs`. */
 function incr(session: number, grantedMs: number, sequence = 1): Uint8Array {
-  const fields = { session, grantedMs, lifetimeMs: 600_000, sequence, lowestPending: 1 };
+  const fields = { session, grantedMs, owner: 5, sequence, lowestPending: 1 };
   return cmd.inSession(cmd.incrby('n', 1n), fields);
 }
 
@@ -47,7 +47,7 @@ test('E124 all sessions from before the recovery are rejected, even after a snap
   const kv = createKv(OPTIONS);
   expect(apply(kv, 1, 1, NOW_MS, incr(9, NOW_MS))).toEqual(one);
   expect(apply(kv, 2, 1, NOW_MS, incr(9, NOW_MS))).toEqual(one);
-  apply(kv, 3, 1000, NOW_MS + 1000, recovered());
+  apply(kv, 3, 1000, NOW_MS + 1000, recovered(NOW_MS + 1000));
   for (const shard of [kv, copyOf(kv)]) {
     expect(apply(shard, 4, 1000, NOW_MS + 1000, incr(9, NOW_MS))).toEqual(EXPIRED);
     expect(apply(shard, 5, 1000, NOW_MS + 1000, incr(8, NOW_MS + 900))).toEqual(EXPIRED);
@@ -71,13 +71,11 @@ test('the snapshot loads after a recovery that drops its own session', () => {
   expect(copyOf(kv).stateHash()).toBe(kv.stateHash());
 });
 
-test('the rule that rejects old sessions ends when the last of them must have expired', () => {
+test("a recovery goes by the session clock, which may be far ahead of the shard's time", () => {
   const kv = createKv(OPTIONS);
-  apply(kv, 1, 1, NOW_MS, recovered());
-  expect(kv.figures().sessions).toBe(1);
-  expect(apply(kv, 2, 1, NOW_MS, incr(0, NOW_MS + 5000))).toEqual([Tag.error, KvError.malformed]);
-  apply(kv, 3, 1, NOW_MS + HOUR_MS + 10_000, cmd.set('a', '1'));
-  expect(kv.figures().sessions).toBe(0);
+  apply(kv, 1, 1, NOW_MS, recovered(NOW_MS + HOUR_MS));
+  expect(apply(kv, 2, 1, NOW_MS, incr(9, NOW_MS + HOUR_MS))).toEqual(EXPIRED);
+  expect(apply(kv, 3, 1, NOW_MS, incr(9, kv.sessionClockMs))).toEqual(one);
 });
 
 test('E124 every feed reader must reload the whole state, whatever its position', () => {

@@ -3,7 +3,9 @@ import { expect, test } from 'vitest';
 
 import { ByteWriter, Prng } from '../../../../src/base/index.js';
 import {
+  appendClosed,
   beginCommand,
+  SessionKind,
   beginDecide,
   ConnectionTag,
   PartFlag,
@@ -79,6 +81,11 @@ function randomRequest(prng: Prng, grantedMs: number, position: number): Uint8Ar
   if (prng.chance(0.6))
     return tagged(tag, prng.chance(0.1) ? cmd.transaction(requests) : prng.pick(requests));
   const w = new ByteWriter();
+  if (prng.chance(0.1)) {
+    beginCommand(w, Op.closeSessions);
+    appendClosed(w, SessionKind.connection, tag, prng.chance(0.5));
+    return w.take();
+  }
   const isDecide = prng.chance(0.3);
   const head = { id: { coordinator: 1, sequence }, flags: PartFlag.receipts, mapVersion: 1 };
   if (isDecide) beginDecide(w, head, []);
@@ -93,7 +100,7 @@ function randomRequest(prng: Prng, grantedMs: number, position: number): Uint8Ar
 }
 
 test('E419 random and damaged requests never throw, and leave replicas and their snapshots equal', () => {
-  const options = { limits: { longReplyBytesMax: 256, userSessionsMax: 16 } };
+  const options = { limits: { longReplyBytesMax: 256, sessionsMax: 16 } };
   for (let seed = 1; seed <= seedsToPlay(4, 200); seed++) {
     const prng = new Prng(seed);
     const { kv: leader } = new KvDriver(options);

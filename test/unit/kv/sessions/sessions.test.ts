@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { ByteReader, ByteWriter, copyBytes } from '../../../../src/base/index.js';
 import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/protocol/command-encoding.js';
 import { SESSION_WINDOW } from '../../../../src/kv/index.js';
-import { KEPT_REPLIES_MAX, Sessions, SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
+import { Sessions } from '../../../../src/kv/sessions/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';
 
 const incr = (sequence: number, lowestPending = 1, key = 'n'): Uint8Array =>
@@ -125,33 +125,25 @@ describe('sequences', () => {
 });
 
 describe('a session', () => {
-  it('E109: rejects the retry if it expired after the first attempt', () => {
+  it('E109: expires after ten minutes, and then rejects the retry', () => {
     const d = new KvDriver();
-    expect(d.run(incr(1))).toBe(1n);
-    d.nowMs = 1_599_999;
-    expect(d.run(incr(1))).toBe(1n);
-    d.nowMs = 1_600_000;
-    expect(d.run(incr(1))).toBe('-sessionExpired');
-    expect(d.run(incr(2))).toBe('-sessionExpired');
-    expect(value(d)).toBe('$1');
-    // The log's time does not go back, whatever the next leader's clock says.
-    d.nowMs = 1_500_000;
+    for (; d.nowMs <= 1_600_000; d.nowMs += 30_000) expect(d.run(incr(1))).toBe(1n);
+    expect([d.run(incr(1)), d.run(incr(2))]).toEqual(['-sessionExpired', '-sessionExpired']);
+    expect([value(d), figures(d).sessions]).toEqual(['$1', 0]);
+    d.kv = loadedFrom(chunksOf(d.kv));
     expect(d.run(incr(1))).toBe('-sessionExpired');
   });
 
-  it('is dropped once the log’s time has passed its end, and leaves nothing in the state hash', () => {
-    const d = new KvDriver();
-    const plain = new KvDriver();
-    d.run(incr(1));
-    plain.run(cmd.incrby('n', 1n));
-    expect(d.kv.stateHash()).not.toBe(plain.kv.stateHash());
-    for (const each of [d, plain]) {
-      each.nowMs = 1_605_000;
-      each.apply();
-    }
-    expect(figures(d).sessions).toBe(0);
-    expect(d.kv.stateHash()).toBe(plain.kv.stateHash());
-  });
+  it.each([1, 2 ** 45])(
+    "opens with the grant time %i, and survives a step of the log's time",
+    (grantedMs) => {
+      const d = new KvDriver();
+      const write = cmd.inSession(cmd.incrby('n', 1n), { sequence: 1, grantedMs });
+      expect(d.run(write)).toBe(1n);
+      d.nowMs += 86_400_000;
+      expect(d.run(write)).toBe(1n);
+    },
+  );
 
   it('survives FLUSHALL', () => {
     const d = new KvDriver();
@@ -161,53 +153,12 @@ describe('a session', () => {
     expect(value(d)).toBe(null);
   });
 
-  it.each([
-    ['expired before its first use', { grantedMs: 400_000 }],
-    ['was granted far in the future', { grantedMs: 1_000_000 + 60_001 }],
-    ['would live too long', { lifetimeMs: 3_600_001 }],
-  ])('does not open when it %s', (_what, fields) => {
-    const d = new KvDriver();
-    expect(d.run(cmd.inSession(cmd.incrby('n', 1n), { sequence: 1, ...fields }))).toBe('-sessionExpired');
-    expect(figures(d).sessions).toBe(0);
-  });
-
   it('is denied to a second client that picked the same number', () => {
     const d = new KvDriver();
     d.run(incr(1));
     const twin = cmd.inSession(cmd.incrby('n', 1n), { sequence: 1, grantedMs: 1_000_001 });
     expect(d.run(twin)).toBe('-sessionExpired');
     expect(d.run(incr(1))).toBe(1n);
-  });
-});
-
-describe('limits of a shard', () => {
-  it('E109: at the limit a new session is rejected and the others stay, until some of them have expired', () => {
-    const d = new KvDriver();
-    const open = (session: number, grantedMs = 1_000_000): Uint8Array =>
-      cmd.inSession(cmd.set('k', 'v'), { session, sequence: 1, grantedMs });
-    for (let session = 1; session <= SESSIONS_MAX; session++) d.run(open(session));
-    expect(d.run(open(SESSIONS_MAX + 1))).toBe('-sessionsFull');
-    expect(d.run(open(1))).toBe('OK');
-    expect(figures(d)).toEqual({ sessions: SESSIONS_MAX, sessionDuplicates: 1 });
-    d.nowMs = 1_605_000;
-    expect(d.run(open(SESSIONS_MAX + 1, 1_600_000))).toBe('OK');
-    expect(figures(d).sessions).toBe(1);
-  });
-
-  it('apply to the stored replies of all sessions together', () => {
-    const d = new KvDriver();
-    const sessions = KEPT_REPLIES_MAX / SESSION_WINDOW;
-    for (let session = 1; session <= sessions; session++) {
-      const batch: Uint8Array[] = [];
-      for (let sequence = 1; sequence <= SESSION_WINDOW; sequence++) {
-        batch.push(cmd.inSession(cmd.set('k', 'v'), { session, sequence }));
-      }
-      d.apply(...batch);
-    }
-    const next = cmd.inSession(cmd.set('k', 'v'), { session: sessions + 1, sequence: 1 });
-    expect(d.run(next)).toBe('-sessionsFull');
-    d.run(cmd.inSession(cmd.set('k', 'v'), { session: 1, sequence: SESSION_WINDOW + 1, lowestPending: 9 }));
-    expect(d.run(next)).toBe('OK');
   });
 });
 
@@ -249,7 +200,7 @@ describe('a snapshot', () => {
   it('with a missing, repeated or changed session is rejected', () => {
     const chunks = chunksOf(busy().kv);
     const at = chunks.findIndex((chunk) => chunk[0] === 3);
-    expect(at).toBe(1);
+    expect(at).toBe(2);
     const sessions = chunks[at] as Uint8Array;
     expect(() => loadedFrom(chunks.filter((_, i) => i !== at))).toThrow('sessions are not those');
     expect(() => loadedFrom(chunks.flatMap((chunk, i) => (i === at ? [chunk, chunk] : [chunk])))).toThrow(
@@ -269,9 +220,9 @@ describe('the slots for replies', () => {
     for (let session = 1; session <= count; session++) {
       for (let sequence = 1; sequence <= SESSION_WINDOW + 1; sequence++) {
         const lowestPending = sequence > SESSION_WINDOW ? sequence : 1;
-        putSessionFields(w, 0, { session, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestPending });
-        expect(sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), 1, w)).toBe(true);
-        sessions.keep(w.buffer, 0, 1);
+        putSessionFields(w, 0, { session, grantedMs: 1, owner: 1, sequence, lowestPending });
+        expect(sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), w)).toBe(true);
+        sessions.storeAdmitted(w.buffer, 0, 1);
       }
     }
     return () => [...sessions.values()].reduce((sum, { heldBytes }) => sum + heldBytes, 0);
@@ -288,26 +239,4 @@ describe('the slots for replies', () => {
   it('are freed at once when there are many sessions', () => {
     expect(fillAndConfirm(new Sessions(), 64)()).toBeLessThan(1024 * 1024);
   });
-});
-
-it('a session that has just written is rejected after a recovery', () => {
-  const [sessions, w] = [new Sessions(), new ByteWriter()];
-  const admit = (sequence: number): boolean => {
-    putSessionFields(w, 0, { session: 7, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestPending: 1 });
-    return sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), 1, w);
-  };
-  expect([admit(1), admit(2)]).toEqual([true, true]);
-  sessions.rejectUpTo(1);
-  expect(admit(3)).toBe(false);
-});
-
-it('the number of a session that was dropped can be used again', () => {
-  const [sessions, w] = [new Sessions(), new ByteWriter()];
-  const admit = (grantedMs: number): boolean => {
-    putSessionFields(w, 0, { session: 7, grantedMs, lifetimeMs: 1000, sequence: 1, lowestPending: 1 });
-    return sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), grantedMs, w);
-  };
-  expect([admit(1), admit(1)]).toEqual([true, true]);
-  sessions.onTime(1, 5001);
-  expect([admit(5001), sessions.count]).toEqual([true, 1]);
 });

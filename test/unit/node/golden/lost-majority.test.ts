@@ -56,7 +56,7 @@ function samples(shard: Uint8Array[], meta: Uint8Array[]): Record<string, Sample
 
 it('this build writes the pinned bytes', () => {
   const w = new ByteWriter();
-  encodeRecovered(w);
+  encodeRecovered(w, AT.stampMs);
   const members = {
     configurationVersion: AT.version,
     highestId: AT.replica,

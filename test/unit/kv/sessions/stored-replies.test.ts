@@ -1,14 +1,10 @@
 /** Sessions keep whole replies in a bounded store, which can't stay full (docs/decisions/0012-sessions.md). */
 import { expect, test } from 'vitest';
-import { ByteReader, Prng } from '../../../../src/base/index.js';
+import { Prng } from '../../../../src/base/index.js';
 import { encodeAcknowledge } from '../../../../src/kv/index.js';
-import {
-  LONG_REPLY_BYTES_MAX,
-  LONG_REPLY_KEPT_MS,
-  SESSIONS_MAX,
-} from '../../../../src/kv/sessions/sessions.js';
+import { LONG_REPLY_STORED_MS } from '../../../../src/kv/sessions/sessions.js';
 import { evalCommand } from '../../../support/script-engine.js';
-import { call, chunksOf, cmd, encodeEntry, loadedFrom } from '../kv-driver.js';
+import { call, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';
 import { ofNode, RESOLVE, resultOf } from './node-requests.js';
 
@@ -82,10 +78,12 @@ test('long and short replies stay intact while they are added out of order, rele
   }
 });
 
-/** A shard in which session 77 holds this many MiB of replies, and the key `k` has a value. */
-function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
-  const d = new RuleDriver({}, { valueBytesMax: mebibytes * MIB });
-  d.run(call('setrange', 'big', mebibytes * MIB - 1, 'x'));
+const SMALL = { valueBytesMax: MIB, limits: { longReplyBytesMax: MIB / 4 } };
+
+/** A shard in which the node's session 77 holds too much, and the key `k` has a value. */
+function filled(): KvDriver {
+  const d = new KvDriver(SMALL);
+  d.run(call('setrange', 'big', MIB / 2, 'x'));
   resultOf(d, ofNode(cmd.getDel('big'), 1));
   d.run(cmd.set('k', TEXT));
   return d;
@@ -111,23 +109,24 @@ test('E206 while the store is full, pops are rejected and remove nothing, until 
   expect(d.run(ofNode(cmd.getDel('k'), 5, { lowestPending: 5 }))).toBe(`$${TEXT}`);
 });
 
-test('E206 a silent session that fills the store blocks no other session, and loses its replies after a minute', () => {
-  const d = filled((2 * LONG_REPLY_BYTES_MAX) / MIB);
-  const ofClient = cmd.inSession(cmd.getDel('none'), { session: 79, sequence: 1 });
-  expect(d.run(ofClient)).toBe('-repliesFull');
-  expect(d.run(ofNode(cmd.getDel('k'), 1, { session: 78 }))).toBe(`$${TEXT}`);
-  d.nowMs += LONG_REPLY_KEPT_MS - 5000;
-  expect(d.run(ofClient)).toBe('-repliesFull');
+test('E206 a silent session that fills the store blocks no other owner, and loses its replies after a minute', () => {
+  const d = filled();
+  expect(d.run(ofNode(cmd.getDel('k'), 1, { session: 78, owner: 78 }))).toBe(`$${TEXT}`);
+  for (const stepMs of [LONG_REPLY_STORED_MS / 2, LONG_REPLY_STORED_MS / 2]) {
+    d.nowMs += stepMs;
+    expect(resultOf(d, ofNode(RESOLVE, 1)).length).toBeGreaterThan(MIB / 2);
+  }
   d.nowMs += 5000;
-  expect([d.run(ofClient), d.run(ofNode(RESOLVE, 1))]).toEqual([null, '-replyNotKept']);
+  expect(d.run(ofNode(RESOLVE, 1))).toBe('-replyNotKept');
+  expect(d.run(ofNode(RESOLVE, 1, { session: 78, owner: 78 }))).toBe(`$${TEXT}`);
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });
 
 test("E317 a client's oldest pending pop doesn't wait for the replies that it keeps from being released", () => {
-  const d = new RuleDriver({}, { valueBytesMax: LONG_REPLY_BYTES_MAX });
+  const d = new KvDriver(SMALL);
   const pop = (key: string, sequence: number): Uint8Array =>
     cmd.inSession(cmd.getDel(key), { sequence, lowestPending: 1 });
-  d.run(call('setrange', 'big', LONG_REPLY_BYTES_MAX - 1, 'x'));
+  d.run(call('setrange', 'big', MIB / 2, 'x'));
   d.run(cmd.set('k', TEXT));
   resultOf(d, pop('big', 3));
   expect([d.run(pop('k', 2)), d.run(pop('k', 1)), d.run(pop('k', 1))]).toEqual([
@@ -137,29 +136,11 @@ test("E317 a client's oldest pending pop doesn't wait for the replies that it ke
   ]);
 });
 
-test('E206 clients cannot use up the space reserved for node sessions', () => {
-  const d = new RuleDriver();
-  const write = cmd.set('k', 'v');
-  const opening = Array.from({ length: SESSIONS_MAX + 1 }, (_, i) =>
-    cmd.inSession(write, { session: 100 + i, sequence: 1 }),
-  );
-  expect(d.applyEntry(encodeEntry(d.nowMs, opening)).at(-1)).toBe('-sessionsFull');
-  expect(d.run(ofNode(write, 1))).toBe('OK');
-  expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
-});
-
-test('a node whose session is rejected learns a grant time that the shard accepts', () => {
-  const d = new RuleDriver();
-  d.nowMs = 9_000_000_000;
-  const grantedMs = new ByteReader(resultOf(d, ofNode(cmd.set('k', 'v'), 1)), 2).u64();
-  expect(d.run(ofNode(cmd.set('k', 'v'), 1, { grantedMs }))).toBe('OK');
-});
-
 test("E288 a node's pops that were sent before it saw a rejection are rejected too, even if there is room again", () => {
   const d = filled();
   const pop = cmd.getDel('k');
   expect(d.run(ofNode(pop, 2))).toBe('-repliesFull');
-  d.kv = loadedFrom(chunksOf(d.kv));
+  d.kv = loadedFrom(chunksOf(d.kv), SMALL);
   expect(d.run(ofNode(pop, 3, { lowestPending: 2 }))).toBe('-repliesFull');
   expect(d.run(ofNode(RESOLVE, 2, { lowestPending: 2 }))).toBe('-repliesFull');
   expect(d.run(ofNode(pop, 4, { lowestPending: 4 }))).toBe(`$${TEXT}`);
