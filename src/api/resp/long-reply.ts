@@ -4,7 +4,7 @@ import type { SliceEncoder } from '../../gateway/port.js';
 import { SlicedEncoder, type Outcome, type RespVersion, type ResultEncoder } from '../../protocol/index.js';
 
 export interface LongReply extends SliceEncoder {
-  readonly isComplete: boolean;
+  readonly isWritten: boolean;
   /** Valid after the first slice. */
   readonly outcome: Outcome;
   /** Appends about `bytesEnough` bytes. Adds to the encoder's counts of values and nulls. */
@@ -25,7 +25,7 @@ export class LongCommandReply implements LongReply {
     this.sliced = new SlicedEncoder(version, name);
   }
 
-  get isComplete(): boolean {
+  get isWritten(): boolean {
     return this.sliced.isDone;
   }
 

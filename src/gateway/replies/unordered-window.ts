@@ -156,7 +156,7 @@ abstract class SharedWindow<Long extends SliceEncoder> extends ReplyWindow<Long>
 /**
  * - `read`: it may be repeated.
  * - `once`: a read that is never repeated here.
- * - `stored`: a write that returns data, in its client's own session. Its stored reply can be fetched again.
+ * - `stored`: a write in its client's own session. If it returns data from one shard, its stored reply can be fetched again.
  * - `write`: any other write. Its reply may be the only copy of its data.
  */
 const Kind = { read: 0, once: 1, stored: 2, write: 3 } as const;
@@ -183,6 +183,7 @@ class Reply {
   /** The request that repeats it, whose bytes are in `command`. */
   readonly request = new Request();
   command = new ByteWriter(64);
+  /** Null if the request can't be repeated. */
   client: GatewayClient | null = null;
   routingVersion = 0;
   /** The size of the dropped result, and whether it was long. The size is 0 unless the request is being repeated. */
@@ -229,7 +230,8 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   submit(client: GatewayClient, request: Request, shard: GroupId): void {
     const { bytes, start, end } = request;
     const isWrite = isWriteOp(bytes[start] as number);
-    const reply = this.add(request.token, isWrite ? Kind.write : Kind.read);
+    const writeKind = hasSession(bytes, start) ? Kind.stored : Kind.write;
+    const reply = this.add(request.token, isWrite ? writeKind : Kind.read);
     const lane = (reply.lane = shard < 0 ? null : (this.lanes[shard % LANE_COUNT] ??= new Lane()));
     if (lane !== null) {
       assert(lane.postponed.length === 0, 'a request overtook a postponed read');
@@ -237,9 +239,8 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
       if (isWrite) lane.passedSequence = reply.sequence;
     }
     if (!isWrite) this.keep(reply, client, request, end);
-    else if (lane !== null && hasSession(bytes, start) && returnsData(bytes, start, end)) {
+    else if (lane !== null && writeKind === Kind.stored && returnsData(bytes, start, end)) {
       this.keep(reply, client, request, operandsAt(bytes, start));
-      reply.kind = Kind.stored;
       reply.command.buffer[0] = Op.resolve;
       reply.request.toShard(shard);
     }
@@ -308,6 +309,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     } else {
       this.deps.streams.discard(bytes, start);
       if (isBehind || this.canRepeat(reply)) this.postpone(reply, size, isLong);
+      else if (kind === Kind.stored) this.end(reply, token, STORED_REPLY_LOST, 0, STORED_REPLY_LOST.length);
       else this.end(reply, token, NO_ROOM, 0, NO_ROOM.length);
     }
     if (this.postponedCount > 0 && lane?.pendingCount === 0) this.repeatPostponed(lane);
@@ -336,8 +338,8 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   // Repeating requests.
 
   /** If keys have moved, a later request on the same key may be in another lane. */
-  private canRepeat({ kind, lane, sequence, routingVersion }: Reply): boolean {
-    if (kind !== Kind.read) return kind === Kind.stored;
+  private canRepeat({ kind, client, lane, sequence, routingVersion }: Reply): boolean {
+    if (kind !== Kind.read) return client !== null;
     return (
       lane === null || (lane.passedSequence < sequence && routingVersion === this.deps.map().routingVersion)
     );

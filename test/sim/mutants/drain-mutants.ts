@@ -51,13 +51,13 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     rule: "a write's result is sent in parts even if the client has too many other long results to read",
     arena,
     file: 'src/gateway/replies/unordered-window.ts',
-    find: 'return kind === Kind.stored;',
-    replace: 'return false;',
+    find: 'isWrite ? writeKind : Kind.read',
+    replace: 'isWrite ? (writeKind === Kind.stored ? Kind.once : writeKind) : Kind.read',
     without: [
       {
         file: 'src/gateway/replies/unordered-window.ts',
-        find: 'this.usedShare(isLong) <= OVERFLOW_RATIO',
-        replace: '!isLong || this.hasRoomForRead(bytes, isLong)',
+        find: 'return client !== null;',
+        replace: 'return false;',
       },
     ],
   },

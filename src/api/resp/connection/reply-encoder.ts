@@ -234,7 +234,7 @@ export class ReplyEncoder implements OrderedEncoder {
     // The time that the client takes to read the reply doesn't count toward the command's duration.
     if (Number.isNaN(this.longDurationMs))
       this.reportReply(first, reply.outcome, (this.longDurationMs = nowMs - commands.startOf(first)));
-    if (!reply.isComplete) return window.onSlice(first);
+    if (!reply.isWritten) return window.onSlice(first);
     if (!(reply instanceof LongCommandReply)) metrics.countReads(this.longValues, this.longNulls);
     this.countReply(first, reply.outcome, this.longDurationMs);
     this.longDurationMs = NaN;

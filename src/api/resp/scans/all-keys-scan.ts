@@ -98,12 +98,12 @@ class ChunkedReply implements LongReply {
     this.heldBytes = chunks.reduce((sum, { length }) => sum + length, 0);
   }
 
-  get isComplete(): boolean {
+  get isWritten(): boolean {
     return this.heldBytes === 0;
   }
 
   writeSlice(w: ByteWriter, bytesEnough: number): void {
-    for (let leftBytes = bytesEnough; leftBytes > 0 && !this.isComplete;) {
+    for (let leftBytes = bytesEnough; leftBytes > 0 && !this.isWritten;) {
       const chunk = this.chunks.pop() as Uint8Array;
       const bytes = Math.min(leftBytes, chunk.length);
       w.bytes(chunk, 0, bytes);

@@ -84,6 +84,6 @@ export class ScanReply {
     const long = (this.long ??= command.longReply?.(version) ?? null);
     if (long === null) command.encode(w, version, name, encoder);
     else long.writeSlice(w, endBytes - w.length, encoder);
-    return long?.isComplete ?? true;
+    return long?.isWritten ?? true;
   }
 }

@@ -20,7 +20,8 @@ import { ScanReply } from './scan-reply.js';
 /** Marks a command whose reply is in `special`. */
 const SPECIAL = -1;
 
-export class TransactionReply implements MultiShardCommand {
+export class TransactionReply implements MultiShardCommand, LongReply {
+  readonly outcome = Outcome.ok;
   /** Set when the transaction is sent. */
   sequence = -1;
   keptBytes = 0;
@@ -170,23 +171,16 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   longReply(version: RespVersion): LongReply | null {
-    if (!this.hasLongResults) return null;
-    const isComplete = (): boolean => this.encodedCount === this.length;
-    const needsResult = (): boolean => this.needsResult;
-    const scanBytes = (): number => this.currentScan?.heldBytes ?? 0;
-    return {
-      get heldBytes() {
-        return scanBytes();
-      },
-      get isComplete() {
-        return isComplete();
-      },
-      get needsResult() {
-        return needsResult();
-      },
-      outcome: Outcome.ok,
-      writeSlice: (w, bytesEnough, encoder) => this.writeSlice(w, w.length + bytesEnough, version, encoder),
-    };
+    this.version ??= version;
+    return this.hasLongResults ? this : null;
+  }
+
+  get heldBytes(): number {
+    return this.currentScan?.heldBytes ?? 0;
+  }
+
+  get isWritten(): boolean {
+    return this.encodedCount === this.length;
   }
 
   private get currentScan(): ScanReply | null {
@@ -194,13 +188,15 @@ export class TransactionReply implements MultiShardCommand {
     return step instanceof ScanReply ? step : null;
   }
 
-  private get needsResult(): boolean {
+  get needsResult(): boolean {
     // Commands such as PUBLISH have taken effect, so it is too late for an error that says that nothing was applied.
     if (!this.hasBegun && this.hasFinishedReplies) return false;
     return this.commandIndexes[this.encodedCount] !== SPECIAL || this.currentScan?.needsResults === true;
   }
 
-  private writeSlice(w: ByteWriter, endBytes: number, version: RespVersion, encoder: ResultEncoder): void {
+  writeSlice(w: ByteWriter, bytesEnough: number, encoder: ResultEncoder): void {
+    const endBytes = w.length + bytesEnough;
+    const version = this.version as RespVersion;
     if (!this.hasBegun) writeArray(w, this.length);
     this.hasBegun = true;
     if (this.awaitsHead && this.results.remaining > 0) {

@@ -104,12 +104,16 @@ it('E162 unary reads wait until their connection has room, and take turns', () =
   expect(h.gateway.memory.bytes).toBe(0);
 });
 
-it('a stored reply that has no room is fetched again, however often its write was sent', () => {
+it.each([
+  ['getdel', [true]],
+  // This command has no long reply of its own, but gets the stored one because it reuses the sequence.
+  ['persist', [true, 'OUTCOME_UNKNOWN']],
+])('a stored reply takes little memory, however often %s asks for it', (later, outcomes) => {
   const h = setUp();
   const fill = (w: PipelineRequestWriter): void => {
     for (let id = 0; id < 40; id++) {
       w.inSession(1, 1);
-      const body = CALL_OPERATION.encode({ command: 'getdel', args: [KEY] });
+      const body = CALL_OPERATION.encode({ command: id === 0 ? 'getdel' : later, args: [KEY] });
       w.ofShard(id, KEY, OperationKind.call, body);
     }
   };
@@ -118,7 +122,8 @@ it('a stored reply that has no room is fetched again, however often its write wa
   stream.drain();
   h.settle();
   const { results } = readResponses(stream.writes);
-  expect(results.map(({ error, value = '' }) => error ?? value.length > VALUE_BYTES)).toEqual(
-    Array(40).fill(true),
+  expect(results).toHaveLength(40);
+  expect([...new Set(results.map(({ error, value = '' }) => error ?? value.length > VALUE_BYTES))]).toEqual(
+    outcomes,
   );
 });
