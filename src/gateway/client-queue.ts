@@ -77,6 +77,8 @@ export class ClientQueue {
    */
   id = 0;
   blocking: BlockingRequest | null = null;
+  /** When the last blocking command stopped waiting, or null if it didn't wait. That time isn't part of its duration. */
+  wokenMs: MonoMs | null = null;
   /** It changes only while no request with a `commandNumber` is pending. */
   session: QueueSession | null = null;
   /** True if the last blocking command didn't have to wait, so the next one probably won't either. */

@@ -28,7 +28,6 @@ export {
   READS_IN_LOG,
   Request,
   type GatewayClient,
-  type Pop,
   type ReplyRoom,
   type Waiting,
 } from './request.js';
@@ -41,7 +40,7 @@ export {
 export type { SessionGrants } from './sessions/sessions.js';
 export { FIRST_QUERY_TOKEN, ReplyKind } from './replies/pending-replies.js';
 export type { Queries } from './replies/ordered-window.js';
-export type { UnwrittenPops } from './replies/unwritten-pops.js';
+export type { UndeliveredPops } from './replies/pops.js';
 export { SLICE_MARGIN_BYTES } from './replies/window.js';
 export type {
   BatchWindow,

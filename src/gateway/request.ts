@@ -83,6 +83,8 @@ export class Request {
   mayBlock = false;
   /** With `mayBlock`: how much of the command's timeout has already passed. */
   waitedMs = 0;
+  /** With `mayBlock`: the client may have disconnected, so a write that would block gets an empty result instead. */
+  hasInputEnded = false;
   /**
    * If not 0, the request gets a receipt with this number in `ClientQueue.session`. Its client needs `mayCrossShards`.
    * A read needs the target `slot` and `READS_IN_LOG`.
@@ -108,7 +110,7 @@ export class Request {
     this.target = 'keys';
     this.flags = this.commandNumber = this.waitedMs = this.renewalMs = 0;
     this.slots = this.span = null;
-    this.mayBlock = this.isGiven = this.isRepeat = false;
+    this.mayBlock = this.hasInputEnded = this.isGiven = this.isRepeat = false;
     return this;
   }
 
@@ -195,6 +197,8 @@ export interface ReplyRoom {
    * later requests on its shard. This must become true once all earlier replies have been read.
    */
   hasRoomFor(token: number): boolean;
+  /** Called just before the result of a plain pop that took something. Without it, the pop counts as delivered. */
+  addPop?(token: number, pop: Pop): void;
   /** These two are for a blocking command. It needs them if its client shares its output with other clients. */
   hasRoomForElements?(): boolean;
   hasRoomForRead?(bytes: number): boolean;
@@ -212,34 +216,24 @@ export interface GatewayClient {
    * Receives a request's result (protocol/result.ts). `bytes[start, end)` is valid only during the call. The result
    * of a request with `mayBlock` may be empty. The client must then be disconnected without a reply.
    */
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
   /** Looks up a script that was submitted without its text, and has to run in another shard. */
   scriptOf?(digest: string): Script | undefined;
 
   /** The user, for whom keys are moved together if they are too large for a cross-shard transaction. */
   readonly linkOwner?: LinkOwner | undefined;
-
-  // Delivery of results.
-
-  /**
-   * If set, the client receives a `Pop` whenever a plain pop took something, and uses it to report whether the reply was
-   * sent. If not set, the gateway treats the reply as sent immediately.
-   */
-  readonly acknowledgesPops?: true;
   /** Without a window, the client always has room for a reply. */
   readonly window?: ReplyRoom | undefined;
   onWaiting?(token: number, why: Waiting): void;
-
-  // Blocking commands.
-
-  /** Returns an error text if the user may no longer run the blocked command, and otherwise ''. */
-  denialOf?(command: Command, args: Arguments): string;
-  /** Whether the blocked command must keep waiting even if its keys are ready, as it must during CLIENT PAUSE. */
-  isPaused?(command: Command): boolean;
-  /** If true, the client may have disconnected. A write that would block ends instead, with an empty result. */
-  readonly hasInputEnded?: boolean;
-  /** Called just before the result of a command that had to wait. `wokenMs` is when it stopped waiting. */
-  onUnblocked?(token: number, wokenMs: MonoMs, hasPopped: boolean): void;
+  /**
+   * Called before each try of a blocking command. The user may have lost the permission, and a command that `isBlocked`
+   * must keep waiting during CLIENT PAUSE.
+   */
+  admitTry?(
+    command: Command,
+    args: Arguments,
+    isBlocked: boolean,
+  ): 'now' | 'later' | { readonly error: string };
 }
 
 /** The lower half of the gateway (routing/dispatcher.ts). The methods keep the promises of `CommandGateway`. */
@@ -257,8 +251,10 @@ export interface ShardDispatcher {
   onRoom(listener: () => void): void;
 }
 
-/** The elements that a plain pop took. One of the two methods must be called, and later calls do nothing. */
+/** The elements that a plain pop took. Exactly one of the two methods is called, once (replies/pops.ts). */
 export interface Pop {
+  /** The size of its result. */
+  readonly bytes: number;
   /** The reply has been written to the client's socket. */
   acknowledge(): void;
   /** The reply will never be written. */

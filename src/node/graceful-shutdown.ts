@@ -10,7 +10,8 @@
  *   6. Write checkpoints to speed up the next start.
  *
  * Throughout, the node forwards new commands to the new leaders. Each step has its own time limit, and
- * `shutdown.timeoutMs` limits the total. After that, the caller closes whatever is left.
+ * `shutdown.timeoutMs` limits the total. Shortly before it, the remaining clients are disconnected, so that their pops are
+ * requeued. That continues while it advances. Then the caller closes whatever is left.
  */
 import { ByteWriter, gather, type MonoMs, type NodeId, numbered } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
@@ -45,6 +46,8 @@ const LATER_STEPS_MS = 5000;
  * of a long pop.
  */
 const POPS_MS_MAX = 2000;
+/** How long before the timeout the remaining clients are disconnected. It is at most a quarter of the timeout. */
+const DISCONNECT_MS = LATER_STEPS_MS / 2;
 
 export interface GracefulShutdownDeps {
   readonly nodeId: NodeId;
@@ -86,6 +89,7 @@ export class GracefulShutdown {
   /** Callbacks to run once all clients are gone. Null until the node starts closing their connections. */
   private closing: (() => void)[] | null = null;
   private areClientsClosed = false;
+  private disconnectedAtMs: MonoMs | null = null;
   private waitsForQuorum = true;
   /** The result of the latest quorum check, or null before the first result. */
   private risks: StopRisks | null = null;
@@ -161,7 +165,9 @@ export class GracefulShutdown {
     // Transfers continue in every step, because a node that missed the announcement may transfer leadership back to
     // this node.
     this.advance(this.transfers.poll(), nowMs);
-    const isLate = nowMs - this.begunMs >= timeoutMs;
+    const leftMs = this.begunMs + timeoutMs - nowMs;
+    if (leftMs <= Math.min(DISCONNECT_MS, timeoutMs / 4)) this.disconnectClients(nowMs);
+    const isLate = leftMs <= 0 && !this.waitsForPops(this.disconnectedAtMs ?? nowMs, nowMs);
     if (this.step !== 'nothing' && !isLate && !this.isAlone(nowMs)) {
       timers.after(POLL_MS, () => this.poll(done));
       return;
@@ -179,6 +185,19 @@ export class GracefulShutdown {
     done();
   }
 
+  private disconnectClients(nowMs: MonoMs): void {
+    if (this.disconnectedAtMs !== null) return;
+    this.disconnectedAtMs = nowMs;
+    this.closeClients(() => undefined);
+    this.deps.resp.disconnectAll();
+    this.deps.cache.disconnectAll();
+  }
+
+  private waitsForPops(sinceMs: MonoMs, nowMs: MonoMs): boolean {
+    const { hasUnacknowledgedPops, requeueAdvancedMs } = this.deps.dispatcher;
+    return hasUnacknowledgedPops && nowMs - Math.max(sinceMs, requeueAdvancedMs) < POPS_MS_MAX;
+  }
+
   private enter(step: Step, nowMs: MonoMs): void {
     this.tookMs[this.step] = Math.round(nowMs - this.stepBegunMs);
     this.step = step;
@@ -186,7 +205,7 @@ export class GracefulShutdown {
   }
 
   private advance(leadsNothing: boolean, nowMs: MonoMs): void {
-    const { listeners, resp, cache, forwardServer, dispatcher } = this.deps;
+    const { listeners, resp, cache, forwardServer } = this.deps;
     const sinceMs = nowMs - this.stepBegunMs;
     if (this.step === 'leaderships') {
       if (!leadsNothing && sinceMs < TRANSFERS_MS_MAX) return;
@@ -202,8 +221,7 @@ export class GracefulShutdown {
       if (resp.connectionCount + cache.streamCount === 0) this.enter('peers', nowMs);
       else if (sinceMs >= BUSY_MS_MAX && this.closing === null) this.closeClients(() => undefined);
     } else if (this.step === 'peers') {
-      const waitedMs = Math.min(sinceMs, nowMs - dispatcher.requeueAdvancedMs);
-      if (forwardServer.hasPending || (dispatcher.hasUnacknowledgedPops && waitedMs < POPS_MS_MAX)) return;
+      if (forwardServer.hasPending || this.waitsForPops(this.stepBegunMs, nowMs)) return;
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);

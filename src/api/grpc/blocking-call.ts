@@ -10,13 +10,12 @@ import {
   Request,
   type CommandGateway,
   type GatewayClient,
-  type Pop,
   type ReplyRoom,
   type Waiting,
 } from '../../gateway/port.js';
 import { putFailed, Tag, type Arguments } from '../../protocol/index.js';
 import type { Command } from '../../kv/index.js';
-import type { CancelTimer, Clock, Span, Timers, WriteListener } from '../../ports/index.js';
+import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { OperationGuard } from './operation-guard.js';
 import { STOPPING, type Rejection } from './operation.js';
 import { NODE_BLOCKING_CALLS_MAX } from './limits.js';
@@ -41,7 +40,7 @@ export interface BlockingCallOwner {
   onWaiting?(token: number, why: Waiting): void;
   /** Called just before the result of a call that had to wait. The time until `wokenMs` isn't part of its duration. */
   onUnblocked(token: number, wokenMs: MonoMs): void;
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
 }
 
 /** The part of `CommandCall` that checks permissions. */
@@ -90,7 +89,6 @@ interface BlockingCallOptions {
 export class BlockingCall implements GatewayClient {
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
-  readonly acknowledgesPops = true;
   private readonly owner: BlockingCallOwner;
   private readonly guard: OperationGuard;
   private readonly call: CheckedCall;
@@ -172,9 +170,10 @@ export class BlockingCall implements GatewayClient {
 
   // Called by the gateway.
 
-  denialOf(command: Command, args: Arguments): string {
+  admitTry(command: Command, args: Arguments): 'now' | { error: string } {
     this.guard.beginChecks();
-    return this.call.denialOf(command, args);
+    const error = this.call.denialOf(command, args);
+    return error === '' ? 'now' : { error };
   }
 
   onWaiting(_token: number, why: Waiting): void {
@@ -185,29 +184,11 @@ export class BlockingCall implements GatewayClient {
     return this.owner.window;
   }
 
-  /** A client that doesn't read or confirm its results takes no more elements. */
-  isPaused({ isWrite }: Command): boolean {
-    return isWrite && this.window.hasRoomForElements?.() === false;
-  }
-
-  onUnblocked(_token: number, wokenMs: MonoMs): void {
-    this.owner.onUnblocked(this.token, wokenMs);
-  }
-
-  onResult(_token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (!this.end()) return pop?.requeue();
+  onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
+    if (!this.end()) return;
+    if (this.queue.wokenMs !== null) this.owner.onUnblocked(this.token, this.queue.wokenMs);
     const failure = start === end ? UNKNOWN : this.call.denial;
     if (failure !== null) this.fail(failure);
-    else this.owner.onResult(this.token, bytes, start, end, pop);
+    else this.owner.onResult(this.token, bytes, start, end);
   }
-}
-
-/** Returns a listener for the message that has the replies to these pops. */
-export function deliveryOf(pops: readonly Pop[]): WriteListener {
-  return (isWritten) => {
-    for (const pop of pops) {
-      if (isWritten) pop.acknowledge();
-      else pop.requeue();
-    }
-  };
 }

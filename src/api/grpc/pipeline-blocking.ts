@@ -1,14 +1,9 @@
 /**
- * The blocking calls of one Pipeline stream, and the elements that they have popped
- * (docs/decisions/0097-generic-call.md).
- *
- *   waiting --all earlier operations have finished--> started --result--> delivered, or requeued
- *
- * A pop is delivered once its result is written, or once the client confirms it, if the client asked for that.
+ * The blocking calls of one Pipeline stream (docs/decisions/0097-generic-call.md). Each starts once the stream's earlier
+ * operations have finished.
  */
-import type { Pop } from '../../gateway/port.js';
-import type { WriteListener } from '../../ports/index.js';
-import { deliveryOf, type BlockingCall } from './blocking-call.js';
+import type { UndeliveredPops } from '../../gateway/port.js';
+import type { BlockingCall } from './blocking-call.js';
 import { invalid, type Rejection } from './operation.js';
 import { STREAM_BLOCKING_CALLS_MAX } from './limits.js';
 
@@ -39,23 +34,8 @@ export class PipelineBlocking {
   private readonly waiting: Waiting[] = [];
   /** The calls that have no result yet, by operation ID. */
   private readonly calls = new Map<number, { readonly call: BlockingCall; readonly confirms: boolean }>();
-  /** The pops whose results are in the response that is being built. */
-  private readonly unsent: Pop[] = [];
-  private readonly unconfirmed = new Map<number, { readonly pop: Pop; readonly bytes: number }>();
-  private unconfirmedBytes = 0;
 
   constructor(private readonly limits: { readonly outputBytesMax: number }) {}
-
-  get hasUnconfirmedPops(): boolean {
-    return this.unconfirmed.size > 0;
-  }
-
-  /** The node keeps a copy of each unconfirmed pop's elements. */
-  get hasRoomForPops(): boolean {
-    return this.unconfirmedBytes <= this.limits.outputBytesMax;
-  }
-
-  // Order.
 
   /** Counts an ordinary operation, and returns its generation. */
   onSubmitted(): number {
@@ -69,12 +49,13 @@ export class PipelineBlocking {
   }
 
   /** Returns why the stream can't have a blocking call with this ID now, or null if it can. */
-  rejectionOf(id: number, confirms: boolean): Rejection | null {
-    const { calls, unconfirmed } = this;
-    if (calls.has(id) || unconfirmed.has(id) || (confirms && id === 0)) return BAD_ID;
+  rejectionOf(id: number, confirms: boolean, pops: UndeliveredPops | null): Rejection | null {
+    const { calls } = this;
+    if (calls.has(id) || pops?.isUnconfirmed(id) === true || (confirms && id === 0)) return BAD_ID;
     // A canceled call stays in `waiting` until its turn.
-    const count = Math.max(calls.size, this.waiting.length) + unconfirmed.size;
-    return count < STREAM_BLOCKING_CALLS_MAX && this.hasRoomForPops ? null : TOO_MANY;
+    const count = Math.max(calls.size, this.waiting.length) + (pops?.unconfirmedCount ?? 0);
+    const hasRoom = (pops?.unconfirmedBytes ?? 0) <= this.limits.outputBytesMax;
+    return count < STREAM_BLOCKING_CALLS_MAX && hasRoom ? null : TOO_MANY;
   }
 
   add(id: number, call: BlockingCall, bytes: number, confirms: boolean): void {
@@ -95,58 +76,20 @@ export class PipelineBlocking {
     }
   }
 
-  // Delivery.
-
-  /** Call this once the call's result, which has this size, is in the response that is being built. */
-  onResult(id: number, pop: Pop | undefined, bytes: number): void {
-    const confirms = this.calls.get(id)?.confirms;
+  /** Call this when the call's whole reply has been encoded. Returns whether the client confirms its pops. */
+  onEncoded(id: number): boolean {
+    const confirms = this.calls.get(id)?.confirms === true;
     this.calls.delete(id);
-    if (confirms === false) pop ??= this.takeUnconfirmed(id);
-    if (pop === undefined) return;
-    if (confirms === true) this.awaitConfirmation(id, pop, bytes);
-    else this.unsent.push(pop);
+    return confirms;
   }
 
-  /**
-   * For a reply that is sent in parts, call this before the first one, and don't pass the pop to `onResult`. If the
-   * client doesn't confirm its pops, writing the last part delivers the pop.
-   */
-  awaitConfirmation(id: number, pop: Pop, bytes: number): void {
-    this.unconfirmed.set(id, { pop, bytes });
-    this.unconfirmedBytes += bytes;
-  }
-
-  /** Returns the listener for the response that is about to be sent, if it needs one. */
-  takeDelivery(): WriteListener | undefined {
-    return this.unsent.length === 0 ? undefined : deliveryOf(this.unsent.splice(0));
-  }
-
-  confirm(id: number): void {
-    this.takeUnconfirmed(id)?.acknowledge();
-  }
-
-  /** Returns whether a pop was requeued. */
-  cancel(id: number): boolean {
+  cancel(id: number): void {
     this.calls.get(id)?.call.cancel();
-    const pop = this.takeUnconfirmed(id);
-    pop?.requeue();
-    return pop !== undefined;
   }
 
-  private takeUnconfirmed(id: number): Pop | undefined {
-    const { pop, bytes = 0 } = this.unconfirmed.get(id) ?? {};
-    this.unconfirmed.delete(id);
-    this.unconfirmedBytes -= bytes;
-    return pop;
-  }
-
-  /** Ends all calls, and requeues the pops that haven't been delivered. */
   close(): void {
     for (const { call } of this.calls.values()) call.close();
-    for (const { pop } of this.unconfirmed.values()) pop.requeue();
-    this.takeDelivery()?.(false);
     this.calls.clear();
-    this.unconfirmed.clear();
     this.waiting.length = 0;
   }
 }

@@ -41,7 +41,6 @@ import {
   internalClient,
   Request,
   type GatewayClient,
-  type Pop,
   type UnorderedWindow,
   type Waiting,
 } from '../../gateway/port.js';
@@ -306,7 +305,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (this.operations.count > 0 || this.responses.count > 0) return;
     const isIdle = this.phase === 'open' && !this.isInMessage && this.inbox.length === 0;
     // Ending the stream now would requeue elements that the client is about to confirm.
-    const awaitsClient = this.blocking.hasUnconfirmedPops && this.guard.ended === null;
+    const awaitsClient = (this.window.pops?.unconfirmedCount ?? 0) > 0 && this.guard.ended === null;
     if (isIdle && this.isHalfClosed) {
       this.phase = 'ended';
       this.stream.end(null);
@@ -329,11 +328,9 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.deps.turns.schedule(this);
   }
 
-  /** Requeues the blocking pops that are still being sent in parts. They would be lost when the node exits. */
-  cancelLongPops(): void {
-    const calls = [...this.window.longReplies()].filter(({ call }) => call?.blocks === true);
-    for (const id of calls.map(({ token }) => this.operations.idOf(token)))
-      if (this.blocking.cancel(id)) this.cancelParts(id);
+  /** Ends the stream at once, although operations may be pending. */
+  disconnect(): void {
+    if (this.phase === 'open' || this.phase === 'stopping') this.fail(STOPPING.reason, STOPPING.message);
   }
 
   // Operations.
@@ -408,9 +405,13 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   private endDelivery({ confirmId, cancelId }: RequestHeader): void {
-    if (cancelId !== 0 && this.blocking.cancel(cancelId)) this.cancelParts(cancelId);
+    if (cancelId !== 0) {
+      this.blocking.cancel(cancelId);
+      this.window.pops?.onCanceled(cancelId);
+      this.cancelParts(cancelId);
+    }
     if (confirmId !== 0) {
-      this.blocking.confirm(confirmId);
+      this.window.pops?.onConfirmed(confirmId);
       this.responses.result(confirmId, false, false, null, 0, 0, 0, 0, 0);
     }
     this.deps.turns.schedule(this);
@@ -468,7 +469,9 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const rejection =
       this.rejection ??
       (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard)) ??
-      (call?.blocks === true ? this.blocking.rejectionOf(reader.id, reader.header.confirmsPops) : null) ??
+      (call?.blocks === true
+        ? this.blocking.rejectionOf(reader.id, reader.header.confirmsPops, this.window.pops)
+        : null) ??
       this.shardRejection(ofShard);
     if (rejection !== null) {
       if (rejection === NEEDS_LEASE) return this.waitForLease();
@@ -675,12 +678,12 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.operations.setStartedMs(token, wokenMs);
   }
 
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.phase === 'closed' || this.phase === 'ended') return pop?.requeue();
-    this.window.onResult(token, bytes, start, end, pop);
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    if (this.phase === 'closed' || this.phase === 'ended') return;
+    this.window.onResult(token, bytes, start, end);
   }
 
-  encode(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  encode(token: number, bytes: Uint8Array, start: number, end: number): void {
     const { operations, deps } = this;
     const kind = operations.kindOf(token);
     let call: CommandCall | null = null;
@@ -690,17 +693,11 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       this.shardOperations.delete(token);
       operation?.readResult(bytes, start, end);
     } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
-    this.finish(token, call, end - start, pop);
+    this.finish(token, call, end - start);
   }
 
   /** Ends an operation with the current outcome (`deps.outcome`), which is `lastPart` of a long reply unless that is 0. */
-  private finish(
-    token: number,
-    call: CommandCall | null,
-    resultBytes: number,
-    pop?: Pop,
-    lastPart = 0,
-  ): void {
+  private finish(token: number, call: CommandCall | null, resultBytes: number, lastPart = 0): void {
     const { operations, deps } = this;
     const kind = operations.kindOf(token);
     operations.remove(token);
@@ -722,8 +719,12 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       lastPart,
     );
     const generation = operations.generationOf(token);
-    if (generation === NO_GENERATION) this.blocking.onResult(operations.idOf(token), pop, resultBytes);
-    else this.blocking.onFinished(generation);
+    const confirms = generation === NO_GENERATION && this.blocking.onEncoded(operations.idOf(token));
+    if (generation !== NO_GENERATION) this.blocking.onFinished(generation);
+    const { pops } = this.window;
+    if (deps.outcome.failure !== null) pops?.onFailed(token);
+    else if (confirms) pops?.onEncodedToConfirm(token, operations.idOf(token));
+    else pops?.onEncoded(token);
     if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
     if (isAudited) this.audited.delete(token);
     if (this.traceParents.size > 0) this.traceParents.delete(token);
@@ -783,12 +784,11 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     return operation?.acceptsParts === true && operation.mayHaveResult(tag);
   }
 
-  encodeLong(token: number, result: ByteReader, resultBytes: number, pop?: Pop): ReplyInParts {
+  encodeLong(token: number, result: ByteReader): ReplyInParts {
     const { operations } = this;
     const operation = this.shardOperations.get(token) as ShardOperation | CommandCall;
     const id = operations.idOf(token);
     this.shardOperations.delete(token);
-    if (pop !== undefined) this.blocking.awaitConfirmation(id, pop, resultBytes);
     this.responses.resultOfShard(id, operations.kindOf(token), false, EMPTY_BYTES, 0, true);
     this.wake();
     return operation instanceof CommandCall
@@ -828,7 +828,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   private cancelParts(id: number): void {
     const reply = [...this.window.longReplies()].find(
-      ({ token, call }) => call?.blocks === true && this.operations.idOf(token) === id,
+      ({ token }) => this.window.pops?.has(token) === true && this.operations.idOf(token) === id,
     );
     if (reply !== undefined) this.failParts(reply, POP_CANCELED);
   }
@@ -841,7 +841,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   /** Ends a long reply with the current outcome. */
   private endParts(reply: ReplyInParts): void {
     this.window.endLong(reply.token);
-    this.finish(reply.token, reply.call, reply.resultBytes, undefined, reply.partCount);
+    this.finish(reply.token, reply.call, reply.resultBytes, reply.partCount);
   }
 
   // What the window knows of the output.
@@ -856,10 +856,6 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   get isFull(): boolean {
     return this.flow.isFull;
-  }
-
-  get hasRoomForPops(): boolean {
-    return this.blocking.hasRoomForPops;
   }
 
   evict(): void {
@@ -903,7 +899,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (bytes.length > ANNOUNCED_BYTES_MIN) this.flow.write(responses.announce(bytes.length));
     responses.begin();
     deps.metrics.bytesOut.inc(bytes.length);
-    this.flow.write(bytes, this.blocking.takeDelivery());
+    this.flow.write(bytes, this.window.pops?.onSending());
   }
 
   /** Ends the stream with an error. The client can't know the outcome of the pending operations. */

@@ -75,6 +75,8 @@ export interface CacheServer {
    * streams are closed.
    */
   close(done: () => void): void;
+  /** Ends all pipelines at once. Unsent replies are lost. */
+  disconnectAll(): void;
   /** The number of open Pipeline streams. */
   readonly streamCount: number;
   /** The number of pending operations. */
@@ -270,10 +272,11 @@ class Server implements CacheServer, PipelineDeps {
     this.blockingCalls.stop();
     for (const pipeline of this.pipelines) pipeline.quit();
     if (this.pipelines.size === 0) return this.deps.timers.soon(() => this.reportClosed());
-    this.deps.timers.after(CLOSE_WAIT_MS, () => {
-      for (const pipeline of this.pipelines) pipeline.cancelLongPops();
-      this.reportClosed();
-    });
+    this.deps.timers.after(CLOSE_WAIT_MS, () => this.reportClosed());
+  }
+
+  disconnectAll(): void {
+    for (const pipeline of [...this.pipelines]) pipeline.disconnect();
   }
 
   private reportClosed(): void {

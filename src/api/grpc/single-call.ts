@@ -23,14 +23,8 @@ import {
 } from '../../codec/cache/index.js';
 import { hasSession, HeaderFlag, putSessionFields } from '../../protocol/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span, WriteListener } from '../../ports/index.js';
-import {
-  ACROSS_SHARDS,
-  ClientQueue,
-  type GatewayClient,
-  type Pop,
-  type UnorderedWindow,
-} from '../../gateway/port.js';
-import { BlockingCall, deliveryOf, type BlockingCallOwner } from './blocking-call.js';
+import { ACROSS_SHARDS, ClientQueue, type GatewayClient, type UnorderedWindow } from '../../gateway/port.js';
+import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
 import { askedMsOf, checkValue, deadlineOf, ValueOf, valueOfCommand, type CallDeps } from './call-deps.js';
 import { CommandCall, type NamedCommand, NEEDS_LEASE } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
@@ -318,21 +312,21 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.startedMs = wokenMs;
   }
 
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.isOver) return pop?.requeue();
-    this.window.onResult(token, bytes, start, end, pop);
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    if (this.isOver) return;
+    this.window.onResult(token, bytes, start, end);
   }
 
-  encode(_token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  encode(_token: number, bytes: Uint8Array, start: number, end: number): void {
     const { deps, call } = this;
     const { outcome } = deps;
     if (call === null) outcome.read(this.kind, this.flags, bytes, start, end);
     else call.readResult(bytes, start, end);
-    this.respond(end - start, pop);
+    this.respond(end - start);
   }
 
   /** Sends `deps.outcome`. */
-  private respond(resultBytes: number, pop?: Pop): void {
+  private respond(resultBytes: number): void {
     const { deps, call } = this;
     const { outcome } = deps;
     this.guard.record(this.audited, outcome.failure ?? call?.error ?? null);
@@ -344,8 +338,10 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);
     deps.metrics.bytesOut.inc(response.length);
+    this.window.pops?.onEncoded(0);
+    const onWritten = this.window.pops?.onSending();
     this.end();
-    this.reply(null, response, pop && deliveryOf([pop]));
+    this.reply(null, response, onWritten);
     this.span?.endWithReply(call?.error ?? null);
   }
 

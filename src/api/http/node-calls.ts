@@ -62,7 +62,7 @@ export function shardMap({ deps, session }: Caller): Promise<MapMessage> {
 }
 
 export interface StreamListener {
-  /** Returns false to pause messages until `resume` is called. Only the result of a blocking pop has `onWritten`. */
+  /** Returns false to pause messages until `resume` is called. Only the result of a pop has `onWritten`. */
   onMessage(bytes: Uint8Array, onWritten?: WriteListener): boolean;
   /** Called when the node ends the stream. */
   onEnd(failure: CacheFailure | null): void;
@@ -157,7 +157,7 @@ const CALL_ID = 1;
 export interface CallPart {
   readonly value: Uint8Array;
   readonly isWhole: boolean;
-  /** Set in the last part of a blocking pop's reply. It must be told whether the HTTP response was written. */
+  /** Set in the last part of a pop's reply. It must be told whether the HTTP response was written. */
   readonly onWritten: WriteListener | undefined;
 }
 

@@ -104,6 +104,8 @@ export interface RespServer {
    * Stops accepting connections and commands, sends the pending replies, and closes all connections. Then calls `done`.
    */
   close(done: () => void): void;
+  /** Closes all connections at once. Unsent replies are lost. */
+  disconnectAll(): void;
   readonly connectionCount: number;
   readonly sentinel: Pick<Sentinel, 'poll' | 'resign'>;
   clients(): Iterable<ClientConnection>;
@@ -296,9 +298,11 @@ class Server implements RespServer, ConnectionDeps {
     if (this.connectionCount === 0) return this.deps.timers.soon(done);
     // Every command gets its reply by its deadline. A client then has `LINGER_MS` to read its replies before it is
     // disconnected.
-    this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => {
-      for (const connection of [...this.allConnections()]) connection.destroy();
-    });
+    this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => this.disconnectAll());
+  }
+
+  disconnectAll(): void {
+    for (const connection of [...this.allConnections()]) connection.destroy();
   }
 
   get connectionCount(): number {

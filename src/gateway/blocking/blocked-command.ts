@@ -194,6 +194,7 @@ export class BlockedCommands {
       client.queue.total === 0,
       "a blocking command started before its client's earlier requests finished",
     );
+    client.queue.wokenMs = null;
     const bytes = copyBytes(request.bytes, request.start, request.end);
     const command = commandOfCall(bytes, 0, bytes.length) as Command;
     const args = new EncodedArguments().read(bytes, CALL_HEAD_BYTES, bytes.length);
@@ -202,7 +203,9 @@ export class BlockedCommands {
     const result =
       wait instanceof ArgumentError
         ? errorOf(wait.text)
-        : new BlockedCommand(this, client, request, { bytes, command, args, wait }).start();
+        : new BlockedCommand(this, client, request, { bytes, command, args, wait }).start(
+            request.hasInputEnded,
+          );
     if (result !== null) this.deps.dispatcher.reply(client, request, result);
   }
 
@@ -217,7 +220,6 @@ export class BlockedCommands {
 /** One blocking command, from its start to its result. Its checks and tries use its client's queue. */
 export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHolder {
   readonly queue: ClientQueue;
-  readonly acknowledgesPops = true;
   isBlocked = false;
   /** True if the first try took an element, so more elements may be available. */
   private hasServedAtOnce = false;
@@ -290,10 +292,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   /** Starts the command, or returns its result if it can't start. A busy worker skips the first check. */
-  start(): Uint8Array | null {
+  start(hasInputEnded: boolean): Uint8Array | null {
     const { wait, command, deps, queue } = this;
     const keyCount = wait.endAt - wait.firstAt;
-    if (this.client.hasInputEnded === true && command.isWrite && this.mayBlock) return EMPTY_BYTES;
+    if (hasInputEnded && command.isWrite && this.mayBlock) return EMPTY_BYTES;
     if (keyCount > BLOCKED_KEYS_MAX) return errorOf(TOO_MANY_KEYS);
     queue.blocking = this;
     const bytes = 2 * this.call.length + KEY_OVERHEAD_BYTES * keyCount;
@@ -320,6 +322,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
 
   hasRoomFor(): boolean {
     return this.client.window?.hasRoomForElements?.() ?? true;
+  }
+
+  addPop(token: number, pop: Pop): void {
+    assert(this.isTaking && token === this.round?.firstToken, 'a pop belongs to an abandoned round');
+    if (this.client.window?.addPop === undefined) pop.acknowledge();
+    else this.client.window.addPop(this.token, pop);
   }
 
   onWaiting(_token: number, why: Waiting): void {
@@ -359,16 +367,13 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (!this.isTaking) this.finish(result);
   }
 
-  private finish(result: Uint8Array, pop?: Pop): void {
+  private finish(result: Uint8Array): void {
     const { client, token, round } = this;
     assert(!this.isOver, 'a blocking command got two results');
     const wokenMs = round?.kind === 'try' ? round.startMs : this.deps.clock.monoMs();
     this.close();
     this.queue.isBusyWorker = this.hasServedAtOnce;
-    if (this.isBlocked || this.hasSeenNothing)
-      client.onUnblocked?.(token, wokenMs, this.isBlocked && pop !== undefined);
-    if (client.acknowledgesPops) return client.onResult(token, result, 0, result.length, pop);
-    pop?.acknowledge();
+    if (this.isBlocked || this.hasSeenNothing) this.queue.wokenMs = wokenMs;
     client.onResult(token, result, 0, result.length);
   }
 
@@ -617,9 +622,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const { client, command } = this;
     this.round = null;
     this.isWoken = isWoken;
-    const denial = client.denialOf?.(command, this.args) ?? '';
-    if (denial !== '') this.finish(errorOf(denial));
-    else if (this.isBlocked && client.isPaused?.(command) === true) this.block(true);
+    const verdict = client.admitTry?.(command, this.args, this.isBlocked) ?? 'now';
+    // A client that doesn't read or confirm its replies takes no more elements.
+    const lacksRoom = this.isBlocked && command.isWrite && !this.hasRoomFor();
+    if (typeof verdict === 'object') this.finish(errorOf(verdict.error));
+    else if (verdict === 'later' || lacksRoom) this.block(true);
     else this.send(keys);
   }
 
@@ -708,12 +715,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     else dispatcher.submit(this, request);
   }
 
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
     const { round } = this;
-    if (round === null || token < round.firstToken) {
-      this.deps.streams.discard(bytes, start);
-      return pop?.requeue();
-    }
+    if (round === null || token < round.firstToken) return this.deps.streams.discard(bytes, start);
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.othersWaiting)
@@ -731,7 +735,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     }
     if (isOnlyTry && !isEmpty(bytes, start)) {
       this.hasServedAtOnce = !this.hasSeenNothing;
-      return this.finish(bytes.subarray(start, end), pop);
+      return this.finish(bytes.subarray(start, end));
     }
     round.bytes += end - start;
     round.results[token - round.firstToken] = keepResult(bytes, start, end);

@@ -17,7 +17,7 @@ import { isLockedResult, putFailed, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import { SEVERAL_SHARDS } from '../client-queue.js';
-import type { GatewayClient, Pop } from '../request.js';
+import type { GatewayClient } from '../request.js';
 import type { CommandSpans } from './command-spans.js';
 import { Mark, PendingState, type PendingTable } from './pending-table.js';
 
@@ -70,7 +70,7 @@ export class CommandReplies {
     for (const listener of this.roomListeners) listener();
   }
 
-  reply(pendingIndex: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  reply(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
     const { table, release } = this.deps;
     if (table.has(pendingIndex, Mark.inDoubt))
       assert(!table.isWrite(pendingIndex) || !isDefiniteFailure(bytes, start), IN_DOUBT);
@@ -84,7 +84,7 @@ export class CommandReplies {
     if (queue.total > 1 && bytes[start] !== Tag.failed && !isLockedResult(bytes, start))
       this.deps.onSuccess(pendingIndex);
     release(pendingIndex);
-    client.onResult(token, bytes, start, end, pop);
+    client.onResult(token, bytes, start, end);
     this.announceRoom();
   }
 

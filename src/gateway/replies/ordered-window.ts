@@ -21,7 +21,6 @@ import { resultOf } from '../fan-out/results.js';
 import type { GatewayClient, Pop, ReplyRoom } from '../request.js';
 import { FIRST_QUERY_TOKEN, PendingReplies, ReplyKind } from './pending-replies.js';
 import { ReplyOutput } from './reply-output.js';
-import { UnwrittenPops } from './unwritten-pops.js';
 import {
   OVERFLOW_RATIO,
   ReplyWindow,
@@ -81,8 +80,6 @@ type PendingCommands = Pick<
 
 export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> implements ReplyRoom {
   readonly output = new ReplyOutput();
-  /** Pops, such as LPOP, whose replies haven't been written yet. Null until a pop has removed an element. */
-  pops: UnwrittenPops | null = null;
   /** Where the reply that is being written begins. */
   replyStart = 0;
   /** The `limits.outputBytesMax` that currently applies to this client. */
@@ -330,14 +327,10 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
     return (reason === 'UNAVAILABLE' || reason === 'OVERLOADED') && !this.pending.wasRepeated(sequence);
   }
 
-  /** Call this before the result of a pop such as LPOP, whose elements are requeued if its reply is never written. */
-  addPop(sequence: number, pop: Pop): void {
-    if (this.pops === null) {
-      const { output } = this;
-      const pops = (this.pops = new UnwrittenPops());
-      this.onOutput = (moved) => pops.onOutput(moved, output.takenBytes + output.length);
-    }
-    this.pops.add(sequence, pop);
+  override addPop(sequence: number, pop: Pop): void {
+    const { output } = this;
+    super.addPop(sequence, pop);
+    this.onOutput ??= (moved) => this.pops?.onEncoded(moved, output.takenBytes + output.length);
   }
 
   // Writing replies.
@@ -439,11 +432,6 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   override onSlice(sequence: number): void {
     this.countWritten(sequence, true);
     super.onSlice(sequence);
-  }
-
-  override close(): void {
-    super.close();
-    this.pops?.close(this.output.takenBytes);
   }
 
   // Repeating reads.

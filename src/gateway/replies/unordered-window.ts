@@ -19,7 +19,7 @@ import { Taking, takingOf } from '../../kv/index.js';
 import type { CallerOutput } from '../../ports/index.js';
 import { hasSession, heldBytesOf, isWriteOp, Op, operandsAt, putFailed, Tag } from '../../protocol/index.js';
 import { resultOf } from '../fan-out/results.js';
-import { Request, type GatewayClient, type Pop, type ReplyRoom } from '../request.js';
+import { Request, type GatewayClient, type ReplyRoom } from '../request.js';
 import { ReplyState, transition } from './reply-state.js';
 import {
   OVERFLOW_RATIO,
@@ -65,8 +65,6 @@ export interface ClientOutput {
   readonly unsentBytes?: number;
   /** Whether the client has to read before more can be written. */
   readonly isFull?: boolean;
-  /** False while the client has too many pops to confirm. */
-  readonly hasRoomForPops?: boolean;
   /** Asks for a turn. */
   readonly wake?: () => void;
   /** Closes the client, because it holds too much of the node's memory. */
@@ -197,11 +195,11 @@ class Reply {
 
 export interface UnorderedEncoder<Long> {
   /** Sends the reply. `bytes` are valid only during the call. */
-  encode(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
+  encode(token: number, bytes: Uint8Array, start: number, end: number): void;
   /** Whether a long result that begins with this tag may be sent in slices. */
   acceptsSlices?(token: number, tag: number): boolean;
   /** Replaces `encode` for such a result. */
-  encodeLong?(token: number, result: ByteReader, resultBytes: number, pop?: Pop): Long;
+  encodeLong?(token: number, result: ByteReader): Long;
 }
 
 /** Tokens are small integers, which the front end may reuse once their replies have been encoded. */
@@ -282,11 +280,11 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   }
 
   hasRoomForElements(): boolean {
-    return this.output.hasRoomForPops !== false && this.hasRoomForWrite();
+    return (this.pops?.unconfirmedBytes ?? 0) <= this.limits.outputBytesMax && this.hasRoomForWrite();
   }
 
   /** Decides what becomes of a result. */
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
     const { encoder } = this;
     const reply = this.replies[token] as Reply;
     const { lane, kind } = reply;
@@ -303,9 +301,9 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     if (lane !== null) lane.pendingCount--;
     if (fits && !isBehind) {
       if (isRead && lane !== null) lane.passedSequence = Math.max(lane.passedSequence, reply.sequence);
-      if (isLong) this.beginLong(reply, token, bytes, start, end, pop);
+      if (isLong) this.beginLong(reply, token, bytes, start, end);
       else if (isStoredLost) this.end(reply, token, STORED_REPLY_LOST, 0, STORED_REPLY_LOST.length);
-      else this.end(reply, token, bytes, start, end, pop);
+      else this.end(reply, token, bytes, start, end);
     } else {
       this.deps.streams.discard(bytes, start);
       if (isBehind || this.canRepeat(reply)) this.postpone(reply, size, isLong);
@@ -323,9 +321,9 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
       : this.hasRoomForRead(bytes, isLong);
   }
 
-  private end(reply: Reply, token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  private end(reply: Reply, token: number, bytes: Uint8Array, start: number, end: number): void {
     this.remove(reply);
-    this.encoder.encode(token, bytes, start, end, pop);
+    this.encoder.encode(token, bytes, start, end);
   }
 
   private remove(reply: Reply): void {
@@ -383,17 +381,10 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
 
   // Long replies.
 
-  private beginLong(
-    reply: Reply,
-    token: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    pop?: Pop,
-  ): void {
+  private beginLong(reply: Reply, token: number, bytes: Uint8Array, start: number, end: number): void {
     reply.moveTo(ReplyState.long);
     const result = this.open(token, bytes, start, end);
-    this.longOf(token).encoder = this.encoder.encodeLong?.(token, result, end - start, pop) ?? null;
+    this.longOf(token).encoder = this.encoder.encodeLong?.(token, result) ?? null;
     this.reportMemory(true);
   }
 

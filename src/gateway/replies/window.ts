@@ -12,8 +12,9 @@
 import { must, type ByteReader, type ClientMemory } from '../../base/index.js';
 import type { Clock } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import type { GatewayClient, Request } from '../request.js';
+import type { GatewayClient, Pop, Request } from '../request.js';
 import type { ResultStream, ResultStreams, SliceEnds } from '../streams/result-streams.js';
+import { UndeliveredPops } from './pops.js';
 
 export { SLICE_MARGIN_BYTES } from '../streams/result-streams.js';
 
@@ -59,6 +60,8 @@ interface LongReply<Encoder> {
 export abstract class ReplyWindow<Encoder extends SliceEncoder> {
   /** The memory that the long replies hold. */
   longBytes = 0;
+  /** Null until a pop, such as LPOP, has taken an element. */
+  pops: UndeliveredPops | null = null;
   /** The long replies by token, oldest first, or null if there are none. */
   protected long: Map<number, LongReply<Encoder>> | null = null;
 
@@ -75,6 +78,10 @@ export abstract class ReplyWindow<Encoder extends SliceEncoder> {
   /** How many bytes of a long reply to encode at a time. */
   get sliceBytes(): number {
     return this.deps.streams.sliceBytes;
+  }
+
+  addPop(token: number, pop: Pop): void {
+    (this.pops ??= new UndeliveredPops()).add(token, pop);
   }
 
   /** Takes over a long result, and returns the reader in which its slices appear. */
@@ -128,5 +135,6 @@ export abstract class ReplyWindow<Encoder extends SliceEncoder> {
   /** Call this when the client is gone, after `CommandGateway.forget`. */
   close(): void {
     for (const token of this.long?.keys() ?? []) this.dropLong(token);
+    this.pops?.onClosed();
   }
 }

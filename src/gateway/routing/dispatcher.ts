@@ -76,7 +76,7 @@ import {
   type ShardDispatcher,
 } from '../request.js';
 import { Deadlines } from '../replies/deadline.js';
-import { Pops } from '../sessions/pops.js';
+import { Pops } from '../sessions/requeues.js';
 import { mayGetSession, SessionWrites } from '../sessions/session-writes.js';
 import { SessionCloser } from '../sessions/session-closer.js';
 import { NodeSessions, type SessionGrants, type SubmitOwnWrite } from '../sessions/sessions.js';
@@ -591,15 +591,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     }
     if (bytes[start] === Tag.error && this.waitForKeys(pendingIndex, bytes, start, end)) return;
     if (!table.has(pendingIndex, Mark.pop)) return this.replies.reply(pendingIndex, bytes, start, end);
-    const isTagged = table.has(pendingIndex, Mark.tagged);
-    const pop = isTagged ? undefined : this.pops.onResult(pendingIndex, bytes, start, end);
-    this.replies.reply(
-      pendingIndex,
-      bytes,
-      bytes[start] === Tag.unacknowledged ? start + 1 : start,
-      end,
-      pop,
-    );
+    // A resumable connection's pop is never requeued here, because its client may ask another node for the reply.
+    if (!table.has(pendingIndex, Mark.tagged)) this.pops.onResult(pendingIndex, bytes, start, end);
+    this.replies.reply(pendingIndex, bytes, bytes[start] === Tag.unacknowledged ? start + 1 : start, end);
   }
 
   keep(handle: number, command: Uint8Array, start: number, end: number): void {

@@ -329,7 +329,7 @@ export class SessionWrites {
 
 /**
  * Whether the node's session can be added to the write. False if the command is malformed or already has a session.
- * Also false for `acknowledge` (see pops.ts) and `closeSessions`, which are safe to retry without one.
+ * Also false for `acknowledge` (see requeues.ts) and `closeSessions`, which are safe to retry without one.
  */
 export function mayGetSession(bytes: Uint8Array, start: number, end: number): boolean {
   const isIdempotent = bytes[start] === Op.acknowledge || bytes[start] === Op.closeSessions;

@@ -1,5 +1,5 @@
 /**
- * Popped elements are requeued if they can't be delivered to the client (pops.ts). Such a pop is stranded if its key
+ * Popped elements are requeued if they can't be delivered to the client (requeues.ts). Such a pop is stranded if its key
  * has meanwhile moved to another shard. For the shards that this node leads, this module sends stranded pops to their
  * keys' new owners (docs/decisions/0106-kept-replies.md).
  *
@@ -22,7 +22,7 @@ import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { SubmitOwnWrite } from './sessions.js';
 import { ClientQueue } from '../client-queue.js';
-import { ownerOfUndo, REQUEUE_BYTES } from './pops.js';
+import { ownerOfUndo, REQUEUE_BYTES } from './requeues.js';
 
 type Leader = Pick<Replica, 'group' | 'serves' | 'machine'>;
 type OnResult = (bytes: Uint8Array, start: number, end: number) => void;

@@ -81,10 +81,14 @@ test.each([false, true])(
   },
 );
 
-test('E375 a node that shuts down requeues all pieces of a long pop, although that takes several seconds', () => {
+test.each([
+  ['has left', 30_000],
+  ["doesn't read, even after the shutdown's timeout", 2000],
+])('E375 a node that shuts down requeues all pieces of a long pop whose client %s', (what, timeoutMs) => {
   const { world, via, client, list } = setUp(1, false, 16);
   world.network.setQuality({ delayMs: [100, 100] });
-  client.destroy();
+  if (what === 'has left') client.destroy();
+  Object.assign(via.settings.shutdown, { timeoutMs });
   let isStopped = false;
   world.cluster.stop(via, () => (isStopped = true));
   world.run(2500);

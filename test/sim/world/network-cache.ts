@@ -100,12 +100,16 @@ class ServerCall implements MessageStream, StreamHandler {
   }
 
   write(bytes: Uint8Array, onWritten?: WriteListener): boolean {
-    // The SDK is the only client here, and it confirms its pops instead.
-    if (onWritten !== undefined) throw new Error('simulated streams do not report when a message is written');
-    if (this.over) return false;
+    if (this.over) {
+      onWritten?.(false);
+      return false;
+    }
     const message = frame(Kind.message, bytes);
     this.writtenBytes += message.length;
-    return this.stream.write(message);
+    const hasRoom = this.stream.write(message);
+    // The simulated stream's buffer stands for the operating system's.
+    onWritten?.(this.stream.isLost !== true);
+    return hasRoom;
   }
 
   /** Excludes the `opened` frame, which is sent first and doesn't come from the handler. */

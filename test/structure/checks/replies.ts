@@ -16,6 +16,8 @@ const GATEWAY_NAMES = new Map([
   ['readStreamHandle', 'opens a result'],
   ['heldBytesOf', 'decides whether a result fits'],
   ['ClientMemory', 'decides whether a result fits'],
+  ['Pop', 'delivers or requeues a pop'],
+  ['addPop', 'takes over a pop'],
   ['isRepeat', 'repeats a request'],
   ['repeating', 'repeats a request'],
 ]);

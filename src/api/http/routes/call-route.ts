@@ -72,7 +72,7 @@ export const callRoute = (): Route =>
         CALL_OPERATION.encode({ command, args: bytes, database, acceptsParts: true }),
       );
       const first = (await parts.next()).value as CallPart;
-      if (!first.isWhole) return respondInParts(call, first, parts, isBlockingPop(command));
+      if (!first.isWhole) return respondInParts(call, first, parts, isPlainPop(command));
       try {
         return await respondWhole(call, first);
       } catch (error) {
@@ -95,19 +95,13 @@ async function respondWhole({ nextTurn }: RouteCall, { value, onWritten }: CallP
   return { status: 200, contentType: JSON_TYPE, body: await body.finish(), onWritten };
 }
 
-function isBlockingPop(name: string): boolean {
+function isPlainPop(name: string): boolean {
   const lowercase = name.toLowerCase();
-  const command = COMMANDS.find((each) => each.name === lowercase);
-  return (
-    command !== undefined &&
-    command.definition !== null &&
-    command.flags.includes('blocking') &&
-    command.definition.group !== 'stream'
-  );
+  return COMMANDS.find((each) => each.name === lowercase)?.definition?.requeue !== undefined;
 }
 
 /**
- * Streams the response, at the pace of the client. If the client of a blocking pop stops reading, it is disconnected, so
+ * Streams the response, at the pace of the client. If the client of a pop stops reading, it is disconnected, so
  * that other clients can get the elements.
  */
 async function respondInParts(

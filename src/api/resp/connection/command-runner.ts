@@ -26,7 +26,6 @@ import {
   type ConnectionSession,
   type GatewayClient,
   type OrderedWindow,
-  type Pop,
   type Request,
 } from '../../../gateway/port.js';
 import { readFlags } from '../../../group/index.js';
@@ -135,25 +134,20 @@ export interface CommandSource {
 /**
  * What the connection's next command waits for:
  * - `pause`: the end of a CLIENT PAUSE.
- * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it, or the commit of a SWAPDB.
  * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
  * - `memory`: room in the node's memory for clients, for a read that can't be repeated.
- * - `buffer`: the buffer that a large command or transaction is copied to.
  * - `allReplies`: all earlier replies, because the command may block, or its messages must not overtake others.
- * - `blockingCommand`, `nodeOperation`: the previous command, such as BLPOP or CONFIG SET.
- * - `nextTurn`: the rest of an EXEC that takes more than one turn of the event loop.
+ * - `blockingCommand`: the previous command, such as BLPOP.
+ * - `callback`: work of this node that ends the wait when it is done, such as a query to other nodes or a large copy.
  */
 type WaitReason =
   | 'nothing'
   | 'pause'
-  | 'otherNodes'
   | 'earlierReads'
   | 'memory'
-  | 'buffer'
   | 'allReplies'
   | 'blockingCommand'
-  | 'nodeOperation'
-  | 'nextTurn';
+  | 'callback';
 
 /** A command that is waiting for earlier writes to finish. */
 interface Deferred {
@@ -168,7 +162,6 @@ export class CommandRunner
   readonly client = new ClientState();
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
-  readonly acknowledgesPops = true;
   readonly login: ClientAccess;
   readonly routing: ListenerRouting;
   readonly commandTable: ListenerCommands;
@@ -199,7 +192,7 @@ export class CommandRunner
   private hasAwaitedLease = false;
   /** The buffer that the command has waited for. An EXEC uses it while it runs. */
   private buffer: PreparedBuffer | null = null;
-  /** The remaining work of an EXEC, while `waitingFor` is `nextTurn`. */
+  /** The remaining work of an EXEC that takes more than one turn of the event loop. */
   private continuation: (() => void) | null = null;
   /** True if a PUBLISH may not have its reply yet. */
   private hasPublished = false;
@@ -450,7 +443,7 @@ export class CommandRunner
         { isWanted: () => !this.isClosed, onReady },
         isQueued ? transaction.commands.view() : EMPTY_BYTES,
       );
-      this.retryAfter('buffer');
+      this.retryAfter('callback');
       this.awaitedBufferBytes = bytes;
     } else if (isQueued) transaction.commands.useBuffer(ready.bytes);
     else if (isExec) this.buffer = ready;
@@ -466,7 +459,7 @@ export class CommandRunner
       if (!this.isClosed) this.source.onReply();
     };
     if (node.prepare?.(this.server, this.args, done, this)) return true;
-    this.retryAfter('otherNodes');
+    this.retryAfter('callback');
     return false;
   }
 
@@ -483,7 +476,7 @@ export class CommandRunner
         this.hasAwaitedLease = true;
         this.endWait();
       });
-      this.retryAfter('otherNodes');
+      this.retryAfter('callback');
       return false;
     }
     // A change gets a definite error here. If it were resent, its outcome would be unknown.
@@ -519,7 +512,7 @@ export class CommandRunner
     const sync = (leader: NodeId, done: () => void): void => server.shardMessages.sync(leader, 0, done);
     // A shard sends the messages of a cross-shard request when it applies the request, which may be after the reply.
     queue.afterFinishing(() => gather([...leaders], sync, () => this.endWait()));
-    this.retryAfter('otherNodes');
+    this.retryAfter('callback');
     return false;
   }
 
@@ -531,7 +524,7 @@ export class CommandRunner
     this.followsSwap = this.replies.count > 0 || this.queue.isFinishing;
     if (this.replies.count > 0) this.retryAfter('allReplies');
     else if (this.followsSwap) {
-      this.retryAfter('otherNodes');
+      this.retryAfter('callback');
       this.queue.afterFinishing(() => this.endWait());
     }
     return !this.followsSwap;
@@ -649,7 +642,7 @@ export class CommandRunner
   continueNextTurn(resume: () => void): void {
     if (this.isClosed) return;
     this.continuation = resume;
-    this.waitingFor = 'nextTurn';
+    this.waitingFor = 'callback';
     this.source.onReply();
   }
 
@@ -807,18 +800,15 @@ export class CommandRunner
     allowSlices(scratch.buffer, 0);
     const request = this.requestOf(scratch, this.addCommand(countKeys(command, args), args.argumentBytes));
     request.mayBlock = true;
+    request.hasInputEnded = this.hasInputEnded;
     this.waitingFor = 'blockingCommand';
     this.submitCommand(request);
   }
 
-  isPaused(command: Command): boolean {
-    return this.server.pause.holds(command.isWrite);
-  }
-
-  /** The time spent blocked doesn't count toward the command's duration. */
-  onUnblocked(sequence: number, wokenMs: MonoMs, hasPopped: boolean): void {
-    this.replies.commands.setStart(sequence, wokenMs);
-    if (hasPopped) this.source.onUnblocked();
+  admitTry(command: Command, args: Arguments, isBlocked: boolean): 'now' | 'later' | { error: string } {
+    const error = this.denialOf(command, args);
+    if (error !== '') return { error };
+    return isBlocked && this.server.pause.holds(command.isWrite) ? 'later' : 'now';
   }
 
   /** Handles an empty result, which means that the blocking command gets no reply. A resumable client resends it. */
@@ -905,31 +895,35 @@ export class CommandRunner
     gateway.submit(this, request.until(Infinity).toSlot(slot));
   }
 
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.isClosed) return pop?.requeue();
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    if (this.isClosed) return;
     if (this.client.resumable !== null && start < end && !this.client.resumable.onResult(bytes, start))
       return this.source.interrupt();
     const { tracking } = this.client;
     if (tracking?.writes?.mustHold(token, bytes, start, end) === true)
-      return this.holdResult(tracking.writes, token, keepResult(bytes, start, end), pop);
+      return this.holdResult(tracking.writes, token, keepResult(bytes, start, end));
     const nowMs = this.server.clock.monoMs();
     if (this.waitingFor === 'blockingCommand') {
       this.waitingFor = 'nothing';
       // The time spent blocked doesn't count as idle time.
       this.nowMs = nowMs;
+      if (this.queue.wokenMs !== null) {
+        this.replies.commands.setStart(token, this.queue.wokenMs);
+        if (this.replies.pops?.has(token) === true) this.source.onUnblocked();
+      }
       if (start === end) return this.closeWithoutReply(token);
     }
     if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
-    this.encoder.onResult(token, bytes, start, end, nowMs, pop);
+    this.encoder.onResult(token, bytes, start, end, nowMs);
     if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes, start);
     if (this.deferred.length > 0) this.startDeferred();
     this.source.onResult();
   }
 
   /** As a part of `onResult`, the closure would allocate a context for every result. */
-  private holdResult(writes: WriteInvalidations, token: number, result: Uint8Array, pop?: Pop): void {
+  private holdResult(writes: WriteInvalidations, token: number, result: Uint8Array): void {
     writes.hold(token, this.queue.resultShard, result.length, () =>
-      this.onResult(token, result, 0, result.length, pop),
+      this.onResult(token, result, 0, result.length),
     );
   }
 
@@ -999,7 +993,7 @@ export class CommandRunner
 
   replyOnceDone(): (write: (w: ByteWriter) => Outcome) => void {
     const sequence = this.addCommand(0, this.args.argumentBytes);
-    this.waitingFor = 'nodeOperation';
+    this.waitingFor = 'callback';
     return (write) => {
       this.waitingFor = 'nothing';
       if (this.isClosed) return;

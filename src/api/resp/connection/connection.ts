@@ -20,7 +20,7 @@ import {
   type MonoMs,
   type PartialInput,
 } from '../../../base/index.js';
-import type { BlockingRequest, UnwrittenPops } from '../../../gateway/port.js';
+import type { BlockingRequest, UndeliveredPops } from '../../../gateway/port.js';
 import type { ByteStream, StreamHandler } from '../../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
@@ -501,32 +501,32 @@ export class Connection
   releaseReplies(): void {
     this.mayHoldReplies = false;
     if (this.runner.replies.output.length > 0) this.deps.turns.schedule(this);
-    this.acknowledgePops();
+    this.reportWritten();
   }
 
   /**
-   * Marks pops such as LPOP as delivered once the stream has passed their replies to the operating system. There is no
+   * Reports how much of the output the stream has passed to the operating system, while a pop depends on it. There is no
    * event for that, so this method is called repeatedly.
    */
-  private acknowledgePops(): void {
+  private reportWritten(): void {
     const { pops, output } = this.runner.replies;
-    if (pops === null || !pops.hasUpTo(output.takenBytes)) return;
-    pops.acknowledgeUpTo(output.takenBytes - this.stream.bufferedBytes());
-    if (pops.hasUpTo(output.takenBytes)) this.deps.onHolding(this);
+    if (pops?.hasUnwritten !== true) return;
+    pops.onWritten(output.takenBytes - this.stream.bufferedBytes());
+    if (pops.hasUnwritten) this.deps.onHolding(this);
   }
 
   /** Writes until the stream is full, and leaves the rest in the window. */
   private flush(): void {
     const { output, pops } = this.runner.replies;
     if (output.length === 0 || this.phase === 'closed') return;
-    if (pops?.hasBeyond(output.takenBytes) === true) {
+    if (pops?.hasUnsent === true) {
       if (this.probesLeft > 0) return this.probe(pops);
       if (this.deps.turns.isEarlyTurn) return this.deps.turns.schedule(this);
     }
     while (output.length > 0 && !this.flow.isFull) if (!this.write(output.take())) return;
     output.moveToBacklog();
     this.runner.replies.onSent(this.flow.unsentBytes(0));
-    this.acknowledgePops();
+    this.reportWritten();
     this.checkOutput();
   }
 
@@ -541,17 +541,17 @@ export class Connection
     this.deps.metrics.writes++;
     this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
     this.flow.write(bytes);
-    if (pops === null || this.stream.isLost !== true) return true;
-    pops.close(output.takenBytes - bytes.length);
-    this.destroy();
-    return false;
+    if (pops === null) return true;
+    if (this.stream.isLost === true) this.destroy();
+    else pops.onSent(output.takenBytes);
+    return this.phase !== 'closed';
   }
 
   /**
    * Writes the next byte of the output as a probe. If that byte would complete a pop's reply, closes the connection
    * instead, so that the popped elements are requeued rather than sent to a client that may be gone.
    */
-  private probe(pops: UnwrittenPops): void {
+  private probe(pops: UndeliveredPops): void {
     const { output } = this.runner.replies;
     if (this.awaitsProbe) return;
     if (pops.endsAt(output.takenBytes + 1)) return this.destroy();

@@ -17,7 +17,6 @@ import {
   type CommandGateway,
   type OrderedEncoder,
   type OrderedWindow,
-  type Pop,
   type WindowLimits,
 } from '../../../gateway/port.js';
 import { isMuted, versionIn, type ReplyForm } from '../client-state.js';
@@ -126,11 +125,10 @@ export class ReplyEncoder implements OrderedEncoder {
   }
 
   /** Handles one result (protocol/result.ts). A scan's results are only pages from which it makes its reply. */
-  onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs, pop?: Pop): void {
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     const { window } = this;
     this.nowMs = nowMs;
-    if (pop !== undefined && isMuted(this.commands.formOf(token))) pop.acknowledge();
-    else if (pop !== undefined) window.addPop(token, pop);
+    if (window.pops?.has(token) === true && isMuted(this.commands.formOf(token))) window.pops.onMuted(token);
     if (token < FIRST_QUERY_TOKEN || this.queries.commandOf(token) instanceof TransactionReply)
       window.onResult(token, bytes, start, end);
     else this.encode(token, bytes, start, end);

@@ -21,7 +21,8 @@ import { ResultSources } from '../../../../src/gateway/streams/result-sources.js
 import { ResultStreams } from '../../../../src/gateway/streams/result-streams.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
 import { Gateway, type GatewayDeps } from '../../../../src/gateway/gateway.js';
-import { Request, type GatewayClient, type Pop, type ShardRange } from '../../../../src/gateway/index.js';
+import { Request, type GatewayClient, type ShardRange } from '../../../../src/gateway/index.js';
+import type { Pop } from '../../../../src/gateway/request.js';
 import type { ShardDispatcher } from '../../../../src/gateway/request.js';
 import {
   createKv,
@@ -342,7 +343,7 @@ export class KvGateway implements ShardDispatcher {
   }
 
   /** Delivers the waiting result at this index. */
-  deliver(position: number, pop?: Pop): void {
+  deliver(position: number, pop?: Omit<Pop, 'bytes'>): void {
     const [next] = this.waiting.splice(position, 1);
     if (!next) throw new Error(`no result at ${position}`);
     // With `shards.autoPlace` off, the client gets a script's error without its link.
@@ -353,7 +354,8 @@ export class KvGateway implements ShardDispatcher {
     const padded = new Uint8Array(result.length + 8).fill(0xee);
     padded.set(result, 4);
     next.client.queue.remove(next.shard, next.isOrdered);
-    next.client.onResult(next.token, padded, 4, 4 + result.length, pop);
+    if (pop !== undefined) next.client.window?.addPop?.(next.token, { ...pop, bytes: result.length });
+    next.client.onResult(next.token, padded, 4, 4 + result.length);
     if (next.result.length <= LONG_RESULT_BYTES) padded.fill(0xee);
   }
 

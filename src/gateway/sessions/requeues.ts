@@ -1,7 +1,6 @@
 /**
- * Tracks popped elements on their way from the shard to the client's socket (docs/decisions/0106-kept-replies.md). Once
- * a pop's reply has been written, the pop is acknowledged. If the reply can't be written, the pop is undone by
- * requeueing its elements.
+ * Carries out what replies/pops.ts decides (docs/decisions/0106-kept-replies.md). It tells the shard of a pop that was
+ * delivered, and returns the elements of a requeued one to their key.
  */
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
 import {
@@ -57,12 +56,12 @@ class TakenPop implements Pop {
   readonly command: Uint8Array;
   /** What remains to be requeued, once that has begun. Always null if `result` is. */
   pieces: UndoPieces | null = null;
-  private isOver = false;
 
   constructor(
     private readonly pops: Pops,
     table: PendingTable,
     pendingIndex: number,
+    readonly bytes: number,
     /**
      * The pop's result, which is needed to undo it. Null if the shard has itself recorded how to undo the pop, as it
      * does under a `redeliver` rule.
@@ -77,13 +76,11 @@ class TakenPop implements Pop {
   }
 
   acknowledge(): void {
-    if (!this.isOver && this.result === null) this.session.onPopEnded(this.sequence);
-    this.isOver = true;
+    if (this.result === null) this.session.onPopEnded(this.sequence);
   }
 
   requeue(): void {
-    if (!this.isOver) this.pops.requeue(this);
-    this.isOver = true;
+    this.pops.requeue(this);
   }
 }
 
@@ -91,8 +88,8 @@ export class Pops {
   /** The client for pops whose callers have stopped waiting. It puts back any elements that those pops took. */
   readonly abandoned: GatewayClient = {
     queue: new ClientQueue(),
-    acknowledgesPops: true,
-    onResult: (_token, _bytes, _start, _end, pop) => pop?.requeue(),
+    window: { hasRoomFor: () => true, addPop: (_token, pop) => pop.requeue() },
+    onResult: () => undefined,
   };
   /** When the requeueing of a long pop last advanced. */
   advancedMs: MonoMs = -Infinity;
@@ -106,25 +103,17 @@ export class Pops {
     return this.abandoned.queue.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
   }
 
-  /**
-   * Handles the result of a pending pop. Returns the `Pop` that its client has to acknowledge, if
-   * any.
-   */
-  onResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
+  /** Call this before delivering the result of a pending pop. If it took anything, its client's window gets a `Pop`. */
+  onResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     const isUnacknowledged = bytes[start] === Tag.unacknowledged;
-    const client = table.clientOf(pendingIndex);
-    if (!isUnacknowledged && !(client.acknowledgesPops && hasElements(bytes, start))) return undefined;
-    const pop = new TakenPop(
-      this,
-      table,
-      pendingIndex,
-      isUnacknowledged ? null : this.keep(bytes, start, end),
-    );
+    const { window } = table.clientOf(pendingIndex);
+    if (!isUnacknowledged && (window?.addPop === undefined || !hasElements(bytes, start))) return;
+    const result = isUnacknowledged ? null : this.keep(bytes, start, end);
+    const pop = new TakenPop(this, table, pendingIndex, end - start, result);
     if (isUnacknowledged) pop.session.onPopBegun();
-    if (client.acknowledgesPops) return pop;
-    pop.acknowledge();
-    return undefined;
+    if (window?.addPop === undefined) pop.acknowledge();
+    else window.addPop(table.tokenOf(pendingIndex), pop);
   }
 
   private keep(bytes: Uint8Array, start: number, end: number): Uint8Array {
