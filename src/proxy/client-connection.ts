@@ -3,10 +3,10 @@ import { assert, ByteWriter } from '../base/index.js';
 import type { ByteStream, StreamHandler } from '../ports/index.js';
 import { CommandReader } from './command-reader.js';
 import { Kind } from './commands.js';
-import { flushTo, trim, type Words } from './frames.js';
+import { flushTo, trim } from './frames.js';
 import { LOW_MEMORY_BYTES, TICK_MS } from './options.js';
 import type { PopHold } from './pop-hold.js';
-import type { Application, CloseReason, Upstream, UpstreamDeps } from './upstream.js';
+import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
 
 // One connection's shares of `bufferBytesMax`.
 const OUTPUT_SHARE = 1 / 16;
@@ -25,9 +25,6 @@ export interface ClientHost extends UpstreamDeps {
   readonly popHold: PopHold;
   /** Begins the hold for all clients, and returns what `PopHold.begin` does. */
   holdPops(): number;
-  acquire(application: Application, login: Words): Upstream;
-  /** Pools or closes a connection. */
-  release(upstream: Upstream): void;
   addBufferedBytes(bytes: number): void;
   onAborted(reason: CloseReason): void;
   remove(client: ClientConnection): void;
@@ -62,7 +59,7 @@ export class ClientConnection implements StreamHandler, Application {
     private readonly stream: ByteStream,
     private readonly host: ClientHost,
   ) {
-    this.reader = new CommandReader(host, (login) => host.acquire(this, login));
+    this.reader = new CommandReader(host, () => new Upstream(host, this));
   }
 
   onData(bytes: Uint8Array): void {
@@ -125,7 +122,6 @@ export class ClientConnection implements StreamHandler, Application {
       this.isGone = this.isStreamClosed = true;
       this.stream.destroy();
     }
-    this.reader.upstream?.close();
     this.finish();
     this.advance();
   }
@@ -203,7 +199,7 @@ export class ClientConnection implements StreamHandler, Application {
     this.stuckMs = 0;
     this.reader.end();
     this.reader.upstream = null;
-    if (upstream !== null) this.host.release(upstream);
+    upstream?.close();
     if (!this.isStreamClosed) this.stream.end();
   }
 

@@ -5,7 +5,7 @@
 import { Parsed, RespParser } from '../api/index.js';
 import { COMMANDS, findCommandIndex, type Command } from '../kv/index.js';
 import { hasWord, isWord, textOf } from '../protocol/index.js';
-import { clientIdAt, Kind, kindOf, loginOf, optionAt, REJECTED } from './commands.js';
+import { clientIdAt, Kind, kindOf, optionAt, REJECTED } from './commands.js';
 import { isClientReply } from './connection-state.js';
 import { bytesOf, contentOf, elementsOf, ERROR, errorFrame, writeCommand, type Words } from './frames.js';
 import type { Upstream, UpstreamDeps } from './upstream.js';
@@ -16,7 +16,7 @@ const LAST_ID = ['$'];
 const NO_SESSION = 'ERR SESSION is not available through quorate proxy, which manages the session itself';
 
 export class CommandReader {
-  /** Null until the first command, whose login selects a pooled connection. */
+  /** Null until the first command. */
   upstream: Upstream | null = null;
   /** Once it is set, no more commands are read, and the connection ends with these bytes. */
   lastReply: Uint8Array | null = null;
@@ -35,7 +35,7 @@ export class CommandReader {
 
   constructor(
     private readonly deps: UpstreamDeps,
-    private readonly acquire: (login: Words) => Upstream,
+    private readonly connect: () => Upstream,
   ) {
     const { commandBytesMax } = deps.options;
     this.parser = new RespParser({ commandBytesMax, valueBytesMax: commandBytesMax });
@@ -99,7 +99,7 @@ export class CommandReader {
       this.end(bytesOf(isWord(parser, 0, 'quit') ? '+OK\r\n' : ''));
       return true;
     }
-    const upstream = (this.upstream ??= this.acquire(kind === Kind.login ? loginOf(this.words()) : []));
+    const upstream = (this.upstream ??= this.connect());
     if (!upstream.hasRoom) return false;
     if (upstream.queue.length === 0) this.isInTransaction = upstream.state.isInTransaction;
     if (kind === Kind.restricted) return this.reject(upstream, NO_SESSION);
@@ -184,7 +184,7 @@ export class CommandReader {
     const { parser } = this;
     // Later commands may depend on a command such as WATCH.
     if (kindOf(findCommandIndex(parser), parser) > Kind.pop) this.end(errorFrame(parser.excess));
-    else this.reject((this.upstream ??= this.acquire([])), parser.excess);
+    else this.reject((this.upstream ??= this.connect()), parser.excess);
   }
 
   private reject({ queue }: Upstream, error: string): true {

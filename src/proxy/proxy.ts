@@ -1,19 +1,14 @@
-/** The proxy as a whole: its clients, the pool of upstream connections, the memory limit, metrics and shutdown. */
+/** The proxy as a whole: its clients, the memory limit, metrics and shutdown. */
 import { TOO_MANY_CLIENTS } from '../api/index.js';
 import type { ByteStream, StreamHandler } from '../ports/index.js';
 import { ClientConnection, type ClientHost } from './client-connection.js';
-import { isSameLogin } from './commands.js';
-import type { Words } from './frames.js';
 import { Nodes } from './nodes.js';
 import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
 import { PopHold } from './pop-hold.js';
 import { Scripts } from './scripts.js';
 import { SessionEnder } from './session-ender.js';
-import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
+import type { CloseReason, Upstream, UpstreamDeps } from './upstream.js';
 
-/** The most connections to nodes beyond the peak number of clients. */
-const SPARE_MAX = 256;
-const POOLED_MS_MAX = 60_000;
 /** How long a shutdown waits for replies, and how long it may take in all. */
 const DRAIN_MS_MAX = 10_000;
 const STOP_MS_MAX = 15_000;
@@ -27,8 +22,6 @@ export class RespProxy implements ClientHost {
   readonly counters: UpstreamDeps['counters'];
   readonly popHold = new PopHold();
   private readonly clients = new Set<ClientConnection>();
-  /** A user's sessions are limited, so short-lived clients have to share them. */
-  private pool: { readonly upstream: Upstream; readonly login: Words }[] = [];
   private bufferedBytes = 0;
   private isEvictionDue = false;
   private onStopped: (() => void) | null = null;
@@ -60,11 +53,6 @@ export class RespProxy implements ClientHost {
       'proxy_clients',
       'Connections from applications to the proxy',
       () => this.clients.size,
-    );
-    metrics.gaugeValue(
-      'proxy_pooled_connections',
-      'Connections to nodes that the proxy keeps for future clients',
-      () => this.pool.length,
     );
     metrics.gaugeValue(
       'proxy_buffered_bytes',
@@ -119,26 +107,7 @@ export class RespProxy implements ClientHost {
   /** Lets commands in flight and open transactions finish, cancels blocked commands, and closes all connections. */
   stop(done: () => void): void {
     this.onStopped = done;
-    for (const { upstream } of this.pool) upstream.close();
     for (const client of this.clients) client.advance();
-  }
-
-  acquire(application: Application, login: Words): Upstream {
-    const index = this.pool.findLastIndex(
-      (pooled) => !pooled.upstream.isClosed && isSameLogin(pooled.login, login),
-    );
-    const pooled = index < 0 ? undefined : this.pool.splice(index, 1)[0];
-    if (pooled === undefined && this.pool.length >= SPARE_MAX) this.pool.shift()?.upstream.close();
-    pooled?.upstream.handTo(application);
-    const upstream = pooled?.upstream ?? new Upstream(this);
-    upstream.application = application;
-    return upstream;
-  }
-
-  release(upstream: Upstream): void {
-    if (this.isStopping || !upstream.isReusable) return upstream.close();
-    this.pool.push({ upstream, login: upstream.sessionLogin });
-    upstream.handTo(null);
   }
 
   remove(client: ClientConnection): void {
@@ -194,11 +163,6 @@ export class RespProxy implements ClientHost {
     this.ender.tick();
     this.scripts.tick();
     for (const client of this.clients) client.tick();
-    for (const { upstream } of this.pool) {
-      if (upstream.idleMs >= POOLED_MS_MAX) upstream.close();
-      else upstream.tick();
-    }
-    this.pool = this.pool.filter(({ upstream }) => !upstream.isClosed);
     this.ports.timers.after(TICK_MS, () => this.tick());
   }
 }

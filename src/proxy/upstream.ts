@@ -1,6 +1,5 @@
 /**
- * The client side of a resumable connection (docs/reference/resumable-connections.md). It outlives its links to nodes,
- * and in the pool, it outlives its application's connection.
+ * The client side of a resumable connection (docs/reference/resumable-connections.md). It outlives its links to nodes.
  *
  *   down --> greeting (health, login, HELLO) --> restoring (state, SESSION BEGIN) --> ready --link is lost--> down
  *
@@ -27,7 +26,6 @@ import {
   hasValue,
   PUSH,
   SIMPLE,
-  writeCommand,
   type Words,
 } from './frames.js';
 import { Link, NOT_RESP, type LinkListener } from './link.js';
@@ -127,11 +125,9 @@ interface Expected {
 export class Upstream implements LinkListener, StateListener {
   readonly queue = new CommandQueue();
   readonly state: ConnectionState = new ConnectionState(this);
-  /** Null in the pool. */
-  application: Application | null = null;
   /** The number of the first pop whose reply may not have reached the application, or 0. */
   undeliveredPop = 0;
-  idleMs = 0;
+  private idleMs = 0;
   /** True if the application may have missed messages. */
   hasMissedMessages = false;
 
@@ -186,8 +182,6 @@ export class Upstream implements LinkListener, StateListener {
   private readonly toldIds: string[] = [];
   /** The last ID of another connection that was sent on this link. */
   private translatedId = '';
-  /** True if other connections may refer to this one, so that it must not get another application. */
-  private isReferenced = false;
   private redirectTarget: Upstream | null = null;
   private readonly redirectSources = new Set<Upstream>();
   private owesFlush = false;
@@ -195,7 +189,11 @@ export class Upstream implements LinkListener, StateListener {
   /** Lets the nodes recognize a resent PUBLISH. */
   private readonly publisher: string;
 
-  constructor(private readonly deps: UpstreamDeps) {
+  constructor(
+    private readonly deps: UpstreamDeps,
+    /** Null once the connection is closed. */
+    private application: Application | null,
+  ) {
     const { entropy } = deps.ports;
     this.publisher = String((entropy.u32() >>> 12) * 2 ** 32 + entropy.u32() + 1);
   }
@@ -216,22 +214,6 @@ export class Upstream implements LinkListener, StateListener {
 
   get bufferedBytes(): number {
     return this.queue.writer.length + this.state.bytes + (this.link?.bufferedBytes ?? 0);
-  }
-
-  /** The login of the applications that can use this connection's session. */
-  get sessionLogin(): Words {
-    return this.session?.login ?? this.state.login;
-  }
-
-  get isReusable(): boolean {
-    return (
-      this.isSettled &&
-      this.queue.length === 0 &&
-      !this.isCanceling &&
-      !this.isReferenced &&
-      !this.hasMissedMessages &&
-      !this.state.getsPushes
-    );
   }
 
   /** The highest number of a command that may have run. */
@@ -279,23 +261,6 @@ export class Upstream implements LinkListener, StateListener {
     this.barrier = this.blocking = this.queue.last;
     this.blockedSinceMs = this.nowMs;
     this.blockedUntilMs = this.blockedSinceMs + (timeoutMs || Infinity);
-  }
-
-  /**
-   * Resets the connection for another application, or for the pool. It is reset both times, because the default user's
-   * access may change in between.
-   */
-  handTo(application: Application | null): void {
-    this.application = application;
-    this.scriptLosses = null;
-    this.forgetIds();
-    writeCommand(this.queue.writer, ['reset']);
-    this.queue.add(Kind.login, {
-      words: ['reset'],
-      onReply: (reply) => void (this.state.isBroken = reply[0] === ERROR),
-    });
-    this.markBarrier();
-    this.send();
   }
 
   /** Sends whatever can be sent now, in one write. It connects first if necessary. */
@@ -353,9 +318,9 @@ export class Upstream implements LinkListener, StateListener {
   close(): void {
     const { link } = this;
     if (this.isClosed) return;
-    if (link !== null && this.isSettled && (!this.isCanceling || this.acknowledged === this.queue.received)) {
-      if (!this.isCanceling && this.state.watchCount > 0) link.add(['RESET']);
-      if (!this.isCanceling) link.add(['SESSION', 'RELEASE']);
+    if (link !== null && this.isSettled && !this.isCanceling) {
+      if (this.state.watchCount > 0) link.add(['RESET']);
+      link.add(['SESSION', 'RELEASE']);
       link.end();
       this.deps.ports.timers.after(CONNECT_MS_MAX, () => link.destroy());
     } else {
@@ -462,8 +427,7 @@ export class Upstream implements LinkListener, StateListener {
   // Replies.
 
   advance(): void {
-    if (this.application === null) this.send();
-    else this.application.advance();
+    this.application?.advance();
   }
 
   onFrame(bytes: Uint8Array, start: number, end: number): void {
@@ -474,7 +438,7 @@ export class Upstream implements LinkListener, StateListener {
       this.window = WINDOW_MIN;
       this.deps.counters.resendRequests.inc();
     } else if (bytes[start] === PUSH && hasText(bytes, start, KILLED)) {
-      this.abort('killed');
+      this.application?.abort('killed');
     } else if (this.multiFrame !== null) this.onMultiFrame(bytes, start, end);
     else if (this.isPush(bytes, start)) {
       const isTargetMoving =
@@ -533,7 +497,7 @@ export class Upstream implements LinkListener, StateListener {
     if (newAt > start) arrived.crc = crc32(bytes.subarray(start, newAt), arrived.crc);
     arrived.bytes += newAt - start;
     if (arrived.bytes < passed.bytes ? isLast : arrived.crc !== passed.crc)
-      return this.abort('partial_reply');
+      return this.application?.abort('partial_reply');
     if (newAt < end && !this.state.isMuted) {
       passed.crc = arrived.crc = crc32(bytes.subarray(newAt, end), arrived.crc);
       passed.bytes = arrived.bytes += end - newAt;
@@ -553,7 +517,7 @@ export class Upstream implements LinkListener, StateListener {
     this.onProgress(end - start);
     // The new node doesn't track the keys of the reads that it answered from receipts.
     if (this.queue.received === this.sentOnEarlierLinks) this.flushCache();
-    if (this.state.isBroken) this.abort('state_lost');
+    if (this.state.isBroken) this.application?.abort('state_lost');
   }
 
   private onProgress(bytes: number): void {
@@ -681,9 +645,8 @@ export class Upstream implements LinkListener, StateListener {
     if (this.phase === 'ready') this.deps.counters.reconnects.inc();
     this.problem = `${node.address}: ${problem}`;
     this.disconnect();
-    if (this.application === null) return this.close();
     if (this.undeliveredPop !== 0) {
-      if (this.application.isGone && !this.hasInFlight) this.abandonSession();
+      if (this.application?.isGone === true && !this.hasInFlight) this.abandonSession();
     } else if (session !== null && (!this.hasInFlight || !isSameLogin(session.login, this.state.login))) {
       // Resuming needs every shard. If the user has changed, at most a login is in flight, and that can be repeated.
       this.abandonSession();
@@ -756,12 +719,7 @@ export class Upstream implements LinkListener, StateListener {
       this.application?.write(error, 0, error.length);
     }
     this.disconnect();
-    this.abort('state_lost');
-  }
-
-  private abort(reason: CloseReason): void {
-    if (this.application === null) this.close();
-    else this.application.abort(reason);
+    this.application?.abort('state_lost');
   }
 
   tick(): void {
@@ -823,10 +781,8 @@ export class Upstream implements LinkListener, StateListener {
     const subcommand = words[0] === 'client' ? optionAt(words, 1) : '';
     if (words[0] === 'script') scripts.onScriptCommand(words, this.state.login, reply);
     else if (words[0] === 'hello') this.noteId(idInHello(reply));
-    else if (subcommand === 'id') {
-      this.noteId(contentOf(reply));
-      this.isReferenced = true;
-    } else if (subcommand === 'tracking')
+    else if (subcommand === 'id') this.noteId(contentOf(reply));
+    else if (subcommand === 'tracking')
       this.setRedirectTarget(byClientId.get(this.state.tracking?.redirect ?? '') ?? null);
   }
 
@@ -848,7 +804,6 @@ export class Upstream implements LinkListener, StateListener {
     this.redirectTarget = target;
     if (target === null) return;
     target.redirectSources.add(this);
-    target.isReferenced = true;
     // The target may have moved while CLIENT TRACKING was in flight.
     if (target.clientId !== this.translatedId) this.deps.ports.timers.soon(() => this.onLost(TARGET_MOVED));
   }

@@ -148,7 +148,7 @@ export class ConnectionSessions {
     const hash = deps.sha256(encodeUtf8(JSON.stringify([deps.clusterId(), user, random, grantedMs])));
     const grant = { session: 1 + parseInt(hash.slice(16, 29), 16), owner: ownerOf(user), grantedMs };
     const token = `${random}-${grantedMs}-${hash.slice(0, 16)}`;
-    return new ConnectionSession(deps, user, token, grant, attempt, this.closer, this.onReleasable);
+    return new ConnectionSession(deps, user, token, { ...grant, attempt }, this.closer, this.onReleasable);
   }
 }
 
@@ -179,13 +179,12 @@ export class ConnectionSession implements QueueSession {
     private readonly deps: ConnectionSessionsDeps,
     readonly user: string,
     readonly token: string,
-    grant: SessionGrant,
-    attempt: number,
+    grant: SessionGrant & { readonly attempt: number },
     private readonly closer: SessionCloser,
     private readonly onReleasable: (session: ConnectionSession) => void,
   ) {
-    Object.assign(this.tag, grant, { attempt });
-    this.isSettled = attempt === 1;
+    Object.assign(this.tag, grant);
+    this.isSettled = grant.attempt === 1;
     // After a step of the clocks, a session seems older than it is. It is then replaced early.
     const ageMs = Math.max(0, deps.sessionClock.nowMs() - grant.grantedMs);
     this.renewAtMs = deps.clock.monoMs() + SESSION_LIFETIME_MS / 2 - ageMs;

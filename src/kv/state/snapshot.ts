@@ -77,7 +77,7 @@ import {
   type ColdTierDeps,
   type RecordView,
 } from '../../store/index.js';
-import { DATABASE_COUNT, readFences } from '../../protocol/index.js';
+import { DATABASE_COUNT } from '../../protocol/index.js';
 import { ShardRules } from '../rules/shard-rules.js';
 import { encodeSessions, readSessions, SESSION_CHUNKS } from '../sessions/session-chunks.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';

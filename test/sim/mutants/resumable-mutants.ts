@@ -177,7 +177,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: 'a session that another node has served may have late writes',
     arena: { kind, scenario: 'closed' },
     file: GATEWAY,
-    find: 'this.isSettled = attempt === 1;',
+    find: 'this.isSettled = grant.attempt === 1;',
     replace: 'this.isSettled = true;',
   },
   {

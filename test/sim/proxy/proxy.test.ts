@@ -1,6 +1,10 @@
 /** What an application sees through `quorate proxy` while nodes fail (decision 0144). */
 import { describe, expect, it } from 'vitest';
 
+import type { LocalState } from '../../../src/kv/commands/command-context.js';
+import type { Kv } from '../../../src/kv/index.js';
+import { SessionState } from '../../../src/kv/sessions/session.js';
+import { SessionKind } from '../../../src/protocol/index.js';
 import { BALANCER, ProxyWorld } from '../worlds/proxy-world.js';
 import { PROXY_SCENARIOS } from './scenarios.js';
 
@@ -62,6 +66,17 @@ describe('moving a connection', () => {
     client.untilClosed();
     expect(codes(client.replies)).toBe(replies);
     expect(world.number('INCR', 'n')).toBe(2);
+  });
+
+  it('hides steps of the clocks, also when they coincide with a failover', () => {
+    const { world, client } = start();
+    for (const [i, offsetMs] of [3_600_000, 0].entries()) {
+      world.loseReplies(client, ['INCR n']);
+      for (const { clock } of world.cluster.machines) clock.wallOffsetMs = offsetMs;
+      world.failOver();
+      expect([...client.take(1), ...client.ask('INCR n')]).toEqual([`${2 * i + 1}`, `${2 * i + 2}`]);
+    }
+    expect(world.connect().ask('INCR n')).toEqual(['5']);
   });
 
   it('stays on a healthy node during a slow command, and after a stall of its own', () => {
@@ -428,31 +443,20 @@ describe('an application that leaves', () => {
     expect(world.metric('sessions_total')).toBeLessThanOrEqual(1 + 1024 / 16);
   });
 
-  it('E413 leaves its session to the next burst of clients', () => {
-    const { world } = start();
-    for (let burst = 0; burst < 2; burst++) {
-      const clients = upTo(300).map(() => world.connect());
-      for (const command of ['SET k 1', 'QUIT']) {
-        for (const client of clients) client.send(command);
-        for (const client of clients) expect(client.take(1)).toEqual(['OK']);
-      }
-    }
-    expect(world.metric('sessions_total')).toBe(301);
-  });
-
-  it('E413 leaves its session to the next client, but not its login or state', () => {
+  it.each(['QUIT', 'BLPOP jobs 0'])('E413 holds no session after it has left during %s', (last) => {
     const { world, client } = start();
-    client.ask(ALICE);
-    for (const count of upTo(5)) {
-      const replies = world.connect().ask(LOGIN, 'INCR n', 'SELECT 1', 'MULTI', 'QUIT');
-      expect(replies).toEqual(['OK', count, 'OK', 'OK', 'OK']);
-    }
-    expect(world.metric('sessions_total')).toBe(2);
-    client.ask(LOGIN, 'QUIT');
-    expect(world.connect().ask('ACL WHOAMI')).toEqual(['default']);
-    world.ask(['ACL', 'SETUSER', 'alice', 'resetpass', '>another-password']);
-    world.run(500);
-    expect(codes(world.connect().ask(LOGIN, 'ACL WHOAMI', 'INCR n'))).toBe('WRONGPASS default 6');
+    client.stream.destroy();
+    const clients = upTo(20).map(() => world.connect());
+    for (const each of clients) expect(each.ask('SET k 1', 'SET a 1')).toEqual(['OK', 'OK']);
+    for (const each of clients) each.send(last);
+    world.run(300);
+    for (const each of clients) each.stream.destroy();
+    world.run(3000);
+    const kvs = world.cluster.machines.flatMap(({ life }) => life?.kvs ?? []) as (Kv & LocalState)[];
+    const open = kvs
+      .flatMap(({ state }) => [...state.sessions.values()])
+      .filter(({ state }) => state === SessionState.open);
+    expect([kvs.length, open.filter(({ kind }) => kind === SessionKind.connection)]).toEqual([6, []]);
   });
 });
 
