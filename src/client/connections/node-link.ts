@@ -10,6 +10,7 @@ import { PipelineRequestWriter, type SessionMessage } from '../../codec/cache/in
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../ports/index.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
 import { ReplyParts } from './reply-parts.js';
+import { SendWindows, type InFlight } from './send-windows.js';
 
 const BATCH_OPERATIONS_MAX = 1024;
 const BATCH_BYTES_MAX = 256 * 1024;
@@ -27,14 +28,6 @@ const DEADLINE_MS_MAX = 0xffffffff;
  */
 const SHARED_DEADLINE_MIN = 0.5;
 const SHARED_DEADLINE_MAX = 1.1;
-
-/** A window that stays full for this long may be held by one shard, so the other shards can use the reserve. */
-const STALLED_MS = 200;
-/** What the reserve holds. A queue can use it only while it has few operations in flight. */
-const RESERVE_COUNT = 64;
-const RESERVE_COUNT_PER_QUEUE = 8;
-const RESERVE_OPERATION_BYTES_MAX = 1024;
-const RESERVE_REPLY_BYTES = 512 * 1024;
 
 export interface NodeLinkPorts {
   readonly clock: Clock;
@@ -63,13 +56,7 @@ export class NodeLink {
   retryAt: MonoMs = 0;
   /** When the current attempt to open the stream started. */
   openingSince: MonoMs = 0;
-  /** Tracks the operations in flight. */
-  private readonly window = new SendWindow();
-  /** When the window last became full. */
-  private fullSince: MonoMs = 0;
-  /** The operations that were sent while the window was full. They don't count toward it, so that it can reopen. */
-  private readonly reserve = new Set<ClientOperation>();
-  private reserveReadCount = 0;
+  readonly windows = new SendWindows();
   /** The in-flight operation whose round-trip time is being measured. */
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
@@ -118,46 +105,16 @@ export class NodeLink {
   }
 
   get sentCount(): number {
-    return this.window.count + this.reserve.size;
-  }
-
-  /** Whether more operations can be sent now. If not, `owner.onRoom` is called when they can. */
-  get hasRoom(): boolean {
-    return !this.isFull && !this.window.isFull;
-  }
-
-  /**
-   * Whether this operation can be sent although the window is full. `queueSentCount` is the number of operations that its
-   * queue has in flight. The caller must ask again periodically, because no event marks the start of a stall.
-   */
-  hasReserveFor(operation: ClientOperation, queueSentCount: number, now: MonoMs): boolean {
-    const { window } = this;
-    return (
-      now - this.fullSince >= STALLED_MS &&
-      queueSentCount < RESERVE_COUNT_PER_QUEUE &&
-      this.reserve.size < RESERVE_COUNT &&
-      !window.isOverrun &&
-      operationBytes(operation) <= RESERVE_OPERATION_BYTES_MAX &&
-      (!isRead(operation) || (this.reserveReadCount + 1) * window.valueBytesMean <= RESERVE_REPLY_BYTES)
-    );
+    return this.windows.total.count;
   }
 
   /** Records that a sent operation of this size is no longer waiting for a response. */
-  settle(operation: ClientOperation, bytes: number): void {
+  settle(inFlight: InFlight, operation: ClientOperation, bytes: number): void {
     if (operation === this.timed) {
       this.timed = null;
-      this.window.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
+      this.windows.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
     }
-    if (this.reserve.size > 0 && this.reserve.delete(operation)) {
-      if (isRead(operation)) this.reserveReadCount--;
-      // Waking every queue lets them take turns. Otherwise the queue that got the response would refill the reserve.
-      if (this.reserve.size === RESERVE_COUNT - 1) this.owner.onRoom(this);
-    } else if (this.window.remove(bytes, isRead(operation))) this.owner.onRoom(this);
-  }
-
-  /** Records the size of a read's response, to estimate the size of later responses. */
-  noteValue(valueBytes: number): void {
-    this.window.noteValue(valueBytes);
+    if (this.windows.remove(inFlight, bytes, isRead(operation))) this.owner.onRoom(this);
   }
 
   mayOpen(now: MonoMs): boolean {
@@ -242,6 +199,7 @@ export class NodeLink {
    * `PipelineRequestWriter.inShard` for `shard` and `isResolve`.
    */
   add(
+    inFlight: InFlight,
     id: number,
     operation: ClientOperation,
     leftMs: number,
@@ -273,7 +231,11 @@ export class NodeLink {
     this.batchCount++;
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();
-    this.countInFlight(operation, bytes);
+    this.windows.add(inFlight, bytes, isRead(operation));
+    if (this.timed === null) {
+      this.timed = operation;
+      this.timedSince = this.ports.clock.monoMs();
+    }
     if (this.batchCount >= BATCH_OPERATIONS_MAX || this.batchBytes >= BATCH_BYTES_MAX) this.flush();
   }
 
@@ -283,21 +245,6 @@ export class NodeLink {
     this.batchBytes = 0;
     const message = this.writer.finish();
     if (this.stream !== null && !this.stream.write(message)) this.isFull = true;
-  }
-
-  private countInFlight(operation: ClientOperation, bytes: number): void {
-    if (this.window.isFull) {
-      this.reserve.add(operation);
-      if (isRead(operation)) this.reserveReadCount++;
-      return;
-    }
-    this.window.add(bytes, isRead(operation));
-    if (this.window.isFull) this.fullSince = this.ports.clock.monoMs();
-    // The reserve isn't timed, because its fast responses would enlarge a window that a stuck shard holds.
-    if (this.timed === null) {
-      this.timed = operation;
-      this.timedSince = this.ports.clock.monoMs();
-    }
   }
 
   private setSession(session: SessionMessage): void {
@@ -335,106 +282,4 @@ function wantsWaitReports({ hasDefaultDeadline, isProbe }: ClientOperation): boo
 
 function serverMs(leftMs: number): number {
   return Math.floor(leftMs - Math.min(REPLY_MS, leftMs / 10));
-}
-
-/** The send window's limits. */
-const COUNT_MAX = 8192;
-const BYTES_MAX = 4 * 1024 * 1024;
-const REPLY_BYTES_MAX = 8 * 1024 * 1024;
-/** A window admits a request of any size. If that exceeds its limit by this much, the window counts as overrun. */
-const OVERRUN_BYTES = 512 * 1024;
-/** The fraction of these limits that a new stream gets, and the smallest fraction that a slow stream gets. */
-const PART_FIRST = 1 / 4;
-const PART_MIN = 1 / 64;
-/**
- * Each measured round trip is compared with the fastest one so far. The response counts as fast if it took less than
- * `QUICK_MS` longer, and as slow if it took more than `SLOW_MS` longer. The thresholds are relative because a node may
- * be far away.
- */
-const QUICK_MS = 200;
-const SLOW_MS = 400;
-const QUICKEST_MS_MAX = 500;
-/** The expected size of a response, until the first response arrives. */
-const FIRST_VALUE_BYTES = 1024;
-/** The weight of each response in the moving average of response sizes. */
-const WEIGHT = 1 / 16;
-
-/**
- * Limits the in-flight operations on one stream by count, by size, and by the expected size of their responses. The
- * expected size is the average of recent responses. Operations beyond the limits wait in the client, where they are
- * certain to have had no effect.
- *
- * A node stops reading requests from a stream while too many await their responses. The limits roughly match that
- * point. A slow node gets a smaller window, because operations that aren't served within a fraction of a second could
- * time out in the node's queue. The window is halved after a slow response, and doubled after a fast response if it was
- * full.
- */
-export class SendWindow {
-  count = 0;
-  private bytes = 0;
-  private readCount = 0;
-  valueBytesMean = FIRST_VALUE_BYTES;
-  private part = PART_FIRST;
-  private quickestMs = QUICKEST_MS_MAX;
-  /** Stays true until half of the window is free, so that the queues aren't checked after every response. */
-  isFull = false;
-  private wasFull = false;
-  /** The size at which the window is overrun. It is set when the window fills, because the window may shrink later. */
-  private overrunAtBytes = Infinity;
-  /** Whether the node has stopped reading the stream. It resumes when half of its limits are free. */
-  private isNodePaused = false;
-
-  /**
-   * Whether a further request might wait behind a long upload, or go unread because the node has paused the stream. A
-   * write that times out there has an unknown outcome.
-   */
-  get isOverrun(): boolean {
-    return this.isNodePaused || this.bytes >= this.overrunAtBytes;
-  }
-
-  add(bytes: number, isRead: boolean): void {
-    this.count++;
-    this.bytes += bytes;
-    if (isRead) this.readCount++;
-    if (this.use < 1) return;
-    this.isFull = true;
-    this.wasFull = true;
-    this.overrunAtBytes = BYTES_MAX * this.part + OVERRUN_BYTES;
-    if (this.bytes >= BYTES_MAX) this.isNodePaused = true;
-  }
-
-  /** Removes an operation that is no longer waiting for a response. Returns true if more operations can now be sent. */
-  remove(bytes: number, isRead: boolean): boolean {
-    this.count--;
-    this.bytes -= bytes;
-    if (isRead) this.readCount--;
-    if (this.bytes <= BYTES_MAX / 2 && this.count <= COUNT_MAX / 2) this.isNodePaused = false;
-    if (!this.isFull || (this.use > 0.5 && this.count > 0)) return false;
-    this.isFull = false;
-    return true;
-  }
-
-  /** Records the size of the value in a read's response. */
-  noteValue(valueBytes: number): void {
-    this.valueBytesMean += (valueBytes - this.valueBytesMean) * WEIGHT;
-  }
-
-  /** Records the time between sending an operation and receiving its response. */
-  noteRoundTrip(ms: number): void {
-    this.quickestMs = Math.min(this.quickestMs, ms);
-    const waitedMs = ms - this.quickestMs;
-    if (waitedMs > SLOW_MS) this.part = Math.max(PART_MIN, this.part / 2);
-    else if (waitedMs < QUICK_MS && this.wasFull) this.part = Math.min(1, this.part * 2);
-    this.wasFull = this.isFull;
-  }
-
-  /** The fraction of the window in use. The window is full at 1 or more. */
-  private get use(): number {
-    const most = Math.max(
-      this.count / COUNT_MAX,
-      this.bytes / BYTES_MAX,
-      (this.readCount * this.valueBytesMean) / REPLY_BYTES_MAX,
-    );
-    return most / this.part;
-  }
 }

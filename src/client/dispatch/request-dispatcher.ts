@@ -7,8 +7,8 @@
  * This class owns the timers, streams and callbacks. The rules for ordering and retries are in shard-queues.ts.
  *
  * The number and size of pending operations are limited, and operations beyond the limits are rejected immediately
- * (operation-table.ts). Each node is sent only as many operations as it can handle at a time (node-link.ts), and the
- * rest wait here.
+ * (operation-table.ts). Each node is sent only as many operations as it can handle at a time (send-windows.ts), and
+ * the rest wait here.
  */
 import {
   Backoff,
@@ -305,12 +305,15 @@ export class RequestDispatcher {
   /** Removes an operation that received no response. */
   private abandon(pendingIndex: number): ClientOperation {
     const { queues } = this;
-    if (queues.table.placeOf(pendingIndex) === Place.sent) {
-      queues
-        .queueOf(pendingIndex)
-        .stream?.settle(queues.table.operation(pendingIndex), queues.table.bytesOf(pendingIndex));
-    }
+    if (queues.table.placeOf(pendingIndex) === Place.sent) this.settle(pendingIndex);
     return queues.release(pendingIndex);
+  }
+
+  /** Takes a sent operation out of its send window. */
+  private settle(pendingIndex: number): void {
+    const { table } = this.queues;
+    const { stream, inFlight } = this.queues.queueOf(pendingIndex);
+    stream?.settle(inFlight, table.operation(pendingIndex), table.bytesOf(pendingIndex));
   }
 
   // Sending
@@ -360,10 +363,8 @@ export class RequestDispatcher {
     while (!link.isFull) {
       const pendingIndex = queues.next(queue);
       if (pendingIndex === NO_INDEX) return;
-      if (!link.hasRoom) {
-        const operation = queues.table.operation(pendingIndex);
-        if (operation.isProbe !== true && !link.hasReserveFor(operation, queue.sent.count, now)) return;
-      }
+      if (!link.windows.admits(queue.inFlight) && queues.table.operation(pendingIndex).isProbe !== true)
+        return;
       const failure = queues.failureBeforeSending(pendingIndex, now);
       if (failure !== null) queues.release(pendingIndex).onFailure(failure);
       else if (this.hasSession(pendingIndex, now)) this.sendTo(link, pendingIndex, now);
@@ -384,9 +385,10 @@ export class RequestDispatcher {
   private sendTo(link: NodeLink, pendingIndex: number, now: MonoMs): void {
     const { queues } = this;
     const { table } = queues;
-    const { shard, leaderQueue } = queues.queueOf(pendingIndex);
+    const { shard, leaderQueue, inFlight } = queues.queueOf(pendingIndex);
     queues.onSent(pendingIndex, now);
     link.add(
+      inFlight,
       table.idOf(pendingIndex),
       table.operation(pendingIndex),
       table.deadlineOf(pendingIndex) - now,
@@ -444,7 +446,7 @@ export class RequestDispatcher {
 
   private onWaiting(pendingIndex: number, link: NodeLink): void {
     const now = link.waitingSince;
-    if (link.isUsable && !link.hasRoom) this.links.retire(link);
+    if (link.isUsable && (link.isFull || link.windows.isNodePaused)) this.links.retire(link);
     this.queues.table.operation(pendingIndex).onWaiting?.();
     const batch = this.queues.table.batchOf(pendingIndex);
     if (batch !== null) batch.repliedAt = now;
@@ -454,7 +456,7 @@ export class RequestDispatcher {
 
   private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
-    link.settle(queues.table.operation(pendingIndex), queues.table.bytesOf(pendingIndex));
+    this.settle(pendingIndex);
     if (reader.errorReason !== 0) {
       const failure = this.onRejection(pendingIndex, link);
       if (failure !== null) this.releaseCompleted(pendingIndex, link).onFailure(failure);
@@ -465,7 +467,7 @@ export class RequestDispatcher {
     const valueBytes = reader.valueEnd - reader.valueStart;
     queue.failures = 0;
     const operation = this.releaseCompleted(pendingIndex, link);
-    if (isRead(operation)) link.noteValue(valueBytes);
+    if (isRead(operation)) link.windows.noteValue(valueBytes);
     else if (session !== null) this.releaseResults(session, queue, link, valueBytes);
     operation.onReply(reader);
   }
@@ -562,7 +564,7 @@ export class RequestDispatcher {
   private loseSent(queue: ShardQueue<NodeLink>, link: NodeLink, why: string): void {
     const { queues } = this;
     for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
-      link.settle(queues.table.operation(pendingIndex), queues.table.bytesOf(pendingIndex));
+      this.settle(pendingIndex);
       if (queues.onLost(pendingIndex, link.address, why)) continue;
       queues.release(pendingIndex).onFailure(lostWithStream(link.address, why));
     }

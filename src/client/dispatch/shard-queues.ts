@@ -66,6 +66,7 @@ import {
   type ClientOperation,
 } from '../connections/operation.js';
 import { NO_SHARD } from '../connections/routing.js';
+import { InFlight } from '../connections/send-windows.js';
 import { ClientSessions } from './client-session.js';
 import {
   createList,
@@ -104,6 +105,8 @@ export interface ShardQueue<Stream> {
   /** Operations that are waiting for a retry. */
   readonly rejected: OperationList;
   readonly sent: OperationList;
+  /** What `sent` takes of the queue's send window. */
+  readonly inFlight: InFlight;
   /** The number of writes in `sent`. */
   sentWrites: number;
   /**
@@ -152,6 +155,7 @@ function createShardQueue<Stream>(
     fresh: createList(Place.fresh),
     rejected: createList(Place.rejected),
     sent: createList(Place.sent),
+    inFlight: new InFlight(),
     sentWrites: 0,
     lastDone: 0,
     lastClear: 0,

@@ -22,7 +22,7 @@ function setEach(client: CacheClient, prefix: string, count: number, value = 'v'
   return Promise.all(Array.from({ length: count }, (_, i) => client.set(prefix + i, value)));
 }
 
-describe('a window that one shard has filled', () => {
+describe('a shard that has filled its window', () => {
   it.each([
     ['many writes', (client: CacheClient) => setEach(client, STUCK, 5000)],
     ['writes of 2 KB', (client: CacheClient) => setEach(client, STUCK, 2000, 'v'.repeat(2000))],
@@ -49,47 +49,37 @@ describe('a window that one shard has filled', () => {
     const sentCount = seen.length;
     outcomeOf(setEach(client, STUCK, 10_000));
     await world.run(20);
-    expect(seen.length - sentCount).toBe(8192);
+    expect(seen.length - sentCount).toBe(4096);
     const write = outcomeOf(client.set(HEALTHY, 'v'));
     await world.run(500);
     expect(write.state).toBe('ok');
   });
 
-  it('sends no more than a node reads, however small the calls are', async () => {
+  it('sends nothing that the node would not read, so that a call which times out is known to have had no effect', async () => {
     const { world, client } = await twoShards();
-    outcomeOf(setEach(client, HEALTHY, 30_000));
-    await world.run(200);
-    // The node reads again only when half of these are done, so it isn't enough that one of them times out.
-    const value = 'v'.repeat(100_000);
-    for (let i = 0; i < 50; i++)
-      outcomeOf(client.set(STUCK + i, value, i === 1 ? { deadline: '100ms' } : {}));
+    outcomeOf(client.set(STUCK, 'v'.repeat(3_000_000)));
+    // The node reads again only when half of its limit is free, so it isn't enough that this one is answered.
+    const large = outcomeOf(client.set(HEALTHY, 'v'.repeat(2_000_000)));
     await world.run(20);
-    const write = outcomeOf(client.set(HEALTHY, 'v', { deadline: '900ms' }));
+    const small = outcomeOf(client.set(HEALTHY, 'v', { deadline: '900ms' }));
     await world.run(1000);
-    expect(write.code).toBe('DEADLINE_EXCEEDED');
+    expect([large.state, small.code]).toEqual(['ok', 'DEADLINE_EXCEEDED']);
   });
 
-  it("doesn't grow because the other shard responds quickly", async () => {
+  it('leaves room for large requests of other shards, however fast they respond', async () => {
     const { world, client } = await twoShards({ deadline: '1m' });
-    const node = world.cluster.node(1);
-    const stuckCount = (): number => node.seen.filter(({ key }) => key.startsWith(STUCK)).length;
-    // The first call is timed. Its fast response doubles the window to 2 MiB, and 11 writes keep it over half full.
-    node.holds = true;
-    outcomeOf(client.set(HEALTHY, 'v'));
-    await world.run(5);
     const value = 'v'.repeat(100_000);
-    for (let i = 0; i < 100; i++)
-      outcomeOf(client.set(STUCK + i, value, i < 11 ? { deadline: '900ms' } : {}));
+    outcomeOf(setEach(client, HEALTHY, 100, value));
+    await world.run(100);
+    outcomeOf(setEach(client, STUCK, 100, value));
     await world.run(20);
-    node.release();
-    const writes = outcomeOf(setEach(client, HEALTHY, 100));
-    await world.run(600);
-    expect([writes.state, stuckCount()]).toEqual(['ok', 11]);
-    await world.run(600);
-    expect(stuckCount()).toBe(11 + 21);
+    const writes = outcomeOf(setEach(client, HEALTHY, 100, value));
+    await world.run(100);
+    const stuck = world.cluster.node(1).seen.filter(({ key }) => key.startsWith(STUCK));
+    expect([writes.state, stuck.length]).toEqual(['ok', 21]);
   });
 
-  it('lets the shards take turns if they need more than the reserve', async () => {
+  it('gives each of many other shards a window', async () => {
     const world = new ClientWorld(1, 1);
     world.cluster.map = world.cluster.mapOf(1, 1, new Array<number>(32).fill(1));
     const node = world.cluster.node(1);
@@ -110,30 +100,10 @@ describe('a window that one shard has filled', () => {
     expect(new Set(node.seen.slice(sentCount).map(({ key }) => shardOf(key))).size).toBe(31);
   });
 
-  it('holds back large requests, and more calls of that shard', async () => {
-    const { world, client } = await twoShards();
-    const node = world.cluster.node(1);
-    outcomeOf(setEach(client, STUCK, 5000));
-    await world.run(20);
-    const sentCount = node.seen.length;
-    outcomeOf(client.set(HEALTHY, 'v'.repeat(2000)));
-    await world.run(900);
-    expect(node.seen).toHaveLength(sentCount);
-  });
-
-  it('sends nothing behind a large write, so that a call which times out is known to have had no effect', async () => {
-    const { world, client } = await twoShards();
-    outcomeOf(client.set(STUCK, 'v'.repeat(2_000_000)));
-    const small = outcomeOf(client.set(HEALTHY, 'v', { deadline: '900ms' }));
-    await world.run(1000);
-    expect(small.code).toBe('DEADLINE_EXCEEDED');
-  });
-
   it.each([2_000_000, 5_000_000])(
     'lets calls through again once a write of %i bytes has been answered',
     async (bytes) => {
       const { world, client } = await twoShards();
-      // Just over half of the window, so it doesn't reopen.
       const stuck = outcomeOf(setEach(client, STUCK, 1100));
       await world.run(20);
       const large = outcomeOf(client.set(HEALTHY, 'v'.repeat(bytes)));
@@ -171,21 +141,20 @@ describe('a window that one shard has filled', () => {
     node.holds = true;
     const second = outcomeOf(readMany());
     await world.run(500);
-    expect(node.seen.length - sentCount).toBe(2);
+    expect(node.seen.length - sentCount).toBeLessThanOrEqual(21);
     node.release();
     await world.run(500);
     expect(second.state).toBe('ok');
   });
 
-  it('admits only a bounded number of further calls, however many shards there are', async () => {
+  it('admits only a bounded number of calls, however many shards there are', async () => {
     const world = new ClientWorld(1, 1);
     world.cluster.map = world.cluster.mapOf(1, 1, new Array<number>(128).fill(1));
     const node = world.cluster.node(1);
     node.holds = true;
     outcomeOf(setEach(await world.client(), 'key:', 50_000));
     await world.run(100);
-    const sentCount = node.seen.length;
     await world.run(800);
-    expect(node.seen.length - sentCount).toBe(64);
+    expect(node.seen.length).toBeLessThanOrEqual(8192);
   });
 });
