@@ -5,7 +5,7 @@ import { recordedValue } from './values.js';
 import type { WorkloadResult, ClientRequest } from './workloads.js';
 
 /** The SDK guarantees that a request that fails with any other code wasn't applied. */
-export const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
+export const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INCOMPLETE', 'INTERNAL'];
 
 export async function askSdk(
   sdk: CacheClient,

@@ -128,7 +128,7 @@ export interface CacheClient extends KeyClient {
   ): Promise<WarmResult>;
   /**
    * Returns a proxy for the object that caches the results of the listed read methods. The listed write methods
-   * invalidate those results. A write method rejects with OUTCOME_UNKNOWN if it ran but the invalidation failed. `wrap`
+   * invalidate those results. A write method rejects with INCOMPLETE if it ran but the invalidation failed. `wrap`
    * itself throws INVALID_ARGUMENT.
    */
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
@@ -167,7 +167,7 @@ export interface CacheClient extends KeyClient {
   /** Returns the lock, or undefined if another caller holds it. */
   tryLock(key: Key, options?: TryLockOptions): Promise<Lock | undefined>;
   /**
-   * Runs `work` while holding the lock, then releases it. Rejects with OUTCOME_UNKNOWN if `work` ran but the lock may
+   * Runs `work` while holding the lock, then releases it. Rejects with INCOMPLETE if `work` ran but the lock may
    * have been lost.
    */
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T>;
@@ -179,7 +179,7 @@ export interface CacheClient extends KeyClient {
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult>;
   /**
    * Runs `work` once for this key, and returns its result to every caller. If `work` throws, or the process running it
-   * crashes, the next caller runs it again. Rejects with OUTCOME_UNKNOWN if `work` ran but its result couldn't be
+   * crashes, the next caller runs it again. Rejects with INCOMPLETE if `work` ran but its result couldn't be
    * stored.
    */
   idempotent<T>(

@@ -470,9 +470,7 @@ function notCallableText({ name, id, categories }: Command): string {
  * Whether the error is the command's own reply. Other errors concern the cluster, and clients may retry some of them.
  */
 function isReply(error: KvError): boolean {
-  // `replyNotKept` means that the write ran, but its session didn't keep the reply. It counts as the command's own
-  // reply. If it were reported as a failure, the SDK would retry the write until the deadline.
-  return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REJECTIONS[error]?.reason);
+  return COMMAND_ERRORS.has(KV_REJECTIONS[error]?.reason);
 }
 
 /** Reads an error, starting after its tag. */

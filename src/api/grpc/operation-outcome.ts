@@ -149,7 +149,7 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     message: "the write's sequence is below the session's lowest_pending, so its result is no longer stored",
   },
   [KvError.replyNotKept]: {
-    reason: 'OUTCOME_UNKNOWN',
+    reason: 'INCOMPLETE',
     message: 'the write was already applied, but the shard could not store its result',
   },
 };

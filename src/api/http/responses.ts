@@ -25,6 +25,7 @@ const STATUSES: Partial<Record<ErrorReason, number>> = {
   QUOTA_EXCEEDED: 429,
   // Avoid 502 to 504, which make proxies retry the request automatically.
   OUTCOME_UNKNOWN: 500,
+  INCOMPLETE: 500,
   INTERNAL: 500,
   OUT_OF_MEMORY: 507,
   DISK_FULL: 507,

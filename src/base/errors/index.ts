@@ -2,8 +2,8 @@
  * The reasons why a request can fail. RESP, gRPC, the SDK, the CLI and the links between nodes all use this one list.
  *
  * A `definite` reason guarantees that the command had no effect and never will. If that isn't certain, the reason is
- * `OUTCOME_UNKNOWN` (or `INTERNAL`). Reason codes are part of the API, but messages are not. The numbers are sent
- * between nodes, and must never be reused.
+ * `OUTCOME_UNKNOWN` (or `INTERNAL`), and if it did have an effect, `INCOMPLETE`. Reason codes are part of the API,
+ * but messages are not. The numbers are sent between nodes, and must never be reused.
  */
 export const ERROR_REASONS = {
   OUTCOME_UNKNOWN: {
@@ -144,6 +144,8 @@ export const ERROR_REASONS = {
   NOT_APPLIED: { number: 49, retry: 'backoff', definite: true, grpc: 'ABORTED', resp: 'TRYAGAIN' },
   /** A write in a session has keys in multiple shards. This attempt didn't run, and can be resent without a session. */
   SEVERAL_SHARDS: { number: 50, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
+  /** The write or the application's function ran, but the call failed afterward. Repeating the call would run it again. */
+  INCOMPLETE: { number: 51, retry: 'never', definite: false, grpc: 'INTERNAL', resp: 'OUTCOMEUNKNOWN' },
   /** The cluster is being restored from a backup, and doesn't have all of its keys yet. */
   RESTORING: { number: 55, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'LOADING' },
   /** A backup file is missing or corrupt. Only the CLI reports this reason. */

@@ -18,6 +18,7 @@ const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   UNSUPPORTED_VERSION: EXIT.rejected,
   DEADLINE_EXCEEDED: EXIT.unknown,
   OUTCOME_UNKNOWN: EXIT.unknown,
+  INCOMPLETE: EXIT.unknown,
   UNAVAILABLE: EXIT.unreachable,
 };
 

@@ -224,9 +224,6 @@ function readReply(bytes: Uint8Array): DecodedReply {
     return decodeReply(bytes);
   } catch (error) {
     if (!(error instanceof MalformedMessage)) throw error;
-    throw new QuorateError(
-      'OUTCOME_UNKNOWN',
-      `the command ran, but its reply is unreadable: ${error.message}`,
-    );
+    throw new QuorateError('INCOMPLETE', `the command ran, but its reply is unreadable: ${error.message}`);
   }
 }

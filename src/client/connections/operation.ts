@@ -172,6 +172,7 @@ const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
   'OVERFLOW',
   'WRONG_TYPE',
   'PREFIX_FULL',
+  'INCOMPLETE',
 ]);
 
 /**
@@ -197,7 +198,7 @@ export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSes
 export function errorOf(operation: ClientOperation, message: ErrorMessage): QuorateError {
   const given = reasonFromNumber(message.reason);
   const reason = isRead(operation) && given === 'OUTCOME_UNKNOWN' ? 'UNAVAILABLE' : given;
-  const isUnknown = !ERROR_REASONS[reason].definite && !isRead(operation);
+  const isUnknown = !ERROR_REASONS[reason].definite && reason !== 'INCOMPLETE' && !isRead(operation);
   const details: Record<string, string | number> = {};
   if (message.shard !== 0) details['shard'] = message.shard;
   if (message.leaderNode !== 0) details['leaderNode'] = message.leaderNode;

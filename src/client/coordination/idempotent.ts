@@ -87,7 +87,7 @@ function recordOf(
     const message = `the function has run, but its result can't be stored: ${messageOf(cause)}`;
     return {
       value: formats.structured.encode([]),
-      failure: new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause }),
+      failure: new QuorateError('INCOMPLETE', message, {}, { cause }),
     };
   }
 }
@@ -108,7 +108,7 @@ function resultOf({ formats }: ClientDeps, value: Uint8Array): unknown {
     );
   }
   if (record.length === 1) return record[0];
-  throw new QuorateError('OUTCOME_UNKNOWN', 'the function has run, but its result could not be stored');
+  throw new QuorateError('INCOMPLETE', 'the function has run, but its result could not be stored');
 }
 
 async function keep(
@@ -131,5 +131,5 @@ async function keep(
     cause = error;
   }
   const message = `the function has run, but may run again because its result might not have been stored: ${messageOf(cause)}`;
-  throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
+  throw new QuorateError('INCOMPLETE', message, {}, { cause });
 }

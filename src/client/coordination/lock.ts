@@ -110,7 +110,7 @@ export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Prom
     cause = error;
   }
   const message = `the function has run, but another caller may have held the lock meanwhile: ${messageOf(cause)}`;
-  throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
+  throw new QuorateError('INCOMPLETE', message, {}, { cause });
 }
 
 /** Throws INVALID_ARGUMENT. */

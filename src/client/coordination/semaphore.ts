@@ -49,7 +49,7 @@ export interface Semaphore {
   /** Returns a permit, or undefined if none is free. */
   tryAcquire(options?: CallOptions): Promise<Lock | undefined>;
   /**
-   * Runs `work` with a permit, then releases it. Rejects with OUTCOME_UNKNOWN if `work` ran but the permit may have
+   * Runs `work` with a permit, then releases it. Rejects with INCOMPLETE if `work` ran but the permit may have
    * been lost.
    */
   withPermit<T>(work: (permit: Lock) => T | Promise<T>, options?: AcquireOptions): Promise<T>;

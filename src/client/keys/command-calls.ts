@@ -4,7 +4,7 @@
  *
  * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. The client guesses
  * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
- * client sends the call again. Every call is treated as a write. Blocking commands take another path (blocking/).
+ * client sends the call again. Blocking commands take another path (blocking/).
  */
 import { copyBytes, EMPTY_BYTES, equalBytes, hashBytes, isBytes, QuorateError } from '../../base/index.js';
 import {
@@ -32,6 +32,7 @@ import {
   KEY_BYTES_MAX,
   type Key,
 } from '../keys-and-values.js';
+import { READ_COMMANDS } from './read-commands.js';
 
 /** A string is sent as UTF-8, and a number as decimal text. */
 export type CommandArgument = string | Uint8Array | number | bigint;
@@ -81,7 +82,7 @@ export class CommandCalls {
   private readonly trialCounts = new Uint8Array(TRIAL_COUNTERS);
 
   /**
-   * `onWrite` runs before and after each call. It gets all of the call's arguments, because any argument may be a key
+   * `onWrite` runs before and after each call that may write. It gets all of the call's arguments, because any argument may be a key
    * that the call changes.
    */
   constructor(
@@ -100,12 +101,13 @@ export class CommandCalls {
     const args = (options === undefined ? given : given.slice(0, -1)).map(encodeArgument);
     const body = CALL_OPERATION.encode({ command, args, acceptsParts: true });
     const whole = sharedDeadline(this.deps, options);
-    const send = (keyAt: number): Promise<DecodedReply | number> =>
-      this.deps.runner.run('call', whole, () => commandCall(args[keyAt - 1] ?? EMPTY_BYTES, body));
-
     const name = command.toLowerCase();
+    const isRead = READ_COMMANDS.has(name);
+    const send = (keyAt: number): Promise<DecodedReply | number> =>
+      this.deps.runner.run('call', whole, () => commandCall(args[keyAt - 1] ?? EMPTY_BYTES, body, isRead));
+
     const blocking = blockingCommandOf(command, args);
-    this.onWrite(args, false);
+    if (!isRead) this.onWrite(args, false);
     try {
       let reply = await (blocking === null
         ? send(this.keyPositions.get(name) ?? 1)
@@ -122,9 +124,9 @@ export class CommandCalls {
           `${command} was not run, because the nodes disagree about which arguments are keys`,
         );
       if (reply.type === 'error') throw errorOfReply(reply.text);
-      return resultOfWrite(reply, (reply) => valueOf(reply, asBytes));
+      return isRead ? valueOf(reply, asBytes) : resultOfWrite(reply, (reply) => valueOf(reply, asBytes));
     } finally {
-      this.onWrite(args, true);
+      if (!isRead) this.onWrite(args, true);
     }
   }
 
@@ -166,20 +168,18 @@ export class CommandCalls {
  * Builds a generic call. Its result is the command's reply. If `key` isn't the command's first key, the result is
  * instead the position of the actual first key.
  */
-export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
+export function commandCall(key: Uint8Array, body: Uint8Array, isRead = false): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
   const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {
     try {
       return valueStart === valueEnd ? Number(number) : decodeReply(copyBytes(bytes, valueStart, valueEnd));
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
-      throw new QuorateError(
-        'OUTCOME_UNKNOWN',
-        `the command ran, but its reply is unreadable: ${error.message}`,
-      );
+      throw new QuorateError('INCOMPLETE', `the command ran, but its reply is unreadable: ${error.message}`);
     }
   });
   call.value = body;
+  call.isReadCommand = isRead;
   return call;
 }
 
@@ -197,7 +197,7 @@ export function knownCall(key: Uint8Array, command: string, args: readonly Uint8
 }
 
 /**
- * Converts a write's reply. If that fails, it throws OUTCOME_UNKNOWN, because any other error would imply that the
+ * Converts a write's reply. If that fails, it throws INCOMPLETE, because any other error would imply that the
  * write had no effect. The error includes the whole reply, because after a pop that is the only copy of the elements.
  */
 export function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
@@ -205,7 +205,7 @@ export function resultOfWrite<Result>(reply: DecodedReply, result: (reply: Decod
     return result(reply);
   } catch (cause) {
     const message = `the command was applied, and its reply is in details.reply, but ${messageOf(cause)}`;
-    throw new QuorateError('OUTCOME_UNKNOWN', message, { reply: JSON.stringify(plainOf(reply)) }, { cause });
+    throw new QuorateError('INCOMPLETE', message, { reply: JSON.stringify(plainOf(reply)) }, { cause });
   }
 }
 

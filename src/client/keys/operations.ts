@@ -239,7 +239,7 @@ export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'
   return transactionCall([], [create, incrementCall(key, delta), ttlCall(key)]).map(({ results }) => {
     if (results === null)
       throw new QuorateError(
-        'OUTCOME_UNKNOWN',
+        'INCOMPLETE',
         'the counter was incremented, but the response with its value was lost',
       );
     return { count: results[1], ttlMs: results[2] ?? 0 };

@@ -194,7 +194,7 @@ class Wrapper {
       });
       await invalidate().catch((cause: unknown) => {
         const message = `${name}() has run, but the cache may still hold older results: ${messageOf(cause)}`;
-        throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
+        throw new QuorateError('INCOMPLETE', message, {}, { cause });
       });
       // Reload instead of caching the written value. Two writers could otherwise update the object in one order, and
       // the cache in the opposite order.

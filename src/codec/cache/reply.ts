@@ -182,7 +182,6 @@ function readEntry(r: WireReader, depth: number): [key: LazyReply, value: LazyRe
 
 /** Returns the error code that the SDK, the HTTP API and the audit trail report for an error reply. */
 export function reasonOfErrorReply(text: string): ErrorReason {
-  if (text.startsWith('OUTCOMEUNKNOWN ')) return 'OUTCOME_UNKNOWN';
   return text.startsWith('WRONGTYPE ') ? 'WRONG_TYPE' : 'INVALID_ARGUMENT';
 }
 

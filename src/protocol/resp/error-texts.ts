@@ -50,6 +50,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   PERMISSION_DENIED: 'NOPERM the user does not have permission for this request; nothing was applied',
   NOT_APPLIED: 'TRYAGAIN the write did not run; nothing was applied',
   SEVERAL_SHARDS: 'ERR a write in a session needs its keys in one shard; nothing was applied',
+  INCOMPLETE: 'OUTCOMEUNKNOWN the command was applied, but its reply was lost',
   SESSIONS_FULL: 'TRYAGAIN the shard has reached its limit of session writes; nothing was applied',
   QUOTA_EXCEEDED: 'TRYAGAIN the user has exceeded a quota; nothing was applied',
   READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',

@@ -202,7 +202,7 @@ test(
     const list = cache.list('l', { as: 'json' });
     expect(await codeOf(list.range())).toBe('WRONG_TYPE');
     await expect(list.popLeft()).rejects.toMatchObject({
-      code: 'OUTCOME_UNKNOWN',
+      code: 'INCOMPLETE',
       details: { reply: '"{oops"' },
     });
   }),

@@ -183,7 +183,7 @@ describe('a lock', () => {
           if (fault === 'pause') await world.sleep(10_000);
         };
         await expect(cache.withLock('lock', work)).rejects.toMatchObject({
-          code: 'OUTCOME_UNKNOWN',
+          code: 'INCOMPLETE',
           message: expect.stringContaining('the function has run'),
           cause: { code: expect.any(String) },
         });
@@ -418,7 +418,7 @@ describe('an idempotent call', () => {
 
       for (const work of [() => new (class Receipt {})(), () => expect.unreachable()])
         await expect(cache.idempotent('c', work)).rejects.toMatchObject({
-          code: 'OUTCOME_UNKNOWN',
+          code: 'INCOMPLETE',
           message: expect.stringContaining('has run, but its result'),
         });
     }),

@@ -327,7 +327,7 @@ describe('wrap', () => {
     playing(async (cache) => {
       const users = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
       await cache.close();
-      await expect(users.setUser(2, 'Grace')).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+      await expect(users.setUser(2, 'Grace')).rejects.toMatchObject({ code: 'INCOMPLETE' });
       expect(users.count()).toBe(2);
     }),
   );

@@ -128,7 +128,7 @@ test(
     ];
     for (const [remove, reply] of removals)
       expect(await errorOf(remove)).toMatchObject({
-        code: 'OUTCOME_UNKNOWN',
+        code: 'INCOMPLETE',
         details: { reply: JSON.stringify(reply) },
       });
   }),

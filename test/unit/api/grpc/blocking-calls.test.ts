@@ -8,6 +8,7 @@ import { STREAM_BLOCKING_CALLS_MAX } from '../../../../src/api/grpc/limits.js';
 import { ByteWriter, decodeUtf8, EMPTY_BYTES } from '../../../../src/base/index.js';
 import { WireReader } from '../../../../src/base/protobuf/index.js';
 import { blockingCommandOf } from '../../../../src/client/blocking/blocking-commands.js';
+import { READ_COMMANDS } from '../../../../src/client/keys/read-commands.js';
 import {
   CALL_OPERATION,
   decodeReply,
@@ -168,6 +169,11 @@ it('the SDK knows the keys, timeout and effect of every blocking command', () =>
   });
   const all = kv.DATA_COMMAND_LIST.filter(({ flags }) => flags.includes('blocking')).map(({ name }) => name);
   expect(known.sort()).toEqual(all.sort());
+});
+
+it('the SDK knows which commands only read', () => {
+  const reads = kv.COMMANDS.filter(({ id, keys, isWrite }) => id !== 0 && keys.length > 0 && !isWrite);
+  expect(READ_COMMANDS).toEqual(new Set([...reads.map(({ name }) => name), 'eval_ro', 'fcall_ro']));
 });
 
 describe('a unary call', () => {
