@@ -2,16 +2,17 @@
  * Numbered INCR, LPUSH, MULTI and script calls, none of which is idempotent. A call increments a counter of its own, pushes
  * its number to a shared list, or does both. The data therefore shows how often each call ran, and what its reply had to be.
  */
+import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../src/base/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
 import { multi, script, type Command, type RespRequest } from './workload.js';
 
 export const NUMBERED_KEYS = 'numbered:';
-const SCRIPT = "return {redis.call('INCR', KEYS[1]), redis.call('LPUSH', KEYS[2], ARGV[1])}";
+export const SCRIPT = "return {redis.call('INCR', KEYS[1]), redis.call('LPUSH', KEYS[2], ARGV[1])}";
 const KINDS = ['incr', 'lpush', 'multi', 'script'] as const;
 /** Each block of calls has new lists, so that they stay short and reach every shard. */
 const BLOCK_CALLS = 1_000;
 const BLOCK_LISTS = 7;
-/** One in this many transactions and scripts has keys in unrelated slots. It is odd, so that both kinds get their turn. */
+/** By default, one in this many transactions and scripts has its keys far apart. It is odd, so that both kinds get their turn. */
 const CROSS_SLOT_EVERY = 9;
 
 /** Returns the reply to the request's last command. It may throw an error or return it. */
@@ -35,10 +36,10 @@ export class NumberedCalls {
   finished = 0;
   private readonly replies: Reply[] = [];
 
-  /** The calls for which `mayCrossSlots` is false stay in one slot. */
+  /** `crossesSlots` selects the calls whose keys are in different halves of the slots. The others stay in one slot. */
   constructor(
     readonly client: string,
-    private readonly mayCrossSlots: (number: number) => boolean = () => true,
+    private readonly crossesSlots = (number: number): boolean => number % CROSS_SLOT_EVERY === 0,
   ) {}
 
   /** Makes the next call, and never retries it. Returns whether it succeeded. */
@@ -68,6 +69,11 @@ export class NumberedCalls {
     return counts;
   }
 
+  /** The slots of a call's keys. */
+  slotsOf(number: number): number[] {
+    return this.writesOf(number).map(([, key = '']) => slotOfKey(encodeUtf8(key)));
+  }
+
   private count(number: number, data: ReadonlyMap<string, Reply>, counts: CallCounts): void {
     const reply = this.replies[number];
     const effects = this.writesOf(number).map(([, key = '', element = '']) => {
@@ -90,8 +96,11 @@ export class NumberedCalls {
   private writesOf(number: number): Command[] {
     const prefix = `${NUMBERED_KEYS}${this.client}:`;
     const list = `${prefix}{${Math.floor(number / BLOCK_CALLS)}.${number % BLOCK_LISTS}}`;
-    const crossesSlots = number % CROSS_SLOT_EVERY === 0 && this.mayCrossSlots(number);
-    const increment = ['INCR', `${crossesSlots ? prefix : list}${number}`];
+    let counter = `${list}${number}`;
+    if (this.crossesSlots(number))
+      for (counter = `${prefix}${number}`; halfOf(counter) === halfOf(list);)
+        counter += String(counter.length);
+    const increment = ['INCR', counter];
     const push = ['LPUSH', list, String(number)];
     const kind = KINDS[number % KINDS.length];
     if (kind === 'incr') return [increment];
@@ -105,4 +114,8 @@ export class NumberedCalls {
     const keys = writes.map(([, key = '']) => key);
     return [script(SCRIPT, keys, String(number))];
   }
+}
+
+function halfOf(key: string): number {
+  return Math.floor((2 * slotOfKey(encodeUtf8(key))) / SLOT_COUNT);
 }

@@ -84,8 +84,7 @@ export interface CacheClient extends KeyClient {
     ...args: CommandArgument[] | [...CommandArgument[], CommandOptions]
   ): Promise<T>;
   /**
-   * Runs a Lua script atomically, and returns its reply as `call` does. A script runs at most once. If its keys are in
-   * several shards and the response is lost, the call rejects with OUTCOME_UNKNOWN instead of retrying.
+   * Runs a Lua script atomically, and returns its reply as `call` does. A script runs at most once.
    */
   eval<T = Reply<Uint8Array>>(script: string, options: EvalOptions & { readonly as: 'bytes' }): Promise<T>;
   eval<T = Reply>(script: string, options?: EvalOptions): Promise<T>;
@@ -194,8 +193,7 @@ export interface CacheClient extends KeyClient {
   update<T = unknown>(key: Key, change: Updater<T>, options?: UpdateOptions): Promise<T | undefined>;
   /**
    * Runs `work`, then applies its writes atomically if none of the keys that it read have changed. Otherwise it runs
-   * `work` again, until the deadline. The keys may be in any shards. If they span several shards and the response is
-   * lost, the call rejects with OUTCOME_UNKNOWN instead of retrying.
+   * `work` again, until the deadline. The keys may be in any shards.
    */
   transaction<T>(work: (transaction: Transaction) => Awaitable<T>, options?: CallOptions): Promise<T>;
 

@@ -14,6 +14,7 @@ import { divide, type Indivisible, type Origin } from './fan-out/division.js';
 import type { ConnectionShard } from './sessions/connection-shard.js';
 import { NEVER, type ShardView } from './shard-view.js';
 import { planOf, type Round } from './transactions/plans.js';
+import type { SessionFields } from '../protocol/index.js';
 
 /**
  * What a queue's first held request is waiting for:
@@ -59,6 +60,25 @@ export interface QueueSession {
   in(shard: GroupId): ConnectionShard;
   /** The command will get a reply that no shard stores, so it must not be resent once a later command has run. */
   onUnstored(commandNumber: number): void;
+}
+
+/**
+ * The place of a cross-shard or blocking write in a gRPC client's session. `shard` commits a cross-shard write, and stores its
+ * reply.
+ */
+export interface Home extends SessionFields {
+  readonly shard: GroupId;
+  readonly call?: HomeOfCall;
+}
+
+/** A blocking write stores its reply in the shard where it takes something. */
+export interface HomeOfCall {
+  /** The version of the client's shard map. */
+  readonly mapVersion: number;
+  /** The shards in which the client would look for the reply. No other shard may run the write. */
+  shards: readonly GroupId[];
+  /** The shards that have got the session. */
+  readonly used: Set<GroupId>;
 }
 
 export class ClientQueue {
@@ -246,6 +266,7 @@ function counterOf(shard: GroupId): number {
 export class HeldRequest {
   /** If true, the request runs as a cross-shard transaction while its keys are in several shards. */
   isAtomic = false;
+  home: Home | null = null;
   /** The shard that last rejected the request, and the routing epoch that it rejected. The epoch is 0 for none. */
   rejectedBy: GroupId = 0;
   rejectedEpoch = 0;

@@ -20,7 +20,7 @@ import type { ConnectionSessions } from './sessions/connection-sessions.js';
 
 export { BLOCKED_KEYS_MAX } from './blocking/blocked-command.js';
 export { WAITERS_BYTES_MAX } from './blocking/wait-queues.js';
-export { ClientQueue, SEVERAL_SHARDS, type BlockingRequest } from './client-queue.js';
+export { ClientQueue, SEVERAL_SHARDS, type BlockingRequest, type Home } from './client-queue.js';
 export { ACROSS_SHARDS, addKeys, SEVERAL_SLOTS, withPlacementHint } from './fan-out/locate.js';
 export { joinResults, problemOf } from './fan-out/results.js';
 export {

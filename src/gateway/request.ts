@@ -10,10 +10,10 @@ import {
   type Slot,
 } from '../base/index.js';
 import { CommandFlag } from '../group/index.js';
-import type { Arguments, Script } from '../protocol/index.js';
+import { dropSessionFields, type Arguments, type Script } from '../protocol/index.js';
 import type { Command } from '../kv/index.js';
 import type { Span } from '../ports/index.js';
-import { ClientQueue } from './client-queue.js';
+import { ClientQueue, type Home } from './client-queue.js';
 import { ACROSS_SHARDS } from './fan-out/locate.js';
 
 /**
@@ -53,7 +53,7 @@ export class Request {
   renewalMs = 0;
   /**
    * Where the request runs:
-   * - `keys`: in the shards of its keys, as one transaction. The request must not have a session.
+   * - `keys`: in the shards of its keys, as one transaction. For a request in a session, call `withHome`.
    * - `slot`: in the shard of `slot`, which has all of its keys. If a slot migration moves them, the request follows.
    *   The exception is a command on all of a shard's keys, such as DBSIZE. It runs on exactly the keys that the current
    *   map assigns to the shard, or fails with `STALE_MAP`.
@@ -63,6 +63,7 @@ export class Request {
   target: 'keys' | 'slot' | 'shard' = 'keys';
   slot: Slot = 0;
   shard: GroupId = 0;
+  home: Home | null = null;
   /**
    * For a transaction with the target `keys`: one slot for each of its commands. A command without keys runs in that
    * slot. If it uses all of the shard's keys, the transaction fails with `STALE_MAP` if keys move before it runs.
@@ -109,7 +110,7 @@ export class Request {
     this.deadline = this.deadlineMax = deadline;
     this.target = 'keys';
     this.flags = this.commandNumber = this.waitedMs = this.renewalMs = 0;
-    this.slots = this.span = null;
+    this.slots = this.span = this.home = null;
     this.mayBlock = this.hasInputEnded = this.isGiven = this.isRepeat = false;
     return this;
   }
@@ -161,6 +162,13 @@ export class Request {
   toSlot(slot: Slot): this {
     this.target = slot === ACROSS_SHARDS ? 'keys' : 'slot';
     this.slot = slot;
+    return this;
+  }
+
+  /** Moves the session fields out of the bytes, which get divided. */
+  withHome(home: Home): this {
+    this.home = home;
+    this.start = dropSessionFields(this.bytes, this.start);
     return this;
   }
 

@@ -201,6 +201,7 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *   the ops of a cross-shard transaction, it applies to the whole part.
  * - `streamed`: a `readTransaction` or `readPart` may return handles too. A single read needs only `sliced`.
  * - `connectionSession`: the session belongs to a resumable connection, and has other fields (connection-encoding.ts).
+ *   With `nodeSession`, it means that the session fields of a client's blocking call follow the node's (`hasCallSession`).
  */
 export const HeaderFlag = {
   noTouch: 1,
@@ -314,7 +315,17 @@ export function routingEpochOf(bytes: Uint8Array, commandStart: number): number 
 
 /** The position of the operands of the request that starts at `start`. */
 export function operandsAt(bytes: Uint8Array, start: number): number {
-  return start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+  return start + COMMAND_HEADER_BYTES + sessionBytesOf(bytes[start + 1] as number);
+}
+
+function sessionBytesOf(flags: number): number {
+  if ((flags & HeaderFlag.session) === 0) return 0;
+  return (flags & SESSION_KINDS) === SESSION_KINDS ? 2 * SESSION_FIELDS_BYTES : SESSION_FIELDS_BYTES;
+}
+
+/** Whether the write is a try of a blocking call whose client may look up what it took (docs/decisions/0097-generic-call.md). */
+export function hasCallSession(bytes: Uint8Array, commandStart: number): boolean {
+  return ((bytes[commandStart + 1] as number) & SESSION_KINDS) === SESSION_KINDS;
 }
 
 /** Reads and checks a header, and leaves the reader at the operands. Throws `ShortBytesError`. */
@@ -324,7 +335,7 @@ export function readOp(reader: ByteReader): number {
   if ((flags & SESSION_KINDS) !== 0 && (flags & HeaderFlag.session) === 0) throw malformed('no session');
   if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
   reader.u8(); // any routing epoch is valid
-  if ((flags & HeaderFlag.session) !== 0) reader.skip(SESSION_FIELDS_BYTES);
+  if ((flags & HeaderFlag.session) !== 0) reader.skip(sessionBytesOf(flags));
   return op;
 }
 
@@ -406,9 +417,12 @@ export function putNumber(w: ByteWriter, value: number | bigint): void {
 
 // Sessions. Their fields identify a write, so that it is applied once even if it is sent again:
 //
-//   u64 session | u64 grantedMs | u32 owner | u64 sequence | u64 lowestPending
+//   u64 session | u64 grantedMs | u32 owner | u16 distance to `previous`, or 0 | u48 sequence | u64 lowestPending
 
 export const SESSION_FIELDS_BYTES = 36;
+export const SEQUENCE_MAX = 2 ** 48 - 1;
+const DISTANCE_AT = COMMAND_HEADER_BYTES + 20;
+const DISTANCE_MAX = 0xffff;
 
 /**
  * A shard keeps a session for at least this long after it has seen a grant time that is as late. Holders replace a
@@ -471,27 +485,52 @@ export class SessionFieldsSlot implements SessionFields {
   owner = 0;
   sequence = 0;
   lowestPending = 0;
+  /** The write that this one must not overtake, or 0. See `putPrevious`. */
+  previous = 0;
 
   /** Reads the fields at the reader's position. Throws `ShortBytesError` when there are too few bytes. */
   read(reader: ByteReader): this {
     this.session = reader.u64();
     this.grantedMs = reader.u64();
     this.owner = reader.u32();
-    this.sequence = reader.u64();
+    const distance = reader.u16();
+    this.sequence = reader.u16() * 2 ** 32 + reader.u32();
+    this.previous = distance === 0 ? 0 : Math.max(0, this.sequence - distance);
     this.lowestPending = reader.u64();
     return this;
   }
+}
+
+/**
+ * Makes the write at the start of `bytes` fail with `notApplied` unless the one that is `distance` sequence numbers earlier
+ * has run or is below `lowestPending`. A greater distance than fits names a write in between, which only causes a retry.
+ */
+export function putPrevious(bytes: Uint8Array, distance: number): void {
+  const stored = Math.min(distance, DISTANCE_MAX);
+  bytes[DISTANCE_AT] = stored >>> 8;
+  bytes[DISTANCE_AT + 1] = stored;
+}
+
+export function writeSessionFields(w: ByteWriter, fields: SessionFields): void {
+  w.u64(fields.session);
+  w.u64(fields.grantedMs);
+  w.u32(fields.owner);
+  w.u64(fields.sequence);
+  w.u64(fields.lowestPending);
+}
+
+/** Removes the session fields of the request at `start` in place, and returns where the request then starts. */
+export function dropSessionFields(bytes: Uint8Array, start: number): number {
+  (bytes[start + 1] as number) &= ~HeaderFlag.session;
+  bytes.copyWithin(start + SESSION_FIELDS_BYTES, start, start + COMMAND_HEADER_BYTES);
+  return start + SESSION_FIELDS_BYTES;
 }
 
 /** Fills in the fields of a command that begins at `commandStart` and was encoded with `HeaderFlag.session`. */
 export function putSessionFields(w: ByteWriter, commandStart: number, fields: SessionFields): void {
   const end = w.length;
   w.length = commandStart + COMMAND_HEADER_BYTES;
-  w.u64(fields.session);
-  w.u64(fields.grantedMs);
-  w.u32(fields.owner);
-  w.u64(fields.sequence);
-  w.u64(fields.lowestPending);
+  writeSessionFields(w, fields);
   w.length = end;
 }
 
@@ -520,7 +559,7 @@ export function appendWithoutSession(w: ByteWriter, bytes: Uint8Array, start: nu
   const commandStart = w.length;
   w.bytes(bytes, start, start + COMMAND_HEADER_BYTES);
   w.buffer[commandStart + 1] = (bytes[start + 1] as number) & ~(HeaderFlag.session | SESSION_KINDS);
-  w.bytes(bytes, start + COMMAND_HEADER_BYTES + SESSION_FIELDS_BYTES, end);
+  w.bytes(bytes, operandsAt(bytes, start), end);
 }
 
 export function hasSession(bytes: Uint8Array, commandStart: number): boolean {

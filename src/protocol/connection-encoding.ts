@@ -100,7 +100,8 @@ export class ConnectionTag implements SessionGrant {
 }
 
 export function hasTag(bytes: Uint8Array, commandStart: number): boolean {
-  return ((bytes[commandStart + 1] as number) & HeaderFlag.connectionSession) !== 0;
+  const kinds = HeaderFlag.nodeSession | HeaderFlag.connectionSession;
+  return ((bytes[commandStart + 1] as number) & kinds) === HeaderFlag.connectionSession;
 }
 
 /**

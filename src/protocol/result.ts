@@ -497,3 +497,9 @@ export class ResultWalk {
     }
   }
 }
+
+/** Whether the result of a blocking command's try has anything that the command took. */
+export function hasTaken(bytes: Uint8Array, start: number): boolean {
+  const tag = bytes[start];
+  return tag !== Tag.nil && tag !== Tag.nullArray && tag !== Tag.error && tag !== Tag.failed;
+}

@@ -66,6 +66,8 @@ export const PartFlag = {
   locksOnly: 32,
   /** The `decide` has the receipts of resumable connections in place of a part (connection-encoding.ts). */
   receipts: 64,
+  /** With `receipts`: they are `(session fields | value result)…`, for the sessions of gRPC clients. */
+  ofClients: 128,
 } as const;
 
 export interface PartHead {
@@ -102,7 +104,8 @@ function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
 
 export function readPartHead(reader: ByteReader): PartHead {
   const head = { id: readTransactionId(reader), flags: reader.u8(), mapVersion: reader.u64() };
-  if (head.flags >= 2 * PartFlag.receipts) throw malformed('flags of a part');
+  if (head.flags >= PartFlag.ofClients && (head.flags & PartFlag.receipts) === 0)
+    throw malformed('flags of a part');
   return head;
 }
 
@@ -124,7 +127,8 @@ export function beginPrepare(w: ByteWriter, head: PartHead, primary: GroupId): v
  * If the transaction commits, the result is an array with the result of each request. Any other result means that it
  * didn't commit. If a request failed, the result is that request's error or nil. If the transaction had already been
  * aborted, the result is an int: the highest sequence that can no longer commit in this shard
- * (`ShardTransactions.floor`).
+ * (`ShardTransactions.floor`). If a gRPC client's session rejects its request or already has its reply, the result is bytes
+ * that hold that error or reply.
  */
 export function beginDecide(w: ByteWriter, head: PartHead, participants: readonly GroupId[]): void {
   beginCommand(w, Op.decide);

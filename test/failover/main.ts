@@ -1,4 +1,4 @@
-/** `npm run e2e -- failover`: counts what Redis clients duplicate and lose when their node fails (docs/internals/testing.md#the-failover-run). */
+/** `npm run e2e -- failover`: counts what clients duplicate and lose when their node fails (docs/internals/testing.md#the-failover-run). */
 import { parseArgs } from 'node:util';
 
 import { parseInteger, UsageError } from '../../chaos/options.js';
@@ -6,14 +6,15 @@ import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { checkCalls, failedCalls } from '../../chaos/verdict/check-calls.js';
 import { runMain } from '../support/processes/run-main.js';
 import { whyClientIsMissing } from './clients.js';
-import { runFailovers, EXPOSED_CALLS } from './run.js';
+import { CROSSING_RATIO_MIN, EXPOSED_CALLS, runFailovers } from './run.js';
 
 const HELP = `npm run e2e -- failover [options]
-  --calls N   calls that ioredis and redis-py each make (default: 200000)
+  --calls N   calls that ioredis, redis-py and the SDK each make (default: 200000)
   --faults N  kills, pauses and partitions in all (default: 30)
-  --no-proxy  connect through a load balancer instead of quorate proxy
+  --no-proxy  connect through a load balancer instead of quorate proxy, and leave out the SDK
   --help
-The exit code is 1 if no shard split, or if a call through the proxy failed, got a wrong reply or didn't run exactly once.`;
+The exit code is 1 if no shard split, if less than a tenth of a client's calls crossed shards, or if a call through the
+proxy or the SDK failed, got a wrong reply or didn't run exactly once.`;
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
@@ -42,15 +43,16 @@ async function main(): Promise<number> {
   const { clients, splits } = await running.finally(() => sandbox.close());
   note(`${faults} faults and ${splits} splits, ${usesProxy ? 'with' : 'without'} the proxy`);
   for (const counts of clients) {
-    const { client, duplicated, lost, wrongReplies, errors, hits } = counts;
+    const { client, duplicated, lost, wrongReplies, errors, hits, crossing } = counts;
     console.log(
-      `${client}: ${counts.calls} calls, ${duplicated} ran more than once, ${lost} lost, ${wrongReplies} wrong replies, ` +
+      `${client}: ${counts.calls} calls (${crossing} across shards), ${duplicated} ran more than once, ${lost} lost, ${wrongReplies} wrong replies, ` +
         `${failedCalls(counts)} errors; ${hits} faults hit its node`,
     );
     for (const [text, count] of errors) console.log(`  ${count} times: ${text}`);
   }
   const hasProblems = clients.some((counts) => checkCalls(counts).problems.length > 0);
-  return splits === 0 || (usesProxy && hasProblems) ? 1 : 0;
+  const crossesEnough = clients.every(({ crossing }) => crossing >= CROSSING_RATIO_MIN * calls);
+  return splits === 0 || !crossesEnough || (usesProxy && hasProblems) ? 1 : 0;
 }
 
 await runMain('failover', main);

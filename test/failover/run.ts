@@ -1,15 +1,15 @@
-/** The failover run (docs/internals/testing.md#the-failover-run): Redis clients make numbered calls while their node fails. */
+/** The failover run (docs/internals/testing.md#the-failover-run): clients make numbered calls while their node fails. */
 import { RespClient } from '../../chaos/clients/resp-client.js';
 import { OPEN_ACCESS } from '../../chaos/cluster/access.js';
 import { ChaosCluster } from '../../chaos/cluster/cluster.js';
 import { until, type Sandbox } from '../../chaos/processes/process-cluster.js';
-import { startProxy, type ProxyProcess } from '../../chaos/processes/proxy-process.js';
+import { startProxy } from '../../chaos/processes/proxy-process.js';
 import { clusterOf } from '../../chaos/run.js';
 import { shardsWithSlots } from '../../chaos/slot-ranges.js';
 import { NumberedCalls, type CallCounts } from '../../chaos/workloads/numbered-calls.js';
 import { Balancer } from '../support/processes/balancer.js';
 import { busiestNode, connectionsOf, failNode, NODE_FAULTS, NODES } from '../support/processes/failovers.js';
-import { CALLERS, CLIENTS, type Client } from './clients.js';
+import { CALLERS, CLIENTS, startSdk, type Client } from './clients.js';
 
 const FIRST_SHARDS = 2;
 /** A split starts before one in this many faults. Splits thus meet every kind of fault. */
@@ -20,60 +20,72 @@ const STAGE_MS_MAX = 200_000;
 const WARM_UP_CALLS = 2 * CALLERS;
 /** A stage's fault comes when the faster client has this many replies. */
 const FAULT_AFTER_CALLS = 2 * CALLERS;
-/**
- * These first calls of a stage include those in flight at its fault. Only they cross shards, because each cross-shard call
- * holds up its whole pipeline for several commits.
- */
+/** These first calls of a stage include those in flight at its fault. */
 export const EXPOSED_CALLS = 4 * CALLERS;
+
+/** The fraction of each client's calls that must cross shards. */
+export const CROSSING_RATIO_MIN = 0.1;
 
 export interface FailoverOptions {
   /** For each client. */
   readonly calls: number;
   readonly faults: number;
-  /** If false, the clients use a load balancer. */
+  /** If false, the Redis clients use a load balancer, and the SDK is left out. */
   readonly usesProxy: boolean;
   readonly note: (line: string) => void;
 }
 
 export interface FailoverOutcome {
-  /** `hits` counts the faults of a node that the client was connected to. */
-  readonly clients: readonly (CallCounts & { readonly hits: number })[];
+  /** `hits` counts the faults of a node that the client was connected to, and `crossing` the calls across shards. */
+  readonly clients: readonly (CallCounts & { readonly hits: number; readonly crossing: number })[];
   readonly splits: number;
 }
 
 interface Application {
   readonly client: Client;
   readonly calls: NumberedCalls;
-  readonly proxy: ProxyProcess | null;
+  /** Returns the number of its connections to each node. */
+  readonly connections: () => Promise<number[]>;
   hits: number;
+  crossing: number;
 }
 
 export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): Promise<FailoverOutcome> {
   const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
   const cluster = await ChaosCluster.begin(sandbox, NODES.length, options.note, servers, FIRST_SHARDS);
   const balancer = await Balancer.start(portOf(cluster, 1));
-  // In every other stage no call crosses shards, so that the fault finds a whole pipeline of writes in the shards.
+  // Calls cross shards in the first half of every other stage. The other faults find a whole pipeline of writes in the shards.
   const starts = Array.from({ length: Math.ceil(options.faults / 2) }, (_, i) => callsBefore(2 * i, options));
+  const crossingCalls = Math.max(EXPOSED_CALLS, options.calls / options.faults / 2);
+  const crosses = (number: number): boolean =>
+    starts.some((first) => number >= first && number < first + crossingCalls);
   const applications: Application[] = [];
+  const add = (name: string, client: Client, connections: Application['connections']): void =>
+    void applications.push({
+      client,
+      calls: new NumberedCalls(name, crosses),
+      connections,
+      hits: 0,
+      crossing: 0,
+    });
   try {
     for (const [name, start] of Object.entries(CLIENTS)) {
       const proxy = options.usesProxy ? await startProxy(sandbox, cluster.respAddresses) : null;
-      applications.push({
-        client: start((proxy ?? balancer).port),
-        calls: new NumberedCalls(name, (number) =>
-          starts.some((first) => number >= first && number < first + EXPOSED_CALLS),
-        ),
-        proxy,
-        hits: 0,
-      });
+      add(name, start((proxy ?? balancer).port), async () =>
+        proxy === null
+          ? NODES.map((node) => Number(portOf(cluster, node) === balancer.targetPort))
+          : connectionsOf(proxy, cluster),
+      );
     }
+    if (options.usesProxy) add('sdk', await startSdk(cluster.grpcAddresses), () => shardsLedBy(cluster));
     await runStages(cluster, balancer, applications, options);
     await cluster.settle();
     const splits = shardsWithSlots((await clusterOf(cluster)).shards).length - FIRST_SHARDS;
     const reader = await RespClient.connect(cluster.respAddresses[0] ?? '');
-    const audits = applications.map(async ({ calls, hits }) => ({
+    const audits = applications.map(async ({ calls, hits, crossing }) => ({
       ...(await calls.audit((command) => reader.call(...command))),
       hits,
+      crossing,
     }));
     return { clients: await Promise.all(audits).finally(() => reader.close()), splits };
   } finally {
@@ -89,19 +101,18 @@ async function runStages(
   options: FailoverOptions,
 ): Promise<void> {
   const { faults, note } = options;
-  const connectionsOfApplication = async ({ proxy }: Application): Promise<number[]> =>
-    proxy === null
-      ? NODES.map((node) => Number(portOf(cluster, node) === balancer.targetPort))
-      : connectionsOf(proxy, cluster);
   await callUpTo(applications, WARM_UP_CALLS);
   for (let stage = 0; stage < faults; stage++) {
     const fault = NODE_FAULTS[stage % NODE_FAULTS.length] ?? 'kill';
+    await countCrossing(cluster, applications, callsBefore(stage, options), callsBefore(stage + 1, options));
     if (stage % SPLIT_EVERY === 0) await startSplit(cluster);
-    const connections = await Promise.all(applications.map(connectionsOfApplication));
-    // The victim is the node that the most clients use. They take turns to break a tie.
+    const connections = await Promise.all(applications.map((each) => each.connections()));
+    // The clients take turns. Of that client's nodes, the victim is the one that the most clients use.
     const users = NODES.map((_, i) => applications.filter((_each, client) => connections[client]?.[i] !== 0));
     const preferred = applications[stage % applications.length] as Application;
-    const victim = busiestNode(users.map((each) => each.length + Number(each.includes(preferred))));
+    const victim = busiestNode(
+      users.map((each) => each.length + applications.length * Number(each.includes(preferred))),
+    );
     for (const application of users[victim - 1] ?? []) application.hits++;
 
     let onDue = (): void => undefined;
@@ -116,6 +127,30 @@ async function runStages(
     const names = users[victim - 1]?.map((each) => each.calls.client).join(' and ');
     note(`${fault}: node ${victim}, used by ${names}; ${callsBefore(stage + 1, options)} calls each`);
   }
+}
+
+/** Counts the calls in `[first, end)` that cross shards before they start. A split only adds to them. */
+async function countCrossing(
+  cluster: ChaosCluster,
+  applications: readonly Application[],
+  first: number,
+  end: number,
+): Promise<void> {
+  const shards = shardsWithSlots((await clusterOf(cluster)).shards);
+  const shardOf = (slot: number): unknown =>
+    shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot);
+  for (const application of applications)
+    for (let number = first; number < end; number++)
+      if (new Set(application.calls.slotsOf(number).map(shardOf)).size > 1) application.crossing++;
+}
+
+/** The SDK connects to the shards' leaders. */
+async function shardsLedBy(cluster: ChaosCluster): Promise<number[]> {
+  const { nodes, shards } = await clusterOf(cluster);
+  return cluster.grpcAddresses.map((address) => {
+    const node = nodes.find(({ addresses }) => addresses.grpc === address)?.id;
+    return shardsWithSlots(shards).filter(({ leader }) => leader === node).length;
+  });
 }
 
 function callsBefore(stage: number, { calls, faults }: FailoverOptions): number {

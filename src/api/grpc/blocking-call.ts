@@ -10,6 +10,7 @@ import {
   Request,
   type CommandGateway,
   type GatewayClient,
+  type Home,
   type ReplyRoom,
   type Waiting,
 } from '../../gateway/port.js';
@@ -80,6 +81,8 @@ interface BlockingCallOptions {
   readonly call: CheckedCall;
   /** The encoded command, which is copied. */
   readonly command: Uint8Array;
+  /** Set if the command is in a session. */
+  readonly home?: Home | undefined;
   readonly token: number;
   /** How long the caller waits, whatever the command's own timeout is. Infinity for no limit. */
   readonly deadlineMs: number;
@@ -104,6 +107,7 @@ export class BlockingCall implements GatewayClient {
     ({ owner: this.owner, guard: this.guard, call: this.call, token: this.token } = options);
     this.request = Request.of(copyBytes(options.command), 0).with(0, options.span);
     this.request.token = this.token;
+    if (options.home !== undefined) this.request.withHome(options.home);
     all.calls.add(this);
     this.guard.streams.add(this.stop);
     if (options.deadlineMs <= DEADLINE_MS_MAX) this.abortAfter(options.deadlineMs, LATE);

@@ -72,13 +72,13 @@ import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { COMMAND_ERRORS, KV_REJECTIONS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
-import { invalid, SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
+import { hasHome, invalid, SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
 import { EXACT_DIGITS_MAX, open, putScriptReply, scriptErrorOf } from './script-reply.js';
 
 /** A command name is cut off at this length. No real name is that long, and error messages quote no more than this. */
 const NAME_LENGTH_MAX = 128;
 
-const BLOCKS_IN_SESSION = invalid('a blocking command cannot use a session: send it without a sequence');
+const BLOCKS_IN_SESSION = invalid('a blocking command needs ORDER_NONE and a shard to use a session');
 
 const SCRIPT_ELSEWHERE = invalid(
   'ERR the script must run in another shard than its request was sent to: make its first key a key that it uses',
@@ -136,6 +136,9 @@ export class CommandCall implements CallCounts, CommandCaller {
   private script: StoredScript | null = null;
   /** True if the client has chosen the shard, by the call's first key. */
   private hasShard = false;
+  private hasHome = false;
+  private isLookupAcrossShards = false;
+  private isResolve = false;
 
   constructor(
     private readonly deps: CallDeps,
@@ -151,6 +154,8 @@ export class CommandCall implements CallCounts, CommandCaller {
    */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Rejection | null {
     this.hasShard = op.shard !== 0;
+    this.hasHome = hasHome(op);
+    this.isResolve = op.isResolve;
     const isRouted = op.sequence !== 0 || op.keyEnd > op.keyStart;
     try {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
@@ -201,6 +206,8 @@ export class CommandCall implements CallCounts, CommandCaller {
       this.checksShards && command.name !== DUMP && !(isPinned && this.keyAt === 0)
         ? deps.gateway.locate(call.database, command, args)
         : this.slot;
+    this.isLookupAcrossShards =
+      this.isResolve && deps.gateway.locate(call.database, command, args) === ACROSS_SHARDS;
     // Only a script can run apart from its first key, if that key is empty or missing.
     const isElsewhere =
       located !== ACROSS_SHARDS && deps.gateway.commonSlot(located, this.slot) === ACROSS_SHARDS;
@@ -210,10 +217,10 @@ export class CommandCall implements CallCounts, CommandCaller {
     if (isElsewhere && isPinned) return SCRIPT_ELSEWHERE;
     const isWrite = this.script === null ? command.isWrite : !runsAsRead(command, this.script);
     const flags = isWrite ? headerFlags : 0;
-    this.blocks = command.blocks(args);
-    if (this.blocks && flags !== 0) return BLOCKS_IN_SESSION;
+    this.blocks = !this.isResolve && command.blocks(args);
+    if (this.blocks && flags !== 0 && !this.hasHome) return BLOCKS_IN_SESSION;
     if (this.blocks && deps.blockingCalls.rejection !== null) return deps.blockingCalls.rejection;
-    if (this.slot === ACROSS_SHARDS && flags !== 0) return SESSION_ACROSS_SHARDS;
+    if (this.slot === ACROSS_SHARDS && flags !== 0 && !this.hasHome) return SESSION_ACROSS_SHARDS;
     const excess = guard.charge(bytes, nowMs);
     if (excess !== null) return excess;
 
@@ -236,6 +243,11 @@ export class CommandCall implements CallCounts, CommandCaller {
     }
     putDatabase(w.buffer, 0, call.database);
     return null;
+  }
+
+  /** For a `resolve`, see `ShardOperation.spansShards`. */
+  spansShards(): boolean {
+    return this.isLookupAcrossShards;
   }
 
   /** Looks up the command's name without copying its arguments, so that `quorate doctor` can name it. */

@@ -121,7 +121,11 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   },
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.fenced]: ONLY_FOR_REDIS,
-  [KvError.connectionEnded]: ONLY_FOR_REDIS,
+  [KvError.connectionEnded]: {
+    reason: 'SESSION_EXPIRED',
+    message:
+      "the blocking call's session has expired, or its keys have moved: send it again in a new session",
+  },
   [KvError.notStored]: ONLY_FOR_REDIS,
   [KvError.notResent]: ONLY_FOR_REDIS,
   [KvError.watchLost]: ONLY_FOR_REDIS,

@@ -10,6 +10,7 @@ import {
   ENVELOPE_BYTES_MAX,
   isReadKind,
   OperationKind,
+  Order,
   type PipelineRequestReader,
   type RequestHeader,
 } from '../../codec/cache/index.js';
@@ -23,6 +24,7 @@ import {
   putSessionFields,
   putValue,
   putWord,
+  SEQUENCE_MAX,
   type SessionFieldsSlot,
 } from '../../protocol/index.js';
 import { commandNamed, EXPIRY_MS_MAX, type Command } from '../../kv/index.js';
@@ -109,7 +111,8 @@ const NO_GRANT = invalid('session and session_granted_ms must be given together'
 const NOT_GRANTED = invalid('session_granted_ms is too large: copy it from the OpenSession response');
 const NO_SEQUENCE = invalid('a write in a session needs a sequence, and lowest_pending must not exceed it');
 const NO_SESSION = invalid('the operation has a sequence, but the header has no session');
-const BAD_SEQUENCE = invalid('lowest_pending must not exceed the sequence');
+const BAD_SEQUENCE = invalid('a sequence must be below 2^48, and lowest_pending must not exceed it');
+const BAD_ORDER = invalid('unknown order');
 const SEQUENCE_IN_HEADER = invalid(
   'in a batch or a Pipeline, set the sequence in each operation instead of the header',
 );
@@ -136,6 +139,8 @@ export function rejectionOfHeader(
   if (hasSequences) {
     if (sequence !== 0 || lowestPending !== 0) return SEQUENCE_IN_HEADER;
   } else if (isInSession !== (sequence !== 0) || lowestPending > sequence) return NO_SEQUENCE;
+  if (sequence > SEQUENCE_MAX) return BAD_SEQUENCE;
+  if (header.order < 0 || header.order > Order.none) return BAD_ORDER;
   switch (header.consistency) {
     case Consistency.linearizable:
     case Consistency.lease:
@@ -148,14 +153,17 @@ export function rejectionOfHeader(
   }
 }
 
-/**
- * Rejects a cross-shard write that uses a session. A session relies on one shard applying the whole write, and then
- * recognizing any retry of it.
- */
+/** A cross-shard write would hold back the writes after it for two commits, so its client has to send it apart from them. */
 export const SESSION_ACROSS_SHARDS: Rejection = {
   reason: 'SEVERAL_SHARDS',
-  message: 'the keys are in several shards: send this write without a session',
+  message:
+    'the keys are in several shards: send this write on a Pipeline with ORDER_NONE and a shard, or without a session',
 };
+
+/** Whether the operation may be a cross-shard write in a session. */
+export function hasHome({ header, shard }: PipelineRequestReader): boolean {
+  return header.order === Order.none && shard !== 0;
+}
 
 const SESSION_OF_OTHER_ROUTING: Rejection = {
   reason: 'SESSION_EXPIRED',
@@ -286,7 +294,7 @@ export function encodeWithSession(
   const { header, bytes, sequence, lowestPending } = reader;
   const inSession = sequence !== 0 && !isReadKind(reader.kind);
   if (inSession && header.session === 0) return NO_SESSION;
-  if (lowestPending > sequence) return BAD_SEQUENCE;
+  if (lowestPending > sequence || sequence > SEQUENCE_MAX) return BAD_SEQUENCE;
   const rejection =
     encodeOwn === null
       ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
@@ -295,13 +303,23 @@ export function encodeWithSession(
   // is no command to submit and `scratch` is empty.
   if (rejection !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
     return rejection;
+  putSessionOf(scratch, reader, sessionFields, owner);
+  return null;
+}
+
+/** Fills in `sessionFields`, and those of the command in `scratch`. */
+export function putSessionOf(
+  scratch: ByteWriter,
+  { header, sequence, lowestPending }: PipelineRequestReader,
+  sessionFields: SessionFieldsSlot,
+  owner: number,
+): void {
   sessionFields.session = header.session;
   sessionFields.grantedMs = header.sessionGrantedMs;
   sessionFields.owner = owner;
   sessionFields.sequence = sequence;
   sessionFields.lowestPending = lowestPending;
   putSessionFields(scratch, 0, sessionFields);
-  return null;
 }
 
 /** Starts a call whose first argument is the operation's key. */

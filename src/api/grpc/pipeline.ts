@@ -21,6 +21,7 @@ import {
   assert,
   copyBytes,
   EMPTY_BYTES,
+  ERROR_REASONS,
   InFlightMap,
   type ByteReader,
   type ErrorReason,
@@ -30,6 +31,7 @@ import {
   isShardKind,
   MalformedMessage,
   OperationKind,
+  Order,
   PipelineRequestReader,
   PipelineResponseWriter,
   type RequestHeader,
@@ -44,14 +46,7 @@ import {
   type UnorderedWindow,
   type Waiting,
 } from '../../gateway/port.js';
-import {
-  beginCommand,
-  hasSession,
-  HeaderFlag,
-  Op,
-  putSessionFields,
-  SessionKind,
-} from '../../protocol/index.js';
+import { beginCommand, hasSession, HeaderFlag, Op, putPrevious, SessionKind } from '../../protocol/index.js';
 import { encodeAcknowledge } from '../../kv/index.js';
 import type { CallerOutput, MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
@@ -77,16 +72,19 @@ import { NO_SHARD, SEQUENCE_REUSED } from './operation-outcome.js';
 import {
   encodeWithSession,
   invalid,
+  putSessionOf,
   readFlagsOf,
   clusterRejection,
   rejectionOfHeader,
   routingRejection,
   resultFlags,
+  SESSION_ACROSS_SHARDS,
   STOPPING,
   type Rejection,
 } from './operation.js';
 import { PipelineBlocking } from './pipeline-blocking.js';
 import { CallInParts, TransactionInParts, type ReplyInParts } from './reply-parts.js';
+import { isLookupDespite, SessionOrder } from './session-order.js';
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
@@ -110,6 +108,7 @@ const POP_CANCELED: Rejection = {
   reason: 'OUTCOME_UNKNOWN',
   message: 'the call was canceled while its reply was being sent, and its elements are requeued',
 };
+const READ_NOT_APPLIED: Rejection = { reason: 'NOT_APPLIED', message: 'the command only reads' };
 const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 
 /** What a stream needs from its server in addition to `CallDeps`. */
@@ -158,6 +157,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private readonly responses = new PipelineResponseWriter();
   private operations = new PendingOperations();
   private readonly blocking: PipelineBlocking;
+  private readonly order = new SessionOrder();
   readonly wake = (): void => this.deps.turns.schedule(this);
   /**
    * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
@@ -173,11 +173,11 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private readonly audited = new Map<number, readonly AuditEvent[]>();
   /** The pending transactions, scans, clears and generic calls (Redis commands, see command-call.ts), by token. */
   private readonly shardOperations = new InFlightMap<number, ShardOperation | CommandCall>();
-  /** The clients of the pending cross-shard operations (see `separateClient`). */
+  /** The clients of the pending unordered operations (see `separateClient`). */
   private readonly separateClients = new Set<GatewayClient>();
   /**
    * How many releases the client may send to each shard. It gets one with each value that the shard stores in a session.
-   * Two are enough, for its current session and the previous one.
+   * Six are enough, for the SDK's three current sessions and the previous ones.
    */
   private readonly allowedReleases = new Map<number, number>();
   /** Closing is a write, so the client gets one with each write in a session that it was allowed to make. */
@@ -405,6 +405,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   private endDelivery({ confirmId, cancelId }: RequestHeader): void {
+    this.order.onCallEnded(confirmId || cancelId, confirmId !== 0, this.deps.gateway);
     if (cancelId !== 0) {
       this.blocking.cancel(cancelId);
       this.window.pops?.onCanceled(cancelId);
@@ -466,15 +467,19 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       (isShardKind(reader.kind)
         ? new ShardOperation(reader.kind, deps, this.guard, this, this.hasSameRoute)
         : null);
+    const unfit = this.rejection ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
+    const isLookupOnly = unfit !== null && this.rejection === null && isLookupDespite(unfit, reader);
+    if (isLookupOnly) this.encodeResolve();
     const rejection =
-      this.rejection ??
-      (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard)) ??
+      (isLookupOnly ? null : unfit) ??
       (call?.blocks === true
         ? this.blocking.rejectionOf(reader.id, reader.header.confirmsPops, this.window.pops)
         : null) ??
       this.shardRejection(ofShard);
     if (rejection !== null) {
       if (rejection === NEEDS_LEASE) return this.waitForLease();
+      const isRetried = ERROR_REASONS[rejection.reason].retry !== 'never';
+      if (isRetried) this.order.link(reader);
       span?.endWithReply(rejection.reason);
       outcome.reject(rejection);
       this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs, null, call);
@@ -498,7 +503,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     let { shard } = reader;
     let slot = 0;
     const isAcrossShards = ofShard?.slot === ACROSS_SHARDS;
-    if (isAcrossShards) shard = NO_SHARD;
+    const isInSession = reader.sequence !== 0 && hasSession(scratch.buffer, 0);
+    const previous = isInSession ? this.order.link(reader) : 0;
+    if (previous !== 0) putPrevious(scratch.buffer, reader.sequence - previous);
+    if (isAcrossShards && !isInSession) shard = NO_SHARD;
     else if (shard === 0) {
       slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
       shard = deps.directory.map().shardIdOfSlot(slot);
@@ -533,12 +541,21 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (span !== null) this.spans.set(token, span);
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
     if (blocks) return this.addBlocking(call, token);
+    const { order } = reader.header;
+    if (reader.isResolve && order !== Order.loose) {
+      const isAcross = order === Order.strict && ofShard?.spansShards() === true;
+      this.order.onLookup(token, unfit ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
+    }
     const request = deps.request.resetFrom(scratch, token, this.deadline);
     const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
     request.until(this.deadlineMax, renewalMs);
     request.with(call === null ? this.readFlags : call.flagsOf(this.readFlags), span ?? this.requestSpan);
-    if (isAcrossShards) this.window.submit(this.separateClient(), request, NO_SHARD);
-    else this.window.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard), shard);
+    if (isAcrossShards) {
+      if (isInSession) request.withHome({ ...deps.sessionFields, shard });
+      return this.window.submit(this.separateClient(), request, NO_SHARD);
+    }
+    const client = order === Order.none ? this.separateClient() : this;
+    this.window.submit(client, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard), shard);
   }
 
   get linkOwner(): GatewayClient['linkOwner'] {
@@ -551,8 +568,14 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const { id, header } = this.reader;
     const command = deps.scratch.view();
     const span = this.span ?? this.requestSpan ?? null;
+    const ofCall = { mapVersion: header.mapVersion, shards: [], used: new Set<number>() };
+    const home = hasSession(command, 0)
+      ? { ...deps.sessionFields, shard: this.reader.shard, call: ofCall }
+      : undefined;
+    if (home !== undefined) this.order.onBlockingCall(id, home);
     const options = {
       owner: this,
+      home,
       guard,
       call,
       command,
@@ -566,7 +589,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   /**
-   * Returns a client for one cross-shard operation. In the stream's own queue, the operation would hold back all later
+   * Returns a client for one unordered operation. In the stream's own queue, the operation would hold back all later
    * ones until it finished. That would delay every caller of the SDK client, because they all share this stream.
    */
   private separateClient(): GatewayClient {
@@ -605,7 +628,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. The exception is a
     // generic call that the client routed by the wrong key (`isMisrouted`). Such a call is never encoded or submitted,
     // so its resolve request gets the same response as the original call did.
-    if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
+    if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession))
+      return shard === 0 || header.order === Order.loose ? NOTHING_TO_RESOLVE : READ_NOT_APPLIED;
     if (shard === 0) return isInSession ? routingRejection(header, directory) : null;
     const map = directory.map();
     if (map.shard(shard) === null)
@@ -624,7 +648,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const { scratch, sessionFields } = this.deps;
     scratch.reset();
     beginCommand(scratch, Op.resolve, HeaderFlag.session);
-    putSessionFields(scratch, 0, sessionFields);
+    putSessionOf(scratch, this.reader, sessionFields, this.guard.login.principal.owner);
   }
 
   private beginSpan(): Span | null {
@@ -680,7 +704,9 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
     if (this.phase === 'closed' || this.phase === 'ended') return;
-    this.window.onResult(token, bytes, start, end);
+    const other = this.order.replacementOf(token, bytes, start);
+    if (other === null) this.window.onResult(token, bytes, start, end);
+    else this.window.onResult(token, other, 0, other.length);
   }
 
   encode(token: number, bytes: Uint8Array, start: number, end: number): void {
@@ -754,7 +780,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       const rejection = lastPart > 0 ? null : checkValue(deps.limits, this.guard.output, of, valueBytes);
       if (rejection !== null) outcome.reject(rejection);
       else if (of === ValueOf.sessionWrite)
-        this.allowedReleases.set(shard, Math.min(2, (this.allowedReleases.get(shard) ?? 0) + 1));
+        this.allowedReleases.set(shard, Math.min(6, (this.allowedReleases.get(shard) ?? 0) + 1));
     }
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);
@@ -802,7 +828,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const reply = window.longReplies().next().value as ReplyInParts;
     const { token, isWrite } = reply;
     const state = this.flow.isFull ? 'waiting' : window.nextSlice(token);
-    if (state === 'failed') return this.failParts(reply, PARTS_LOST);
+    if (state === 'failed')
+      return this.failParts(reply, isWrite ? { ...PARTS_LOST, reason: 'OUTCOME_UNKNOWN' } : PARTS_LOST);
     if (state === 'waiting' || !deps.turns.takeSlice(this)) return;
     const part = reply.nextPart(Math.min(RESPONSE_BYTES_FLUSH, window.sliceBytes));
     if (part === null) return this.failParts(reply, SEQUENCE_REUSED);

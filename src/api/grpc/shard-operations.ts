@@ -73,6 +73,7 @@ import {
 import {
   beginKeyCall,
   encodeOperation,
+  hasHome,
   invalid,
   KEY_TOO_LARGE,
   readOf,
@@ -138,6 +139,7 @@ export class ShardOperation {
   /** True for a transaction without `is_read`. */
   isWrite = false;
   private database = 0;
+  private hasHome = false;
   /** The transaction's routing key, followed by all keys that it uses. */
   private readonly keys: Uint8Array[] = [];
   /** True if this is a write whose results include versions. */
@@ -170,6 +172,7 @@ export class ShardOperation {
    */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Rejection | null {
     const body = op.bytes.subarray(op.valueStart, op.valueEnd);
+    this.hasHome = hasHome(op);
     // An operation without keys identifies its shard with a dummy key.
     this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
     try {
@@ -374,7 +377,7 @@ export class ShardOperation {
         );
       }
       if (this.steps.some(({ kind }) => comparesVersion(kind))) return VERSIONS_ACROSS_SHARDS;
-      if (headerFlags !== 0) return SESSION_ACROSS_SHARDS;
+      if (headerFlags !== 0 && !this.hasHome) return SESSION_ACROSS_SHARDS;
       this.slot = ACROSS_SHARDS;
     }
     finishTransaction(w, start, commandsAt, this.commandCount, isRead);
@@ -474,6 +477,11 @@ export class ShardOperation {
     if (this.missingCount > 0) return null;
     this.partialStep = null;
     return new ByteReader(w.view());
+  }
+
+  /** Whether the keys are in several shards of this node's map, even if `checksShards` is false. */
+  spansShards(): boolean {
+    return this.keys.length > 0 && this.findKeyOfOtherShard() !== undefined;
   }
 
   private findKeyOfOtherShard(): Uint8Array | undefined {

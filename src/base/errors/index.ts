@@ -142,7 +142,7 @@ export const ERROR_REASONS = {
    * applied, and no write with its sequence number ever will be.
    */
   NOT_APPLIED: { number: 49, retry: 'backoff', definite: true, grpc: 'ABORTED', resp: 'TRYAGAIN' },
-  /** A write in a session has keys in multiple shards. This attempt didn't run, and can be resent without a session. */
+  /** A write in a session has keys in multiple shards. It didn't run, and needs `ORDER_NONE` (cache.proto). */
   SEVERAL_SHARDS: { number: 50, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
   /** The write or the application's function ran, but the call failed afterward. Repeating the call would run it again. */
   INCOMPLETE: { number: 51, retry: 'never', definite: false, grpc: 'INTERNAL', resp: 'OUTCOMEUNKNOWN' },

@@ -1,9 +1,10 @@
 /**
  * Runs blocking commands (docs/decisions/0097-generic-call.md). A call waits for the client's earlier calls on its keys,
- * and is then sent to a node. If that node fails, the call is sent to another node with the rest of its timeout.
+ * and is then sent to a node. If that node fails, the client looks up whether the call has taken anything, and
+ * otherwise sends it to another node with the rest of its timeout.
  *
- * These calls bypass the dispatcher, because they need none of its sessions, deadlines and circuit breakers, and would
- * hold up its queues.
+ * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
+ * queues.
  */
 import { QuorateError, toHex, type ErrorReason, type MonoMs } from '../../base/index.js';
 import { decodeReply, errorOfReply, MalformedMessage, type DecodedReply } from '../../codec/cache/index.js';
@@ -12,10 +13,10 @@ import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
-import { deadlinePassed } from '../connections/operation.js';
+import { deadlinePassed, isOutcome } from '../connections/operation.js';
 import { checkFitsMessage } from '../dispatch/operation-table.js';
 import type { BlockingCommand } from './blocking-commands.js';
-import { BlockingStream, type Outcome } from './blocking-stream.js';
+import { BlockingStream, type CallSession, type Outcome } from './blocking-stream.js';
 
 /** The maximum number of blocking calls of one client. A node accepts this many on one stream. */
 const CALLS_MAX = 4096;
@@ -33,6 +34,9 @@ const TRANSIENT: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
   'NOT_INITIALIZED',
   'WRONG_CLUSTER',
   'UNAUTHENTICATED',
+  'STALE_MAP',
+  'SESSION_EXPIRED',
+  'SESSIONS_FULL',
 ]);
 const NIL: DecodedReply = { type: 'nil' };
 
@@ -81,8 +85,11 @@ export class BlockingCalls {
     const wait = { command, signal, traceParent, deadline, endsAt: startMs + command.timeoutMs, givesUpAt };
     const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
     const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
-    const addressOf = (): string =>
-      haveEarlierCallsEnded() ? dispatcher.addressOf(command.keys[0] as Uint8Array) : '';
+    const addressOf = (): string => {
+      if (!haveEarlierCallsEnded()) return '';
+      const address = dispatcher.addressOf(dispatcher.routes.shardOfKey(command.keys[0] as Uint8Array));
+      return command.effect !== 'read' && dispatcher.currentSession() === 'wait' ? '' : address;
+    };
     this.count++;
     try {
       await this.awaitTurn(wait, polling, addressOf);
@@ -142,7 +149,18 @@ export class BlockingCalls {
     const call = command.encode(wait.endsAt - this.deps.clock.monoMs());
     checkFitsMessage(call.length);
     const stream = this.streamTo(address);
-    const { id, outcome: sent } = stream.send(call, wait.traceParent);
+    const { dispatcher, clock } = this.deps;
+    const { routes } = dispatcher;
+    const { clusterId } = routes;
+    const current = command.effect === 'read' ? null : dispatcher.currentSession();
+    if (current === 'wait') return null;
+    const shards = [...new Set(command.keys.map((key) => routes.shardOfKey(key)))];
+    const session = current && {
+      grant: current.forCall(),
+      firstKey: command.keys[0] as Uint8Array,
+      shard: shards[0] as number,
+    };
+    const { id, outcome: sent } = stream.send(call, wait.traceParent, session);
     const extraMs = (): number => {
       if (stream.isReplyArriving(id)) return DEADLINE_MS_DEFAULT;
       return stream.hasWaited(id)
@@ -150,8 +168,9 @@ export class BlockingCalls {
         : 0;
     };
     let reply: DecodedReply | null = null;
+    let outcome: Outcome | null;
     try {
-      const outcome = await this.outcomeOf(wait, sent, extraMs);
+      outcome = await this.outcomeOf(wait, sent, extraMs);
       if (outcome === null) stream.cancel(id);
       else if ('reply' in outcome) reply = readReply(outcome.reply);
       else this.checkResumable(command, outcome);
@@ -159,11 +178,76 @@ export class BlockingCalls {
       stream.cancel(id);
       throw error;
     }
+    const sessions =
+      session === null || routes.clusterId !== clusterId
+        ? []
+        : shards.map((shard) => ({ ...session, shard }));
+    if (isLost(outcome)) {
+      // The node requeues a pop whose caller has stopped waiting.
+      const found = clock.monoMs() < wait.deadline ? await this.lookUp(wait, call, sessions) : null;
+      return found?.type === 'nil' ? null : found;
+    }
+    if (
+      current !== null &&
+      outcome !== null &&
+      'error' in outcome &&
+      outcome.error.code === 'SESSION_EXPIRED'
+    )
+      dispatcher.onSessionExpired(current);
+    const hasPopped =
+      command.effect === 'pop' && reply !== null && reply.type !== 'nil' && reply.type !== 'error';
+    if (session !== null && !hasPopped) void stream.confirm(id);
     if (reply?.type === 'error') throw errorOfReply(reply.text);
-    // From here on, the call can't be aborted. If the confirmation gets no response, the node may or may not have
-    // requeued the elements. They are returned anyway, because running a job twice is better than losing it.
-    if (command.effect === 'pop' && reply !== null && reply.type !== 'nil') await stream.confirm(id);
-    return reply;
+    // From here on, the call can't be aborted. If the confirmation gets no response, the node may have requeued the
+    // elements. Unless their shard says so, they are returned, because running a job twice is better than losing it.
+    if (!hasPopped || (await stream.confirm(id))) return reply;
+    const found = await this.lookUp({ ...wait, signal: null, givesUpAt: 0 }, call, sessions).catch(
+      () => null,
+    );
+    return found?.type === 'nil' ? null : reply;
+  }
+
+  /** Resolves to an attempt's stored reply, which is nil if it was requeued, or to null once it can't take anything. */
+  private async lookUp(
+    wait: Wait,
+    call: Uint8Array,
+    sessions: readonly CallSession[],
+  ): Promise<DecodedReply | null> {
+    const { clock, dispatcher, runner } = this.deps;
+    const { clusterId } = dispatcher.routes;
+    const nowMs = clock.monoMs();
+    const endsAt = Math.min(wait.deadline, Math.max(wait.givesUpAt, nowMs + runner.timeoutOf(undefined)));
+    const polling = new Polling(this.deps, endsAt - nowMs, wait.signal);
+    // Looking up the number after a pop's claims it, so that a node that is still alive doesn't requeue it too.
+    const numbers = wait.command.effect === 'pop' ? [2, 1] : [1];
+    const lookups = sessions.flatMap((session) => numbers.map((lookup) => ({ ...session, lookup })));
+    for (
+      let [next] = lookups;
+      next !== undefined && dispatcher.routes.clusterId === clusterId;
+      [next] = lookups
+    ) {
+      const address = dispatcher.addressOf(next.shard);
+      let outcome: Outcome | null = null;
+      if (address !== '') {
+        const stream = this.streamTo(address);
+        const sent = stream.send(call, wait.traceParent, next);
+        const extraMs = (): number => (stream.isReplyArriving(sent.id) ? DEADLINE_MS_DEFAULT : 0);
+        // An abort would lose what the lookup has claimed.
+        outcome = await this.outcomeOf({ ...wait, signal: null, givesUpAt: endsAt }, sent.outcome, extraMs);
+      }
+      if (outcome !== null && 'reply' in outcome) return readReply(outcome.reply);
+      if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
+      const error = outcome !== null && 'error' in outcome ? outcome.error : null;
+      // A session that is gone hasn't let the call take anything lately.
+      if (error?.code === 'NOT_APPLIED' || error?.code === 'SESSION_EXPIRED') lookups.shift();
+      else if (error !== null && isOutcome(error.code)) throw error;
+      else if (!(await polling.next()))
+        throw new QuorateError(
+          'OUTCOME_UNKNOWN',
+          'the node failed, and the shard did not tell in time whether the command took anything',
+        );
+    }
+    return null;
   }
 
   /** Resolves to null if the node takes too long, unless the command may have written something. */
@@ -217,6 +301,12 @@ export class BlockingCalls {
     }
     return stream;
   }
+}
+
+/** Whether the command may have run although no reply came. */
+function isLost(outcome: Outcome | null): boolean {
+  if (outcome === null || 'lost' in outcome) return outcome?.wasOpen ?? true;
+  return 'error' in outcome && outcome.error.code === 'OUTCOME_UNKNOWN';
 }
 
 function readReply(bytes: Uint8Array): DecodedReply {

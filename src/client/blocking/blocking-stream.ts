@@ -9,9 +9,11 @@ import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../ba
 import {
   MalformedMessage,
   OperationKind,
+  Order,
   PipelineRequestWriter,
   PipelineResponseReader,
   type RequestHeader,
+  type SessionMessage,
 } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientStream, ClientStreamHandler, TransportFailure } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -22,6 +24,8 @@ const PROBE_MS = 2000;
 const MISSED_PROBES_MAX = 2;
 /** A node that has announced a large response gets one more probe for each such part of it. */
 const BYTES_PER_PROBE = 2_000_000;
+/** The stream's later calls wait for a lookup. */
+const LOOKUP_MS = 1000;
 const ID_MAX = 2 ** 32 - 1;
 
 /** The encoded `Reply`, the node's error, or the reason why the stream ended. */
@@ -29,6 +33,15 @@ export type Outcome =
   | { readonly reply: Uint8Array }
   | { readonly error: QuorateError }
   | { readonly lost: TransportFailure; readonly wasOpen: boolean };
+
+/** A blocking write's own session, in which it has the sequence number 1. */
+export interface CallSession {
+  readonly grant: SessionMessage;
+  readonly firstKey: Uint8Array;
+  readonly shard: number;
+  /** If set, the operation only asks `shard` for the outcome of this sequence number. */
+  readonly lookup?: number;
+}
 
 export class BlockingStream implements ClientStreamHandler {
   isEnded = false;
@@ -53,16 +66,33 @@ export class BlockingStream implements ClientStreamHandler {
   }
 
   /** Sends an encoded `CallOperation`. `outcome` never rejects. */
-  send(call: Uint8Array, traceParent: string): { readonly id: number; readonly outcome: Promise<Outcome> } {
+  send(
+    call: Uint8Array,
+    traceParent: string,
+    session: CallSession | null,
+  ): { readonly id: number; readonly outcome: Promise<Outcome> } {
     const { writer } = this;
     const id = (this.lastId = (this.lastId % ID_MAX) + 1);
+    const { clusterId, version } = this.deps.dispatcher.routes;
+    const lookup = session?.lookup ?? 0;
     writer.begin({
-      clusterId: this.deps.dispatcher.routes.clusterId,
+      clusterId,
       traceParent,
       waitsForLongRequests: true,
       confirmsPops: true,
+      deadlineMs: lookup === 0 ? 0 : LOOKUP_MS,
+      ...(session && {
+        session: session.grant.session,
+        sessionGrantedMs: session.grant.grantedMs,
+        mapVersion: version,
+        order: Order.none,
+      }),
     });
-    writer.ofShard(id, EMPTY_BYTES, OperationKind.call, call);
+    if (session !== null) {
+      writer.inSession(lookup || 1, 1);
+      writer.inShard(session.shard, lookup !== 0);
+    }
+    writer.ofShard(id, session?.firstKey ?? EMPTY_BYTES, OperationKind.call, call);
     this.stream.write(writer.finish());
     return { id, outcome: this.outcomeOf(id) };
   }
@@ -76,10 +106,10 @@ export class BlockingStream implements ClientStreamHandler {
     return this.parts.isArriving(id);
   }
 
-  /** Tells the node that a pop has arrived. Resolves once the node knows, or the stream has ended. */
-  async confirm(id: number): Promise<void> {
+  /** Tells the node that a call's result has arrived. Resolves to false if the stream ends before the node responds. */
+  async confirm(id: number): Promise<boolean> {
     this.sendHeader({ confirmId: id });
-    if (!this.isEnded) await this.outcomeOf(id);
+    return !this.isEnded && 'reply' in (await this.outcomeOf(id));
   }
 
   /** Ends a call. If it has popped something, the node requeues it. */

@@ -58,7 +58,7 @@ export class ListMethods<T> {
 
   /**
    * LMOVE, or BLMOVE with `wait`. Atomically moves one element to another list. Returns the element, or undefined if this
-   * list is empty. If a waiting move is aborted or its node fails, it may have moved an element that it doesn't return.
+   * list is empty. If a waiting move is aborted, it may have moved an element that it doesn't return.
    */
   move(destination: Key, options?: MoveOptions): Promise<T | undefined> {
     const { at } = this;

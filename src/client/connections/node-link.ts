@@ -6,7 +6,7 @@
  * any other operation definitely didn't.
  */
 import { Backoff, type MonoMs } from '../../base/index.js';
-import { PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
+import { Order, PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../ports/index.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
 import { ReplyParts } from './reply-parts.js';
@@ -85,6 +85,7 @@ export class NodeLink {
     deadlineMs: 0,
     waitsForLongRequests: false,
     acceptsLargeValues: true,
+    order: Order.strict as Order,
     session: 0,
     consistency: 0,
     mapVersion: 0,
@@ -209,9 +210,11 @@ export class NodeLink {
     lowestPending = 0,
     shard = 0,
     isResolve = false,
+    order: Order = Order.strict,
   ): void {
     const bytes = operationBytes(operation);
-    if (this.batchCount > 0 && !this.fits(operation, bytes, leftMs, session)) this.flush();
+    if (this.batchCount > 0 && (order !== this.header.order || !this.fits(operation, bytes, leftMs, session)))
+      this.flush();
     if (this.batchCount === 0) {
       this.batchLeftMs = leftMs;
       this.header.deadlineMs = Math.max(1, Math.min(DEADLINE_MS_MAX, serverMs(leftMs)));
@@ -220,6 +223,7 @@ export class NodeLink {
       this.header.maxStalenessMs = operation.maxStalenessMs ?? 0;
       this.header.traceParent = operation.traceParent ?? '';
       this.header.mapVersion = mapVersion;
+      this.header.order = order;
       this.header.clusterId = this.owner.clusterId();
       // Otherwise the header keeps the last session, so that writes can join a message that starts with a read.
       if (session !== null) this.setSession(session);

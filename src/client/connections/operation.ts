@@ -167,27 +167,32 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
 
 // Failures
 
-const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
+/** The errors that a `resolve` gets only as the stored reply of its write, or once that is known not to have run. */
+const OUTCOMES: ReadonlySet<ErrorReason> = new Set([
   'NOT_A_NUMBER',
   'OVERFLOW',
   'WRONG_TYPE',
   'PREFIX_FULL',
+  'TOO_LARGE',
+  'INVALID_ARGUMENT',
+  'READ_ONLY',
+  'REJECTED',
+  'PERMISSION_DENIED',
+  'UNSUPPORTED_VERSION',
   'INCOMPLETE',
 ]);
 
-/**
- * Whether the operation can be retried after this error. Permanent errors are never retried. After other errors, a read
- * can be retried. A write can be retried after a definite rejection (the command reached no log). After an unknown
- * outcome, it can be retried only in a session, which lets the shard detect the duplicate.
- */
-export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSession: boolean): boolean {
+/** Whether this response to a `resolve` tells what became of the write. */
+export function isOutcome(reason: ErrorReason): boolean {
+  return reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS' || OUTCOMES.has(reason);
+}
+
+/** Whether the operation can be sent again after this error. A write can only after a definite rejection. */
+export function mayRepeat(operation: ClientOperation, reason: ErrorReason): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
-  if (retry === 'never') return false;
-  // The session has stored this error as the write's response, so a retry would get it again. Retrying would also hold
-  // up the shard's operations on other prefixes, which aren't at their limit.
-  if (reason === 'PREFIX_FULL') return false;
+  if (retry === 'never' || reason === 'PREFIX_FULL') return false;
   if (operation.isOptional === true && (isLackOfMemory(reason) || reason === 'DISK_FULL')) return false;
-  return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
+  return isRead(operation) || definite;
 }
 
 /**
@@ -207,15 +212,6 @@ export function errorOf(operation: ClientOperation, message: ErrorMessage): Quor
   if (message.retryAfterMs !== 0) details['retryAfterMs'] = message.retryAfterMs;
   if (isUnknown && reason !== 'OUTCOME_UNKNOWN') details['reason'] = reason;
   return new QuorateError(isUnknown ? 'OUTCOME_UNKNOWN' : reason, message.message || reason, details);
-}
-
-/**
- * Returns the error for a write whose first attempt had an unknown outcome (`doubt`), and whose retry was permanently
- * rejected (`error`). If `error` came from running the write, as WRONG_TYPE does, it is the write's actual outcome and
- * is returned. After any other rejection the outcome is still unknown, so `doubt` is returned.
- */
-export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateError {
-  return STATE_MACHINE_ERRORS.has(error.code) ? error : doubt;
 }
 
 /**
@@ -278,6 +274,11 @@ export function lostWithStream(address: string, why: string): QuorateError {
     `the connection to ${address} was lost before the response arrived; the write may have taken effect (${why})`,
     { address },
   );
+}
+
+/** The error for a write in doubt whose outcome can't be looked up, because it has no session or that session is gone. */
+export function withoutSession({ message, details }: QuorateError): QuorateError {
+  return new QuorateError('OUTCOME_UNKNOWN', message, { reason: 'SESSION_EXPIRED', ...details });
 }
 
 export function isWrongType(error: unknown): boolean {

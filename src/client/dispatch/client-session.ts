@@ -4,7 +4,7 @@
  *
  *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced --no write is pending--> closed
  *
- * A write keeps the session of its first attempt. It waits if there is no session yet, or if its shard has no room.
+ * A write keeps its session while its outcome is unknown. It waits if there is no session yet, or if its shard has no room.
  */
 import { SequenceWindow } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
@@ -15,6 +15,8 @@ import type { SessionMessage } from '../../codec/cache/index.js';
  */
 const WINDOW = 1024;
 const ASK_AGAIN_MS = 500;
+/** Selects two of the random bits of a session's number. */
+const TWIN_SHIFT = 32n;
 /** A shard keeps a session for at least its lifetime less this. */
 const MARGIN_MS = 90_000;
 /**
@@ -25,6 +27,8 @@ const RELEASE_BYTES_MIN = 16 * 1024;
 
 export class ClientSession {
   private readonly windows: (SequenceWindow | undefined)[] = [];
+  private readonly twins: (ClientSession | undefined)[] = [];
+  private callCount = 0;
   private readonly resultBytes: (number | undefined)[] = [];
 
   constructor(
@@ -33,6 +37,27 @@ export class ClientSession {
     readonly renewAt: MonoMs,
     readonly endAt: MonoMs,
   ) {}
+
+  /**
+   * Returns another session with the same grant, for `lane` 2 or 3 (shard-queues.ts). A shard accepts only `WINDOW` writes
+   * after a pending one, so writes that may wait for long need a session of their own.
+   */
+  twin(lane: number): ClientSession {
+    return (this.twins[lane] ??= new ClientSession(
+      { ...this.grant, session: Number(BigInt(this.grant.session) ^ (BigInt(lane) << TWIN_SHIFT)) },
+      this.renewAt,
+      this.endAt,
+    ));
+  }
+
+  /** Returns the grant of a session for one blocking call, which its node closes. */
+  forCall(): SessionMessage {
+    return { ...this.grant, session: Number(BigInt(this.grant.session) ^ BigInt(++this.callCount)) };
+  }
+
+  get withTwins(): ClientSession[] {
+    return [this, ...this.twins.filter((twin) => twin !== undefined)];
+  }
 
   /** The sequence numbers of the pending writes to one shard. `queue` is the client's queue for that shard. */
   windowOf(queue: number): SequenceWindow {
@@ -116,7 +141,7 @@ export class ClientSessions {
 
   /** A shard reported that the session has expired. */
   onRejected(session: ClientSession): void {
-    if (this.newest === session) this.replace();
+    if (this.newest?.withTwins.includes(session) === true) this.replace();
   }
 
   /** Returns the sessions that are due to be closed. If the client is closing, those are all of them. */
@@ -129,7 +154,7 @@ export class ClientSessions {
   }
 
   private replace(): void {
-    if (this.newest !== null) this.replaced.push(this.newest);
+    if (this.newest !== null) this.replaced.push(...this.newest.withTwins);
     this.newest = null;
   }
 }

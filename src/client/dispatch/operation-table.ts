@@ -17,10 +17,10 @@ const CAPACITY_KEPT_MAX = 1 << 18;
 export const NO_INDEX = -1;
 
 /**
- * Which list an operation is in. `fresh` operations were never sent, `rejected` ones await a retry, and `sent` ones are
- * in flight.
+ * Which list an operation is in. `fresh` operations were never sent, `rejected` ones await a retry, `sent` ones are in
+ * flight, and `held` ones wait for an operation on one of their keys that has stepped aside (shard-queues.ts).
  */
-export const Place = { free: 0, fresh: 1, rejected: 2, sent: 3 } as const;
+export const Place = { free: 0, fresh: 1, rejected: 2, sent: 3, held: 4 } as const;
 export type Place = (typeof Place)[keyof typeof Place];
 
 /** Indexes in call order. `first` and `last` are `NO_INDEX` when the list is empty. */
@@ -240,13 +240,9 @@ export class OperationTable {
     return this.rejections[pendingIndex] ?? null;
   }
 
-  /**
-   * Records why an attempt failed. Once an unknown outcome is recorded, only NOT_APPLIED can replace it. That error is
-   * the shard's confirmation that no attempt was applied.
-   */
+  /** Records why an attempt failed. */
   setRejection(pendingIndex: number, rejection: QuorateError): void {
-    if (!this.isInDoubt(pendingIndex) || rejection.code === 'NOT_APPLIED')
-      this.rejections[pendingIndex] = rejection;
+    this.rejections[pendingIndex] = rejection;
   }
 
   sessionOf(pendingIndex: number): ClientSession | null {
@@ -262,7 +258,7 @@ export class OperationTable {
     this.sequences[pendingIndex] = sequence;
   }
 
-  /** Whether an attempt may have taken effect. A later rejection doesn't rule that out. */
+  /** Whether an attempt may have taken effect. */
   isInDoubt(pendingIndex: number): boolean {
     return this.rejections[pendingIndex]?.code === 'OUTCOME_UNKNOWN';
   }

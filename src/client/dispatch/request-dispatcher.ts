@@ -18,7 +18,7 @@ import {
   reasonFromNumber,
   type MonoMs,
 } from '../../base/index.js';
-import { MalformedMessage, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
+import { MalformedMessage, Order, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
 import { LinkPool } from '../connections/link-pool.js';
 import type { NodeLink } from '../connections/node-link.js';
@@ -30,6 +30,7 @@ import {
   noReplyInTime,
   notSentInTime,
   operationBytes,
+  withoutSession,
   type ClientOperation,
 } from '../connections/operation.js';
 import { MapWatch, NO_SHARD, RouteTable } from '../connections/routing.js';
@@ -43,7 +44,7 @@ import {
   type OperationBatch,
   type PendingLimits,
 } from './operation-table.js';
-import { ShardQueues, type ShardQueue } from './shard-queues.js';
+import { isUnordered, Lane, ShardQueues, type ShardQueue } from './shard-queues.js';
 
 /** How long a rejected operation waits before it is retried. */
 const RETRY_BACKOFF = new Backoff(10, 500);
@@ -229,16 +230,27 @@ export class RequestDispatcher {
   }
 
   /**
-   * Returns the address of the node that an operation on the key would be sent to, or '' if none is reachable yet.
+   * Returns the address of the node that an operation on the shard would be sent to, or '' if none is reachable yet.
    * Throws if the client is closed or its login is rejected.
    */
-  addressOf(key: Uint8Array): string {
+  addressOf(shard: number): string {
     if (this.isClosed) throw clientIsClosed();
     if (this.loginRejection !== null) throw this.loginRejection;
     if (!this.routes.isKnown) return '';
     const now = this.ports.clock.monoMs();
     this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
-    return this.links.choose(this.routes.shardOfKey(key), null, now)?.address ?? '';
+    return this.links.choose(shard, null, now)?.address ?? '';
+  }
+
+  /** See `ClientSessions.current`. Requests a session if one is due. */
+  currentSession(): ClientSession | 'wait' | null {
+    const now = this.ports.clock.monoMs();
+    this.askForSession(now);
+    return this.queues.sessions.current(now);
+  }
+
+  onSessionExpired(session: ClientSession): void {
+    this.queues.sessions.onRejected(session);
   }
 
   /** Prefers other nodes until this one responds again. */
@@ -270,7 +282,9 @@ export class RequestDispatcher {
         const operation = this.abandon(pendingIndex);
         const isUnknown = mayHaveArrived && !isRead(operation);
         operation.onFailure(
-          isUnknown ? lostWithStream('the cluster', 'the client was closed') : clientIsClosed(),
+          isUnknown
+            ? withoutSession(lostWithStream('the cluster', 'the client was closed'))
+            : clientIsClosed(),
         );
       });
       const finish = (): void => {
@@ -305,8 +319,9 @@ export class RequestDispatcher {
   /** Removes an operation that received no response. */
   private abandon(pendingIndex: number): ClientOperation {
     const { queues } = this;
+    const mayHaveRun = this.mayHaveArrived(pendingIndex) && !isRead(queues.table.operation(pendingIndex));
     if (queues.table.placeOf(pendingIndex) === Place.sent) this.settle(pendingIndex);
-    return queues.release(pendingIndex);
+    return queues.release(pendingIndex, mayHaveRun);
   }
 
   /** Takes a sent operation out of its send window. */
@@ -335,7 +350,7 @@ export class RequestDispatcher {
     if (this.isClosed) return;
     const { queues, routes } = this;
     const now = this.ports.clock.monoMs();
-    queues.remap((slot) => routes.shardOf(slot), routes.placements, now);
+    queues.remap((slot) => routes.shardOf(slot), routes.placements);
     for (const queue of queues.takeReady()) if (routes.isKnown) this.send(queue, now);
     this.askForSession(now);
     this.closeSessions();
@@ -350,10 +365,7 @@ export class RequestDispatcher {
       this.sendTimer.fireBy(sendableAt);
       return;
     }
-    const link =
-      queue.leaderQueue === null
-        ? links.choose(queue.shard, queue.stream, now)
-        : links.chooseReplica(queue.shard, queue.stream, now);
+    const link = this.linkFor(queue, now);
     if (link === null) {
       this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
       this.sendTimer.fireBy(links.nextOpenAt(now));
@@ -365,11 +377,21 @@ export class RequestDispatcher {
       if (pendingIndex === NO_INDEX) return;
       if (!link.windows.admits(queue.inFlight) && queues.table.operation(pendingIndex).isProbe !== true)
         return;
-      const failure = queues.failureBeforeSending(pendingIndex, now);
+      const failure =
+        queues.failureBeforeSending(pendingIndex, now) ??
+        (queues.table.isInDoubt(pendingIndex) ? null : this.wrongCluster);
       if (failure !== null) queues.release(pendingIndex).onFailure(failure);
       else if (this.hasSession(pendingIndex, now)) this.sendTo(link, pendingIndex, now);
       else return;
     }
+  }
+
+  private linkFor(queue: ShardQueue<NodeLink>, now: MonoMs): NodeLink | null {
+    const { shard, stream } = queue;
+    if (queue.lane === Lane.replica) return this.links.chooseReplica(shard, stream, now);
+    // Changing streams would wait for the slowest operation.
+    if (isUnordered(queue) && queue.sent.count > 0 && stream?.isUsable === true) return stream;
+    return this.links.choose(shard, stream, now);
   }
 
   /** Whether the write can be sent now. If not, it waits for a session, or for capacity in its session. */
@@ -385,8 +407,9 @@ export class RequestDispatcher {
   private sendTo(link: NodeLink, pendingIndex: number, now: MonoMs): void {
     const { queues } = this;
     const { table } = queues;
-    const { shard, leaderQueue, inFlight } = queues.queueOf(pendingIndex);
-    queues.onSent(pendingIndex, now);
+    const queue = queues.queueOf(pendingIndex);
+    const { shard, inFlight } = queue;
+    queues.onSent(pendingIndex);
     link.add(
       inFlight,
       table.idOf(pendingIndex),
@@ -398,8 +421,9 @@ export class RequestDispatcher {
       queues.lowestPendingOf(pendingIndex),
       // A read that any replica can serve needn't stay in order with other operations. So it is sent with shard 0,
       // which lets the node forward it to whichever shard owns the key.
-      leaderQueue === null && shard !== NO_SHARD ? shard : 0,
-      queues.isResolve(pendingIndex),
+      queue.lane !== Lane.replica && shard !== NO_SHARD ? shard : 0,
+      table.isInDoubt(pendingIndex),
+      isUnordered(queue) ? Order.none : Order.strict,
     );
   }
 
@@ -451,15 +475,17 @@ export class RequestDispatcher {
     const batch = this.queues.table.batchOf(pendingIndex);
     if (batch !== null) batch.repliedAt = now;
     this.waitedMs += Math.min(now - this.busyAt, WAITING_REPORT_MS_MAX);
-    this.busyAt = this.queues.queueOf(pendingIndex).busyAt = now;
+    this.busyAt = this.queues.queueOf(pendingIndex).main.busyAt = now;
   }
 
   private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
     this.settle(pendingIndex);
+    if (queues.repeatsRead(pendingIndex)) return;
     if (reader.errorReason !== 0) {
       const failure = this.onRejection(pendingIndex, link);
-      if (failure !== null) this.releaseCompleted(pendingIndex, link).onFailure(failure);
+      if (failure !== null)
+        this.releaseCompleted(pendingIndex, link, !ERROR_REASONS[failure.code].definite).onFailure(failure);
       return;
     }
     const queue = queues.queueOf(pendingIndex);
@@ -499,10 +525,10 @@ export class RequestDispatcher {
     this.releases.clear();
   }
 
-  private releaseCompleted(pendingIndex: number, link: NodeLink): ClientOperation {
+  private releaseCompleted(pendingIndex: number, link: NodeLink, mayHaveRun = true): ClientOperation {
     const batch = this.queues.table.batchOf(pendingIndex);
     if (batch !== null) batch.repliedAt = link.waitingSince;
-    return this.queues.release(pendingIndex);
+    return this.queues.release(pendingIndex, mayHaveRun);
   }
 
   /** A server rejected the operation. Returns null if it will be retried, and otherwise the error for its caller. */
@@ -523,7 +549,7 @@ export class RequestDispatcher {
       this.routes.noteRejection(queue.shard, link.address, leaderNode);
     }
     const now = this.ports.clock.monoMs();
-    const failure = queues.onRejected(pendingIndex, reason, error, now);
+    const failure = queues.onRejected(pendingIndex, reason, error);
     // An operation that is rerouted to the shard's leader doesn't delay this queue.
     const needsNoPause = reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS';
     if (failure !== null || queues.queueOf(pendingIndex) !== queue || needsNoPause) return failure;
@@ -566,7 +592,7 @@ export class RequestDispatcher {
     for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
       this.settle(pendingIndex);
       if (queues.onLost(pendingIndex, link.address, why)) continue;
-      queues.release(pendingIndex).onFailure(lostWithStream(link.address, why));
+      queues.release(pendingIndex).onFailure(withoutSession(lostWithStream(link.address, why)));
     }
   }
 

@@ -2,40 +2,23 @@
  * Decides the order in which a client's operations are sent, and which are retried. This is a pure state machine with
  * no timers, sockets or callbacks. Its methods take an event and its time, and return what to do.
  *
- * Each shard has a queue, and a key's slot determines its shard. Order within a queue:
- * - Operations are sent in call order, on one stream at a time. The stream changes only when the queue has nothing in
- *   flight.
- * - A rejected operation waits until its queue has nothing in flight. The queue then retries only the rejected
- *   operations. After they complete, it continues with the operations that were never sent.
- * - A rejected write isn't retried if a later operation on its key has completed or may have taken effect. The write is
- *   superseded, and its caller gets the rejection. So if two writes to a key both succeed, the later call wins, and a
- *   read sees the writes called before it. A transaction counts as an operation on all of its keys, and a clear as an
- *   operation on every key.
- * - A call on all shards, such as a clear, raises a barrier. The barrier holds back all later operations until the
- *   clear finishes, no matter how often the clear restarts. The clear also waits for all earlier operations to finish.
- *   Without that wait, an earlier write could be rejected while its key is moving, and the clear would supersede it.
+ * Each shard has a main queue, and a key's slot determines its shard (docs/decisions/0112-clients-and-slot-migrations.md):
+ * - Operations are sent in call order, on one stream at a time. The shard doesn't run a write if the one before it was
+ *   lost or rejected on its way.
+ * - After a failure, the queue waits until it has nothing in flight. It looks up the outcome of each write that is *in
+ *   doubt*, because its response was lost. It then sends the operations that haven't run again, in order and with new
+ *   sequence numbers. After they complete, it continues with the operations that were never sent.
+ * - An operation that is rejected for a lock or for memory *steps aside*. It is retried in another queue, and holds back
+ *   only the later operations on its keys.
+ * - A write is *superseded*, and isn't retried, if a later operation on its key has completed or may have taken effect.
+ *   That happens without a session, or after an error that the shard stores. A transaction counts as an operation on all
+ *   of its keys, and a clear as an operation on every key.
+ * - A call on all shards, such as a clear, raises a barrier. It waits for all earlier operations, and holds back all later
+ *   ones until it finishes, no matter how often it restarts.
  *
- * When keys move to another shard (docs/decisions/0112-clients-and-slot-migrations.md):
- * - Every operation names its queue's shard, and runs there or not at all.
- * - A queue that is losing keys stops sending new operations. It waits until it has nothing in flight, and until its
- *   shard has reported the outcome of every in-doubt write (see below). Its operations then move to their new queues.
- *   Until then, no other queue sends an operation that may use those keys.
- * - The new shard could reject a write that arrives just before the shard takes over the keys. If it then accepted the
- *   next write to that key, the first write would be superseded. To prevent that, the first operation on a moved key is
- *   sent alone, as a trial. So is the first retry after STALE_MAP. The queue sends nothing else until the trial has a
- *   response.
- *
- * Retries:
- * - An operation that was definitely rejected is retried. If the outcome is unknown, a read is retried, but a write is
- *   retried only if it has a session (client-session.ts).
- * - A write that is retried after an unknown outcome is in doubt. If no later attempt succeeds, its outcome stays
- *   unknown.
- * - A write without a session is never retried once it may have arrived.
- * - A write with keys in several shards can't have a session, and is unordered. If the client can't tell that the keys
- *   are in several shards, it sends the write with a session. The server rejects that attempt with SEVERAL_SHARDS, and
- *   the client sends the write again without a session.
- *
- * Reads that any replica can serve have a separate queue for each shard, and aren't ordered with other operations.
+ * Every operation names its queue's shard, and runs there or not at all. A queue that is losing keys stops sending, and
+ * waits until it has nothing in flight or in doubt. Its operations then move to their new queues. Until then, no other
+ * queue sends an operation that may use those keys.
  */
 import {
   equalBytes,
@@ -55,7 +38,7 @@ import { DEADLINE_MS_DEFAULT } from '../client-options.js';
 import {
   clusterWasReplaced,
   dependsOnCluster,
-  errorInDoubt,
+  isOutcome,
   isRead,
   isReplicaRead,
   lostWithStream,
@@ -63,11 +46,12 @@ import {
   notSentInTime,
   operationBytes,
   supersededError,
+  withoutSession,
   type ClientOperation,
 } from '../connections/operation.js';
 import { NO_SHARD } from '../connections/routing.js';
 import { InFlight } from '../connections/send-windows.js';
-import { ClientSessions } from './client-session.js';
+import { ClientSessions, type ClientSession } from './client-session.js';
 import {
   createList,
   NO_INDEX,
@@ -78,99 +62,77 @@ import {
 } from './operation-table.js';
 
 /**
- * After a new map or a STALE_MAP, operations on moved keys are sent as trials (see the file header) for this long. A
- * trial that succeeds ends this period early.
+ * A shard's queues. Only the main one is ordered.
+ * - `replica` has the reads that any replica can serve.
+ * - `aside` has the operations that have stepped aside. No two of them share a key.
+ * - `across` has the writes with keys in several shards whose first key is in this one, which stores their replies.
  */
-const TRIALS_MS = 5000;
+export const Lane = { main: 0, replica: 1, aside: 2, across: 3 } as const;
+export type Lane = (typeof Lane)[keyof typeof Lane];
 
-/**
- * One shard's pending operations, in three lists that are each in call order. `Stream` is the type of the stream that
- * carries them.
- */
-export interface ShardQueue<Stream> {
-  readonly index: number;
-  readonly shard: GroupId;
-  /**
-   * Null for the shard's main queue. Otherwise this queue holds the shard's reads that any replica can serve, and
-   * `leaderQueue` is the main queue.
-   */
-  readonly leaderQueue: ShardQueue<Stream> | null;
-  /** The shard's queue for reads that any replica can serve. It is created for the first such read. */
-  replicaQueue: ShardQueue<Stream> | null;
-  /**
-   * Operations that were never sent. Also writes that were rejected with SEVERAL_SHARDS, and will be sent again without
-   * a session, and reads that a replica rejected with TOO_STALE.
-   */
-  readonly fresh: OperationList;
+/** Pending operations, in lists that are each in call order. `Stream` is the type of the stream that carries them. */
+export class ShardQueue<Stream> {
+  readonly main: ShardQueue<Stream>;
+  /** For a main queue, the shard's other queues, by lane. Each is created for its first operation. */
+  readonly others: (ShardQueue<Stream> | undefined)[] = [];
+  /** Operations that were never sent from this queue. */
+  readonly fresh = createList(Place.fresh);
   /** Operations that are waiting for a retry. */
-  readonly rejected: OperationList;
-  readonly sent: OperationList;
+  readonly rejected = createList(Place.rejected);
+  readonly sent = createList(Place.sent);
+  readonly held = createList(Place.held);
+  /** The hashes of the keys of the operations that are held or have stepped aside. */
+  readonly heldKeys = new Set<number>();
+  /** The operations whose rejection in the current attempt concerns only them. */
+  readonly mayStepAside = new Set<ClientOperation>();
+  /** An operation that had stepped aside has ended, so `heldKeys` is out of date. */
+  mayUnhold = false;
   /** What `sent` takes of the queue's send window. */
-  readonly inFlight: InFlight;
-  /** The number of writes in `sent`. */
-  sentWrites: number;
+  readonly inFlight = new InFlight();
+  /** The number of writes in `sent`, and their session. */
+  sentWrites = 0;
+  session: ClientSession | null = null;
   /**
    * The highest number (position in the call order) of an operation that completed or may have taken effect.
    * `lastClear` is the same, but counts only clear operations.
    */
-  lastDone: number;
-  lastClear: number;
+  lastDone = 0;
+  lastClear = 0;
+  /** The lowest number of a write that was lost or turned away in the current attempt. Later reads may have missed it. */
+  firstMissed = Infinity;
   /** The stream that carries the operations in `sent`, or the last stream used if `sent` is empty. */
-  stream: Stream | null;
+  stream: Stream | null = null;
   /** No operation in `rejected` is retried before this time. */
-  pausedUntil: MonoMs;
-  /** When a node last reported that one of the operations is waiting for a long request. */
-  busyAt: MonoMs;
+  pausedUntil: MonoMs = 0;
+  /** When a node last reported that one of the shard's operations is waiting for a long request. */
+  busyAt: MonoMs = -Infinity;
   /** The number of consecutive attempts that were rejected. */
-  failures: number;
+  failures = 0;
   /** A rejection has already been counted for the current attempt. */
-  isRejectionCounted: boolean;
-  /** The queue is retrying rejected operations, and sends nothing from `fresh` until they finish. */
-  isRepeating: boolean;
+  isRejectionCounted = false;
+  /** What the queue is sending: new operations, `resolve` requests, or retries. */
+  phase: 'fresh' | 'resolving' | 'repeating' = 'fresh';
   /** The queue is in the `ready` list. */
-  isReady: boolean;
-  /**
-   * The newest map assigns some of the queue's keys to another shard, and the operations haven't moved to their new
-   * queues yet.
-   */
+  isReady = false;
+  /** The newest map assigns some of the shard's keys to another one, and their operations haven't moved yet. */
   isLosingKeys: boolean;
-  /** Until this time, the shard might not yet accept the keys that it has gained. */
-  trialsUntil: MonoMs;
-  /** The trial in flight, or `NO_INDEX`. */
-  trial: number;
   /** The hashes of the first keys of the operations in `sent` that have `isScriptTrial`. */
-  readonly scriptTrials: Set<number>;
+  readonly scriptTrials = new Set<number>();
+
+  constructor(
+    readonly index: number,
+    readonly shard: GroupId,
+    readonly lane: Lane = Lane.main,
+    main?: ShardQueue<Stream>,
+  ) {
+    this.main = main ?? this;
+    this.isLosingKeys = main?.isLosingKeys ?? false;
+  }
 }
 
-function createShardQueue<Stream>(
-  index: number,
-  shard: GroupId,
-  leaderQueue: ShardQueue<Stream> | null = null,
-): ShardQueue<Stream> {
-  return {
-    index,
-    shard,
-    leaderQueue,
-    replicaQueue: null,
-    fresh: createList(Place.fresh),
-    rejected: createList(Place.rejected),
-    sent: createList(Place.sent),
-    inFlight: new InFlight(),
-    sentWrites: 0,
-    lastDone: 0,
-    lastClear: 0,
-    stream: null,
-    pausedUntil: 0,
-    busyAt: -Infinity,
-    failures: 0,
-    isRejectionCounted: false,
-    isRepeating: false,
-    isReady: false,
-    isLosingKeys: leaderQueue?.isLosingKeys ?? false,
-    trialsUntil: 0,
-    trial: NO_INDEX,
-    scriptTrials: new Set(),
-  };
+/** Whether each of the queue's operations is sent and retried regardless of the others. */
+export function isUnordered({ lane }: ShardQueue<unknown>): boolean {
+  return lane >= Lane.aside;
 }
 
 /** Whether the queue has something to send. */
@@ -181,7 +143,7 @@ function hasWaiting<Stream>({ fresh, rejected }: ShardQueue<Stream>): boolean {
 export class ShardQueues<Stream> {
   readonly table = new OperationTable();
   readonly sessions: ClientSessions;
-  private readonly queues: ShardQueue<Stream>[] = [createShardQueue(0, NO_SHARD)];
+  private readonly queues: ShardQueue<Stream>[] = [new ShardQueue(0, NO_SHARD)];
   private readonly queueOfSlot = new Int32Array(SLOT_COUNT);
   private placements = NO_PLACEMENTS;
   private ready: ShardQueue<Stream>[] = [];
@@ -190,9 +152,6 @@ export class ShardQueues<Stream> {
   private isRemapDue = false;
   /** A new map has arrived, and the queues that lose keys because of it haven't been identified yet. */
   private isMapNew = false;
-  /** The shard of each slot, and the placements, as they were before the last `remap`. */
-  private readonly formerShardOfSlot = new Int32Array(SLOT_COUNT);
-  private formerPlacements = NO_PLACEMENTS;
   /** The indexes in `queues` of shards that no longer have slots. */
   private freeIndexes: number[] = [];
   /** The barriers that are currently raised, in ascending order. */
@@ -214,25 +173,27 @@ export class ShardQueues<Stream> {
 
   /** Adds a newly called operation, and returns its index in the table. */
   add(operation: ClientOperation, deadline: MonoMs, batch: OperationBatch | null): number {
-    const queue = this.queueFor(operation, isReplicaRead(operation));
+    const queue = this.queueFor(operation, isReplicaRead(operation) ? Lane.replica : Lane.main);
     const pendingIndex = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
     this.table.insert(queue.fresh, pendingIndex);
     this.markReady(queue);
     return pendingIndex;
   }
 
-  /** `isForAnyReplica` selects the shard's queue for reads that any replica can serve. */
-  private queueFor({ key, database = 0 }: ClientOperation, isForAnyReplica: boolean): ShardQueue<Stream> {
-    const queue = this.queues[
+  private queueFor({ key, database = 0 }: ClientOperation, lane: Lane): ShardQueue<Stream> {
+    const main = this.queues[
       this.queueOfSlot[this.placements.slotOf(database, key)] as number
     ] as ShardQueue<Stream>;
-    if (!isForAnyReplica) return queue;
-    return (queue.replicaQueue ??= this.addQueue(queue.shard, queue));
+    return lane === Lane.main ? main : this.laneOf(main, lane);
   }
 
-  private addQueue(shard: GroupId, leaderQueue: ShardQueue<Stream> | null): ShardQueue<Stream> {
+  private laneOf(main: ShardQueue<Stream>, lane: Lane): ShardQueue<Stream> {
+    return (main.others[lane] ??= this.addQueue(main.shard, lane, main));
+  }
+
+  private addQueue(shard: GroupId, lane?: Lane, main?: ShardQueue<Stream>): ShardQueue<Stream> {
     const index = this.freeIndexes.pop() ?? this.queues.length;
-    return (this.queues[index] = createShardQueue(index, shard, leaderQueue));
+    return (this.queues[index] = new ShardQueue(index, shard, lane, main));
   }
 
   /**
@@ -278,7 +239,10 @@ export class ShardQueues<Stream> {
   takeReady(): readonly ShardQueue<Stream>[] {
     const { ready } = this;
     this.ready = [];
-    for (const queue of ready) queue.isReady = false;
+    for (const queue of ready) {
+      if (queue.mayUnhold) this.unhold(queue);
+      queue.isReady = false;
+    }
     return ready;
   }
 
@@ -309,38 +273,95 @@ export class ShardQueues<Stream> {
     if (this.isMapNew || !hasWaiting(queue)) return Infinity;
     if (queue.isLosingKeys && this.firstInDoubt(queue) === NO_INDEX) return Infinity;
     if (queue.rejected.count === 0) return 0;
-    if (queue.sent.count > 0) return Infinity;
+    if (queue.sent.count > 0 && !isUnordered(queue)) return Infinity;
     return now < queue.pausedUntil ? queue.pausedUntil : 0;
   }
 
   /** Selects the stream for the queue's next operations. Returns false if nothing can be sent on that stream yet. */
   begin(queue: ShardQueue<Stream>, stream: Stream): boolean {
     if (queue.sent.count > 0) {
-      if (stream !== queue.stream || queue.isRepeating) return false;
-    } else queue.isRepeating = queue.rejected.count > 0;
+      if (stream !== queue.stream || queue.phase !== 'fresh') return false;
+    } else if (!isUnordered(queue)) this.beginAttempt(queue);
     queue.stream = stream;
     queue.isRejectionCounted = false;
     return true;
   }
 
-  /** The operation to send next, or `NO_INDEX`. */
-  next(queue: ShardQueue<Stream>): number {
-    if (queue.isLosingKeys) return this.firstInDoubt(queue);
-    const pendingIndex = this.nextInOrder(queue);
-    if (pendingIndex === NO_INDEX || (this.isRemapDue && this.mayUseMovingKeys(pendingIndex)))
-      return NO_INDEX;
-    const { scriptTrials } = queue;
-    if (scriptTrials.size > 0 && scriptTrials.has(hashBytes(this.table.operation(pendingIndex).key)))
-      return NO_INDEX;
-    return this.table.numberOf(pendingIndex) === this.sendableUpTo && this.queues.some(this.isBeforeBarrier)
-      ? NO_INDEX
-      : pendingIndex;
+  /**
+   * Rejected writes keep their sequence numbers until none is in doubt. Otherwise the shard would stop waiting for them,
+   * and a late copy of a write in doubt could overtake them.
+   */
+  private beginAttempt(queue: ShardQueue<Stream>): void {
+    const { table } = this;
+    const { rejected, heldKeys } = queue;
+    queue.firstMissed = Infinity;
+    if (rejected.count === 0) queue.phase = 'fresh';
+    else queue.phase = this.firstInDoubt(queue) === NO_INDEX ? 'repeating' : 'resolving';
+    if (queue.phase === 'resolving' || rejected.count + queue.mayStepAside.size === 0) return;
+    const earlierKeys = new Set<number>();
+    let mayStepAside = queue.mayStepAside.size > 0;
+    for (const pendingIndex of this.indexesIn(rejected)) {
+      const operation = table.operation(pendingIndex);
+      this.leaveSession(pendingIndex, queue);
+      mayStepAside &&= !isOnAllKeys(operation);
+      if (!mayStepAside) continue;
+      const keys = hashesOf(operation);
+      const isFirst = !keys.some((key) => earlierKeys.has(key) || heldKeys.has(key));
+      const stepsAside = isFirst && queue.mayStepAside.has(operation);
+      for (const key of keys) (stepsAside ? heldKeys : earlierKeys).add(key);
+      if (stepsAside) this.move(pendingIndex, this.laneOf(queue, Lane.aside), Place.fresh);
+    }
+    queue.mayStepAside.clear();
   }
 
-  /** Whether the queue has an ordered operation that was called before the first barrier. */
-  private readonly isBeforeBarrier = ({ leaderQueue, sent, rejected, fresh }: ShardQueue<Stream>): boolean =>
-    leaderQueue === null &&
-    [sent, rejected, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
+  /** Puts the held operations back in line, where `next` holds those again that still have to wait. */
+  private unhold(main: ShardQueue<Stream>): void {
+    const { heldKeys } = main;
+    const { fresh, rejected, sent } = this.laneOf(main, Lane.aside);
+    main.mayUnhold = false;
+    heldKeys.clear();
+    for (const pendingIndex of this.indexesIn(fresh, rejected, sent))
+      for (const key of hashesOf(this.table.operation(pendingIndex))) heldKeys.add(key);
+    for (const pendingIndex of this.indexesIn(main.held)) this.move(pendingIndex, main, Place.rejected);
+  }
+
+  /** The operation to send next, or `NO_INDEX`. */
+  next(queue: ShardQueue<Stream>): number {
+    if (queue.isLosingKeys || queue.phase === 'resolving') return this.firstInDoubt(queue);
+    if (isUnordered(queue)) return queue.rejected.count > 0 ? queue.rejected.first : queue.fresh.first;
+    const { table } = this;
+    const { heldKeys, scriptTrials } = queue;
+    for (;;) {
+      const pendingIndex = this.nextInOrder(queue);
+      if (pendingIndex === NO_INDEX || (this.isRemapDue && this.mayUseMovingKeys(pendingIndex)))
+        return NO_INDEX;
+      const operation = table.operation(pendingIndex);
+      if (scriptTrials.size > 0 && scriptTrials.has(hashBytes(operation.key))) return NO_INDEX;
+      if (heldKeys.size > 0 && isOnAllKeys(operation)) return NO_INDEX;
+      if (heldKeys.size > 0 && hashesOf(operation).some((key) => heldKeys.has(key))) {
+        for (const key of hashesOf(operation)) heldKeys.add(key);
+        this.move(pendingIndex, queue, Place.held);
+      } else if ((operation.otherKeys?.length ?? 0) > 0 && this.isCrossShardWrite(operation, queue)) {
+        this.move(pendingIndex, this.laneOf(queue, Lane.across), Place.fresh);
+      } else {
+        const isBarrier = table.numberOf(pendingIndex) === this.sendableUpTo;
+        return isBarrier && this.queues.some(this.isBeforeBarrier) ? NO_INDEX : pendingIndex;
+      }
+    }
+  }
+
+  private isCrossShardWrite(operation: ClientOperation, { index }: ShardQueue<Stream>): boolean {
+    const { otherKeys = [], database = 0 } = operation;
+    return (
+      !isRead(operation) &&
+      otherKeys.some((key) => this.queueOfSlot[this.placements.slotOf(database, key)] !== index)
+    );
+  }
+
+  /** Whether the queue has an operation that was called before the first barrier, and must run before it. */
+  private readonly isBeforeBarrier = ({ lane, sent, rejected, fresh, held }: ShardQueue<Stream>): boolean =>
+    lane !== Lane.replica &&
+    [sent, rejected, fresh, held].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
 
   /**
    * Whether the operation may use keys that are moving to another shard. Earlier operations on those keys may still be
@@ -348,32 +369,24 @@ export class ShardQueues<Stream> {
    */
   private mayUseMovingKeys(pendingIndex: number): boolean {
     const operation = this.table.operation(pendingIndex);
-    if (operation.kind === OperationKind.clear || operation.kind === OperationKind.scan) return true;
+    if (isOnAllKeys(operation)) return true;
     return (
-      operation.otherKeys?.some((key) => this.queueFor({ ...operation, key }, false).isLosingKeys) === true
+      operation.otherKeys?.some((key) => this.queueFor({ ...operation, key }, Lane.main).isLosingKeys) ===
+      true
     );
   }
 
   private nextInOrder(queue: ShardQueue<Stream>): number {
-    if (queue.trial !== NO_INDEX) return NO_INDEX;
-    if (queue.isRepeating) {
+    if (queue.phase === 'repeating') {
       if (queue.rejected.count > 0 || queue.sent.count > 0) return queue.rejected.first;
-      queue.isRepeating = false;
+      queue.phase = 'fresh';
     }
     const pendingIndex = queue.fresh.first;
     const isHeld =
       pendingIndex !== NO_INDEX &&
-      queue.leaderQueue === null &&
+      queue.lane === Lane.main &&
       this.table.numberOf(pendingIndex) > this.sendableUpTo;
     return isHeld ? NO_INDEX : pendingIndex;
-  }
-
-  /**
-   * Whether the write that `next` returned is sent only to ask its shard for the outcome of the earlier attempts,
-   * rather than to run it.
-   */
-  isResolve(pendingIndex: number): boolean {
-    return this.queueOf(pendingIndex).isLosingKeys;
   }
 
   private firstInDoubt({ rejected }: ShardQueue<Stream>): number {
@@ -389,7 +402,7 @@ export class ShardQueues<Stream> {
   failureBeforeSending(pendingIndex: number, now: MonoMs): QuorateError | null {
     const { table } = this;
     const rejection = table.rejectionOf(pendingIndex);
-    if (rejection !== null && !this.isResolve(pendingIndex) && this.isSuperseded(pendingIndex))
+    if (rejection !== null && !table.isInDoubt(pendingIndex) && this.isSuperseded(pendingIndex))
       return supersededError(rejection);
     return this.renewDeadline(pendingIndex, now) ? null : notSentInTime(rejection);
   }
@@ -398,7 +411,7 @@ export class ShardQueues<Stream> {
   renewDeadline(pendingIndex: number, now: MonoMs): boolean {
     const { table } = this;
     const hasTime = table.renewDeadline(pendingIndex, now);
-    const deadline = this.queueOf(pendingIndex).busyAt + DEADLINE_MS_DEFAULT;
+    const deadline = this.queueOf(pendingIndex).main.busyAt + DEADLINE_MS_DEFAULT;
     if (deadline <= table.deadlineOf(pendingIndex)) return hasTime;
     const { hasDefaultDeadline, kind } = table.operation(pendingIndex);
     if (hasDefaultDeadline !== true || kind === OperationKind.get) return hasTime;
@@ -409,40 +422,35 @@ export class ShardQueues<Stream> {
   private isSuperseded(pendingIndex: number): boolean {
     const { table } = this;
     const operation = table.operation(pendingIndex);
-    if (isRead(operation) || table.rejectionOf(pendingIndex)?.code === 'SEVERAL_SHARDS') return false;
-    const { lastDone, lastClear } = this.queueOf(pendingIndex);
+    const { lane, main } = this.queueOf(pendingIndex);
+    if (isRead(operation) || lane === Lane.across) return false;
+    const { lastDone, lastClear } = main;
     const later = operation.kind === OperationKind.clear ? lastDone : lastClear;
     return later > table.numberOf(pendingIndex) || table.isSuperseded(pendingIndex);
   }
 
   /**
-   * Assigns a write a sequence number in a session. The write keeps that number until it is released. Returns:
+   * Assigns a write a sequence number in a session, unless it is in doubt and has one. Returns:
    * - 'done' if the operation can be sent, with or without a session.
    * - 'wait' if it must wait for a session.
-   * - 'full' if the session has too many pending writes on the shard. The queue becomes ready when one completes.
+   * - 'full' if it must wait for the queue's other writes. The queue becomes ready when they complete.
    */
   enterSession(pendingIndex: number, now: MonoMs): 'done' | 'wait' | 'full' {
     const { table } = this;
     if (isRead(table.operation(pendingIndex)) || table.sequenceOf(pendingIndex) !== 0) return 'done';
-    if (table.rejectionOf(pendingIndex)?.code === 'SEVERAL_SHARDS') return 'done';
-    if ((table.operation(pendingIndex).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(pendingIndex))
-      return 'done';
-    const session = this.sessions.current(now);
-    if (session === 'wait') return 'wait';
-    if (session === null) return 'done';
-    const window = session.windowOf(table.queueOf(pendingIndex));
+    const current = this.sessions.current(now);
+    if (current === 'wait') return 'wait';
+    if (current === null) return 'done';
+    const queue = this.queueOf(pendingIndex);
+    const session = isUnordered(queue) ? current.twin(queue.lane) : current;
+    // A shard keeps writes in order only within a session.
+    if (session !== queue.session && queue.sentWrites > 0 && !isUnordered(queue)) return 'full';
+    const window = session.windowOf(queue.index);
     if (window.isFull) return 'full';
     const sequence = this.sessions.nextSequence();
     window.add(sequence);
-    table.setSession(pendingIndex, session, sequence);
+    table.setSession(pendingIndex, (queue.session = session), sequence);
     return 'done';
-  }
-
-  private hasKeysOfOtherShards(pendingIndex: number): boolean {
-    const { otherKeys = [], database = 0 } = this.table.operation(pendingIndex);
-    return otherKeys.some(
-      (key) => this.queueOfSlot[this.placements.slotOf(database, key)] !== this.table.queueOf(pendingIndex),
-    );
   }
 
   /** The lowest sequence number in the write's session that is still pending on its shard, or 0 without a session. */
@@ -455,22 +463,15 @@ export class ShardQueues<Stream> {
   }
 
   /** Records that the operation that `next` returned was written to the queue's stream. */
-  onSent(pendingIndex: number, now: MonoMs = 0): void {
+  onSent(pendingIndex: number): void {
     const { table } = this;
     const queue = this.queueOf(pendingIndex);
+    const operation = table.operation(pendingIndex);
     table.remove(listOf(queue, table.placeOf(pendingIndex)), pendingIndex);
     table.insert(queue.sent, pendingIndex);
-    if (!isRead(table.operation(pendingIndex))) queue.sentWrites++;
-    if (table.operation(pendingIndex).isScriptTrial === true && !this.hasKeysOfOtherShards(pendingIndex))
-      queue.scriptTrials.add(hashBytes(table.operation(pendingIndex).key));
-    if (now < queue.trialsUntil && !queue.isLosingKeys && this.mayBeRejected(pendingIndex, queue))
-      queue.trial = pendingIndex;
-  }
-
-  private mayBeRejected(pendingIndex: number, queue: ShardQueue<Stream>): boolean {
-    if (this.table.rejectionOf(pendingIndex)?.code === 'STALE_MAP') return true;
-    const { key, database = 0 } = this.table.operation(pendingIndex);
-    return this.formerShardOfSlot[this.formerPlacements.slotOf(database, key)] !== queue.shard;
+    if (!isRead(operation)) queue.sentWrites++;
+    if (operation.isScriptTrial === true && queue.lane === Lane.main)
+      queue.scriptTrials.add(hashBytes(operation.key));
   }
 
   // Responses
@@ -483,66 +484,71 @@ export class ShardQueues<Stream> {
   }
 
   /** Removes an operation that has completed, failed or been canceled. */
-  release(pendingIndex: number): ClientOperation {
+  release(
+    pendingIndex: number,
+    mayHaveRun = this.table.placeOf(pendingIndex) === Place.sent,
+  ): ClientOperation {
     const { table } = this;
     const queue = this.queueOf(pendingIndex);
     const operation = table.operation(pendingIndex);
     const place = table.placeOf(pendingIndex);
-    if (place === Place.sent) {
-      // A read that any replica can serve implies nothing about the order of operations at the leader.
-      if (!isReplicaRead(operation)) this.markSuperseded(pendingIndex, queue);
-      if (pendingIndex === queue.trial) queue.trialsUntil = 0;
-      this.removeSent(pendingIndex, queue, operation);
-      if (queue.sent.count === 0 && hasWaiting(queue)) this.markReady(queue);
-    } else table.remove(listOf(queue, place), pendingIndex);
+    // A read that any replica can serve implies nothing about the order of operations at the leader.
+    if (mayHaveRun && queue.lane === Lane.main && !isReplicaRead(operation))
+      this.markSuperseded(pendingIndex, queue);
+    if (place === Place.sent) this.removeSent(pendingIndex, queue, operation);
+    else table.remove(listOf(queue, place), pendingIndex);
+    if (queue.lane === Lane.aside) {
+      queue.main.mayUnhold = true;
+      this.markReady(queue.main);
+    }
     if (queue.isLosingKeys) this.markReady(queue);
     if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();
     this.leaveSession(pendingIndex, queue);
     return table.release(pendingIndex);
   }
 
+  /** Call this when an operation has a response. Returns true if it is a read that may have overtaken a write, and is sent again. */
+  repeatsRead(pendingIndex: number): boolean {
+    const { table } = this;
+    const queue = this.queueOf(pendingIndex);
+    if (table.numberOf(pendingIndex) <= queue.firstMissed || !isRead(table.operation(pendingIndex)))
+      return false;
+    this.moveBack(pendingIndex, queue, queue);
+    return true;
+  }
+
   /**
    * A server rejected the operation. Returns null if it will be retried, and otherwise the error to release it with.
    */
-  onRejected(
-    pendingIndex: number,
-    reason: ErrorReason,
-    error: QuorateError,
-    now: MonoMs,
-  ): QuorateError | null {
+  onRejected(pendingIndex: number, reason: ErrorReason, error: QuorateError): QuorateError | null {
     const { table } = this;
     const queue = this.queueOf(pendingIndex);
     const session = table.sessionOf(pendingIndex);
-    const doubt = this.doubtOf(pendingIndex);
-    if (reason === 'STALE_MAP' && queue.leaderQueue === null) queue.trialsUntil = now + TRIALS_MS;
-    if (reason === 'SEVERAL_SHARDS' && session !== null && doubt === null) {
+    const doubt = isOutcome(reason) ? null : this.doubtOf(pendingIndex);
+    if (session !== null && reason === 'SESSION_EXPIRED') this.sessions.onRejected(session);
+    if (doubt !== null && (reason === 'SESSION_EXPIRED' || reason === 'WRONG_CLUSTER'))
+      return withoutSession(doubt);
+    const isUnknown = doubt !== null || error.code === 'OUTCOME_UNKNOWN';
+    if (isUnknown && session === null) return withoutSession(error);
+    const isForSession = session !== null && (reason === 'SESSION_EXPIRED' || reason === 'SEVERAL_SHARDS');
+    if (!isUnknown && !isForSession && !mayRepeat(table.operation(pendingIndex), reason)) return error;
+    table.setRejection(pendingIndex, doubt ?? error);
+    if (!isUnknown && (isUnordered(queue) || reason === 'SEVERAL_SHARDS'))
       this.leaveSession(pendingIndex, queue);
-      table.setRejection(pendingIndex, error);
-      // Requeue the write in `fresh`. A retry from `rejected` would block the whole queue until the write completes.
-      this.moveBack(pendingIndex, queue, queue, queue.fresh);
+    if (reason === 'SEVERAL_SHARDS') {
+      const across = this.laneOf(queue.main, Lane.across);
+      this.moveBack(pendingIndex, queue, across, across.fresh);
       return null;
     }
-    // The shard would repeat this response for the same sequence number, so the next attempt needs a new one.
-    if (reason === 'NOT_APPLIED') this.leaveSession(pendingIndex, queue);
-    else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
-      this.sessions.onRejected(session);
-      this.leaveSession(pendingIndex, queue);
-    } else if (!mayRepeat(table.operation(pendingIndex), reason, session !== null)) {
-      return doubt === null ? error : errorInDoubt(error, doubt);
-    } else if (
-      (reason === 'OVERLOADED' || reason === 'SESSIONS_FULL' || isLackOfMemory(reason)) &&
-      doubt === null
-    ) {
-      // The shard keeps the replies to later writes while this number is pending, and may have no room because of them.
-      // If the write ran out of memory while it was applied, the shard would also repeat that error for this number.
-      this.leaveSession(pendingIndex, queue);
+    if (queue.lane === Lane.main) {
+      if (!isUnknown && concernsOperation(reason)) queue.mayStepAside.add(table.operation(pendingIndex));
+      else if (session !== null)
+        queue.firstMissed = Math.min(queue.firstMissed, table.numberOf(pendingIndex));
     }
-    table.setRejection(pendingIndex, error);
-    if (table.isInDoubt(pendingIndex)) this.markSuperseded(pendingIndex, queue);
     // A read that the replica is too old for goes to the leader as a new operation. As a retry it would stop the leader's
     // queue for a round trip, and a stream of such reads would starve the shard's writes. During a clear it is a retry,
     // or a rejected clear and the read could wait for each other.
-    const next = reason === 'TOO_STALE' ? (queue.leaderQueue ?? queue) : queue;
+    const next = reason === 'TOO_STALE' && queue.lane === Lane.replica ? queue.main : queue;
     const isNew = next !== queue && this.barriers.length === 0;
     this.moveBack(pendingIndex, queue, next, isNew ? next.fresh : next.rejected);
     return null;
@@ -568,7 +574,6 @@ export class ShardQueues<Stream> {
     if (!isRead(table.operation(pendingIndex))) {
       if (table.sessionOf(pendingIndex) === null) return false;
       table.setRejection(pendingIndex, lostWithStream(address, why));
-      this.markSuperseded(pendingIndex, queue);
     }
     this.moveBack(pendingIndex, queue, queue);
     return true;
@@ -620,7 +625,25 @@ export class ShardQueues<Stream> {
     table.setQueue(pendingIndex, to.index);
     table.insert(list, pendingIndex);
     this.markReady(to);
-    if (from !== to && from.sent.count === 0 && hasWaiting(from)) this.markReady(from);
+  }
+
+  /** Moves an operation that isn't in flight. */
+  private move(pendingIndex: number, to: ShardQueue<Stream>, place: Place): void {
+    const { table } = this;
+    const from = this.queueOf(pendingIndex);
+    this.leaveSession(pendingIndex, from);
+    table.remove(listOf(from, table.placeOf(pendingIndex)), pendingIndex);
+    table.setQueue(pendingIndex, to.index);
+    table.insert(listOf(to, place), pendingIndex);
+    if (to !== from) this.markReady(to);
+  }
+
+  /** A copy, so the lists may change while it is used. */
+  private indexesIn(...lists: OperationList[]): number[] {
+    const indexes: number[] = [];
+    for (const { first } of lists)
+      for (let at = first; at !== NO_INDEX; at = this.table.after(at)) indexes.push(at);
+    return indexes;
   }
 
   private removeSent(pendingIndex: number, queue: ShardQueue<Stream>, operation: ClientOperation): void {
@@ -628,9 +651,7 @@ export class ShardQueues<Stream> {
     if (!isRead(operation)) queue.sentWrites--;
     if (operation.isScriptTrial === true && queue.scriptTrials.delete(hashBytes(operation.key)))
       this.markReady(queue);
-    if (pendingIndex !== queue.trial) return;
-    queue.trial = NO_INDEX;
-    this.markReady(queue);
+    if (queue.sent.count === 0 && hasWaiting(queue)) this.markReady(queue);
   }
 
   private leaveSession(pendingIndex: number, queue: ShardQueue<Stream>): void {
@@ -656,9 +677,9 @@ export class ShardQueues<Stream> {
     const failed: [number, QuorateError][] = [];
     this.sessions.forget();
     table.visitDue(Infinity, (pendingIndex) => {
-      const error =
-        this.doubtOf(pendingIndex) ??
-        (dependsOnCluster(table.operation(pendingIndex)) ? clusterWasReplaced() : null);
+      const doubt = this.doubtOf(pendingIndex);
+      const moot = dependsOnCluster(table.operation(pendingIndex)) ? clusterWasReplaced() : null;
+      const error = doubt === null ? moot : withoutSession(doubt);
       if (error === null) this.leaveSession(pendingIndex, this.queueOf(pendingIndex));
       else failed.push([pendingIndex, error]);
     });
@@ -677,23 +698,31 @@ export class ShardQueues<Stream> {
    * queues. It also waits for writes whose outcome is unknown, because the new shard has no record of what the old
    * shard applied.
    */
-  remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS, now: MonoMs = 0): void {
+  remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS): void {
     if (!this.isRemapDue) return;
     if (this.isMapNew) this.findLosingQueues(shardOf, placements);
     const losing = this.queues.filter(({ isLosingKeys }) => isLosingKeys);
     if (losing.some((queue) => queue.sent.count > 0 || this.firstInDoubt(queue) !== NO_INDEX)) return;
     this.isRemapDue = false;
-    const owners = this.assignSlots(shardOf, placements, now);
+    const owners = this.assignSlots(shardOf, placements);
     for (const queue of losing) {
       queue.isLosingKeys = false;
       queue.pausedUntil = queue.failures = 0;
     }
+    // Operations that have stepped aside get back in line, because their keys may have gone different ways.
     for (const queue of losing) {
-      this.moveWaiting(queue, queue.rejected);
-      this.moveWaiting(queue, queue.fresh);
+      queue.heldKeys.clear();
+      const lane = queue.lane === Lane.aside ? Lane.main : queue.lane;
+      for (const pendingIndex of this.indexesIn(queue.rejected, queue.held, queue.fresh)) {
+        const target = this.queueFor(this.table.operation(pendingIndex), lane);
+        const from = this.table.placeOf(pendingIndex);
+        const to = from === Place.fresh && lane === queue.lane ? from : Place.rejected;
+        if (target !== queue || to !== from) this.move(pendingIndex, target, to);
+      }
     }
     for (const queue of losing) {
-      if (queue.index !== 0 && !owners.has(queue.leaderQueue ?? queue)) this.freeIndexes.push(queue.index);
+      queue.mayUnhold = false;
+      if (queue.index !== 0 && !owners.has(queue.main)) this.freeIndexes.push(queue.index);
     }
     this.wakeAll();
   }
@@ -705,8 +734,8 @@ export class ShardQueues<Stream> {
       const queue = this.queues[this.queueOfSlot[slot] as number] as ShardQueue<Stream>;
       if (!hasPlacementChanged && queue.shard === shardOf(slot)) continue;
       queue.isLosingKeys = true;
-      if (queue.replicaQueue !== null) queue.replicaQueue.isLosingKeys = true;
     }
+    for (const queue of this.queues) queue.isLosingKeys = queue.main.isLosingKeys;
     this.wakeAll();
   }
 
@@ -714,52 +743,41 @@ export class ShardQueues<Stream> {
   private assignSlots(
     shardOf: (slot: Slot) => GroupId,
     placements: KeyPlacements,
-    now: MonoMs,
   ): ReadonlySet<ShardQueue<Stream>> {
-    const { queues, queueOfSlot, formerShardOfSlot } = this;
-    const hasPlacementChanged = !placements.hasSlotsOf(this.placements);
-    this.formerPlacements = this.placements;
+    const { queues, queueOfSlot } = this;
     this.placements = placements;
     const byShard = new Map([[NO_SHARD, queues[0] as ShardQueue<Stream>]]);
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const queue = queues[queueOfSlot[slot] as number] as ShardQueue<Stream>;
-      formerShardOfSlot[slot] = queue.shard;
+    for (const index of queueOfSlot) {
+      const queue = queues[index] as ShardQueue<Stream>;
       byShard.set(queue.shard, queue);
     }
     const owners = new Set<ShardQueue<Stream>>();
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       const shard = shardOf(slot);
-      const queue = byShard.get(shard) ?? this.addQueue(shard, null);
+      const queue = byShard.get(shard) ?? this.addQueue(shard);
       byShard.set(shard, queue);
       owners.add(queue);
       queueOfSlot[slot] = queue.index;
-      const former = formerShardOfSlot[slot];
-      if (former !== NO_SHARD && (hasPlacementChanged || former !== shard))
-        queue.trialsUntil = now + TRIALS_MS;
-      // Without an earlier map, no key counts as moved.
-      if (former === NO_SHARD) formerShardOfSlot[slot] = shard;
     }
     return owners;
-  }
-
-  private moveWaiting(queue: ShardQueue<Stream>, list: OperationList): void {
-    const { table } = this;
-    for (let pendingIndex = list.first; pendingIndex !== NO_INDEX;) {
-      const after = table.after(pendingIndex);
-      const target = this.queueFor(table.operation(pendingIndex), queue.leaderQueue !== null);
-      if (target !== queue) {
-        this.leaveSession(pendingIndex, queue);
-        table.remove(list, pendingIndex);
-        table.setQueue(pendingIndex, target.index);
-        table.insert(listOf(target, list.place), pendingIndex);
-      }
-      pendingIndex = after;
-    }
   }
 }
 
 function listOf<Stream>(queue: ShardQueue<Stream>, place: Place): OperationList {
-  return place === Place.fresh ? queue.fresh : queue.rejected;
+  return place === Place.fresh ? queue.fresh : place === Place.held ? queue.held : queue.rejected;
+}
+
+function isOnAllKeys({ kind }: ClientOperation): boolean {
+  return kind === OperationKind.clear || kind === OperationKind.scan;
+}
+
+function hashesOf({ key, otherKeys = [] }: ClientOperation): number[] {
+  return [key, ...otherKeys].map((each) => hashBytes(each));
+}
+
+/** Whether the shard may well accept other operations while it rejects this one, as it does if a key is locked. */
+function concernsOperation(reason: ErrorReason): boolean {
+  return reason === 'OVERLOADED' || isLackOfMemory(reason);
 }
 
 function hasEarlier(table: OperationTable, { first }: OperationList, number: number): boolean {

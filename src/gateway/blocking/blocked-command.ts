@@ -53,7 +53,7 @@ import {
 import { beginReadiness, commandOfCall, encodeForKey, type Command, type Wait } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import type { BlockingRequest, ClientQueue } from '../client-queue.js';
+import type { BlockingRequest, ClientQueue, Home } from '../client-queue.js';
 import { ACROSS_SHARDS, locate, slotAt } from '../fan-out/locate.js';
 import { streamTables } from '../fan-out/joiner.js';
 import { joinTables, resultOf, tablesOf } from '../fan-out/results.js';
@@ -248,6 +248,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   private readonly token: number;
   private readonly commandNumber: number;
   private readonly shape: number;
+  private readonly home: Home | null;
   private readonly span: Span | null;
   private readonly call: Uint8Array;
   private readonly command: Command;
@@ -284,6 +285,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   ) {
     ({ bytes: this.call, command: this.command, args: this.args, wait: this.wait } = call);
     ({ token: this.token, span: this.span, commandNumber: this.commandNumber, shape: this.shape } = request);
+    this.home = request.home;
     this.deps = all.deps;
     this.queue = client.queue;
     this.database = databaseOf(call.bytes, 0);
@@ -302,6 +304,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.isKept = bytes > SMALL_INPUT_BYTES;
     if (this.isKept) deps.input.keep(this, bytes);
     this.plan();
+    const call = this.home?.call;
+    if (call !== undefined && this.routingVersion <= call.mapVersion)
+      call.shards = this.parts.map(({ waiter }) => waiter.shard);
     const expectsElements = !command.isWrite || (queue.isBusyWorker && !this.isMoveAcrossShards);
     if (this.parts.length === 1 && expectsElements && !this.needsIds) this.send(null);
     else this.check();
@@ -711,6 +716,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (kind === 'try' || !this.mayBlock) request.until(deadline, limits.requestTimeoutMs);
     request.toSlot(slot).with(flags, this.isBlocked ? null : this.span);
     if (this.isTaking) [request.commandNumber, request.shape] = [this.commandNumber, this.shape | SHAPE_TRY];
+    if (this.isTaking) request.home = this.home;
     if (slot === ACROSS_SHARDS) dispatcher.submitTransaction(this, request);
     else dispatcher.submit(this, request);
   }
@@ -761,7 +767,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     // Close the connection instead of replying with an error. Many queue workers exit on an error, but reconnect after
     // a closed connection. A closed connection also tells the client that the outcome is unknown.
     if (isUnknown && this.isTaking && this.mayBlock) return this.finish(EMPTY_BYTES);
-    if (!isTransient(result, 0) || !this.mayBlock) return this.finish(result);
+    // Only the client can choose another home shard.
+    const isHomeless =
+      this.home !== null && !this.deps.map().shards.some(({ id }) => id === this.home?.shard);
+    if (!isTransient(result, 0) || !this.mayBlock || (isHomeless && this.isTransaction))
+      return this.finish(result);
     this.tryLater();
   }
 

@@ -10,7 +10,7 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
-import type { ClientQueue } from '../client-queue.js';
+import type { ClientQueue, Home } from '../client-queue.js';
 import type { GatewayClient, Request } from '../request.js';
 import type { ConnectionShard } from '../sessions/connection-shard.js';
 import type { ShardView } from '../shard-view.js';
@@ -124,6 +124,8 @@ export class PendingTable {
   /** Each queue's commands form a linked list, so a closed connection's commands are found without a scan. */
   private nextOfClient = new Int32Array(this.capacity);
   private previousOfClient = new Int32Array(this.capacity);
+  /** See `Request.home`. */
+  private readonly homes = new Map<number, Home>();
   private readonly freeIndexes: number[] = [];
   private used = 0;
   /** The number of pending commands, and their total size. */
@@ -175,6 +177,7 @@ export class PendingTable {
       this.commandNumbers[pendingIndex] = request.commandNumber;
       this.shapes[pendingIndex] = request.shape;
     }
+    if (request.home !== null) this.homes.set(pendingIndex, request.home);
     this.count++;
     this.bytes += bytes;
     client.queue.add(shard, isInLog(flags));
@@ -206,6 +209,7 @@ export class PendingTable {
     assert(this.states[pendingIndex] !== PendingState.free, 'a command was freed twice');
     const client = this.clients[pendingIndex] as GatewayClient;
     client.queue.remove(this.shardOf(pendingIndex), isInLog(this.flagsOf(pendingIndex)));
+    if (this.homes.size > 0) this.homes.delete(pendingIndex);
     this.count--;
     this.bytes -= this.sizes[pendingIndex] as number;
     this.unlink(pendingIndex, client);
@@ -323,6 +327,10 @@ export class PendingTable {
 
   commandNumberOf(pendingIndex: number): number {
     return this.has(pendingIndex, Mark.tagged) ? (this.commandNumbers[pendingIndex] as number) : 0;
+  }
+
+  homeOf(pendingIndex: number): Home | null {
+    return this.homes.size === 0 ? null : (this.homes.get(pendingIndex) ?? null);
   }
 
   shapeOf(pendingIndex: number): number {

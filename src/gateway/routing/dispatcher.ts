@@ -536,6 +536,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     request.until(table.deadlineMaxOf(pendingIndex), table.renewalMsOf(pendingIndex));
     request.commandNumber = table.commandNumberOf(pendingIndex);
     request.shape = table.shapeOf(pendingIndex);
+    request.home = table.homeOf(pendingIndex);
     request.isRepeat = table.has(pendingIndex, Mark.repeat);
     this.release(pendingIndex);
     this.route(client, request.toSlot(slot).with(flags, span), view.shard, view, { sequence, marks });

@@ -98,7 +98,7 @@ export class Sequencer {
   }
 
   /** Holds a request until it can run as a cross-shard transaction. */
-  holdTransaction(pendingIndex: number, { bytes, start, end, slots }: Request): void {
+  holdTransaction(pendingIndex: number, { bytes, start, end, slots, home }: Request): void {
     const { table, views, largeBuffers } = this.deps;
     const { map } = views;
     const { placements } = map;
@@ -120,7 +120,7 @@ export class Sequencer {
       map,
       memory,
     };
-    this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, true);
+    this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, true).home = home;
   }
 
   /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
@@ -310,7 +310,11 @@ export class Sequencer {
       return held.isAtomic ? this.failToRetry(held, KEYS_MOVED) : this.failStale(held);
 
     const { pieces } = division;
-    const isTransaction = isAcrossShards(division);
+    const { home } = held;
+    if (home !== null && !this.deps.views.map.shards.some(({ id }) => id === home.shard))
+      return this.failStale(held);
+    // Even if the keys are in one shard by now, the reply must be stored in the home shard.
+    const isTransaction = isAcrossShards(division) || home !== null;
     if (pieces.length === 0) {
       const result = this.finalResultOf(queue, held, fixedResultOf(division));
       return result === null ? 'shard' : this.reply(held, result);

@@ -15,7 +15,7 @@ import { beginCommand, isLockedResult, keepResult, Op, Tag } from '../../protoco
 import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { NodeSession, SubmitOwnWrite } from './sessions.js';
-import { ClientQueue } from '../client-queue.js';
+import { ClientQueue, type Home } from '../client-queue.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
 import type { PendingTable } from '../pending/pending-table.js';
 import type { GatewayClient, Pop } from '../request.js';
@@ -54,6 +54,8 @@ class TakenPop implements Pop {
   readonly order: number;
   readonly queue: ClientQueue;
   readonly command: Uint8Array;
+  /** Set while the pop's client may claim it. Its own shard decides that, even if its key has moved. */
+  home: Home | null;
   /** What remains to be requeued, once that has begun. Always null if `result` is. */
   pieces: UndoPieces | null = null;
 
@@ -70,6 +72,7 @@ class TakenPop implements Pop {
   ) {
     this.session = table.sessionOf(pendingIndex) as NodeSession;
     this.sequence = table.sessionSequenceOf(pendingIndex);
+    this.home = result === null ? null : table.homeOf(pendingIndex);
     this.order = table.sequenceOf(pendingIndex);
     this.queue = table.queueOf(pendingIndex);
     this.command = table.commandOf(pendingIndex) as Uint8Array;
@@ -188,10 +191,11 @@ class RequeueBacklog implements GatewayClient {
         return this.schedule(0);
       }
       const undo = pieces?.current() ?? EMPTY_BYTES;
-      const to = pop.result === null ? shard : ownerOfUndo(deps.map(), undo);
+      const needsOwnShard = pop.result === null || (pop.home !== null && deps.map().shard(shard) !== null);
+      const to = needsOwnShard ? shard : ownerOfUndo(deps.map(), undo);
       if (this.sent.length > 0 && to !== this.sentTo) break;
       this.sentTo = to;
-      appendRequeue(w, pop.session.number, pop.sequence, undo);
+      appendRequeue(w, pop.home?.session ?? pop.session.number, (pop.home ?? pop).sequence, undo);
       this.sent.push(pop);
       waiting.pop();
       if (pieces?.isLast === false) break;
@@ -213,6 +217,7 @@ class RequeueBacklog implements GatewayClient {
     const isRetired = deps.map().shard(this.shard) === null;
     for (const [i, pop] of sent.entries()) {
       const isRecorded = pop.result === null;
+      if (i === counts?.doneCount) pop.home = null;
       if (i >= doneCount && !(isRecorded && isRetired)) this.waiting.push(pop);
       else if (isRecorded) pop.session.onPopEnded(0);
       else if (pop.pieces?.advance() === true) {

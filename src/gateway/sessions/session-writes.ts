@@ -26,6 +26,9 @@ import {
 } from '../../base/index.js';
 import {
   appendWithoutSession,
+  appendWithSession,
+  HeaderFlag,
+  SESSION_FIELDS_BYTES,
   COMMAND_HEADER_BYTES,
   hasSession,
   isSessionRejection,
@@ -108,7 +111,24 @@ export class SessionWrites {
     const mustKeep = isLocal || table.has(pendingIndex, Mark.pop | Mark.awaitsOutcome);
     if (mustKeep && table.commandOf(pendingIndex) === null)
       table.setCommand(pendingIndex, this.slab.copy(bytes, start, end));
-    this.wrapInSession(pendingIndex, bytes, start, end);
+    const home = table.homeOf(pendingIndex);
+    if (home?.call === undefined) this.wrapInSession(pendingIndex, bytes, start, end);
+    else {
+      const shard = table.shardOf(pendingIndex);
+      const isExpected = home.call.shards.includes(shard);
+      if (isExpected) home.call.used.add(shard);
+      const w = new ByteWriter(end - start + SESSION_FIELDS_BYTES);
+      // Any other shard rejects the session, and the client sends the call again with its new map.
+      appendWithSession(
+        w,
+        bytes,
+        start,
+        end,
+        isExpected ? home : { ...home, session: 0 },
+        HeaderFlag.connectionSession,
+      );
+      this.wrapInSession(pendingIndex, w.buffer, 0, w.length);
+    }
     return true;
   }
 

@@ -31,6 +31,7 @@ import {
   encodeFinish,
   encodeForget,
   handlesOfPart,
+  hasTaken,
   isLockedResult,
   isSliced,
   isStreamed,
@@ -44,6 +45,7 @@ import {
   putValue,
   RESULT_BYTES_MAX,
   Tag,
+  writeSessionFields,
   type PartHead,
   type TransactionId,
 } from '../../protocol/index.js';
@@ -52,7 +54,7 @@ import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import type { BusyShards } from '../busy-shards.js';
-import type { ClientQueue, QueueSession } from '../client-queue.js';
+import type { ClientQueue, Home, QueueSession } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { Joiner, type JoinerStreams } from '../fan-out/joiner.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
@@ -98,13 +100,14 @@ export interface TransactionCoordinatorDeps extends StepRunnerDeps {
   readonly coordinatorId: number;
 }
 
-/** A request of a resumable connection. `index` is its position in the attempt's results. See `Request.commandNumber`. */
-export interface TaggedRequest {
-  readonly index: number;
-  readonly session: QueueSession;
-  readonly number: number;
-  readonly shape: number;
-}
+/**
+ * A request of a gRPC client's session, or of a resumable connection (see `Request.commandNumber`). `index` is its position
+ * in the attempt's results.
+ */
+export type TaggedRequest = { readonly index: number } & (
+  | { readonly home: Home }
+  | { readonly session: QueueSession; readonly number: number; readonly shape: number }
+);
 
 export interface Attempt extends StepOptions {
   readonly plan: Round;
@@ -129,6 +132,8 @@ export interface Attempt extends StepOptions {
   readonly queues?: readonly ClientQueue[];
   /** The requests that get receipts, if any. The primary's part is then prepared too, so that `decide` has the results. */
   readonly tagged?: readonly TaggedRequest[] | undefined;
+  /** The primary shard, if the requests have a `Home`. It may have no part. */
+  readonly home?: GroupId | undefined;
   readonly wave?: Wave | undefined;
   /** See `Origin.memory`. */
   readonly memory?: PreparedBuffer | undefined;
@@ -261,7 +266,7 @@ export class TransactionCoordinator {
     const locksOnly = attempt.mayStream && attempt.isLong;
     const { clock } = this.deps;
     const id = this.nextId();
-    const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
+    const primary = attempt.home ?? (partsOf(attempt.plan, map).at(-1) as Part).shard;
     const transaction: Transaction = {
       id,
       locked: new Set(),
@@ -345,7 +350,7 @@ export class TransactionCoordinator {
         ? {
             shard: part.shard,
             request: decideWithReceipts(
-              { ...head, flags: head.flags | PartFlag.holdsLocks },
+              { ...head, flags: transaction.locked.has(part.shard) ? head.flags | PartFlag.holdsLocks : 0 },
               part.shard,
               isRead ? [] : others,
               tagged,
@@ -371,8 +376,9 @@ export class TransactionCoordinator {
     transaction.phase = 'committed';
     this.finish(transaction, others, true, isRead ? null : part.shard);
     if (tagged && joined) {
-      for (const { session, number, index } of tagged)
-        session.in(part.shard).onStored(number, (joined[index] as Uint8Array).length);
+      for (const each of tagged)
+        if ('number' in each)
+          each.session.in(part.shard).onStored(each.number, (joined[each.index] as Uint8Array).length);
       return { kind: 'done', results: joined };
     }
     const { joiner } = transaction;
@@ -477,10 +483,15 @@ function decideWithReceipts(
   results: readonly Uint8Array[],
 ): Uint8Array {
   const w = new ByteWriter(256);
-  beginDecide(w, { ...head, flags: head.flags | PartFlag.receipts }, participants);
-  for (const { session, number, shape, index } of tagged) {
-    const result = results[index] as Uint8Array;
-    session.in(primary).tagOf(number, shape).write(w);
+  const ofClients = tagged.some((each) => 'home' in each) ? PartFlag.ofClients : 0;
+  beginDecide(w, { ...head, flags: head.flags | PartFlag.receipts | ofClients }, participants);
+  for (const each of tagged) {
+    const result = results[each.index] as Uint8Array;
+    if ('home' in each) {
+      if (each.home.call !== undefined && !hasTaken(result, 0)) continue;
+      each.home.call?.used.add(primary);
+      writeSessionFields(w, each.home);
+    } else each.session.in(primary).tagOf(each.number, each.shape).write(w);
     putValue(w, w.length + result.length > RESULT_BYTES_MAX ? NOT_KEPT : result);
   }
   return w.view();
@@ -610,6 +621,7 @@ function store({ indexes }: Part, elements: readonly Uint8Array[], results: Uint
 function failureOf(reply: Uint8Array, shard: GroupId, round: Round, hasWaited: boolean): Outcome {
   if (hasReason(reply, 'STALE_MAP')) return { kind: 'stale', shard };
   if (reply[0] === Tag.int || (isLockedResult(reply, 0) && !hasWaited)) return CONFLICT;
+  if (reply[0] === Tag.bytes) return { kind: 'failed', result: reply.subarray(BYTES_HEAD_BYTES) };
   if (reply[0] === Tag.nil) return { kind: 'failed', result: round.ifChanged ?? reply };
   if (!mayHaveRun(reply) || hasReason(reply, 'INTERNAL')) return { kind: 'failed', result: reply, shard };
   const w = new ByteWriter(128);

@@ -154,10 +154,13 @@ export class TransactionRunner {
     if (kind !== null && queue.held.length > 1) this.appendPipelined(member);
     if (
       kind === null &&
-      (member.isRead || leftMs < TIME_LEFT_MS_MIN || (hasOnePrepare(first) && queue.session === null))
+      (member.isRead || leftMs < TIME_LEFT_MS_MIN || (hasOnePrepare(first) && !storesReply(queue, first)))
     )
       return this.attempt([member], null);
-    const primary = member.views.reduce((highest, { shard }) => Math.max(highest, shard), 0);
+    const primary =
+      first.home === null
+        ? member.views.reduce((highest, { shard }) => Math.max(highest, shard), 0)
+        : `home ${first.home.shard}`;
     if (kind !== null)
       member.group = `${kind} ${member.isRead ? member.flags : primary} ${first.isOrdered}${this.slowKeysOf(first)}`;
     member.startByMs = nowMs + Math.min(WAIT_MS_MAX, leftMs / 4);
@@ -176,7 +179,7 @@ export class TransactionRunner {
       const next = queue.held[member.requestCount] as HeldRequest;
       const pendingIndex = table.indexOf(next.handle);
       if (pendingIndex < 0 || next.batchRequestsMax <= member.requestCount) return;
-      if (next.origin.memory !== undefined) return;
+      if (next.origin.memory !== undefined || next.home?.shard !== first.home?.shard) return;
       queue.plan(next, views.map);
       if (this.kindOf(next, pendingIndex, deadlines.of(pendingIndex) - nowMs) !== kind) return;
       if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
@@ -233,9 +236,11 @@ export class TransactionRunner {
     member.requestsMax = Math.min(member.requestsMax, held.batchRequestsMax);
     member.deadline = Math.min(member.deadline, table.deadlineOf(pendingIndex));
     for (const shard of held.shards) member.views.push(views.of(shard));
+    if (held.home !== null && !held.shards.includes(held.home.shard))
+      member.views.push(views.of(held.home.shard));
     if (member.isRead) return;
     const request =
-      member.queue.held.length === 1 && member.queue.session === null ? lockingPartOf(held) : held.request;
+      member.queue.held.length === 1 && !storesReply(member.queue, held) ? lockingPartOf(held) : held.request;
     for (const key of footprintOf(request).locks) member.keys.push(key);
   }
 
@@ -329,6 +334,7 @@ export class TransactionRunner {
       isOrdered: first.isOrdered,
       span: this.spanOf(requests),
       tagged: this.taggedOf(requests),
+      home: first.home?.shard,
       queues: members.map(({ queue }) => queue),
       deadline: (shard) =>
         isBatch ? this.stepDeadlineOf(members, sameKeysIn.includes(shard)) : this.deadlineOf(member),
@@ -353,7 +359,7 @@ export class TransactionRunner {
         let at = 0;
         for (const each of members) this.finish(each, outcome.results.slice(at, (at += each.requestCount)));
       } else if (outcome.kind === 'failed' && !isBatch && isNotStored(outcome.result)) {
-        attempt.tagged?.[0]?.session.in(outcome.shard as GroupId).onNoRoom();
+        member.queue.session?.in(outcome.shard as GroupId).onNoRoom();
         this.finish(member, null);
       } else if (outcome.kind === 'unknown' || (outcome.kind === 'failed' && !isBatch)) {
         for (const each of members) this.fail(each, outcome.result);
@@ -371,7 +377,8 @@ export class TransactionRunner {
   private taggedOf(requests: readonly HeldRequest[]): TaggedRequest[] | undefined {
     const { table } = this.deps;
     let tagged: TaggedRequest[] | undefined;
-    requests.forEach(({ handle }, index) => {
+    requests.forEach(({ handle, home }, index) => {
+      if (home !== null) return void (tagged ??= []).push({ index, home });
       const pendingIndex = table.indexOf(handle);
       const number = table.commandNumberOf(pendingIndex);
       if (number !== 0)
@@ -468,6 +475,11 @@ export class TransactionRunner {
 
 function isNotStored([tag, error]: Uint8Array): boolean {
   return tag === Tag.error && error === KvError.notStored;
+}
+
+/** Whether `decide` stores the request's reply, in which case the primary shard's part is prepared too. */
+function storesReply({ session }: ClientQueue, { home }: HeldRequest): boolean {
+  return session !== null || home !== null;
 }
 
 /** A single `prepare` waits for locks instead of being rejected, so its transaction needn't take turns on this node. */

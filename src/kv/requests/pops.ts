@@ -462,7 +462,8 @@ export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void
     if (undo.length === 0) {
       // If the unacknowledged pop no longer exists, it was already redelivered.
       if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
-    } else if (canUndo(state, undo)) {
+    } else if (!state.sessions.takeBack(session, sequence)) continue;
+    else if (canUndo(state, undo)) {
       yield* undoPop(c, state, undo);
       undone++;
     } else {

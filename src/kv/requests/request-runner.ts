@@ -7,7 +7,7 @@
  * no effect on its result. No input makes the runner throw. A request that can't be decoded returns `malformed` and
  * changes nothing.
  */
-import { areTogether, ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
+import { areTogether, ByteWriter, ShortBytesError, type VersionRange } from '../../base/index.js';
 import { KeysApartError, WrongShardError, type CommandContext } from '../commands/command-context.js';
 import { readCall, runCommand } from '../commands/registry.js';
 import {
@@ -17,8 +17,10 @@ import {
   ConnectionTag,
   databaseOf,
   expectEnd,
+  hasCallSession,
   hasSession,
   hasTag,
+  hasTaken,
   HeaderFlag,
   isBatch,
   isCall,
@@ -31,7 +33,6 @@ import {
   isTransaction,
   isWriteOp,
   KvError,
-  LimitError,
   malformed,
   Op,
   putArray,
@@ -43,10 +44,12 @@ import {
   readOp,
   Rejection,
   routingEpochOf,
+  SessionFieldsSlot,
   Tag,
 } from '../../protocol/index.js';
 import { ClientMemoryFullError, type ResultStreamer } from '../result-streamer.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
+import type { Session } from '../sessions/session.js';
 import type { ShardState } from '../state/shard-state.js';
 import { reclaimPages, zeroFreedBuffers } from '../../store/index.js';
 import {
@@ -142,6 +145,9 @@ export class RequestRunner {
   /** The shard's latest tick when the request began. */
   private clockBeforeUs = 0;
   private isInSession = false;
+  /** See `hasCallSession`. */
+  private callSession: Session | null = null;
+  private readonly callFields = new SessionFieldsSlot();
   /** What the request is, if it belongs to a resumable connection and gets a receipt. */
   private tagged: 'read' | 'write' | 'taking' | null = null;
   private readonly tag = new ConnectionTag();
@@ -216,7 +222,7 @@ export class RequestRunner {
     this.out = out;
     this.mark = out.length;
     this.debt = debt;
-    this.tagged = null;
+    this.tagged = this.callSession = null;
     this.isInSession = false;
     this.pop = null;
     this.versionedKeyAt = 0;
@@ -444,6 +450,7 @@ export class RequestRunner {
     const taking = takingOf(bytes, start, end);
     reader.position = start + COMMAND_HEADER_BYTES;
     if (!state.sessions.admit(reader, out, isNodeSession, taking !== Taking.nothing)) return false;
+    if (hasCallSession(bytes, start) && !this.admitCall(bytes[start])) return false;
     reader.position = operandsAt;
     if (taking === Taking.pop && isNodeSession && (state.rules.redelivers || state.placements.hasQueues)) {
       if (state.sessions.pops.isFull) {
@@ -453,6 +460,19 @@ export class RequestRunner {
       this.pop = bytes.subarray(start, end);
     }
     return (this.isInSession = true);
+  }
+
+  /** The node would take the errors of the call's session for its own, so they are replaced. */
+  private admitCall(op: number | undefined): boolean {
+    const { state, context } = this;
+    if (op !== Op.call) throw malformed('the session of a blocking call');
+    const rejection = new ByteWriter(0);
+    this.callSession = state.sessions.check(this.callFields.read(context.reader), rejection, false, true);
+    if (this.callSession !== null) return true;
+    const [tag, error] = rejection.buffer;
+    const isFull = tag === Tag.error && (error === KvError.sessionsFull || error === KvError.repliesFull);
+    putError(this.out, isFull ? KvError.popsFull : KvError.connectionEnded);
+    return false;
   }
 
   /** Like `admit`, for a read or write of a resumable connection. */
@@ -572,13 +592,12 @@ export class RequestRunner {
     if (error instanceof Rejection) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
-    if (error instanceof LimitError && this.state.canRollBack) return putErrorText(out, error.text);
-    // The errors below aren't stored in the session, because they are retryable or depend only on the request's bytes.
+    if (error instanceof ArgumentError) return putErrorText(out, error.text);
+    // The errors below aren't stored in the session, because they are retryable or the request is malformed.
     this.isInSession = false;
     if (error instanceof LockConflict) putError(out, KvError.locked);
     else if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
     else if (error instanceof ClientMemoryFullError) putFailed(out, 'OVERLOADED', error.message, 0);
-    else if (error instanceof ArgumentError) putErrorText(out, error.text);
     else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
     else throw error;
   }
@@ -619,6 +638,9 @@ export class RequestRunner {
     // A pop that gets here unrecorded has at most one element, and couldn't pause while copying it either.
     if (this.pop !== null) for (const rest = this.recordPop(this.pop); rest.next().done !== true;);
     if (this.isInSession) state.sessions.storeAdmitted(out.buffer, mark, out.length);
+    // A pop that the shard has recorded is redelivered instead.
+    if (this.callSession !== null && hasTaken(out.buffer, mark) && out.buffer[mark] !== Tag.unacknowledged)
+      state.sessions.store(this.callSession, this.callFields.sequence, out.buffer, mark, out.length, true);
     if (this.tagged !== null) this.addReceipt();
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();

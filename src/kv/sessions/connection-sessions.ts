@@ -227,7 +227,7 @@ function receiptAt(session: Session, place: number): StoredReceipt {
 }
 
 /** False for the results after which the gateway sends a command again. They mean that nothing was applied. */
-function isFinal(bytes: Uint8Array, start: number, end: number, isTry: boolean): boolean {
+export function isFinal(bytes: Uint8Array, start: number, end: number, isTry: boolean): boolean {
   const tag = bytes[start];
   if (tag === Tag.nil || tag === Tag.nullArray) return !isTry;
   if (tag !== Tag.error) return tag !== Tag.failed;

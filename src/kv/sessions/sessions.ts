@@ -15,6 +15,7 @@
 import { ByteWriter, equalBytes, type ByteReader } from '../../base/index.js';
 import {
   GRANT_AHEAD_MS_MAX,
+  hasTaken,
   KvError,
   putError,
   SESSION_LIFETIME_MS,
@@ -59,6 +60,7 @@ const SPARE_PLACES = 8192;
 
 /** Stored instead of a pop's reply when the pop was undone. */
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
+const TAKEN_BACK = Uint8Array.of(Tag.nullArray);
 const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
 const NOT_STORED = Uint8Array.of(Tag.error, KvError.replyNotKept);
 
@@ -234,9 +236,20 @@ export class Sessions {
    * @param isTaking The write may run only if its whole reply can be stored.
    */
   admit(reader: ByteReader, out: ByteWriter, isNodeSession = false, isTaking = false): boolean {
-    const fields = this.fields.read(reader);
-    const { sequence, lowestPending } = fields;
     this.current = null;
+    this.current = this.check(this.fields.read(reader), out, isNodeSession, isTaking);
+    this.isCurrentTaking = isTaking;
+    return this.current !== null;
+  }
+
+  /** Like `admit`, but returns the session to pass to `store`, or null. */
+  check(
+    fields: SessionFieldsSlot,
+    out: ByteWriter,
+    isNodeSession: boolean,
+    isTaking: boolean,
+  ): Session | null {
+    const { sequence, lowestPending, previous } = fields;
     if (fields.session === 0 || sequence === 0 || lowestPending > sequence)
       return reject(out, KvError.malformed);
     const session = this.open(isNodeSession ? SessionKind.node : SessionKind.client, fields);
@@ -247,8 +260,10 @@ export class Sessions {
     if (place >= 0) {
       this.duplicates++;
       session.putReply(place, session.replyEnd(place) - session.replyStart(place), out);
-      return false;
+      return null;
     }
+    if (previous !== 0 && previous >= session.lowest && !hasRun(session, previous))
+      return reject(out, KvError.notApplied);
     if (session.count >= (isNodeSession ? NODE_SESSION_WINDOW : SESSION_WINDOW))
       return reject(out, KvError.sessionsFull);
     // After one rejection, a node's other writes in flight are rejected too, even if there is room again. Otherwise one
@@ -261,10 +276,7 @@ export class Sessions {
       session.rejectedSequence = sequence;
       this.addReply(session, sequence, REPLIES_FULL, 0, REPLIES_FULL.length, 0);
     }
-    if (error !== null) return reject(out, error);
-    this.current = session;
-    this.isCurrentTaking = isTaking;
-    return true;
+    return error === null ? session : reject(out, error);
   }
 
   storeAdmitted(bytes: Uint8Array, start: number, end: number): void {
@@ -286,6 +298,20 @@ export class Sessions {
     const session = this.byNumber.get(number);
     const place = session?.find(sequence) ?? -1;
     if (session !== undefined && place >= 0) this.replaceReply(session, place, NOT_APPLIED);
+  }
+
+  /**
+   * Decides whether a node may requeue a pop that is also stored in its client's session. The client claims the pop by
+   * looking up the next sequence number. If the node is first, the client's lookup gets nil.
+   */
+  takeBack(number: number, sequence: number): boolean {
+    const session = this.byNumber.get(number);
+    const place = session?.kind === SessionKind.client ? session.find(sequence) : -1;
+    if (session === undefined || place < 0 || !hasTaken(session.bytesOf(place), session.replyStart(place)))
+      return true;
+    if (session.find(sequence + 1) >= 0) return false;
+    this.replaceReply(session, place, TAKEN_BACK);
+    return true;
   }
 
   raiseLevel(session: Session, level: number): void {
@@ -477,9 +503,17 @@ export class Sessions {
   }
 }
 
-function reject(out: ByteWriter, error: KvError): false {
+function hasRun(session: Session, sequence: number): boolean {
+  const place = session.find(sequence);
+  if (place < 0) return false;
+  const bytes = session.bytesOf(place);
+  const start = session.replyStart(place);
+  return bytes[start] !== Tag.error || bytes[start + 1] !== KvError.notApplied;
+}
+
+function reject(out: ByteWriter, error: KvError): null {
   putError(out, error);
-  return false;
+  return null;
 }
 
 function usageKey(kind: SessionKind, owner: number): number {

@@ -47,12 +47,15 @@ import {
   readTransactionId,
   Rejection,
   REPLY_TOO_LARGE,
+  SessionFieldsSlot,
   STREAM_HANDLE_BYTES,
   Tag,
 } from '../../protocol/index.js';
 import { runTransaction, type TransactionMode } from './transaction.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { runEval, type ScriptRunner } from '../scripts/script-runner.js';
+import { isFinal } from '../sessions/connection-sessions.js';
+import type { Session } from '../sessions/session.js';
 import { RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
 import { transactionKeyOf, type PartMoment, type PreparedPart } from '../state/shard-transactions.js';
@@ -154,7 +157,10 @@ export class PartRunner {
     const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
     if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
     if (transactions.commits.size >= COMMITS_MAX) throw FULL;
-    if ((flags & PartFlag.receipts) !== 0 && !(yield* this.addReceipts())) return;
+    if ((flags & PartFlag.receipts) !== 0) {
+      const isOfClients = (flags & PartFlag.ofClients) !== 0;
+      if (!(yield* isOfClients ? this.storeReplies() : this.addReceipts())) return;
+    }
 
     if (reader.remaining > 0) {
       const keys = new LockCollector(state, (flags & PartFlag.read) !== 0, earlier);
@@ -191,6 +197,35 @@ export class PartRunner {
       const w = new ByteWriter(result.length + SHORT_RECEIPT_BYTES);
       yield* forEachPiece(work, 0, result.length, (from, to) => w.bytes(result, from, to));
       connections.addReceipt(tag, w, 0, ALL_SLOTS, true);
+    }
+    return true;
+  }
+
+  /** Like `addReceipts`, for gRPC clients. A rejection is wrapped, because the `decide` has a session of its own. */
+  private *storeReplies(): Pausable<boolean> {
+    const { reader, out } = this.c;
+    const { sessions, work } = this.state;
+    const replies = new Map<string, { session: Session; sequence: number; result: Uint8Array }>();
+    const rejection = new ByteWriter(0);
+    while (reader.remaining > 0) {
+      const fields = new SessionFieldsSlot().read(reader);
+      const result = reader.view(reader.u32());
+      const key = `${fields.session} ${fields.sequence}`;
+      if (replies.has(key)) throw malformed('two replies to one write');
+      const session = sessions.check(fields, rejection, false, result.length > SHORT_RECEIPT_BYTES);
+      if (session === null) {
+        out.u8(Tag.bytes);
+        out.u32(rejection.length);
+        yield* forEachPiece(work, 0, rejection.length, (from, to) => out.bytes(rejection.buffer, from, to));
+        return false;
+      }
+      replies.set(key, { session, sequence: fields.sequence, result });
+    }
+    for (const { session, sequence, result } of replies.values()) {
+      if (!isFinal(result, 0, result.length, false)) continue;
+      const w = new ByteWriter(result.length);
+      yield* forEachPiece(work, 0, result.length, (from, to) => w.bytes(result, from, to));
+      sessions.store(session, sequence, w.buffer, 0, w.length, true);
     }
     return true;
   }

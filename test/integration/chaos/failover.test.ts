@@ -3,21 +3,24 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { whyClientIsMissing } from '../../failover/clients.js';
-import { runFailovers } from '../../failover/run.js';
+import { CROSSING_RATIO_MIN, runFailovers } from '../../failover/run.js';
 
-it('ioredis and redis-py run each call once through the proxy, while their node is killed and paused', async (context) => {
+it('the SDK, and ioredis and redis-py behind the proxy, run each call once while their node fails', async (context) => {
   const missing = whyClientIsMissing();
   if (missing !== null) context.skip(missing);
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
   const outcome = await runFailovers(sandbox, {
     calls: 1_000,
-    faults: 2,
+    faults: 3,
     usesProxy: true,
     note: () => undefined,
   });
   const flawless = { calls: 1_000, duplicated: 0, lost: 0, wrongReplies: 0 };
-  expect(outcome).toMatchObject({ clients: [flawless, flawless], splits: 1 });
+  expect(outcome).toMatchObject({ clients: [flawless, flawless, flawless], splits: 1 });
   expect(outcome.clients.flatMap(({ errors }) => [...errors])).toEqual([]);
-  for (const { hits } of outcome.clients) expect(hits).toBeGreaterThan(0);
+  for (const { hits, crossing, calls } of outcome.clients) {
+    expect(hits).toBeGreaterThan(0);
+    expect(crossing).toBeGreaterThanOrEqual(CROSSING_RATIO_MIN * calls);
+  }
 });

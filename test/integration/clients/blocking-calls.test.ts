@@ -136,7 +136,9 @@ it(
 async function nodeOfWorkers(): Promise<ServerNode> {
   const { dispatcher } = ConnectedClient.depsOf(cache);
   const find = (): ServerNode | undefined =>
-    nodes.find(({ grpc }) => grpc === dispatcher.addressOf(Buffer.from('jobs')));
+    nodes.find(
+      ({ grpc }) => grpc === dispatcher.addressOf(dispatcher.routes.shardOfKey(Buffer.from('jobs'))),
+    );
   let node: ServerNode | undefined;
   await until(async () => (node = find()) !== undefined, 'the SDK has a node for the queue', STEP_MS_MAX);
   return node as ServerNode;

@@ -121,6 +121,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     confirmsPops: fc.boolean(),
     waitsForLongRequests: fc.boolean(),
     acceptsLargeValues: fc.boolean(),
+    order: fc.integer({ min: 0, max: 2 }),
     confirmId: uint32,
     cancelId: uint32,
     wantSession: fc.boolean(),

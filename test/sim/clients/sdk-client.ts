@@ -9,7 +9,7 @@
  * - A call settles once, by its deadline plus a margin, and never after it was canceled.
  * - A key's version never decreases. A response has at least the highest version that the client had seen at call time.
  * - A version that a comparison expected is never issued again.
- * - Every failure is explained by a fault.
+ * - Every failure is explained by a fault. A write's outcome is unknown only at its deadline, or if its session is gone.
  */
 import { must, type Prng, type QuorateError } from '../../../src/base/index.js';
 import { Consistency } from '../../../src/codec/cache/index.js';
@@ -102,6 +102,7 @@ interface Call {
   /** The highest version of the key that the client knew when it called. */
   readonly knownVersion: number;
   readonly atMs: number;
+  readonly dueMs: number;
   settled: boolean;
 }
 
@@ -261,7 +262,15 @@ export class SimSdkClient {
       staleMs: isStale ? maxStalenessMs : undefined,
     };
     const knownVersion = isStale ? 0 : (this.known.get(request.key) ?? 0);
-    const call: Call = { queue, request, recorded, knownVersion, atMs: loop.now(), settled: false };
+    const call: Call = {
+      queue,
+      request,
+      recorded,
+      knownVersion,
+      atMs: loop.now(),
+      dueMs: this.clock.monoMs() + timeoutMs,
+      settled: false,
+    };
     history.begin(recorded);
     this.pending++;
     const operation = toClientOperation(
@@ -309,6 +318,9 @@ export class SimSdkClient {
     if (call.settled) this.fail(call, `fails after it was settled: ${error.message}`);
     const status = statusOfFailure(call.request, error);
     if (status === null) this.fail(call, `failed with ${error.code}: ${error.message}`);
+    const isEarly = this.clock.monoMs() < call.dueMs;
+    if (status === 'unknown' && isEarly && error.details['reason'] !== 'SESSION_EXPIRED')
+      this.fail(call, `has an unknown outcome before its deadline: ${error.message}`);
     const reason = error.details['lastReason'];
     const code = reason === undefined ? error.code : `${error.code} after ${reason}`;
     counters.codes.set(code, (counters.codes.get(code) ?? 0) + 1);

@@ -95,6 +95,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { ORDER_RUNS } = await import('./order-arena.js');
       return throwing(ORDER_RUNS[arena.run]);
     }
+    case 'sdk': {
+      const { SDK_SCENARIOS } = await import('../sdk/failover-scenarios.js');
+      return throwing(SDK_SCENARIOS[arena.scenario]);
+    }
     case 'backup': {
       const { runBackups } = await import('../transactions/backup-run.js');
       return throwing(runBackups);

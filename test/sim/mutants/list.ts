@@ -13,6 +13,7 @@ import { ORDER_MUTANTS } from './order-mutants.js';
 import { PROXY_MUTANTS } from './proxy-mutants.js';
 import { RESUMABLE_MUTANTS } from './resumable-mutants.js';
 import { SCRIPT_MUTANTS } from './script-mutants.js';
+import { SDK_MUTANTS } from './sdk-mutants.js';
 import { SUBSCRIBER_MUTANTS } from './subscriber-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
 import { TRANSACTION_MUTANTS } from './transaction-mutants.js';
@@ -35,6 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PROXY_MUTANTS,
   ...RESUMABLE_MUTANTS,
   ...SCRIPT_MUTANTS,
+  ...SDK_MUTANTS,
   ...SUBSCRIBER_MUTANTS,
   ...TIER_MUTANTS,
   ...TRANSACTION_MUTANTS,

@@ -25,6 +25,7 @@
  * - `watch`: Complete nodes whose clients watch keys under random faults (`resumable/watch-run.ts`).
  * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
  * - `order`: Complete nodes whose clients check the order of blocking pops and of invalidations (`order-arena.ts`).
+ * - `sdk`: Complete nodes and an SDK client, in a scripted scenario (`sdk/failover-scenarios.ts`).
  * - `placement`: Complete nodes whose placement change is interrupted under writes (`slot-migrations/placement-run.ts`).
  * - `backup`: Complete nodes under faults, whose backups are then restored (`transactions/backup-run.ts`).
  */
@@ -35,6 +36,7 @@ import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { RESUMABLE_SCENARIOS } from '../resumable/scenarios.js';
 import type { PROXY_SCENARIOS } from '../proxy/scenarios.js';
+import type { SDK_SCENARIOS } from '../sdk/failover-scenarios.js';
 import type { SUBSCRIBER_SCENARIOS } from '../subscribers/scenarios.js';
 import type { LEASE_SCENARIOS } from './lease-arena.js';
 import type { ORDER_RUNS } from './order-arena.js';
@@ -59,6 +61,7 @@ export type ArenaOptions =
   | { readonly kind: 'watch' }
   | { readonly kind: 'scripts' }
   | { readonly kind: 'order'; readonly run: keyof typeof ORDER_RUNS }
+  | { readonly kind: 'sdk'; readonly scenario: keyof typeof SDK_SCENARIOS }
   | { readonly kind: 'backup' }
   | { readonly kind: 'placement' }
   | { readonly kind: 'lifecycle' }

@@ -32,8 +32,8 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: "an earlier attempt's cross-shard transaction doesn't commit",
     arena: { kind, scenario: 'oldNodeContinues' },
     file: 'src/kv/transactions/parts.ts',
-    find: '&& !(yield* this.addReceipts())) return;',
-    replace: ') if (!(yield* this.addReceipts())) out.length -= 2;',
+    find: 'this.addReceipts())) return;',
+    replace: 'this.addReceipts())) out.length -= 2;',
   },
   {
     name: 'no-read-barrier',

@@ -4,7 +4,6 @@
  */
 import { expect, test } from 'vitest';
 
-import { QuorateError } from '../../../src/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
@@ -61,35 +60,6 @@ test(
     expect(await cache.list('d').move('a')).toBe('x');
     expect(await cache.call('DEL', ...KEYS)).toBe(3);
   }),
-);
-
-test.each([
-  ['a move', (cache: CacheClient) => cache.list('a').move('b')],
-  ['a generic call', (cache: CacheClient) => cache.call('RPOPLPUSH', 'a', 'b')],
-])('%s whose response is lost has an unknown outcome, and is not sent again', (_, move) =>
-  playing(async (other, world) => {
-    const cache = await world.connect({ deadline: '1m', breaker: false });
-    const seen = new Set<string>();
-    // The client is cut off slightly later in each round, until it gets its response.
-    for (let delayMs = 0; !seen.has('answered'); delayMs++) {
-      await other.call('DEL', 'a', 'b');
-      await cache.call('RPUSH', 'a', 1, 2, 3);
-      const outcome = move(cache).then(
-        () => 'answered',
-        (error: unknown) => (QuorateError.is(error) ? error.code : String(error)),
-      );
-      await world.sleep(delayMs);
-      world.network.hideClient(world.ownerOf(cache));
-      await world.sleep(100);
-      const wasApplied = (await other.call('LLEN', 'b')) === 1;
-      world.network.showClient(world.ownerOf(cache), 1);
-      const result = await outcome;
-      if (wasApplied) seen.add(result);
-      const [left, moved] = [await other.call('LLEN', 'a'), await other.call('LLEN', 'b')];
-      expect(result === 'answered' ? ['2 1'] : ['2 1', '3 0']).toContain(`${Number(left)} ${Number(moved)}`);
-    }
-    expect([...seen]).toEqual(['OUTCOME_UNKNOWN', 'answered']);
-  })(),
 );
 
 test(

@@ -61,7 +61,7 @@ describe('order', () => {
     const client = await world.client();
     const node = world.cluster.node(1);
     let rejected = 0;
-    node.reject = ({ key }) => (key === 'a' && rejected++ === 0 ? { reason: 'OVERLOADED' } : null);
+    node.reject = ({ key }) => (key === 'a' && rejected++ === 0 ? { reason: 'UNAVAILABLE' } : null);
     node.holds = true;
     outcomeOf(client.set('held', '1'));
     await world.run(5);

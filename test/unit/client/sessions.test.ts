@@ -48,8 +48,7 @@ describe('a write in a session', () => {
     const outcome = outcomeOf(client.compareAndSet('c', 0, 'v'));
     await world.run(3000);
     expect(outcome.value).toEqual({ applied: true, version: 1 });
-    expect(new Set(sessionsSeen(world))).toEqual(new Set(['1/1']));
-    expect(times).toBe(5);
+    expect(sessionsSeen(world)).toEqual([...Array<string>(5).fill('1/1'), '1/2']);
   });
 
   it('E69 goes to another node if its node is silent', async () => {
@@ -74,8 +73,8 @@ describe('a write in a session', () => {
   });
 
   it.each([
-    ['TOO_LARGE', 'OUTCOME_UNKNOWN'],
-    ['INVALID_ARGUMENT', 'OUTCOME_UNKNOWN'],
+    ['TOO_LARGE', 'TOO_LARGE'],
+    ['INCOMPLETE', 'INCOMPLETE'],
     ['SESSION_EXPIRED', 'OUTCOME_UNKNOWN'],
     ['OVERFLOW', 'OVERFLOW'],
     ['NOT_A_NUMBER', 'NOT_A_NUMBER'],
@@ -118,7 +117,7 @@ describe('a write in a session', () => {
     ]);
   });
 
-  it('keeps its order: if several writes to one key are lost together, only the last is retried', async () => {
+  it('keeps its order: several writes to one key that are lost together all run', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
@@ -131,15 +130,11 @@ describe('a write in a session', () => {
     await world.run(10);
     world.cluster.node(1).crash();
     await world.run(2000);
-    expect(outcomes.map(({ state, code }) => code ?? state)).toEqual([
-      'OUTCOME_UNKNOWN',
-      'OUTCOME_UNKNOWN',
-      'ok',
-    ]);
+    expect(outcomes.map(({ value }) => value)).toEqual([1, 2, { version: 4 }]);
     expect(world.cluster.store.get('n')?.value).toBe('x');
   });
 
-  it('keeps its order: a rejected write is not run after a later in-doubt write to its key', async () => {
+  it('keeps its order: a rejected write runs before a later write to its key that was in doubt', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
@@ -153,8 +148,8 @@ describe('a write in a session', () => {
     await world.run(5);
     world.cluster.node(1).reject = () => null;
     await world.run(2000);
-    expect(outcomes.map(({ state, code }) => code ?? state)).toEqual(['OVERLOADED', 'ok', 'ok']);
-    expect(world.cluster.applied.map(({ value }) => value)).toEqual(['up', '1', '2']);
+    expect(outcomes.map(({ state, code }) => code ?? state)).toEqual(['ok', 'ok', 'ok']);
+    expect(world.cluster.applied.map(({ value }) => value)).toEqual(['up', '1', '1', '2']);
   });
 
   it('is reported as sent if it is canceled while in doubt', async () => {
@@ -269,8 +264,8 @@ describe('the session', () => {
       const { cluster } = world;
       let times = 0;
       cluster.node(1).reject = (operation) => {
-        if (operation.isResolve) return null;
-        if (times++ > 0) return { reason: 'STALE_MAP' };
+        if (operation.isResolve && cluster.map.version > 1) return null;
+        if (times++ > 0) return { reason: 'SHARD_LEADER_UNKNOWN' };
         if (isApplied) cluster.applyOnce(new PipelineResponseWriter(), operation);
         return { reason: 'OUTCOME_UNKNOWN' };
       };
@@ -278,7 +273,7 @@ describe('the session', () => {
       await world.run(50);
       const map = cluster.mapOf(2, 2, [2]);
       cluster.publish({ ...map, shards: map.shards.map((shard) => ({ ...shard, id: 9 })) });
-      await world.run(100);
+      await world.run(500);
       expect([outcome.value, cluster.applied.map(({ shard }) => shard)]).toEqual([1, [isApplied ? 1 : 9]]);
       expect(cluster.node(1).seen.at(-1)).toMatchObject({ shard: 1, isResolve: true, session: '1/1' });
     },

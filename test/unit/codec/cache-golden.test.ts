@@ -46,6 +46,7 @@ const HEADER: RequestHeader = {
   confirmsPops: false,
   waitsForLongRequests: false,
   acceptsLargeValues: false,
+  order: 0,
   confirmId: 0,
   cancelId: 0,
   wantSession: false,

@@ -6,6 +6,10 @@ import { EXPIRY, type Expiry } from '../expiry.js';
 export const Consistency = { linearizable: 0, lease: 1, stale: 2, follower: 3, quorum: 4 } as const;
 export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
+/** How the operations on a Pipeline are ordered. */
+export const Order = { loose: 0, strict: 1, none: 2 } as const;
+export type Order = (typeof Order)[keyof typeof Order];
+
 /** Options that apply to a whole request. All fields are optional. */
 export interface RequestHeader {
   /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. The server's limit doesn't apply to a blocking call, and starts again while an operation waits for a long request in its shard, or for its client to read earlier replies. */
@@ -45,9 +49,11 @@ export interface RequestHeader {
   readonly waitsForLongRequests: boolean;
   /** Pipeline only. The client accepts responses of any size, so a get's value may exceed `limits.grpcMessageBytesMax`. */
   readonly acceptsLargeValues: boolean;
+  /** Pipeline only. */
+  readonly order: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false, order: 0 }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -70,6 +76,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 18: m.cancelId = r.expect(tag, 0).uint32(); return;
       case 19: m.waitsForLongRequests = r.expect(tag, 0).bool(); return;
       case 20: m.acceptsLargeValues = r.expect(tag, 0).bool(); return;
+      case 21: m.order = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -94,6 +101,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 18, m.cancelId);
     pb.writeBool(w, 19, m.waitsForLongRequests);
     pb.writeBool(w, 20, m.acceptsLargeValues);
+    pb.writeUint32(w, 21, m.order);
   },
 });
 
@@ -194,7 +202,7 @@ export const TouchOperationTag = { expiry: 10, fieldMax: 1 } as const;
 
 export const PersistOperationTag = { fieldMax: 0 } as const;
 
-/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. A cross-shard transaction can't use a session, compare-and-set, compare-and-delete, `is_batch`, or the fields for copying data between clusters (such as `writer` and `range_length`). Its results have no versions unless `is_read` is set. */
+/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. A cross-shard transaction can't use compare-and-set, compare-and-delete, `is_batch`, or the fields for copying data between clusters (such as `writer` and `range_length`). Its results have no versions unless `is_read` is set. */
 export interface TransactionComparisons {
   readonly comparisons: readonly Comparison[];
   /** The Redis database of all the keys, from 0 to 15. */

@@ -207,7 +207,7 @@ describe('a unary call', () => {
     expect([h.gateway.waiting, call.text, h.server.pendingCount]).toEqual([[], '', 0]);
   });
 
-  it('cannot use a session', () => {
+  it('cannot use a session unless its client can look it up', () => {
     const h = new Harness();
     const header = { session: 5, sequence: 1, sessionGrantedMs: h.gateway.nowMs };
     h.run('RPUSH q x');

@@ -4,7 +4,7 @@ import { EMPTY_BYTES, encodeUtf8, Prng, QuorateError, type ErrorReason } from '.
 import { Consistency, OperationKind } from '../../../../src/codec/cache/index.js';
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
 import { NO_INDEX } from '../../../../src/client/dispatch/operation-table.js';
-import { ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
+import { Lane, ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
 import { expectEqual } from '../../../support/expect-equal.js';
 
 type Kind = 'get' | 'set' | 'transaction' | 'clear' | 'scan';
@@ -53,7 +53,7 @@ class Client {
   send(stream: string): string[] {
     const { queues } = this;
     const sent: string[] = [];
-    for (const queue of queues.takeReady()) {
+    for (const queue of this.readyQueues()) {
       if (queues.sendableAt(queue, this.now) > this.now || !queues.begin(queue, stream)) continue;
       for (
         let pendingIndex = queues.next(queue);
@@ -68,11 +68,15 @@ class Client {
           continue;
         }
         expect(queues.enterSession(pendingIndex, this.now)).toBe('done');
-        queues.onSent(pendingIndex, this.now);
-        sent.push(queues.isResolve(pendingIndex) ? `resolve ${name}` : name);
+        queues.onSent(pendingIndex);
+        sent.push(queues.table.isInDoubt(pendingIndex) ? `resolve ${name}` : name);
       }
     }
     return sent;
+  }
+
+  private *readyQueues(): Iterable<ShardQueue<string>> {
+    while (this.queues.hasReady) yield* this.queues.takeReady();
   }
 
   /** The client gets a map in which `slot` and all higher slots belong to shard 2, and the rest to shard 1. */
@@ -83,11 +87,11 @@ class Client {
   }
 
   remap(): void {
-    this.queues.remap((slot) => (slot < this.splitSlot ? 1 : 2), undefined, this.now);
+    this.queues.remap((slot) => (slot < this.splitSlot ? 1 : 2));
   }
 
-  reject(pendingIndex: number, reason: ErrorReason = 'OVERLOADED'): QuorateError | null {
-    return this.queues.onRejected(pendingIndex, reason, new QuorateError(reason, 'rejected'), this.now);
+  reject(pendingIndex: number, reason: ErrorReason = 'UNAVAILABLE'): QuorateError | null {
+    return this.queues.onRejected(pendingIndex, reason, new QuorateError(reason, 'rejected'));
   }
 }
 
@@ -159,16 +163,16 @@ describe('rejected operations', () => {
     client.reject(first);
     client.reject(other);
     client.queues.release(second);
-    expect(client.send('one')).toEqual(['set a: OVERLOADED', 'set b']);
+    expect(client.send('one')).toEqual(['set a: UNAVAILABLE', 'set b']);
   });
 
   // The last operation is answered, and all earlier ones are rejected. A transaction is named by its keys.
   it.for([
-    ['set b, set c, transaction ab', 'set b: OVERLOADED, set c'],
-    ['transaction ab, transaction ac, get b', 'transaction a: OVERLOADED, transaction a'],
-    ['transaction ab, transaction ad, transaction cb', 'transaction a: OVERLOADED, transaction a'],
-    ['set a, get b, clear x', 'set a: OVERLOADED, get b'],
-    ['clear x, set a', 'clear x: OVERLOADED'],
+    ['set b, set c, transaction ab', 'set b: UNAVAILABLE, set c'],
+    ['transaction ab, transaction ac, get b', 'transaction a: UNAVAILABLE, transaction a'],
+    ['transaction ab, transaction ad, transaction cb', 'transaction a: UNAVAILABLE, transaction a'],
+    ['set a, get b, clear x', 'set a: UNAVAILABLE, get b'],
+    ['clear x, set a', 'clear x: UNAVAILABLE'],
   ] as const)('consider all keys of a transaction or a clear: %s', ([calls, repeated]) => {
     const client = new Client();
     const indexes = calls.split(', ').map((call) => {
@@ -196,8 +200,8 @@ describe('rejected operations', () => {
     for (const pendingIndex of rejected) client.reject(pendingIndex);
     for (const pendingIndex of replied) client.queues.release(pendingIndex);
     expect(client.send('one')).toEqual([
-      'set a: OVERLOADED',
-      'transaction a: OVERLOADED',
+      'set a: UNAVAILABLE',
+      'transaction a: UNAVAILABLE',
       'set b',
       'transaction d',
     ]);
@@ -230,17 +234,77 @@ describe('lost operations', () => {
     expect(client.send('two')).toEqual(['get a']);
   });
 
-  it('keep their place in the session, and are in doubt from then on', () => {
+  it('are looked up, and keep their sequence numbers until none is in doubt', () => {
     const client = new Client(true);
     const { queues } = client;
-    const pendingIndex = client.call('set', 'a');
+    const [rejected, lost, applied] = ['a', 'a', 'b'].map((key) => client.call('set', key)) as [
+      number,
+      number,
+      number,
+    ];
     client.send('one');
-    const sequence = queues.table.sequenceOf(pendingIndex);
-    expect([sequence, queues.lowestPendingOf(pendingIndex)]).toEqual([1, 1]);
-    expect(queues.onLost(pendingIndex, 'one', 'gone')).toBe(true);
-    expect(client.send('two')).toEqual(['set a']);
-    expect(queues.table.sequenceOf(pendingIndex)).toBe(sequence);
-    expect(client.reject(pendingIndex, 'TOO_LARGE')).toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    client.reject(rejected);
+    for (const pendingIndex of [lost, applied]) expect(queues.onLost(pendingIndex, 'one', 'gone')).toBe(true);
+    expect(client.send('two')).toEqual(['resolve set a', 'resolve set b']);
+    expect([queues.table.sequenceOf(lost), queues.lowestPendingOf(lost)]).toEqual([2, 1]);
+    expect([client.reject(lost, 'NOT_APPLIED'), client.reject(applied, 'QUOTA_EXCEEDED')]).toEqual([
+      null,
+      null,
+    ]);
+    expect(client.send('two')).toEqual(['resolve set b']);
+    expect(queues.lowestPendingOf(applied)).toBe(1);
+    queues.release(applied);
+    expect(client.send('two')).toEqual(['set a', 'set a']);
+    expect([queues.table.sequenceOf(lost), queues.lowestPendingOf(lost)]).toEqual([5, 4]);
+  });
+
+  it('make the reads behind them run again', () => {
+    const client = new Client(true);
+    const [before, write, after] = [
+      client.call('get', 'a'),
+      client.call('set', 'a'),
+      client.call('get', 'a'),
+    ];
+    client.send('one');
+    client.reject(write, 'OUTCOME_UNKNOWN');
+    expect([before, after].map((read) => client.queues.repeatsRead(read))).toEqual([false, true]);
+    client.queues.release(before);
+    client.send('one');
+    client.reject(write, 'NOT_APPLIED');
+    expect(client.send('one')).toEqual(['set a', 'get a']);
+    expect(client.queues.repeatsRead(after)).toBe(false);
+  });
+});
+
+describe('an operation that waits for a lock', () => {
+  it('holds back only the operations on its keys, and on the keys of those', () => {
+    const client = new Client(true);
+    const { queues } = client;
+    const [locked, behind] = [client.call('set', 'a'), client.call('set', 'a')];
+    client.send('one');
+    const session = queues.table.sessionOf(locked);
+    for (const pendingIndex of [locked, behind]) client.reject(pendingIndex, 'OVERLOADED');
+    client.call('transaction', 'b', { otherKeys: [encodeUtf8('a')] });
+    client.call('get', 'b');
+    const free = client.call('set', 'c');
+    expect(client.send('one').sort()).toEqual(['set a', 'set c']);
+    expect(queues.table.sessionOf(locked)).not.toBe(session);
+    queues.release(free);
+    client.reject(locked, 'OVERLOADED');
+    client.call('scan', 'x');
+    expect(client.send('one')).toEqual(['set a']);
+    queues.release(locked);
+    expect(client.send('one').sort()).toEqual(['get b', 'set a', 'transaction b']);
+  });
+
+  it('stays behind an earlier operation on its key', () => {
+    const client = new Client(true);
+    const [first, second] = [client.call('set', 'a'), client.call('transaction', 'a')];
+    client.send('one');
+    client.reject(first);
+    client.reject(second, 'OVERLOADED');
+    expect(client.send('one')).toEqual(['set a', 'transaction a']);
+    expect(client.queues.queueOf(second).lane).toBe(Lane.main);
   });
 });
 
@@ -251,14 +315,14 @@ describe('any-replica reads', () => {
     const write = client.call('set', 'a');
     const read = client.call('get', 'a', { consistency: Consistency.stale });
     const [leaderQueue, queue] = [queues.queueOf(write), queues.queueOf(read)];
-    expect([queue.leaderQueue, leaderQueue.replicaQueue]).toEqual([leaderQueue, queue]);
+    expect([queue.main, leaderQueue.others[Lane.replica]]).toEqual([leaderQueue, queue]);
     client.send('one');
     expect(client.reject(read, 'TOO_STALE')).toBeNull();
     expect(queues.queueOf(read)).toBe(leaderQueue);
     queues.release(write);
     queues.onSlotsMoved();
     queues.remap(() => 5);
-    expect([queues.queueOf(read).shard, queues.queueOf(read).leaderQueue]).toEqual([5, null]);
+    expect([queues.queueOf(read).shard, queues.queueOf(read).lane]).toEqual([5, Lane.main]);
     expect(client.send('one')).toEqual(['get a']);
   });
 
@@ -351,21 +415,6 @@ describe('slots that move', () => {
     expect(client.queues.queueOf(client.call('set', 'a')).shard).toBe(1);
   });
 
-  it('are probed with one operation, so that the new shard supersedes no write that it has rejected', () => {
-    const client = new Client();
-    client.splitAt(8192);
-    client.splitAt(16_384);
-    const [staying, first] = [client.call('set', 'b'), client.call('set', 'a')];
-    client.call('set', 'a');
-    client.call('get', 'a');
-    expect(client.send('one')).toEqual(['set b', 'set a']);
-    client.queues.release(staying);
-    client.reject(first, 'STALE_MAP');
-    expect(client.send('one')).toEqual(['set a']);
-    client.queues.release(first);
-    expect(client.send('one')).toEqual(['set a', 'get a']);
-  });
-
   it('leave no queues behind', () => {
     const { queues } = new Client();
     for (let shard = 1; shard < 100; shard++) {
@@ -387,15 +436,13 @@ it.each([
   expect(client.send('one')).toEqual(['set a']);
   // A merge moves key a into the shard of key b.
   client.splitAt(16_384);
-  const second = client.call('set', 'a');
+  client.call('set', 'a');
   client.call('transaction', 'b', { otherKeys: [encodeUtf8('c')] });
   client.call(kind, 'b', fields);
   expect(client.send('one')).toEqual(['transaction b']);
   client.queues.release(first);
   client.remap();
-  expect(client.send('one')).toEqual(['set a']);
-  client.queues.release(second);
-  expect(client.send('one')).toEqual([`${kind} b`]);
+  expect(client.send('one')).toEqual(['set a', `${kind} b`]);
 });
 
 it('a barrier holds back later operations, and waits for the replies to earlier ones in all queues', () => {
@@ -419,9 +466,12 @@ interface InFlight {
   readonly id: number;
   readonly call: number;
   readonly sequence: number;
+  readonly lowest: number;
+  readonly previous: number;
+  readonly isResolve: boolean;
 }
 
-/** One shard whose nodes apply every operation that they receive. A write in a session is applied only once. */
+/** One shard with the rules of a session, and nodes that link each write to the one before it. */
 class RandomRun {
   private readonly client = new Client(true);
   private readonly wires = new Map<string, InFlight[]>([
@@ -432,7 +482,10 @@ class RandomRun {
   private readonly stray: InFlight[] = [];
   private readonly callOfIndex = new Map<number, number>();
   private readonly keyOfCall: string[] = [];
-  private readonly applied = new Set<number>();
+  /** Whether each write with a stored reply has run. */
+  private readonly stored = new Map<number, boolean>();
+  private readonly latest = new Map<string, number>();
+  private lowest = 0;
   readonly order: number[] = [];
   readonly succeeded = new Set<number>();
   private failed = 0;
@@ -440,13 +493,13 @@ class RandomRun {
   constructor(private readonly prng: Prng) {}
 
   run(steps: number): void {
-    for (let step = 0; step < steps; step++) this.step(step < steps * 0.7);
-    expect(this.succeeded.size + this.failed).toBe(this.keyOfCall.length);
+    for (let step = 0; step < steps; step++) this.step(step < steps * 0.4);
+    expect([this.succeeded.size, this.failed]).toEqual([this.keyOfCall.length, 0]);
     expect(this.client.queues.table.count).toBe(0);
   }
 
   ofKey(key: string): number[] {
-    return this.order.filter((call) => this.keyOfCall[call] === key && this.succeeded.has(call));
+    return this.order.filter((call) => this.keyOfCall[call] === key);
   }
 
   private step(isBusy: boolean): void {
@@ -483,7 +536,13 @@ class RandomRun {
       const { table } = queues;
       const call = this.callOfIndex.get(pendingIndex) as number;
       const wire = this.wires.get(stream) as InFlight[];
+      const isResolve = table.isInDoubt(pendingIndex);
+      const previous = this.latest.get(stream) ?? 0;
+      if (!isResolve) this.latest.set(stream, table.sequenceOf(pendingIndex));
       wire.push({
+        isResolve,
+        previous,
+        lowest: queues.lowestPendingOf(pendingIndex),
         pendingIndex,
         id: table.idOf(pendingIndex),
         call,
@@ -492,10 +551,15 @@ class RandomRun {
     }
   }
 
-  private apply({ call, sequence }: InFlight): void {
-    if (this.applied.has(sequence)) return;
-    this.applied.add(sequence);
-    this.order.push(call);
+  /** Returns whether the write has run. */
+  private apply({ call, sequence, lowest, previous, isResolve }: InFlight): boolean {
+    const { stored } = this;
+    this.lowest = Math.max(this.lowest, lowest);
+    if (sequence < this.lowest || stored.has(sequence)) return stored.get(sequence) === true;
+    if (!isResolve && previous >= this.lowest && stored.get(previous) !== true) return false;
+    stored.set(sequence, !isResolve);
+    if (!isResolve) this.order.push(call);
+    return !isResolve;
   }
 
   private reply(stream: string, inFlight: InFlight, mayReject: boolean): void {
@@ -505,7 +569,8 @@ class RandomRun {
       expectEqual(this.client.reject(inFlight.pendingIndex), null);
       return;
     }
-    this.apply(inFlight);
+    if (!this.apply(inFlight))
+      return expectEqual(this.client.reject(inFlight.pendingIndex, 'NOT_APPLIED'), null);
     this.succeeded.add(inFlight.call);
     queues.release(inFlight.pendingIndex);
   }
@@ -519,11 +584,11 @@ class RandomRun {
 }
 
 describe('under random rejections and losses', () => {
-  it('each successful write to a key takes effect once, in call order', () => {
+  it('each write to a key succeeds, and takes effect once, in call order', () => {
     let succeeded = 0;
     for (let seed = 1; seed <= 200; seed++) {
       const run = new RandomRun(new Prng(seed));
-      run.run(500);
+      run.run(800);
       succeeded += run.succeeded.size;
       for (const key of ['k0', 'k1', 'k2']) {
         const order = run.ofKey(key);

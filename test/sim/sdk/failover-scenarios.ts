@@ -1,0 +1,198 @@
+/**
+ * SDK calls that a fault interrupts, a little later in each round. Each call must run once, in order, and return its result.
+ * With four shards, the keys b, c, d and a are in shards 1, 2, 3 and 4.
+ */
+import assert from 'node:assert/strict';
+
+import { META_GROUP } from '../../../src/base/index.js';
+import type { CacheClient } from '../../../src/client/index.js';
+import { splitting } from '../slot-migrations/requests.js';
+import { A, INCREMENT, NEAR_A, TransactionWorld } from '../transactions/transaction-world.js';
+import type { Machine } from '../world/cluster.js';
+import { CacheWorld, gate } from '../worlds/cache-world.js';
+
+/** Resolves once the fault has ended. */
+type Fault = (world: CacheWorld, cache: CacheClient, round: number) => Promise<void>;
+/** `round` starts at 1. Calling `calm` ends the part that may be interrupted, and waits until the cluster has recovered. */
+type Work = (cache: CacheClient, round: number, calm: () => Promise<void>) => Promise<void>;
+
+const INCREMENT_BOTH = "return {redis.call('INCR', KEYS[1]), redis.call('INCR', KEYS[2])}";
+const OPTIONS = { deadline: '1m', breaker: false } as const;
+/** The first rounds are close together, because most calls take only a few messages. */
+const DELAY_GROWTH = 1.7;
+
+async function kill(world: CacheWorld, machine: Machine): Promise<void> {
+  world.cluster.crash(machine, 'kill');
+  await world.sleep(1000);
+  world.cluster.start(machine);
+}
+
+async function cut(world: CacheWorld, cache: CacheClient, meanwhile: () => Promise<void>): Promise<void> {
+  world.network.hideClient(world.ownerOf(cache));
+  await meanwhile();
+  world.network.showClient(world.ownerOf(cache), 1);
+}
+
+/** The calls start in the shard of b, so its leader is their coordinator. */
+const homeLeader = (world: CacheWorld): Machine => world.leaderOf(world.shardOfKey('b'));
+
+export const FAULTS = {
+  'a broken connection': (world, cache) => cut(world, cache, () => world.sleep(100)),
+  'the death of their node': (world) => kill(world, homeLeader(world)),
+  "the death of another shard's leader": (world) => kill(world, world.leaderOf(4)),
+  // A blocking call leaves its node after six seconds.
+  'a long pause of their node': async (world) => {
+    const machine = homeLeader(world);
+    world.cluster.pause(machine);
+    await world.sleep(8000);
+    world.cluster.resume(machine);
+  },
+  'a partition of their node': async (world) => {
+    world.network.isolate(homeLeader(world).nodeId);
+    await world.sleep(2500);
+    world.network.heal();
+  },
+  // Each split moves b, whose slot is 3,300, to a new shard.
+  'a broken connection and a split': (world, cache, round) =>
+    cut(world, cache, async () => {
+      const home = world.shardOfKey('b');
+      const request = { ...splitting(home, 100 * round), dryRun: false, forwarded: false };
+      world.cluster.call(world.leaderOf(META_GROUP), 'manage', request, () => undefined);
+      while (world.shardOfKey('b') === home) await world.sleep(50);
+    }),
+} satisfies Record<string, Fault>;
+
+export const WORK = {
+  'writes across shards': async (cache, round) => {
+    const results = await Promise.all([
+      cache.call('MSETNX', `{b}once${round}`, 1, `{c}once${round}`, 1),
+      cache.set(`{b}once${round}:near`, 1).then(() => 'set'),
+      cache.eval(INCREMENT_BOTH.replace('}', ", string.rep('x', 20000)}"), { keys: ['{b}long', '{a}long'] }),
+      cache.transaction(async (tx) => {
+        const count = ((await tx.get<number>('{b}count')) ?? 0) + 1;
+        for (const key of ['{b}count', '{d}count']) tx.set(key, count);
+        return count;
+      }),
+      // These share a batch.
+      Promise.all([1, 2, 3].map(() => cache.eval<number[]>(INCREMENT_BOTH, { keys: ['{b}n', '{a}n'] }))).then(
+        (pairs) => pairs.map(([first = 0, second]) => (first === second ? 3 * round - first : -1)).sort(),
+      ),
+    ]);
+    assert.deepEqual(results, [1, 'set', [round, round, 'x'.repeat(20_000)], round, [0, 1, 2]]);
+  },
+  'pipelined calls on one key': async (cache, round) => {
+    const codeOf = (call: Promise<unknown>): Promise<unknown> =>
+      call.catch(({ code }: { code: string }) => code);
+    const calls: Promise<unknown>[] = [];
+    const expected: unknown[] = [];
+    for (let i = 1; i <= 6; i++) {
+      const length = 6 * (round - 1) + i;
+      calls.push(cache.call('RPUSH', 'b', length));
+      calls.push(cache.call<number>('LLEN', 'b').then((seen) => seen >= length));
+      expected.push(length, true);
+      if (i !== 3) continue;
+      calls.push(codeOf(cache.call('NOSUCHCOMMAND', 'b')), codeOf(cache.call('LPOP', 'b', 'many')));
+      expected.push('INVALID_ARGUMENT', 'INVALID_ARGUMENT');
+    }
+    assert.deepEqual(await Promise.all(calls), expected);
+  },
+  'blocking pops and moves': async (cache, round, calm) => {
+    const wait = { wait: '30s' } as const;
+    const taken = Promise.all([
+      cache.list('{b}jobs').popLeft(wait),
+      cache.call<string[]>('BLPOP', '{a}none', '{b}other', 30).then(([, element]) => element),
+      cache.list('{b}from').move('{b}to', wait),
+      cache.list('{b}far').move('{a}to', wait),
+    ]);
+    // Each list gets one more element, which a call that ran twice would take.
+    const lists = ['{b}jobs', '{b}other', '{b}from', '{b}far'];
+    await Promise.all(lists.map((key) => cache.call('RPUSH', key, `first${round}`, `second${round}`)));
+    const elements = await taken;
+    await calm();
+    // A pop can overtake an element that is being requeued to another shard.
+    for (const [i, key] of lists.entries()) {
+      const all = [elements[i], ...((await cache.call<string[] | null>('LPOP', key, 9)) ?? [])];
+      assert.deepEqual(all.sort(), [`first${round}`, `second${round}`]);
+    }
+  },
+} satisfies Record<string, Work>;
+
+/** Repeats the work until it finishes before the fault is due. */
+export function interrupt(seed: number, work: keyof typeof WORK, fault: keyof typeof FAULTS): Promise<void> {
+  const world = new CacheWorld({ seed });
+  return world.play(async () => {
+    const cache = await world.connect(OPTIONS);
+    const run: Work = WORK[work];
+    await run(cache, 1, () => world.sleep(100));
+    for (let round = 2, delayMs = 0.2; ; round++, delayMs *= DELAY_GROWTH) {
+      const recovered = gate();
+      const state = { isDone: false };
+      const running = run(cache, round, () => ((state.isDone = true), recovered.promise));
+      running.catch(() => undefined).finally(() => (state.isDone = true));
+      await world.sleep(delayMs);
+      const isLast = state.isDone;
+      if (!isLast) await FAULTS[fault](world, cache, round);
+      while (!world.cluster.ready) await world.sleep(100);
+      await world.sleep(500);
+      recovered.open();
+      await running;
+      if (isLast) return assert.ok(round > 4, 'too few rounds were interrupted');
+    }
+  });
+}
+
+/** A stream of writes goes through a node that forwards them, while that node keeps losing its link to the leader. */
+export function forwardedWritesStayInOrder(seed: number): Promise<void> {
+  const world = new CacheWorld({ seed });
+  const leader = homeLeader(world);
+  const via = world.cluster.machines.find((machine) => machine !== leader) as Machine;
+  return world.play(async () => {
+    const transport = world.network.cacheTransport(world.loop.owner(), () => via.settings.grpc);
+    const cache = await world.connect(OPTIONS, { transport });
+    const calls: Promise<unknown>[] = [];
+    for (let round = 0; round < 4; round++) {
+      const victim = homeLeader(world);
+      for (let i = 0; i < 60; i++) {
+        calls.push(cache.increment('b').catch(({ code }: { code: string }) => code));
+        if (i === 10 && victim !== via) void kill(world, victim);
+        await world.sleep(i < 20 ? 0.3 : 30);
+      }
+      while (!world.cluster.ready) await world.sleep(100);
+      world.cluster.transfer(homeLeader(world), 1, leader.nodeId);
+      await world.sleep(500);
+    }
+    assert.deepEqual(
+      await Promise.all(calls),
+      calls.map((_, i) => i + 1),
+    );
+  });
+}
+
+/** A lock stays for as long as its transaction's primary shard has no majority. */
+export function lockHoldsUpOnlyItsKey(seed: number): Promise<void> {
+  const world = new TransactionWorld(seed, 5, 5_000);
+  const lost = world.separate().primaryOnly;
+  world.sendUntil(lost[0] as Machine, INCREMENT, 'decided');
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(3_000);
+  return world.play(async () => {
+    const cache = await world.connect(OPTIONS);
+    const waiting = [cache.increment(A), cache.increment(A), cache.get(A, { as: 'json' })];
+    await world.sleep(9_000);
+    for (let i = 1; i <= 1100; i += 100) {
+      const calls = Array.from({ length: 100 }, () => cache.increment(NEAR_A, 1, { deadline: '500ms' }));
+      assert.equal(await Promise.all(calls).then(([first]) => first, String), i);
+    }
+    for (const machine of lost) world.cluster.start(machine);
+    assert.deepEqual(await Promise.all(waiting), [2, 3, 3]);
+  });
+}
+
+/** For the mutants. */
+export const SDK_SCENARIOS = {
+  acrossShards: (seed: number) => interrupt(seed, 'writes across shards', 'a broken connection'),
+  popsAfterDeath: (seed: number) => interrupt(seed, 'blocking pops and moves', 'the death of their node'),
+  popsAfterPause: (seed: number) => interrupt(seed, 'blocking pops and moves', 'a long pause of their node'),
+  forwardedWritesStayInOrder,
+  lockHoldsUpOnlyItsKey,
+};
