@@ -48,8 +48,8 @@ export class Gateway implements CommandGateway {
   private readonly windows: WindowDeps;
 
   constructor(private readonly deps: GatewayDeps) {
-    const { streams, memory, map, clock } = deps;
-    this.windows = { streams, memory, map, clock, gateway: this };
+    const { streams, memory, map, clock, timers } = deps;
+    this.windows = { streams, memory, map, clock, timers, gateway: this };
     this.gathering = new Gathering(memory);
     this.connections = new ConnectionSessions(deps);
     this.blocked = new BlockedCommands(deps);

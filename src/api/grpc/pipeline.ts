@@ -22,7 +22,6 @@ import {
   copyBytes,
   EMPTY_BYTES,
   ERROR_REASONS,
-  InFlightMap,
   type ByteReader,
   type ErrorReason,
   type MonoMs,
@@ -49,12 +48,7 @@ import {
 import { beginCommand, hasSession, HeaderFlag, Op, putPrevious, SessionKind } from '../../protocol/index.js';
 import { encodeAcknowledge } from '../../kv/index.js';
 import type { CallerOutput, MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
-import {
-  PENDING_COMMANDS_MAX,
-  StreamFlowControl,
-  type StreamTurns,
-  type TurnTaker,
-} from '../stream-flow-control.js';
+import { StreamFlowControl, type StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
 import {
   askedMsOf,
@@ -119,16 +113,9 @@ export interface PipelineDeps extends CallDeps {
   onClosed(pipeline: Pipeline): void;
 }
 
-/**
- * A token identifies a pending operation (see `PendingOperations`). An operation that wasn't submitted has this value
- * instead.
- */
-const NO_TOKEN = -1;
 /** The generation of a blocking call (see pipeline-blocking.ts). */
 const NO_GENERATION = -1;
-/** A pending operation's flags are its `ResultFlag`s, with the next flag and its `ValueOf` in the bits above them. */
-const REPORTS_WAITING = 1 << 5;
-const VALUE_OF_SHIFT = 6;
+const NOT_AUDITED: readonly AuditEvent[] = [];
 
 /**
  * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.
@@ -146,6 +133,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
   isTurnScheduled = false;
+  /** The number of pending operations. */
+  pendingCount = 0;
   readonly window: UnorderedWindow<ReplyInParts>;
 
   private phase: Phase = 'open';
@@ -155,7 +144,11 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private readonly flow: StreamFlowControl;
   private readonly reader = new PipelineRequestReader();
   private readonly responses = new PipelineResponseWriter();
-  private operations = new PendingOperations();
+  /** The records of the operations by token, and those that aren't in use. */
+  private operations: PendingOperation[] = [];
+  private unused: PendingOperation[] = [];
+  /** The total size of the pending operations' commands. */
+  private commandBytes = 0;
   private readonly blocking: PipelineBlocking;
   private readonly order = new SessionOrder();
   readonly wake = (): void => this.deps.turns.schedule(this);
@@ -169,10 +162,6 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private leaseWait: 'none' | 'waiting' | 'over' = 'none';
   private isInMessage = false;
   private nowMs: MonoMs = 0;
-  /** Operations that the audit trail records once they have their results, by token. */
-  private readonly audited = new Map<number, readonly AuditEvent[]>();
-  /** The pending transactions, scans, clears and generic calls (Redis commands, see command-call.ts), by token. */
-  private readonly shardOperations = new InFlightMap<number, ShardOperation | CommandCall>();
   /** The clients of the pending unordered operations (see `separateClient`). */
   private readonly separateClients = new Set<GatewayClient>();
   /**
@@ -182,12 +171,6 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private readonly allowedReleases = new Map<number, number>();
   /** Closing is a write, so the client gets one with each write in a session that it was allowed to make. */
   private allowedCloses = 0;
-  /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
-  private readonly slowKeys = new InFlightMap<number, Uint8Array>();
-  /** The spans of the operations that are traced, by token. */
-  private readonly spans = new Map<number, Span>();
-  /** The `traceparent` values of operations that have a trace context but aren't traced, by token. */
-  private readonly traceParents = new Map<number, string>();
   /** See `MessageStream.span`. */
   private readonly requestSpan: Span | null | undefined;
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
@@ -236,11 +219,6 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.responses.begin();
   }
 
-  /** The number of pending operations. */
-  get pendingCount(): number {
-    return this.operations.count;
-  }
-
   /** The current operation's correlation ID. */
   get correlationId(): string {
     return (this.knownId ||= this.idFor(this.span?.traceParent ?? this.reader.header.traceParent));
@@ -250,10 +228,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     return this.stream.correlationId ?? this.guard.correlationIdOf(traceParent);
   }
 
-  /** The correlation ID of a submitted operation. */
-  private idOfToken(token: number): string {
-    const traceParent = this.spans.get(token)?.traceParent ?? this.traceParents.get(token);
-    return this.audited.get(token)?.[0]?.correlationId ?? this.idFor(traceParent);
+  private operationOf(token: number): PendingOperation {
+    return this.operations[token] as PendingOperation;
   }
 
   // Stream events.
@@ -302,7 +278,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;
     if (this.phase === 'open' && !this.flow.isReading && mayRead) this.readOperations();
-    if (this.operations.count > 0 || this.responses.count > 0) return;
+    if (this.pendingCount > 0 || this.responses.count > 0) return;
     const isIdle = this.phase === 'open' && !this.isInMessage && this.inbox.length === 0;
     // Ending the stream now would requeue elements that the client is about to confirm.
     const awaitsClient = (this.window.pops?.unconfirmedCount ?? 0) > 0 && this.guard.ended === null;
@@ -342,7 +318,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     let quickCount = 0;
     while (this.phase === 'open') {
       if (this.leaseWait === 'waiting' || this.window.holdsBackCommands) return this.flow.pause();
-      if (this.flow.mustPause(this.operations.count, this.pendingBytes, this.responses.byteLength)) {
+      if (this.flow.mustPause(this.pendingCount, this.pendingBytes, this.responses.byteLength)) {
         return this.flow.pause();
       }
       if (turns.isWorkDone && (this.isInMessage || this.inbox.length > 0)) {
@@ -377,14 +353,14 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   /** A blocking call counts only until it starts. The gateway then charges it to the node's input budget. */
   private get pendingBytes(): number {
-    return this.operations.bytes + this.blocking.waitingBytes;
+    return this.commandBytes + this.blocking.waitingBytes;
   }
 
   private mayReadAgain(): boolean {
     return (
       this.leaseWait !== 'waiting' &&
       !this.window.holdsBackCommands &&
-      this.flow.mayResume(this.operations.count, this.pendingBytes, this.responses.byteLength)
+      this.flow.mayResume(this.pendingCount, this.pendingBytes, this.responses.byteLength)
     );
   }
 
@@ -482,7 +458,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       if (isRetried) this.order.link(reader);
       span?.endWithReply(rejection.reason);
       outcome.reject(rejection);
-      this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs, null, call);
+      this.replyAtOnce(call);
       if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
       return;
     }
@@ -490,7 +466,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       span?.endWithReply(null);
       this.guard.chargeReply(call.localReply.length);
       outcome.succeed(false, call.localReply);
-      this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs, null, call);
+      this.replyAtOnce(call);
       return this.flush();
     }
     if (call?.isMisrouted === true) {
@@ -515,31 +491,16 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.lastShard = shard;
     const waits = reader.header.waitsForLongRequests;
     const mayBeLarge = reader.kind === OperationKind.get && reader.header.acceptsLargeValues;
-    const flags =
-      resultFlags(reader) |
-      (waits ? REPORTS_WAITING : 0) |
-      ((mayBeLarge ? ValueOf.largeRead : valueOfCommand(scratch.buffer)) << VALUE_OF_SHIFT);
     const blocks = call?.blocks === true;
-    const token = this.operations.add(
-      reader.id,
-      reader.kind,
-      flags,
-      shard,
-      blocks ? 0 : scratch.length,
-      this.nowMs,
-    );
-    this.operations.setGeneration(token, blocks ? NO_GENERATION : this.blocking.onSubmitted());
-    if (ofShard === null) {
-      const event = this.guard.sample(this, reader, reader.bytes);
-      if (event !== null) this.audited.set(token, [event]);
-    } else {
-      this.shardOperations.set(token, ofShard);
-      this.audited.set(token, ofShard.audited);
-    }
+    const operation = this.begin(ofShard, shard, blocks ? 0 : scratch.length);
+    const { token } = operation;
+    operation.valueKind = mayBeLarge ? ValueOf.largeRead : valueOfCommand(scratch.buffer);
+    operation.generation = blocks ? NO_GENERATION : this.blocking.onSubmitted();
+    const event = ofShard === null ? this.guard.sample(this, reader, reader.bytes) : null;
+    operation.audited = event === null ? (ofShard?.audited ?? NOT_AUDITED) : [event];
     if (call === null && deps.slowLog.remembersKeys(this.nowMs))
-      this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
-    if (span !== null) this.spans.set(token, span);
-    else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
+      operation.key = copyBytes(reader.bytes, reader.keyStart, reader.keyEnd);
+    operation.span = span;
     if (blocks) return this.addBlocking(call, token);
     const { order } = reader.header;
     if (reader.isResolve && order !== Order.loose) {
@@ -556,6 +517,52 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     }
     const client = order === Order.none ? this.separateClient() : this;
     this.window.submit(client, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard), shard);
+  }
+
+  /** Returns the record of the current operation. */
+  private begin(
+    ofShard: ShardOperation | CommandCall | null,
+    shard: number,
+    bytes: number,
+  ): PendingOperation {
+    const { reader, operations } = this;
+    const operation = this.unused.pop() ?? new PendingOperation(operations.length);
+    operations[operation.token] = operation;
+    operation.id = reader.id;
+    operation.kind = reader.kind;
+    operation.flags = resultFlags(reader);
+    operation.reportsWaiting = reader.header.waitsForLongRequests;
+    operation.traceParent = reader.header.traceParent;
+    operation.ofShard = ofShard;
+    operation.shard = shard;
+    operation.bytes = bytes;
+    operation.startedMs = this.nowMs;
+    this.pendingCount++;
+    this.commandBytes += bytes;
+    return operation;
+  }
+
+  private end(operation: PendingOperation): void {
+    operation.audited = NOT_AUDITED;
+    operation.ofShard = operation.key = operation.span = null;
+    this.pendingCount--;
+    this.commandBytes -= operation.bytes;
+    this.unused.push(operation);
+  }
+
+  releaseTokens(): void {
+    this.operations = [];
+    this.unused = [];
+    this.pendingCount = this.commandBytes = 0;
+  }
+
+  /** Responds to the current operation, which isn't submitted, with the current outcome. */
+  private replyAtOnce(call: CommandCall | null): void {
+    const operation = this.begin(call, NO_SHARD, 0);
+    operation.valueKind = ValueOf.read;
+    this.reply(operation, this.deps.outcome.failure === null ? '' : this.correlationId);
+    // Writing may have evicted this client.
+    if (this.pendingCount > 0) this.end(operation);
   }
 
   get linkOwner(): GatewayClient['linkOwner'] {
@@ -699,7 +706,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   onUnblocked(token: number, wokenMs: MonoMs): void {
-    this.operations.setStartedMs(token, wokenMs);
+    this.operationOf(token).startedMs = wokenMs;
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
@@ -710,73 +717,45 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   encode(token: number, bytes: Uint8Array, start: number, end: number): void {
-    const { operations, deps } = this;
-    const kind = operations.kindOf(token);
-    let call: CommandCall | null = null;
-    if (isShardKind(kind)) {
-      const operation = this.shardOperations.get(token);
-      if (operation instanceof CommandCall) call = operation;
-      this.shardOperations.delete(token);
-      operation?.readResult(bytes, start, end);
-    } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
-    this.finish(token, call, end - start);
+    const operation = this.operationOf(token);
+    if (operation.ofShard === null)
+      this.deps.outcome.read(operation.kind, operation.flags, bytes, start, end);
+    else operation.ofShard.readResult(bytes, start, end);
+    this.finish(operation, end - start);
   }
 
   /** Ends an operation with the current outcome (`deps.outcome`), which is `lastPart` of a long reply unless that is 0. */
-  private finish(token: number, call: CommandCall | null, resultBytes: number, lastPart = 0): void {
-    const { operations, deps } = this;
-    const kind = operations.kindOf(token);
-    operations.remove(token);
+  private finish(operation: PendingOperation, resultBytes: number, lastPart = 0): void {
+    const { outcome } = this.deps;
+    const { token, id, generation, call, audited, span } = operation;
+    // Writing may evict this client, and the operation must not count as canceled then.
+    operation.audited = NOT_AUDITED;
+    operation.span = null;
     this.guard.chargeReply(resultBytes);
-    const isAudited = this.audited.size > 0;
-    if (isAudited)
-      for (const event of this.audited.get(token) ?? [])
-        this.guard.record(event, deps.outcome.failure ?? call?.error ?? null);
-    const key = this.slowKeys.size === 0 ? null : (this.slowKeys.get(token) ?? null);
-    if (key !== null) this.slowKeys.delete(token);
-    this.reply(
-      operations.idOf(token),
-      token,
-      kind,
-      operations.shardOf(token),
-      operations.startedMsOf(token),
-      call?.key ?? key,
-      call,
-      lastPart,
-    );
-    const generation = operations.generationOf(token);
-    const confirms = generation === NO_GENERATION && this.blocking.onEncoded(operations.idOf(token));
+    if (audited.length > 0)
+      for (const event of audited) this.guard.record(event, outcome.failure ?? call?.error ?? null);
+    this.reply(operation, audited[0]?.correlationId ?? '', span, lastPart);
+    span?.endWithReply(outcome.failure ?? call?.error ?? null);
+    if (this.phase === 'closed' || this.phase === 'ended') return;
+    this.end(operation);
+    const confirms = generation === NO_GENERATION && this.blocking.onEncoded(id);
     if (generation !== NO_GENERATION) this.blocking.onFinished(generation);
     const { pops } = this.window;
-    if (deps.outcome.failure !== null) pops?.onFailed(token);
-    else if (confirms) pops?.onEncodedToConfirm(token, operations.idOf(token));
+    if (outcome.failure !== null) pops?.onFailed(token);
+    else if (confirms) pops?.onEncodedToConfirm(token, id);
     else pops?.onEncoded(token);
     if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
-    if (isAudited) this.audited.delete(token);
-    if (this.traceParents.size > 0) this.traceParents.delete(token);
-    if (this.spans.size === 0) return;
-    this.spans.get(token)?.endWithReply(deps.outcome.failure ?? call?.error ?? null);
-    this.spans.delete(token);
   }
 
-  /** Adds the current outcome (`deps.outcome`) to the response. */
-  private reply(
-    id: number,
-    token: number,
-    kind: OperationKind,
-    shard: number,
-    startedMs: MonoMs,
-    key: Uint8Array | null = null,
-    call: CommandCall | null = null,
-    lastPart = 0,
-  ): void {
+  /** Adds the current outcome (`deps.outcome`) to the response. `knownId` is the correlation ID, or empty. */
+  private reply(operation: PendingOperation, knownId: string, span: Span | null = null, lastPart = 0): void {
+    const { id, kind, shard, call, valueKind: of } = operation;
     const { deps, responses } = this;
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
     // Send a large value by itself, because two may not fit in a message.
     if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush();
     if (valueBytes > 0) {
-      const of = (this.operations.flagsOf(token) >> VALUE_OF_SHIFT) as ValueOf;
       const rejection = lastPart > 0 ? null : checkValue(deps.limits, this.guard.output, of, valueBytes);
       if (rejection !== null) outcome.reject(rejection);
       else if (of === ValueOf.sessionWrite)
@@ -788,43 +767,41 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (outcome.failure !== null) {
       if (call === null) deps.limitHits.onError(outcome.message, OPERATION_NAMES[kind]);
       else call.countLimitHit(outcome.message);
-      deps.logFailure(
-        CALL,
-        outcome.failure,
-        outcome.message,
-        token === NO_TOKEN ? this.correlationId : this.idOfToken(token),
-      );
+      const correlationId = knownId || this.idFor(span?.traceParent ?? operation.traceParent);
+      deps.logFailure(CALL, outcome.failure, outcome.message, correlationId);
     }
-    const durationMs = deps.clock.monoMs() - startedMs;
+    const durationMs = deps.clock.monoMs() - operation.startedMs;
     if (call === null) deps.metrics.replied(kind, outcome.failure, outcome.found, durationMs);
     else deps.metrics.completedCall(call, outcome.failure ?? call.error, durationMs);
     if (deps.slowLog.isSlow(durationMs))
-      deps.slowLog.onSlowOperation(call?.name ?? OPERATION_NAMES[kind], key, durationMs, this.guard.login);
+      deps.slowLog.onSlowOperation(
+        call?.name ?? OPERATION_NAMES[kind],
+        call?.key ?? operation.key,
+        durationMs,
+        this.guard.login,
+      );
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }
 
   // Long replies.
 
   acceptsSlices(token: number, tag: number): boolean {
-    const operation = this.shardOperations.get(token);
-    return operation?.acceptsParts === true && operation.mayHaveResult(tag);
+    const { ofShard } = this.operationOf(token);
+    return ofShard?.acceptsParts === true && ofShard.mayHaveResult(tag);
   }
 
   encodeLong(token: number, result: ByteReader): ReplyInParts {
-    const { operations } = this;
-    const operation = this.shardOperations.get(token) as ShardOperation | CommandCall;
-    const id = operations.idOf(token);
-    this.shardOperations.delete(token);
-    this.responses.resultOfShard(id, operations.kindOf(token), false, EMPTY_BYTES, 0, true);
+    const { id, kind, call, ofShard } = this.operationOf(token);
+    this.responses.resultOfShard(id, kind, false, EMPTY_BYTES, 0, true);
     this.wake();
-    return operation instanceof CommandCall
-      ? new CallInParts(token, result, operation)
-      : new TransactionInParts(token, result, operation);
+    return call === null
+      ? new TransactionInParts(token, result, ofShard as ShardOperation)
+      : new CallInParts(token, result, call);
   }
 
   /** Sends the next part of the oldest long reply, if the part has arrived and the client has read the previous one. */
   private sendPart(): void {
-    const { deps, window, operations, responses } = this;
+    const { deps, window, responses } = this;
     const reply = window.longReplies().next().value as ReplyInParts;
     const { token, isWrite } = reply;
     const state = this.flow.isFull ? 'waiting' : window.nextSlice(token);
@@ -843,19 +820,13 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       return this.endParts(reply);
     }
     window.onSlice(token);
-    responses.resultOfShard(
-      operations.idOf(token),
-      operations.kindOf(token),
-      isWrite,
-      part,
-      reply.partCount,
-      true,
-    );
+    const { id, kind } = this.operationOf(token);
+    responses.resultOfShard(id, kind, isWrite, part, reply.partCount, true);
   }
 
   private cancelParts(id: number): void {
     const reply = [...this.window.longReplies()].find(
-      ({ token }) => this.window.pops?.has(token) === true && this.operations.idOf(token) === id,
+      ({ token }) => this.window.pops?.has(token) === true && this.operationOf(token).id === id,
     );
     if (reply !== undefined) this.failParts(reply, POP_CANCELED);
   }
@@ -868,7 +839,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   /** Ends a long reply with the current outcome. */
   private endParts(reply: ReplyInParts): void {
     this.window.endLong(reply.token);
-    this.finish(reply.token, reply.call, reply.resultBytes, reply.partCount);
+    this.finish(this.operationOf(reply.token), reply.resultBytes, reply.partCount);
   }
 
   // What the window knows of the output.
@@ -890,8 +861,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   onWaiting(token: number, why: Waiting): void {
-    if (why === 'busy' && (this.operations.flagsOf(token) & REPORTS_WAITING) !== 0 && !this.flow.isFull) {
-      this.responses.waiting(this.operations.idOf(token));
+    if (why === 'busy' && this.operationOf(token).reportsWaiting && !this.flow.isFull) {
+      this.responses.waiting(this.operationOf(token).id);
       return this.wake();
     }
     const nowMs = this.deps.clock.monoMs();
@@ -939,19 +910,16 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   private drop(): void {
-    for (const event of [...this.audited.values()].flat()) this.guard.record(event, 'OUTCOME_UNKNOWN');
-    this.audited.clear();
-    this.shardOperations.clear();
+    for (const { audited, span } of this.operations) {
+      for (const event of audited) this.guard.record(event, 'OUTCOME_UNKNOWN');
+      span?.end('CANCELLED');
+    }
     this.guard.streams.delete(this.onLoginEnded);
     for (const client of [this, ...this.separateClients]) this.deps.gateway.forget(client);
     this.separateClients.clear();
     this.blocking.close();
     this.window.close();
-    for (const span of this.spans.values()) span.end('CANCELLED');
-    this.spans.clear();
-    this.traceParents.clear();
-    this.slowKeys.clear();
-    this.operations = new PendingOperations();
+    this.releaseTokens();
     this.inbox = [];
     this.isInMessage = false;
     this.forwardedShards.clear();
@@ -959,99 +927,32 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 }
 
-const CAPACITY_INITIAL = 16;
-
-/**
- * One stream's pending operations, stored in parallel arrays so that an operation needs no object. A token is an index
- * into the arrays, and is reused after its operation finishes.
- */
-class PendingOperations {
-  private capacity = 0;
-  private ids = new Uint32Array(0);
-  private kinds = new Uint8Array(0);
-  private flags = new Uint8Array(0);
-  private shards = new Int32Array(0);
-  private sizes = new Float64Array(0);
-  private startedMs = new Float64Array(0);
-  private generations = new Float64Array(0);
-  private free = new Int32Array(0);
-  private freeCount = 0;
-  /** The number of pending operations, and the total size of their commands. */
-  count = 0;
+/** The record is reused, so that an operation needs no object. */
+class PendingOperation {
+  id = 0;
+  kind: OperationKind = OperationKind.none;
+  /** Its `ResultFlag`s. */
+  flags = 0;
+  valueKind: ValueOf = ValueOf.read;
+  reportsWaiting = false;
+  /** `NO_SHARD` if it spans several shards, or the shard map wasn't known. */
+  shard = NO_SHARD;
+  /** The size of its command. */
   bytes = 0;
+  startedMs: MonoMs = 0;
+  generation = 0;
+  /** Set for a transaction, scan, clear or generic call. */
+  ofShard: ShardOperation | CommandCall | null = null;
+  /** What the audit trail records once it has its result. */
+  audited = NOT_AUDITED;
+  /** It is kept only while the slow log needs it. */
+  key: Uint8Array | null = null;
+  span: Span | null = null;
+  traceParent = '';
 
-  add(id: number, kind: OperationKind, flags: number, shard: number, bytes: number, nowMs: MonoMs): number {
-    if (this.freeCount === 0) this.grow();
-    const token = this.free[--this.freeCount] as number;
-    this.ids[token] = id;
-    this.kinds[token] = kind;
-    this.flags[token] = flags;
-    this.shards[token] = shard;
-    this.sizes[token] = bytes;
-    this.startedMs[token] = nowMs;
-    this.count++;
-    this.bytes += bytes;
-    return token;
+  constructor(readonly token: number) {}
+
+  get call(): CommandCall | null {
+    return this.ofShard instanceof CommandCall ? this.ofShard : null;
   }
-
-  remove(token: number): void {
-    this.count--;
-    this.bytes -= this.sizes[token] as number;
-    this.free[this.freeCount++] = token;
-  }
-
-  idOf(token: number): number {
-    return this.ids[token] as number;
-  }
-
-  kindOf(token: number): OperationKind {
-    return this.kinds[token] as OperationKind;
-  }
-
-  flagsOf(token: number): number {
-    return this.flags[token] as number;
-  }
-
-  /** Returns the operation's shard, or `NO_SHARD` if it spans multiple shards or the shard map was not known. */
-  shardOf(token: number): number {
-    return this.shards[token] as number;
-  }
-
-  startedMsOf(token: number): MonoMs {
-    return this.startedMs[token] as number;
-  }
-
-  setStartedMs(token: number, startedMs: MonoMs): void {
-    this.startedMs[token] = startedMs;
-  }
-
-  generationOf(token: number): number {
-    return this.generations[token] as number;
-  }
-
-  setGeneration(token: number, generation: number): void {
-    this.generations[token] = generation;
-  }
-
-  private grow(): void {
-    const from = this.capacity;
-    assert(from < PENDING_COMMANDS_MAX, 'a stream has too many operations');
-    const to = Math.min(Math.max(CAPACITY_INITIAL, from * 2), PENDING_COMMANDS_MAX);
-    this.ids = grown(new Uint32Array(to), this.ids);
-    this.kinds = grown(new Uint8Array(to), this.kinds);
-    this.flags = grown(new Uint8Array(to), this.flags);
-    this.shards = grown(new Int32Array(to), this.shards);
-    this.sizes = grown(new Float64Array(to), this.sizes);
-    this.startedMs = grown(new Float64Array(to), this.startedMs);
-    this.generations = grown(new Float64Array(to), this.generations);
-    this.free = new Int32Array(to);
-    this.freeCount = 0;
-    for (let token = to - 1; token >= from; token--) this.free[this.freeCount++] = token;
-    this.capacity = to;
-  }
-}
-
-function grown<T extends { set(from: T): void }>(to: T, from: T): T {
-  to.set(from);
-  return to;
 }

@@ -23,8 +23,6 @@ export abstract class ReplyInParts implements SliceEncoder {
   /** The number of parts so far, and the size of the result that they contain. */
   partCount = 0;
   resultBytes = 0;
-  /** Null for a transaction. */
-  abstract readonly call: CommandCall | null;
 
   constructor(
     readonly token: number,
@@ -54,7 +52,6 @@ export abstract class ReplyInParts implements SliceEncoder {
 }
 
 export class TransactionInParts extends ReplyInParts {
-  readonly call = null;
   readonly isApplied = true;
 
   constructor(
@@ -90,7 +87,7 @@ export class CallInParts extends ReplyInParts {
   constructor(
     token: number,
     result: ByteReader,
-    readonly call: CommandCall,
+    private readonly call: CommandCall,
   ) {
     super(token, result, call.isWrite);
   }

@@ -36,9 +36,10 @@ const ROOM_SHARE = 1 / 2;
 const EMPTY_SHARE = 1 / 32;
 /** A result up to this size always fits. An error would take about as much space. */
 const SHORT_RESULT_BYTES_MAX = 1024;
-/** A longer command's buffer is released with its reply, and so are more records than this once none is in use. */
+/** A longer command's buffer is released with its reply, and so are more records than this after an idle time. */
 const IDLE_COMMAND_BYTES_MAX = 1024;
-const IDLE_REPLIES_MAX = 1024;
+const IDLE_REPLIES_MAX = 256;
+const IDLE_MS = 1000;
 /** Shards share this many lanes. */
 const LANE_COUNT = 64;
 
@@ -196,6 +197,8 @@ class Reply {
 export interface UnorderedEncoder<Long> {
   /** Sends the reply. `bytes` are valid only during the call. */
   encode(token: number, bytes: Uint8Array, start: number, end: number): void;
+  /** Called while no reply is pending, after many have been. Tokens should then start from 0 again. */
+  releaseTokens?(): void;
   /** Whether a long result that begins with this tag may be sent in slices. */
   acceptsSlices?(token: number, tag: number): boolean;
   /** Replaces `encode` for such a result. */
@@ -209,6 +212,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   private count = 0;
   private postponedCount = 0;
   private lastSequence = 0;
+  private isReleasingSoon = false;
 
   constructor(
     deps: WindowDeps,
@@ -251,8 +255,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   }
 
   private add(token: number, kind: Kind): Reply {
-    while (this.replies.length <= token) this.replies.push(new Reply());
-    const reply = this.replies[token] as Reply;
+    const reply = (this.replies[token] ??= new Reply());
     reply.moveTo(ReplyState.waiting);
     reply.kind = kind;
     reply.sequence = ++this.lastSequence;
@@ -330,7 +333,18 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     reply.moveTo(ReplyState.none);
     reply.client = null;
     if (reply.command.buffer.length > IDLE_COMMAND_BYTES_MAX) reply.command = new ByteWriter(64);
-    if (--this.count === 0 && this.replies.length > IDLE_REPLIES_MAX) this.replies = [];
+    if (--this.count === 0 && this.replies.length > IDLE_REPLIES_MAX && !this.isReleasingSoon)
+      this.releaseSoon();
+  }
+
+  private releaseSoon(): void {
+    this.isReleasingSoon = true;
+    this.deps.timers.after(IDLE_MS, () => {
+      this.isReleasingSoon = false;
+      if (this.count > 0) return;
+      this.replies = [];
+      this.encoder.releaseTokens?.();
+    });
   }
 
   // Repeating requests.

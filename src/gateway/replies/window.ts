@@ -10,7 +10,7 @@
  * not (unordered-window.ts).
  */
 import { must, type ByteReader, type ClientMemory } from '../../base/index.js';
-import type { Clock } from '../../ports/index.js';
+import type { Clock, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { GatewayClient, Pop, Request } from '../request.js';
 import type { ResultStream, ResultStreams, SliceEnds } from '../streams/result-streams.js';
@@ -28,6 +28,7 @@ export interface WindowDeps {
   readonly memory: ClientMemory;
   readonly map: () => ShardMap;
   readonly clock: Clock;
+  readonly timers: Timers;
   readonly gateway: { submit(client: GatewayClient, request: Request): void };
 }
 

@@ -127,3 +127,15 @@ it.each([
     outcomes,
   );
 });
+
+it('a stream serves operations after it has released the records of a burst', () => {
+  const h = setUp();
+  const stream = send(h, (w) => {
+    for (let id = 0; id < 1000; id++) w.get(id, OTHER_KEY, false);
+  });
+  h.time.advance(2000);
+  stream.drain();
+  stream.handler?.onMessage(batch((w) => w.get(1000, KEY, false)));
+  h.settle();
+  expect(readResponses(stream.writes).results[1000]?.value).toHaveLength(VALUE_BYTES);
+});
