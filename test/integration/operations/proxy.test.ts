@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { existsSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { Redis } from 'ioredis';
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 
@@ -58,6 +59,9 @@ it('E408 hides a killed node from ioredis, over a Unix socket and TLS', async (c
   await once(worker.end(), 'close');
   await redis.rpush('jobs', 'a');
   expect(await redis.blpop('jobs', 0)).toEqual(['jobs', 'a']);
+
+  await redis.rpush('jobs', 'b');
+  expect(await text(connect({ path }).end('LPOP jobs\r\n'))).toBe('$1\r\nb\r\n');
 
   expect((await running.kill('SIGTERM')).code).toBe(0);
   expect(existsSync(path)).toBe(false);

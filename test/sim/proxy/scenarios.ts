@@ -68,8 +68,8 @@ export const PROXY_SCENARIOS = {
     assert.ok(!idle.isClosed);
     world.restartAll();
     client.send('EXEC');
-    client.untilClosed();
-    idle.untilClosed();
+    world.run(3000);
+    assert.deepEqual([client.isClosed, idle.isClosed], [true, true]);
     assert.deepEqual([client.replies, other.ask('GET m')], [[], ['nil']]);
     expectNoScript(world.connect(), FIRST.digest);
   },
@@ -112,7 +112,8 @@ export const PROXY_SCENARIOS = {
     assert.ok(!client.isClosed);
     for (const machine of world.three) world.renew(machine);
     world.untilWhole();
-    client.untilClosed();
+    world.run(3000);
+    assert.ok(client.isClosed, 'the connection has moved to another cluster');
     assert.deepEqual(new ScriptedClient(world, address).ask('INCR n'), ['1']);
   },
 
