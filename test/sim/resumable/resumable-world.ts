@@ -104,11 +104,10 @@ export class SessionClient extends ScriptedClient {
     this.send(...commands);
     inWorld.run(delayMs);
     for (let acknowledged = 0; acknowledged < commands.length;) {
-      inWorld.stepUntil(
-        'a reply',
-        30_000,
-        () => replies.length > acknowledged || pushes.length > 0 || this.isClosed,
-      );
+      for (let waitedMs = 0; replies.length === acknowledged && pushes.length === 0; waitedMs += 10) {
+        assert.ok(!this.isClosed && waitedMs < 30_000, `command ${acknowledged + 1} got no reply`);
+        inWorld.run(10);
+      }
       assert.ok(!this.isClosed, 'the node closed the connection');
       this.send(`SESSION ACK ${(acknowledged = replies.length)}`);
       if (pushes.length === 0) continue;
