@@ -33,7 +33,7 @@ export {
 } from './request.js';
 export {
   isTransientFailure,
-  type CommandReceipt,
+  type StoredReply,
   type ConnectionSession,
   type FenceOutcome,
 } from './sessions/connection-sessions.js';

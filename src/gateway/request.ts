@@ -87,7 +87,7 @@ export class Request {
   /** With `mayBlock`: the client may have disconnected, so a write that would block gets an empty result instead. */
   hasInputEnded = false;
   /**
-   * If not 0, the request gets a receipt with this number in `ClientQueue.session`. Its client needs `mayCrossShards`.
+   * If not 0, the request gets a stored reply with this number in `ClientQueue.session`. Its client needs `mayCrossShards`.
    * A read needs the target `slot` and `READS_IN_LOG`.
    */
   commandNumber = 0;

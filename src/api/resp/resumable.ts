@@ -1,10 +1,10 @@
 /**
  * The state of a resumable connection (docs/reference/resumable-connections.md). It numbers the commands, and decides
- * which of them get a receipt, and when the client has to resend.
+ * which of them get a stored reply, and when the client has to resend.
  *
  *   running --resend request--> discarding --SESSION CONTINUE--> running
  *
- * Invariant: a command with a receipt is submitted only if every earlier unacknowledged command that used a shard has one
+ * Invariant: a command with a stored reply is submitted only if every earlier unacknowledged command that used a shard has one
  * too. A read that runs again therefore sees no later write.
  */
 import type { ByteWriter, MonoMs } from '../../base/index.js';
@@ -13,7 +13,7 @@ import {
   READS_IN_LOG,
   type ClientQueue,
   type CommandGateway,
-  type CommandReceipt,
+  type StoredReply,
   type ConnectionSession,
   type Request,
 } from '../../gateway/port.js';
@@ -23,7 +23,7 @@ import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { NodeHealth } from './discovery/node-health.js';
 import type { MessageOrigin } from './pubsub/resent-messages.js';
 
-/** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for receipts. */
+/** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for stored replies. */
 const REPLAYED_BYTES_MAX = 256 * 1024;
 
 /**
@@ -65,9 +65,9 @@ export interface ResumePosition {
 export class Resumable {
   /** The number of the current command. */
   number: number;
-  /** The current command's receipt, if it ran in an earlier attempt. */
-  receipt: CommandReceipt | undefined = undefined;
-  /** Whether another node may have carried out the current command. Effects outside the shards have no receipt. */
+  /** The current command's stored reply, if it ran in an earlier attempt. */
+  storedReply: StoredReply | undefined = undefined;
+  /** Whether another node may have carried out the current command. Effects outside the shards have no stored reply. */
   mayHaveRun = false;
   isDiscarding = false;
   /** True while a command waits for an acknowledgment. That may be behind other input, which is then discarded. */
@@ -76,14 +76,14 @@ export class Resumable {
   /** The session that the client has been offered. Nothing runs in it until the client confirms that it has the token. */
   private offered: ConnectionSession | null = null;
   private acknowledged: number;
-  /** The shards may drop the receipts up to this number. It is below `acknowledged` only after the option ACKED. */
+  /** The shards may drop the stored replies up to this number. It is below `acknowledged` only after the option ACKED. */
   private released: number;
   private readonly sent: number;
   readonly publisher: number;
   /** The command that published last, and how many messages it has published. */
   private publishingNumber = 0;
   private publishedCount = 0;
-  /** No later command gets a receipt until the client has acknowledged this one. */
+  /** No later command gets a stored reply until the client has acknowledged this one. */
   private barrier = 0;
   private lastWrite = 0;
   private replayedBytes = 0;
@@ -185,8 +185,8 @@ export class Resumable {
   /** Numbers the next command. Returns false if the client must acknowledge earlier ones first. */
   beginCommand(): boolean {
     const number = ++this.number;
-    this.receipt = this.session?.receiptOf(number);
-    this.mayHaveRun = number <= this.sent || this.receipt !== undefined;
+    this.storedReply = this.session?.storedReplyOf(number);
+    this.mayHaveRun = number <= this.sent || this.storedReply !== undefined;
     return number - this.released <= CONNECTION_WINDOW && !this.awaitsAcknowledgment;
   }
 
@@ -214,9 +214,9 @@ export class Resumable {
     return this.offered === null && !(mayWrite && this.isBehindBarrier);
   }
 
-  /** A session is needed until all of its receipts have been replayed. */
+  /** A session is needed until all of its stored replies have been replayed. */
   private isOld(session: ConnectionSession, nowMs: MonoMs): boolean {
-    return nowMs >= session.renewAtMs && this.number > session.lastReceipt;
+    return nowMs >= session.renewAtMs && this.number > session.lastStored;
   }
 
   private get isBehindBarrier(): boolean {
@@ -236,8 +236,8 @@ export class Resumable {
     return Outcome.ok;
   }
 
-  /** Call this when the current command is answered from its receipt. Returns false if its shape doesn't fit. */
-  replays({ shape, bytes }: CommandReceipt, expectedShape: number): boolean {
+  /** Call this when the current command is answered from its stored reply. Returns false if its shape doesn't fit. */
+  replays({ shape, bytes }: StoredReply, expectedShape: number): boolean {
     if ((this.replayedBytes += bytes) > REPLAYED_BYTES_MAX) {
       this.replayedBytes = 0;
       this.setBarrier();
@@ -245,7 +245,7 @@ export class Resumable {
     return shape === 0 || (shape === expectedShape && shape !== UNREPLAYABLE_SHAPE);
   }
 
-  /** Gives the current command's request a receipt if it needs one. Returns false if it must not run. */
+  /** Gives the current command's request a stored reply if it needs one. Returns false if it must not run. */
   prepare(request: Request, shape: number, nowMs: MonoMs): boolean {
     const { number, session } = this;
     const isWrite = isWriteOp(request.bytes[request.start] as number);
@@ -254,12 +254,12 @@ export class Resumable {
     if (isWrite) {
       this.lastWrite = number;
       this.mayHaveRun = false;
-    } else if (this.mayKeepRead(request, shape, nowMs)) request.flags = READS_IN_LOG;
+    } else if (this.mayStoreRead(request, shape, nowMs)) request.flags = READS_IN_LOG;
     else {
       this.setBarrier();
       return true;
     }
-    // A blocking command that times out has no receipt.
+    // A blocking command that times out has no stored reply.
     if (request.mayBlock) this.setBarrier();
     request.commandNumber = number;
     request.shape = shape;
@@ -278,8 +278,8 @@ export class Resumable {
     );
   }
 
-  /** A receipt makes a read as expensive as a write, so it pays only among writes. */
-  private mayKeepRead({ target, mayBlock }: Request, shape: number, nowMs: MonoMs): boolean {
+  /** A stored reply makes a read as expensive as a write, so it pays only among writes. */
+  private mayStoreRead({ target, mayBlock }: Request, shape: number, nowMs: MonoMs): boolean {
     const { session } = this;
     if (session === null || this.lastWrite <= this.acknowledged || this.isBehindBarrier) return false;
     return target === 'slot' && !mayBlock && shape !== UNREPLAYABLE_SHAPE && !this.isOld(session, nowMs);

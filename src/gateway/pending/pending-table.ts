@@ -10,9 +10,8 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
-import type { ClientQueue, Home } from '../client-queue.js';
+import type { ClientQueue, Home, QueueSession } from '../client-queue.js';
 import type { GatewayClient, Request } from '../request.js';
-import type { ConnectionShard } from '../sessions/connection-shard.js';
 import type { ShardView } from '../shard-view.js';
 
 const INDEX_BITS = 20;
@@ -338,7 +337,7 @@ export class PendingTable {
   }
 
   /** Only for a request with `Mark.tagged`. */
-  connectionOf(pendingIndex: number, shard = this.shardOf(pendingIndex)): ConnectionShard {
+  connectionOf(pendingIndex: number, shard = this.shardOf(pendingIndex)): ReturnType<QueueSession['in']> {
     return must(this.queueOf(pendingIndex).session, "a resumable connection's session").in(shard);
   }
 

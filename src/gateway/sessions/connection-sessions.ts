@@ -1,6 +1,6 @@
 /**
  * A node's part of resumable connections (docs/decisions/0142-resumable-connections.md). It grants their sessions, fences
- * a session in all shards before it is resumed, answers resent commands from their receipts, and releases the receipts.
+ * a session in all shards before it is resumed, answers resent commands from their stored replies, and releases those.
  */
 import {
   ByteWriter,
@@ -46,7 +46,7 @@ const RELEASE_MS = 100;
 const RELEASE_BYTES = 512;
 /** The same for a session whose connection is blocked. */
 const BLOCKED_BYTES_MAX = 4096;
-/** The small receipts of further sessions stay until those sessions expire. */
+/** The small stored replies of further sessions stay until those sessions expire. */
 const RELEASABLE_MAX = 16_384;
 const MAP_POLL_MS = 10;
 /** Random digits, the grant time, and a hash of those with the user and the cluster. */
@@ -91,14 +91,14 @@ export interface ConnectionSessionsDeps {
 /** `ended`: the session can never be resumed with this attempt and position. */
 export type FenceOutcome = 'done' | 'ended' | 'unavailable';
 
-export interface CommandReceipt extends ReceiptInfo {
+export interface StoredReply extends ReceiptInfo {
   readonly shard: GroupId;
 }
 
 export class ConnectionSessions {
   /** It closes the sessions of SDK clients too. */
   readonly closer: SessionCloser;
-  /** The sessions that may have left small receipts in shards, roughly oldest first. Their connections may be closed. */
+  /** The sessions that may have left small stored replies in shards, roughly oldest first. Their connections may be closed. */
   private readonly releasable = new Set<ConnectionSession>();
 
   constructor(private readonly deps: ConnectionSessionsDeps) {
@@ -111,7 +111,7 @@ export class ConnectionSessions {
     });
   }
 
-  /** Makes the shards drop all receipts that their clients have acknowledged, for one session per millisecond. */
+  /** Makes the shards drop all stored replies that their clients have acknowledged, for one session per millisecond. */
   releaseReceipts(): void {
     [...this.releasable].forEach((session, i) => this.deps.timers.after(i, () => session.releaseAll()));
     this.releasable.clear();
@@ -157,7 +157,7 @@ export class ConnectionSession implements QueueSession {
   /** From this time on, new commands need a new session. */
   renewAtMs: MonoMs;
   /** The number of the last command that ran in an earlier attempt, or 0. */
-  lastReceipt = 0;
+  lastStored = 0;
   /** No command after this one has failed in this attempt. */
   lastFailure = 0;
   acknowledged = 0;
@@ -171,8 +171,8 @@ export class ConnectionSession implements QueueSession {
   private isClosed = false;
   private readonly endMs: MonoMs;
   private readonly tag = new ConnectionTag();
-  /** The receipts of earlier attempts that haven't been replayed yet. */
-  private readonly receipts = new Map<number, CommandReceipt>();
+  /** The stored replies of earlier attempts that haven't been replayed yet. */
+  private readonly storedReplies = new Map<number, StoredReply>();
   private isReleaseScheduled = false;
 
   constructor(
@@ -222,7 +222,7 @@ export class ConnectionSession implements QueueSession {
 
   // Resuming.
 
-  /** Ends the earlier attempts, and finds their receipts. `done` is never called from inside this call. */
+  /** Ends the earlier attempts, and finds their stored replies. `done` is never called from inside this call. */
   resume(received: number, done: (outcome: FenceOutcome) => void): void {
     this.fenceAll(Op.fence, received, done);
   }
@@ -248,7 +248,7 @@ export class ConnectionSession implements QueueSession {
         fenced.add(shard);
         this.in(shard);
         versionNeeded = Math.max(versionNeeded, epoch);
-        for (const receipt of receipts) this.addReceipt({ ...receipt, shard });
+        for (const reply of receipts) this.addStoredReply({ ...reply, shard });
         reply('done');
       });
     const next = (outcomes: readonly FenceOutcome[] = []): void => {
@@ -265,19 +265,19 @@ export class ConnectionSession implements QueueSession {
     next();
   }
 
-  private addReceipt(receipt: CommandReceipt): void {
-    this.receipts.set(receipt.sequence, receipt);
-    this.lastReceipt = Math.max(this.lastReceipt, receipt.sequence);
-    this.in(receipt.shard).onStored(receipt.sequence, Infinity);
+  private addStoredReply(reply: StoredReply): void {
+    this.storedReplies.set(reply.sequence, reply);
+    this.lastStored = Math.max(this.lastStored, reply.sequence);
+    this.in(reply.shard).onStored(reply.sequence, Infinity);
   }
 
-  /** Returns the receipt of a command that ran in an earlier attempt. */
-  receiptOf(sequence: number): CommandReceipt | undefined {
-    return sequence > this.lastReceipt ? undefined : this.receipts.get(sequence);
+  /** Returns the stored reply of a command that ran in an earlier attempt. */
+  storedReplyOf(sequence: number): StoredReply | undefined {
+    return sequence > this.lastStored ? undefined : this.storedReplies.get(sequence);
   }
 
-  /** Gives the client the receipt's result. The command has run, so any failure interrupts the connection. */
-  replay({ shard, sequence }: CommandReceipt, client: GatewayClient, token: number): void {
+  /** Gives the client the stored reply. The command has run, so any failure interrupts the connection. */
+  replay({ shard, sequence }: StoredReply, client: GatewayClient, token: number): void {
     const reader: GatewayClient = {
       queue: client.queue,
       window: { hasRoomFor: () => client.window?.hasRoomFor(token) ?? true },
@@ -286,17 +286,17 @@ export class ConnectionSession implements QueueSession {
           ? client.onResult(token, FENCED, 0, FENCED.length)
           : client.onResult(token, bytes, start, end),
     };
-    this.receipts.delete(sequence);
+    this.storedReplies.delete(sequence);
     this.submit(Op.readReceipt, shard, this.tagOf(sequence, 0), reader);
   }
 
   /** Whether this resent request may have failed, and a later command then ran in a shard that had one of its keys. */
   isOvertaken(sequence: number, request: Request): boolean {
-    if (sequence >= this.lastReceipt) return false;
+    if (sequence >= this.lastStored) return false;
     const { keys, nested = [] } = parse(request.view());
     const slots = new Set(slotsOf([...keys, ...nested.flatMap((each) => each.keys)], this.deps.map()));
     if (request.target === 'slot') slots.add(request.slot);
-    for (const { sequence: later, firstSlot, lastSlot } of this.receipts.values()) {
+    for (const { sequence: later, firstSlot, lastSlot } of this.storedReplies.values()) {
       if (later < sequence) continue;
       for (const slot of slots) if (slot >= firstSlot && slot <= lastSlot) return true;
     }
@@ -329,7 +329,7 @@ export class ConnectionSession implements QueueSession {
     return false;
   }
 
-  // Releasing receipts.
+  // Releasing stored replies.
 
   /** Whether a shard may redeliver a pop, or holds much memory, until the client acknowledges more. */
   get needsAcknowledgment(): boolean {
@@ -345,7 +345,7 @@ export class ConnectionSession implements QueueSession {
     this.releaseSoon();
   }
 
-  /** Releases even the receipts that are too small to be worth a write. */
+  /** Releases even the stored replies that are too small to be worth a write. */
   releaseAll(): void {
     for (const stored of this.shards.values()) {
       if (stored.acknowledged >= Math.max(stored.lastSent, stored.lastNumber)) continue;

@@ -37,7 +37,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'no-read-barrier',
-    rule: 'a write waits until an earlier read without a receipt is acknowledged',
+    rule: 'a write waits until an earlier read without a stored reply is acknowledged',
     arena: { kind, scenario: 'writeWaitsForRead' },
     file: FRONT_END,
     find: '!(mayWrite && this.isBehindBarrier)',
@@ -45,7 +45,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'receipts-released-early',
-    rule: 'a receipt is kept until the client has acknowledged it',
+    rule: 'a stored reply is kept until the client has acknowledged it',
     arena: { kind },
     file: GATEWAY,
     find: 'Math.min(sequence, this.acknowledged + 1)',
@@ -134,7 +134,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'receipts-merged-away',
-    rule: 'a merged shard is kept while it has receipts',
+    rule: 'a merged shard is kept while it has stored replies',
     arena: { kind, scenario: 'receiptsStayBehind' },
     file: 'src/kv/requests/slot-migration-commands.ts',
     find: ' + state.connections.storedReplies',

@@ -617,7 +617,7 @@ export class CommandRunner
     const { encoder, server } = this;
     const { rejection, reply, encoded, slot, slots } = builder;
     const { resumable } = this.client;
-    const hasRun = resumable?.receipt !== undefined;
+    const hasRun = resumable?.storedReply !== undefined;
     if (rejection !== '') {
       resumable?.setBarrier();
       encoder.replyWithError(sequence, hasRun ? NOT_KEPT_TEXT : rejection, server.clock.monoMs());
@@ -723,14 +723,14 @@ export class CommandRunner
   }
 
   /**
-   * Numbers the current command, and returns whether it has yet to run. A command with a receipt skips all checks, because
+   * Numbers the current command, and returns whether it has yet to run. A command with a stored reply skips all checks, because
    * their errors would tell the client that it didn't run.
    */
   private beginNumbered(resumable: Resumable, spec: CommandSpec | undefined): boolean {
     const { transaction } = this.client;
     if (resumable.isDiscarding) return false;
     if (!resumable.beginCommand()) return this.requestResend(resumable);
-    if (resumable.receipt === undefined) return true;
+    if (resumable.storedReply === undefined) return true;
     if (spec === undefined) this.replyError(NOT_KEPT_TEXT);
     else if (this.mustWait) this.retryAfter('earlierReads');
     else if (!spec.node?.runsCommands) {
@@ -748,7 +748,7 @@ export class CommandRunner
     return false;
   }
 
-  /** See `Request.shape`. Reads such as MEMORY USAGE get no receipt, because their results may differ between replicas. */
+  /** See `Request.shape`. Reads such as MEMORY USAGE get no stored reply, because their results may differ between replicas. */
   private get shape(): number {
     const { command, isWrite, access, returnsValues } = this.server.commands[
       this.commandIndex
@@ -758,9 +758,9 @@ export class CommandRunner
   }
 
   private replay(resumable: Resumable, token: number, shape: number): void {
-    const { receipt, session } = resumable;
-    assert(receipt !== undefined && session !== null, 'a command without a receipt was replayed');
-    if (resumable.replays(receipt, shape)) session.replay(receipt, this, token);
+    const { storedReply, session } = resumable;
+    assert(storedReply !== undefined && session !== null, 'a command without a stored reply was replayed');
+    if (resumable.replays(storedReply, shape)) session.replay(storedReply, this, token);
     else this.onResult(token, NOT_KEPT, 0, NOT_KEPT.length);
   }
 

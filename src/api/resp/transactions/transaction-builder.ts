@@ -148,10 +148,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const isUnreplayable = this.hasScan || (this.readsReplica && !this.reply.isWrite);
     const resultCount = this.slots.length;
     const { late, slot } = this;
-    const receipt = this.client.resumable?.receipt;
+    const stored = this.client.resumable?.storedReply;
     if (late !== null && this.rejection === '' && slot !== NO_SLOT) {
-      if (receipt === undefined) this.addMessages(late);
-      else if (receipt.shape === shapeOfTransaction(resultCount, true))
+      if (stored === undefined) this.addMessages(late);
+      else if (stored.shape === shapeOfTransaction(resultCount, true))
         late.published = { slot, receipts: [] };
     }
     const hasMessages = late !== null && late.published !== null;
