@@ -81,7 +81,7 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
     rule: 'a write whose link broke is not sent again before it is resolved',
     arena: { kind: 'node', faults: ['bad_network', 'one_way', 'partition'] },
     file: 'src/gateway/routing/dispatcher.ts',
-    find: '    if (!table.isWrite(pendingIndex)) {\n',
+    find: '    if (!table.isWrite(pendingIndex) && table.sessionOf(pendingIndex) === null) {\n',
     replace: '    if (!this.isStopped) {\n',
   },
   {

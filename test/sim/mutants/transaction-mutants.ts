@@ -178,7 +178,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'a request gets the error of an aborted attempt only if it ran alone',
     arena: scenario('failingMembers'),
     file: RUNNER,
-    find: "outcome.kind === 'failed' && !isBatch",
+    find: "(outcome.kind === 'failed' && !isBatch)",
     replace: "outcome.kind === 'failed'",
   },
   {
