@@ -1,4 +1,4 @@
-/** The client libraries of the failover run. Each gets its addresses, and no other option. */
+/** The client libraries of the failover run. Each gets its addresses, and the SDK also a deadline. */
 import { spawn, spawnSync } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
@@ -25,7 +25,7 @@ export function whyClientIsMissing(): string | null {
 
 /** The SDK has no MULTI, so a script runs those commands. `call` sends it, and so has to find out where its keys are. */
 export async function startSdk(endpoints: readonly string[]): Promise<Client> {
-  const cache = await connect({ endpoints });
+  const cache = await connect({ endpoints, deadline: '10s' });
   return {
     send(request) {
       const [name = '', ...words] = request[0] ?? [];

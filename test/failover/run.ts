@@ -54,11 +54,11 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
   const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
   const cluster = await ChaosCluster.begin(sandbox, NODES.length, options.note, servers, FIRST_SHARDS);
   const balancer = await Balancer.start(portOf(cluster, 1));
-  // Calls cross shards in the first half of every other stage. The other faults find a whole pipeline of writes in the shards.
-  const starts = Array.from({ length: Math.ceil(options.faults / 2) }, (_, i) => callsBefore(2 * i, options));
-  const crossingCalls = Math.max(EXPOSED_CALLS, options.calls / options.faults / 2);
+  // In every other stage, half of the transactions and scripts cross shards. The other faults find a whole pipeline of writes
+  // in the shards.
+  const stageCalls = (options.calls - WARM_UP_CALLS) / options.faults;
   const crosses = (number: number): boolean =>
-    starts.some((first) => number >= first && number < first + crossingCalls);
+    number % 8 < 4 && Math.floor((number - WARM_UP_CALLS) / stageCalls) % 2 === 0;
   const applications: Application[] = [];
   const add = (name: string, client: Client, connections: Application['connections']): void =>
     void applications.push({

@@ -16,7 +16,7 @@ import type { SessionMessage } from '../../codec/cache/index.js';
 const WINDOW = 1024;
 const ASK_AGAIN_MS = 500;
 /** Selects two of the random bits of a session's number. */
-const TWIN_SHIFT = 32n;
+const LANE_SHIFT = 32n;
 /** A shard keeps a session for at least its lifetime less this. */
 const MARGIN_MS = 90_000;
 /**
@@ -27,7 +27,7 @@ const RELEASE_BYTES_MIN = 16 * 1024;
 
 export class ClientSession {
   private readonly windows: (SequenceWindow | undefined)[] = [];
-  private readonly twins: (ClientSession | undefined)[] = [];
+  private readonly lanes: (ClientSession | undefined)[] = [];
   private callCount = 0;
   private readonly resultBytes: (number | undefined)[] = [];
 
@@ -42,9 +42,9 @@ export class ClientSession {
    * Returns another session with the same grant, for `lane` 2 or 3 (shard-queues.ts). A shard accepts only `WINDOW` writes
    * after a pending one, so writes that may wait for long need a session of their own.
    */
-  twin(lane: number): ClientSession {
-    return (this.twins[lane] ??= new ClientSession(
-      { ...this.grant, session: Number(BigInt(this.grant.session) ^ (BigInt(lane) << TWIN_SHIFT)) },
+  forLane(lane: number): ClientSession {
+    return (this.lanes[lane] ??= new ClientSession(
+      { ...this.grant, session: Number(BigInt(this.grant.session) ^ (BigInt(lane) << LANE_SHIFT)) },
       this.renewAt,
       this.endAt,
     ));
@@ -55,8 +55,8 @@ export class ClientSession {
     return { ...this.grant, session: Number(BigInt(this.grant.session) ^ BigInt(++this.callCount)) };
   }
 
-  get withTwins(): ClientSession[] {
-    return [this, ...this.twins.filter((twin) => twin !== undefined)];
+  get withLanes(): ClientSession[] {
+    return [this, ...this.lanes.filter((each) => each !== undefined)];
   }
 
   /** The sequence numbers of the pending writes to one shard. `queue` is the client's queue for that shard. */
@@ -141,7 +141,7 @@ export class ClientSessions {
 
   /** A shard reported that the session has expired. */
   onRejected(session: ClientSession): void {
-    if (this.newest?.withTwins.includes(session) === true) this.replace();
+    if (this.newest?.withLanes.includes(session) === true) this.replace();
   }
 
   /** Returns the sessions that are due to be closed. If the client is closing, those are all of them. */
@@ -154,7 +154,7 @@ export class ClientSessions {
   }
 
   private replace(): void {
-    if (this.newest !== null) this.replaced.push(...this.newest.withTwins);
+    if (this.newest !== null) this.replaced.push(...this.newest.withLanes);
     this.newest = null;
   }
 }

@@ -442,7 +442,7 @@ export class ShardQueues<Stream> {
     if (current === 'wait') return 'wait';
     if (current === null) return 'done';
     const queue = this.queueOf(pendingIndex);
-    const session = isUnordered(queue) ? current.twin(queue.lane) : current;
+    const session = isUnordered(queue) ? current.forLane(queue.lane) : current;
     // A shard keeps writes in order only within a session.
     if (session !== queue.session && queue.sentWrites > 0 && !isUnordered(queue)) return 'full';
     const window = session.windowOf(queue.index);
