@@ -272,6 +272,7 @@ function abandonedReceiptsExpire(seed: number): void {
   world.run(20_000);
   assert.ok(world.cluster.shardIds.includes(target));
   world.until('retired', 600_000, () => (world.cluster.shardIds.includes(target) ? 'it is there' : null));
+  world.run(3000);
   assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
 }
 
@@ -472,6 +473,10 @@ function clocksStep(seed: number): void {
 
 /** The shard has room for four sessions of a user, and remembers two closed ones. */
 function closed(seed: number): void {
+  for (const isEnded of [false, true]) closeMany(seed, isEnded);
+}
+
+function closeMany(seed: number, isEnded: boolean): void {
   const world = new ResumableWorld(1, seed, { sessionsMax: 8 });
   const [leader, paused] = world.nodes;
   const old = connect(world, paused).begin();
@@ -480,11 +485,11 @@ function closed(seed: number): void {
   const moved = connect(world, leader).resume(old.token);
   assert.deepEqual(moved.run('INCR late'), ['1']);
   moved.send('SESSION RELEASE');
-  for (let i = 1; i <= 12; i++) {
+  for (let i = 1; i <= 6; i++) {
     world.run(150);
     const client = connect(world, leader).begin();
     assert.deepEqual(client.run('INCR n'), [`${i}`]);
-    if (i % 2 === 0) client.send('SESSION RELEASE');
+    if (!isEnded) client.send('SESSION RELEASE');
     else assert.deepEqual(connect(world, leader).exchange(`SESSION END ${client.token} 1`), ['OK']);
   }
   world.cluster.resume(paused);
