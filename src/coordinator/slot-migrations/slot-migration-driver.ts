@@ -328,11 +328,11 @@ export class SlotMigrationDriver {
 
   /** Once a shard is retired, another one has to tell a resuming connection that its replies may have expired there. */
   private passOnFloor({ shards }: MetaState, floorMs: number, done: () => void): void {
-    const heir = shards.find(hasSlots);
-    if (floorMs === 0 || heir === undefined) return done();
+    const survivor = shards.find(hasSlots);
+    if (floorMs === 0 || survivor === undefined) return done();
     const w = new ByteWriter(16);
     encodeExpireSessions(w, floorMs);
-    this.ports.askShard(heir.id, w.view(), (result) => result[0] === Tag.ok && done());
+    this.ports.askShard(survivor.id, w.view(), (result) => result[0] === Tag.ok && done());
   }
 
   private sendOwnership(
