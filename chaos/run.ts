@@ -315,7 +315,7 @@ async function injectFaults(
   }
 }
 
-/** A shard must stay while it has receipts, which the proxy's sessions can leave for up to ten minutes. */
+/** A shard must stay while it has stored replies, which the proxy's sessions can leave for up to ten minutes. */
 async function retireMergedShards(
   cluster: ChaosCluster,
   headers: Readonly<Record<string, string>>,
@@ -324,14 +324,14 @@ async function retireMergedShards(
   const isDone = async (): Promise<boolean> => {
     const { shards } = await clusterOf(cluster);
     const metrics = (await cluster.metrics(headers)).join('\n');
-    const hasReceipts = (id: number): boolean =>
-      new RegExp(`^quorate_session_receipts\\{shard="${id}"\\} [1-9]`, 'm').test(metrics);
+    const hasStoredReplies = (id: number): boolean =>
+      new RegExp(`^quorate_session_resumable_replies\\{shard="${id}"\\} [1-9]`, 'm').test(metrics);
     const serving = shardsWithSlots(shards);
     return shards.every(
-      (shard) => shard.id === META_GROUP || serving.includes(shard) || hasReceipts(shard.id),
+      (shard) => shard.id === META_GROUP || serving.includes(shard) || hasStoredReplies(shard.id),
     );
   };
-  await until(isDone, 'every shard without slots or receipts is retired');
+  await until(isDone, 'every shard without slots or stored replies is retired');
   // The remaining checks need a list of shards that doesn't change.
   await cluster.configure('internal.retireAfterMs', '1h');
 }

@@ -20,7 +20,7 @@ export const BUGS = [
   'replies-dropped',
   'commit-forgotten',
   'reads-unvalidated',
-  'receipts-dropped',
+  'stored-replies-dropped',
 ] as const;
 export type BugName = (typeof BUGS)[number];
 
@@ -201,7 +201,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     workloads: ['append'],
     seenBy: ['serializable'],
   },
-  'receipts-dropped': {
+  'stored-replies-dropped': {
     rule: 'a write that the proxy resends gets its original reply, and runs only once',
     edits: [
       {

@@ -30,7 +30,7 @@ type Statistics = ReturnType<RedisOperationsDeps['monitor']> & {
 export interface AdminDeps
   extends
     Pick<BackupServiceDeps, 'checkpointStore' | 'hasRoomFor'>,
-    Pick<EraserDeps, 'coldStore' | 'releaseReceipts'>,
+    Pick<EraserDeps, 'coldStore' | 'releaseReplies'>,
     Pick<RestoreServiceDeps, 'writeRejection'>,
     Pick<AdministrationDeps, 'unserved'> {
   readonly replicas: Pick<ReplicaParts, 'memory' | 'lifecycle'>;

@@ -102,7 +102,11 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   shards('cache_bytes', "Size of the shard's in-memory keys and values on this node", (f) => f.bytes);
   shards('cold_items', "Keys in the shard that are on disk in this node's cold tier", (f) => f.coldItems);
   shards('cold_bytes', "Size of the shard's keys and values in this node's cold tier", (f) => f.coldBytes);
-  shards('session_receipts', 'Replies that the shard keeps for resumable connections', (f) => f.receipts);
+  shards(
+    'session_resumable_replies',
+    'Replies that the shard stores for resumable connections',
+    (f) => f.connectionReplies,
+  );
   const feeds = (name: string, help: string, value: (feed: ChangeFeed) => number): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()].flatMap(({ group, machine: { feed } }) =>

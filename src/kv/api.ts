@@ -89,7 +89,7 @@ export interface KvStats {
   /** The number of duplicate writes that sessions have detected since the process started. */
   readonly sessionDuplicates: number;
   /** The stored replies of resumable connections. */
-  readonly receipts: number;
+  readonly connectionReplies: number;
 }
 
 export interface Kv extends StateMachine, ValueLengths {

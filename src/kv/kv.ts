@@ -281,7 +281,7 @@ class ShardKv implements Kv, LocalState {
       const start = entry.at + LENGTH_BYTES;
       const end = start + readU32(data, entry.at);
       // A read is in the log only to preserve its client's order. It can be skipped on replicas where no caller is
-      // waiting, unless it gets a receipt.
+      // waiting, unless its reply is stored.
       const isRead = start < end && !isWriteOp(data[start] as number) && !hasTag(data, start);
       if (isRead && !reads.isPaused) reads.context.ownClock = this.reserveTicks(data, start, end);
       if (!isRead || results !== null) {
@@ -671,8 +671,8 @@ class ShardKv implements Kv, LocalState {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
     const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
     const items = itemCount - this.state.slotMigration.orphans.keyCount;
-    const receipts = this.state.connections.storedReplies;
-    return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates, receipts };
+    const connectionReplies = this.state.connections.storedReplies;
+    return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates, connectionReplies };
   }
 
   databaseStats(): readonly DatabaseStats[] {

@@ -215,14 +215,14 @@ function takeElements(reader: ByteReader, end: number, bytesMax: number): Uint8A
 }
 
 /** Whole elements that fit into a slice, or a piece of a longer string. */
-interface Chunk {
+interface WrittenBytes {
   readonly bytes: Uint8Array;
   readonly isPiece: boolean;
 }
 
-type Segment = Chunk | ElementRun;
+type Segment = WrittenBytes | ElementRun;
 
-/** Each byte of a chunk and each element of a run has one position. */
+/** Each written byte and each element of a run has one position. */
 class SegmentSource implements ResultSource {
   readonly heldBytes = 0;
   /** The first position of each segment, and the position after the last one. */

@@ -249,7 +249,7 @@ export class ClusterNode {
       bus,
       checkpointStore,
       coldStore: options.cold.store,
-      releaseReceipts: () => gateway.connections.releaseReceipts(),
+      releaseReplies: () => gateway.connections.releaseReplies(),
       writeRejection,
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,

@@ -138,8 +138,8 @@ export const Op = {
   redeliver: 247,
   /** For the next four ops, see connection-encoding.ts. */
   fence: 248,
-  readReceipt: 249,
-  releaseReceipts: 250,
+  readReply: 249,
+  releaseReplies: 250,
   endSession: 251,
   /**
    * Records that one read has used certain keys together. A split that put those keys in different shards could break

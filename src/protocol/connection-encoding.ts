@@ -10,13 +10,13 @@
  *
  * The operand of the following ops is a tag too:
  *
- *   fence:            rejects earlier attempts from now on, and drops the receipts below `lowestPending`
+ *   fence:            rejects earlier attempts from now on, and drops the stored replies below `lowestPending`
  *                     result: bytes that contain u64 ownership epoch | (u64 sequence | u32 size | u32 shape | slots)…
- *   readReceipt:      result: that of the command `sequence`
- *   releaseReceipts:  drops the receipts below `lowestPending`, and see `SHAPE_UNDO`. Result: OK
+ *   readReply:        result: that of the command `sequence`
+ *   releaseReplies:   drops the stored replies below `lowestPending`, and see `SHAPE_UNDO`. Result: OK
  *   endSession:       undoes the pops from `lowestPending` on, and closes the session. Result: like `fence`
  *
- * A `decide` with `PartFlag.receipts` has (tag | value result)… in place of its part.
+ * A `decide` with `PartFlag.replies` has (tag | value result)… in place of its part.
  */
 import { ByteReader, type ByteWriter, type MapVersion, type SlotRange } from '../base/index.js';
 import {
@@ -34,9 +34,9 @@ export const ROUND_MAX = 0xffff;
 export const COMMAND_NUMBER_MAX = 2 ** 48 - 1;
 /** A bit of `ConnectionTag.shape`: the request is one try of a blocking command, so an empty result isn't final. */
 export const SHAPE_TRY = 1 << 29;
-/** Another bit: an unacknowledged command has failed, perhaps without a receipt, and must not run after this one. */
+/** Another bit: an unacknowledged command has failed, perhaps without a stored reply, and must not run after this one. */
 export const SHAPE_AFTER_FAILURE = 1 << 28;
-/** For `releaseReceipts`: if the command `sequence` is a pop that has run, undo it. */
+/** For `releaseReplies`: if the command `sequence` is a pop that has run, undo it. */
 export const SHAPE_UNDO = 1 << 27;
 
 /** Identifies one attempt at a command. Objects are reused, to avoid an allocation per command. */
@@ -53,7 +53,7 @@ export class ConnectionTag implements SessionGrant {
   lowestPending = 0;
   /** An earlier command that must have run in this shard, or 0. It is at least `lowestPending`. */
   previous = 0;
-  /** Stored with the receipt. It lets a front end check that the result fits a resent command. */
+  /** Stored with the reply. It lets a front end check that the result fits a resent command. */
   shape = 0;
 
   /** @throws ShortBytesError */
@@ -105,16 +105,16 @@ export function hasTag(bytes: Uint8Array, commandStart: number): boolean {
 }
 
 /**
- * Describes a receipt. It has slots only with `SHAPE_AFTER_FAILURE`: those that its shard owned, or all slots for a
+ * Describes a stored reply. It has slots only with `SHAPE_AFTER_FAILURE`: those that its shard owned, or all slots for a
  * cross-shard request.
  */
-export interface ReceiptInfo extends SlotRange {
+export interface StoredReplyInfo extends SlotRange {
   readonly sequence: number;
   readonly bytes: number;
   readonly shape: number;
 }
 
-export function putReceiptInfo(w: ByteWriter, info: ReceiptInfo): void {
+export function putStoredReplyInfo(w: ByteWriter, info: StoredReplyInfo): void {
   w.u64(info.sequence);
   w.u32(info.bytes);
   w.u32(info.shape);
@@ -123,19 +123,19 @@ export function putReceiptInfo(w: ByteWriter, info: ReceiptInfo): void {
 }
 
 /** Reads the result of a `fence` that succeeded. */
-export function readFenceResult(result: Uint8Array): { epoch: MapVersion; receipts: ReceiptInfo[] } {
+export function readFenceResult(result: Uint8Array): { epoch: MapVersion; replies: StoredReplyInfo[] } {
   const r = new ByteReader(result, 5);
   const epoch = r.u64();
-  const receipts: ReceiptInfo[] = [];
+  const replies: StoredReplyInfo[] = [];
   while (r.remaining > 0)
-    receipts.push({
+    replies.push({
       sequence: r.u64(),
       bytes: r.u32(),
       shape: r.u32(),
       firstSlot: r.u16(),
       lastSlot: r.u16(),
     });
-  return { epoch, receipts };
+  return { epoch, replies };
 }
 
 /**

@@ -82,7 +82,7 @@ export const KvError = {
    */
   sequenceAcknowledged: 11,
   /** The write was applied earlier, but there was no space to store its reply. */
-  replyNotKept: 12,
+  replyDropped: 12,
   /** The shard's log has not reached the cluster version that has this command. Not applied. */
   notServedYet: 13,
   /** A transaction's combined results are too large. Not applied. */

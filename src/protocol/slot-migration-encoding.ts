@@ -13,9 +13,9 @@
  *   listCopy:      u64 epoch | u64 cursor
  *                  result: u64 next cursor and a `listed` record for each orphaned key as bytes, or nil likewise
  *   seal:          u64 epoch | u8 maySeparate
- *                  result: int `Receipt`
+ *                  result: int `MigrationOutcome`
  *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
- *                  result: int `Receipt`, or the counts as bytes once the last `receive` has been applied
+ *                  result: int `MigrationOutcome`, or the counts as bytes once the last `receive` has been applied
  *   dropOrphans:   nothing
  *                  result: int 1 if more orphaned keys (keys that the shard stores but doesn't own) are left
  *
@@ -210,7 +210,7 @@ export interface OwnershipStatus {
   /** Whether the shard still has to drop orphaned keys, which are keys that it stores but doesn't own. */
   readonly isDropping: boolean;
   /**
-   * The number of client sessions with unconfirmed pops, unfinished cross-shard transactions, and receipts. A pop
+   * The number of client sessions with unconfirmed pops, unfinished cross-shard transactions, and stored replies. A pop
    * (such as LPOP) may be undone until its delivery to the client is confirmed.
    */
   readonly unacknowledgedCount: number;
@@ -327,13 +327,13 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
  * - `broken`: this attempt can't succeed.
  * - `linked`: the shard wasn't sealed, because the slot migration would separate linked keys.
  */
-export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } as const;
+export const MigrationOutcome = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } as const;
 
 /**
- * Reads the result of `seal` or `receive`. Returns a `Receipt`, or null if the command failed. For the last `receive`,
+ * Reads the result of `seal` or `receive`. Returns a `MigrationOutcome`, or null if the command failed. For the last `receive`,
  * returns the counts of the keys that the shard has received.
  */
-export function readReceipt(result: Uint8Array): number | KeyCounts | null {
+export function readMigrationOutcome(result: Uint8Array): number | KeyCounts | null {
   const r = new ByteReader(result);
   const tag = r.u8();
   if (tag === Tag.int) return r.u64();

@@ -64,9 +64,9 @@ export const PartFlag = {
   sameKeys: 16,
   /** The part's calls and transactions only lock the keys that they may use. Those are then read with `readPart`. */
   locksOnly: 32,
-  /** The `decide` has the receipts of resumable connections in place of a part (connection-encoding.ts). */
-  receipts: 64,
-  /** With `receipts`: they are `(session fields | value result)…`, for the sessions of gRPC clients. */
+  /** The `decide` has the replies to store for resumable connections in place of a part (connection-encoding.ts). */
+  replies: 64,
+  /** With `replies`: they are `(session fields | value result)…`, for the sessions of gRPC clients. */
   ofClients: 128,
 } as const;
 
@@ -104,7 +104,7 @@ function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
 
 export function readPartHead(reader: ByteReader): PartHead {
   const head = { id: readTransactionId(reader), flags: reader.u8(), mapVersion: reader.u64() };
-  if (head.flags >= PartFlag.ofClients && (head.flags & PartFlag.receipts) === 0)
+  if (head.flags >= PartFlag.ofClients && (head.flags & PartFlag.replies) === 0)
     throw malformed('flags of a part');
   return head;
 }
@@ -232,7 +232,7 @@ export function partAt(bytes: Uint8Array, start: number, end: number): number {
   if (bytes[start] === Op.readPart) return isStreamed(bytes, start) ? at + 2 : at;
   const countAt = at + HEAD_BYTES;
   if (bytes[start] === Op.prepare || countAt + 2 > end) return countAt + 4;
-  if ((partFlagsOf(bytes, start, end) & PartFlag.receipts) !== 0) return end;
+  if ((partFlagsOf(bytes, start, end) & PartFlag.replies) !== 0) return end;
   return countAt + 2 + 4 * (((bytes[countAt] as number) << 8) | (bytes[countAt + 1] as number));
 }
 

@@ -515,7 +515,7 @@ export class Upstream implements LinkListener, StateListener {
     if (this.window < WINDOW_MAX) this.window++;
     this.answer(bytes, start, end);
     this.onProgress(end - start);
-    // The new node doesn't track the keys of the reads that it answered from receipts.
+    // The new node doesn't track the keys of the reads that it answered from stored replies.
     if (this.queue.received === this.sentOnEarlierLinks) this.flushCache();
     if (this.state.isBroken) this.application?.abort('state_lost');
   }

@@ -49,6 +49,17 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
   'put back': { instead: 'requeue', forbiddenIn: NAMES },
   'route tag': { instead: 'routing epoch', forbiddenIn: NAMES },
 
+  // Replies. (A receipt is the number by which a publisher asks how many clients got its message.)
+  'kept reply': { instead: 'stored reply', forbiddenIn: EVERYWHERE },
+  'kept replies': { instead: 'stored replies', forbiddenIn: EVERYWHERE },
+  'stored receipt': { instead: 'stored reply', forbiddenIn: EVERYWHERE },
+  'session receipt': { instead: 'stored reply', forbiddenIn: EVERYWHERE },
+  'postponed read': { instead: 'read to repeat', forbiddenIn: EVERYWHERE },
+  'resent read': { instead: 'repeated read', forbiddenIn: NAMES },
+  resendable: { instead: 'repeatable', forbiddenIn: EVERYWHERE },
+  'stream chunk': { instead: 'slice', forbiddenIn: EVERYWHERE },
+  'stream piece': { instead: 'slice', forbiddenIn: EVERYWHERE },
+
   // Slot migrations and transactions.
   'hand over': { instead: 'slot migration', forbiddenIn: NAMES },
   handover: { instead: 'slot migration', forbiddenIn: NAMES },

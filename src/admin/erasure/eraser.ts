@@ -31,7 +31,7 @@ const CALL_MS = 3000;
 export interface EraserDeps extends MemberContext {
   readonly coldStore: BufferedColdStore;
   readonly dispatcher: Pick<Dispatcher, 'releaseReplies'>;
-  readonly releaseReceipts: () => void;
+  readonly releaseReplies: () => void;
   readonly hasRoomFor: (bytes: number) => boolean;
   readonly isLoading: () => boolean;
 }
@@ -155,7 +155,7 @@ export class Eraser {
     if (nowMs - this.lastReleaseMs >= this.retentionWaitMs / 3) {
       this.lastReleaseMs = nowMs;
       this.deps.dispatcher.releaseReplies();
-      this.deps.releaseReceipts();
+      this.deps.releaseReplies();
     }
     this.track(
       [...this.deps.host.all()].filter(({ group }) => group !== META_GROUP || requests.has(REWRITE_ID)),

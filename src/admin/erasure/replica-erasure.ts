@@ -2,7 +2,7 @@
  * Removes deleted values from one replica's checkpoints and log (docs/decisions/0153-erasure.md). A pass has these steps:
  *
  *   1. Catch up with the leader, so that every earlier deletion is applied.
- *   2. Wait a while for the values that the state still retains, such as expired keys and kept replies.
+ *   2. Wait a while for the values that the state still retains, such as expired keys and stored replies.
  *   3. Write two checkpoints. They replace both old ones, and the log is truncated up to the first.
  *   4. Wait until snapshot transfers and backups have released the old entries and files.
  *

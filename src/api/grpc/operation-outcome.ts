@@ -152,7 +152,7 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     reason: 'OUTCOME_UNKNOWN',
     message: "the write's sequence is below the session's lowest_pending, so its result is no longer stored",
   },
-  [KvError.replyNotKept]: {
+  [KvError.replyDropped]: {
     reason: 'INCOMPLETE',
     message: 'the write was already applied, but the shard could not store its result',
   },

@@ -11,7 +11,7 @@ import { STREAM_BLOCKING_CALLS_MAX } from './limits.js';
 import { SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
 
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
-const INCOMPLETE = Uint8Array.of(Tag.error, KvError.replyNotKept);
+const INCOMPLETE = Uint8Array.of(Tag.error, KvError.replyDropped);
 const NO_LOOKUP: Rejection = { reason: 'OUTCOME_UNKNOWN', message: 'the outcome could not be looked up' };
 /** The stored errors after which a write is sent again. A `resolve` never gets them itself. */
 const TEMPORARY: readonly number[] = [

@@ -191,8 +191,8 @@ export class ShardOperation {
     const reader = new ByteReader(bytes, start, end);
     const tag = reader.u8();
     const isTransaction = this.kind === OperationKind.transaction;
-    // `replyNotKept` means that the transaction ran, but its session didn't keep the result.
-    if (isTransaction && tag === Tag.error && bytes[reader.position] === KvError.replyNotKept) {
+    // `replyDropped` means that the transaction ran, but its session didn't keep the result.
+    if (isTransaction && tag === Tag.error && bytes[reader.position] === KvError.replyDropped) {
       return outcome.succeed(true, null);
     }
     if (tag === Tag.failed || tag === Tag.error) return outcome.read(this.kind, 0, bytes, start, end);

@@ -283,9 +283,9 @@ export function replyTooManyArguments(c: CommandContext): void {
 /** How a command uses shards. */
 export const ShardAccess = {
   none: 0,
-  /** The command only reads the keys in its arguments, so it may be resent. */
-  resendable: 1,
-  /** The command is never resent. This applies to writes, and to reads that name no keys. */
+  /** The command only reads the keys in its arguments, so it may be repeated. */
+  repeatable: 1,
+  /** The command is never repeated. This applies to writes, and to reads that name no keys. */
   once: 2,
 } as const;
 export type ShardAccess = (typeof ShardAccess)[keyof typeof ShardAccess];
@@ -320,7 +320,7 @@ export class CommandSpec {
       subcommands.some(({ id }) => id !== 0) ||
       (keys.length > 0 && flags.includes('readonly'));
     if (this.isWrite || node?.runsCommands) this.access = ShardAccess.once;
-    else if (definition !== null && keys.length > 0) this.access = ShardAccess.resendable;
+    else if (definition !== null && keys.length > 0) this.access = ShardAccess.repeatable;
     else this.access = usesShards ? ShardAccess.once : ShardAccess.none;
     this.cache = definition?.metric ?? 'none';
     this.returnsValues = definition?.returnsValues ?? node?.returnsValues ?? false;

@@ -31,7 +31,7 @@ const CALL_AFTER_CHANGE =
   "ERR a transaction can't call a function after it changes the libraries; change them before MULTI";
 const NOT_REPEATED =
   'OUTCOMEUNKNOWN the connection was interrupted, and this command may have run on another node';
-/** The commands whose effects have no receipt, and must not happen twice or on a second node. */
+/** The commands whose effects have no stored reply, and must not happen twice or on a second node. */
 const UNREPEATABLE: ReadonlySet<string> = new Set([
   'acl|deluser',
   'acl|setuser',

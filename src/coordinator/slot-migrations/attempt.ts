@@ -44,8 +44,8 @@ import {
   LIST_COPY_END,
   readBatch,
   readOwnershipStatus,
-  readReceipt,
-  Receipt,
+  readMigrationOutcome,
+  MigrationOutcome,
   RECORD_LENGTH_BYTES,
   RecordKind,
   Tag,
@@ -613,16 +613,16 @@ export class Attempt {
     let wasEarly = mayBeEarly();
     let fullSinceMs: MonoMs | null = null;
     this.send(id, command, (result) => {
-      const receipt = readReceipt(result);
-      if (receipt === Receipt.broken && wasEarly) {
+      const outcome = readMigrationOutcome(result);
+      if (outcome === MigrationOutcome.broken && wasEarly) {
         wasEarly = mayBeEarly();
         return false;
       }
-      if (receipt === Receipt.done || receipt instanceof KeyCounts)
-        done(receipt === Receipt.done ? new KeyCounts() : receipt);
-      else if (receipt === Receipt.broken) this.end('attempt', brokenNote(id));
-      else if (receipt === Receipt.linked) this.end('abort', linkedNote(id));
-      else if (receipt !== Receipt.full) return false;
+      if (outcome === MigrationOutcome.done || outcome instanceof KeyCounts)
+        done(outcome === MigrationOutcome.done ? new KeyCounts() : outcome);
+      else if (outcome === MigrationOutcome.broken) this.end('attempt', brokenNote(id));
+      else if (outcome === MigrationOutcome.linked) this.end('abort', linkedNote(id));
+      else if (outcome !== MigrationOutcome.full) return false;
       else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;
       else this.end('abort', `shard ${id} has no memory for the keys`);
       return true;

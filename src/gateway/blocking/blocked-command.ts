@@ -760,7 +760,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const isUnknown =
       result[0] === Tag.failed
         ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
-        : result[1] === KvError.replyNotKept;
+        : result[1] === KvError.replyDropped;
     // For a resumable connection, an empty result means that nothing was taken.
     if (isUnknown && this.isTaking && this.commandNumber !== 0)
       return this.finish(this.mayBlock ? Uint8Array.of(Tag.error, KvError.fenced) : result);

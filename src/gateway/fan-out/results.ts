@@ -70,9 +70,9 @@ export function problemOf(
   results: readonly Uint8Array[],
   isWrite: (index: number) => boolean,
 ): Uint8Array | null {
-  // `replyNotKept` means that the piece ran, and only its result is missing.
+  // `replyDropped` means that the piece ran, and only its result is missing.
   const hasRun = (result: Uint8Array): boolean =>
-    !isProblem(result) || (result[0] === Tag.error && result[1] === KvError.replyNotKept);
+    !isProblem(result) || (result[0] === Tag.error && result[1] === KvError.replyDropped);
   const problems = results.filter((result) => !hasRun(result));
   if (problems.length === 0) return results.find(isProblem) ?? null;
   const worst = problems.reduce((a, b) => (isWorse(b, a) ? b : a));

@@ -3,8 +3,8 @@
  * command's number in that order is its sequence. A reply goes straight to `output` if all earlier replies have gone there,
  * and is early otherwise.
  *
- * Invariant: the client can't tell that a read was repeated. So a read is postponed only if no write follows it, and all
- * reads after it are then postponed too.
+ * Invariant: the client can't tell that a read was repeated. So a read is repeated only if no write follows it, and all
+ * reads after it are then repeated too.
  */
 import {
   assert,
@@ -207,8 +207,8 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
    * because the values that are being read probably won't fit.
    */
   get holdsBackCommands(): boolean {
-    const { postponedCount, pendingValues } = this.pending;
-    return this.queries.isBlocked || postponedCount > 0 || pendingValues * this.valueBytes > this.roomBytes;
+    const { toRepeatCount, pendingValues } = this.pending;
+    return this.queries.isBlocked || toRepeatCount > 0 || pendingValues * this.valueBytes > this.roomBytes;
   }
 
   /** Whether some reads might not fit. A write then has to wait for them, so that they can still be repeated. */
@@ -292,9 +292,9 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
     if (isReserved) this.reservedBytes = 0;
     if (pending.canRepeat(sequence)) {
       const fits = this.fits(sequence, size) && (isReserved || this.deps.memory.admits(size));
-      if (!fits || pending.isBehindPostponed(sequence) || this.isWorthRepeating(sequence, bytes, start)) {
+      if (!fits || pending.isBehindReadToRepeat(sequence) || this.isWorthRepeating(sequence, bytes, start)) {
         streams.discard(bytes, start);
-        return this.postpone(sequence, size);
+        return this.repeatLater(sequence, size);
       }
     } else if (kind !== ReplyKind.write && this.overflows(sequence, size)) {
       streams.discard(bytes, start);
@@ -437,16 +437,16 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   // Repeating reads.
 
   get hasReadsToRepeat(): boolean {
-    return this.pending.postponedCount > 0;
+    return this.pending.toRepeatCount > 0;
   }
 
-  private postpone(sequence: number, bytes: number): void {
+  private repeatLater(sequence: number, bytes: number): void {
     const { pending } = this;
-    pending.postpone(sequence, bytes);
+    pending.repeatLater(sequence, bytes);
     for (const [later, { heldBytes }] of this.long ?? []) {
-      if (!pending.isBehindPostponed(later)) continue;
+      if (!pending.isBehindReadToRepeat(later)) continue;
       this.dropLong(later);
-      pending.postpone(later, heldBytes);
+      pending.repeatLater(later, heldBytes);
     }
   }
 
@@ -457,9 +457,9 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
     // The results of later reads that are still in flight must be dropped first, or they could show an older state.
     if (this.queries.count > 0 || pending.pendingCount > 0 || !this.needsOutput) return;
     const deadline = clock.monoMs() + this.limits.requestTimeoutMs;
-    for (let totalBytes = 0; pending.postponedCount > 0;) {
+    for (let totalBytes = 0; pending.toRepeatCount > 0;) {
       const isFirst = pending.pendingCount === 0;
-      totalBytes += pending.postponedBytes;
+      totalBytes += pending.toRepeatBytes;
       if (totalBytes > roomBytes && !isFirst) return;
       if (!memory.admits(totalBytes)) return isFirst ? memory.waitForRoom(totalBytes, this.wake) : undefined;
       if (isFirst) this.reservedBytes = totalBytes;

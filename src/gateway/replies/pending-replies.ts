@@ -53,7 +53,7 @@ const Field = {
   keys: 8,
   bytes: 9,
   earlyStart: 10,
-  /** Where the early reply ends. For a postponed read, this holds the size of its dropped result instead. */
+  /** Where the early reply ends. For a read to repeat, this holds the size of its dropped result instead. */
   earlyEnd: 11,
   /** The number of values that the command reads. */
   values: 12,
@@ -76,14 +76,14 @@ export class PendingReplies {
   /** The number of values that those commands read. */
   pendingValues = 0;
   /** The number of reads that have to be repeated. */
-  postponedCount = 0;
-  /** The total size of the postponed reads' dropped results. */
+  toRepeatCount = 0;
+  /** The total size of the dropped results of the reads to repeat. */
   droppedBytes = 0;
 
   private head = 0;
   private tail = 0;
-  /** The first postponed read, or NONE. */
-  private firstPostponed = NONE;
+  /** The first read to repeat, or NONE. */
+  private firstToRepeat = NONE;
   /** The latest command that can't be repeated. Its reply may already have been sent. */
   private lastUnrepeatable = NONE;
   private readonly reads = new ReadBuffer();
@@ -172,24 +172,24 @@ export class PendingReplies {
     return this.words[this.waitingSlot(sequence) + Field.repeated] === 1;
   }
 
-  isBehindPostponed(sequence: number): boolean {
+  isBehindReadToRepeat(sequence: number): boolean {
     return (
-      this.firstPostponed !== NONE &&
-      this.distanceFromHead(sequence) > this.distanceFromHead(this.firstPostponed)
+      this.firstToRepeat !== NONE &&
+      this.distanceFromHead(sequence) > this.distanceFromHead(this.firstToRepeat)
     );
   }
 
   /**
-   * Postpones a repeatable read whose result had `bytes` bytes. Later reads that already have early replies are
-   * postponed too. Otherwise they would show an older state than this read does when it is repeated.
+   * Drops the result of a repeatable read, which had `bytes` bytes. Later reads that already have early replies are
+   * repeated too. Otherwise they would show an older state than this read does when it is repeated.
    */
-  postpone(sequence: number, bytes: number): void {
+  repeatLater(sequence: number, bytes: number): void {
     const slot = this.waitingSlot(sequence);
     this.countCompleted(slot);
-    this.setPostponed(slot, bytes);
-    if (this.isBehindPostponed(sequence)) return;
-    const end = this.firstPostponed === NONE ? this.tail : this.firstPostponed;
-    this.firstPostponed = sequence;
+    this.setToRepeat(slot, bytes);
+    if (this.isBehindReadToRepeat(sequence)) return;
+    const end = this.firstToRepeat === NONE ? this.tail : this.firstToRepeat;
+    this.firstToRepeat = sequence;
     for (let s = (sequence + 1) & SEQUENCE_MASK; s !== end; s = (s + 1) & SEQUENCE_MASK) {
       const behind = this.slotOf(s);
       if (
@@ -200,29 +200,29 @@ export class PendingReplies {
       const bytes =
         (this.words[behind + Field.earlyEnd] as number) - (this.words[behind + Field.earlyStart] as number);
       this.earlyBytes -= bytes;
-      this.setPostponed(behind, bytes);
+      this.setToRepeat(behind, bytes);
     }
   }
 
-  /** The size of the first postponed read's result, or 0 if no read is postponed. */
-  get postponedBytes(): number {
-    return this.firstPostponed === NONE
+  /** The size of the dropped result of the first read to repeat, or 0 if there is none. */
+  get toRepeatBytes(): number {
+    return this.firstToRepeat === NONE
       ? 0
-      : (this.words[this.slotOf(this.firstPostponed) + Field.earlyEnd] as number);
+      : (this.words[this.slotOf(this.firstToRepeat) + Field.earlyEnd] as number);
   }
 
-  /** Returns the request that repeats the first postponed read. Submit it at once. */
+  /** Returns the request that repeats the first such read. Submit it at once. */
   repeatNext(deadline: MonoMs): Request {
-    const { reads, firstPostponed: sequence } = this;
+    const { reads, firstToRepeat: sequence } = this;
     const slot = this.slotOf(sequence);
-    assert(sequence !== NONE, 'no read is postponed');
+    assert(sequence !== NONE, 'there is no read to repeat');
     this.setState(slot, ReplyState.waiting);
     this.words[slot + Field.repeated] = 1;
     this.pendingCount++;
     this.pendingValues += this.words[slot + Field.values] as number;
-    this.postponedCount--;
+    this.toRepeatCount--;
     this.droppedBytes -= this.words[slot + Field.earlyEnd] as number;
-    this.firstPostponed = this.postponedCount === 0 ? NONE : this.postponedBehind(this.firstPostponed);
+    this.firstToRepeat = this.toRepeatCount === 0 ? NONE : this.nextToRepeat(this.firstToRepeat);
     const start = reads.offsetOf(this.doubles[(slot + Field.commandAt) >> 1] as number);
     const end = start + (this.words[slot + Field.commandBytes] as number);
     const request = new Request().reset(reads.bytes, start, end, sequence, deadline);
@@ -361,17 +361,17 @@ export class PendingReplies {
     this.pendingValues -= this.words[slot + Field.values] as number;
   }
 
-  private setPostponed(slot: number, replyBytes: number): void {
-    this.setState(slot, ReplyState.postponed);
+  private setToRepeat(slot: number, replyBytes: number): void {
+    this.setState(slot, ReplyState.toRepeat);
     this.words[slot + Field.earlyEnd] = Math.min(replyBytes, 2 ** 32 - 1);
-    this.postponedCount++;
+    this.toRepeatCount++;
     this.droppedBytes += this.words[slot + Field.earlyEnd] as number;
   }
 
-  private postponedBehind(sequence: number): number {
+  private nextToRepeat(sequence: number): number {
     let s = sequence;
     do s = (s + 1) & SEQUENCE_MASK;
-    while (this.words[this.slotOf(s) + Field.state] !== ReplyState.postponed);
+    while (this.words[this.slotOf(s) + Field.state] !== ReplyState.toRepeat);
     return s;
   }
 

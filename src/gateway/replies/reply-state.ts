@@ -5,23 +5,23 @@ import { assert } from '../../base/index.js';
  * - `none`: the reply has been written, or there is no request.
  * - `waiting`: its request is in the gateway.
  * - `early`: it is encoded, and waits for the replies before it.
- * - `postponed`: its result was dropped, and the request will be repeated.
+ * - `toRepeat`: its result was dropped, and the request will be repeated.
  * - `delayed`: the repeated request is in the gateway, which sends it once there is room.
  * - `long`: its client is pulling it in slices.
  */
-export const ReplyState = { none: 0, waiting: 1, early: 2, postponed: 3, delayed: 4, long: 5 } as const;
+export const ReplyState = { none: 0, waiting: 1, early: 2, toRepeat: 3, delayed: 4, long: 5 } as const;
 export type ReplyState = (typeof ReplyState)[keyof typeof ReplyState];
 
-const { none, waiting, early, postponed, delayed, long } = ReplyState;
+const { none, waiting, early, toRepeat, delayed, long } = ReplyState;
 
 /** The states that may follow each state, as bits. */
 const NEXT_STATES = Uint8Array.of(
   bitsOf(waiting),
-  bitsOf(none, early, postponed, long),
-  bitsOf(none, postponed),
+  bitsOf(none, early, toRepeat, long),
+  bitsOf(none, toRepeat),
   bitsOf(waiting, delayed),
   bitsOf(waiting),
-  bitsOf(none, waiting, postponed),
+  bitsOf(none, waiting, toRepeat),
 );
 
 function bitsOf(...states: ReplyState[]): number {

@@ -2,8 +2,8 @@
  * The windows of gRPC and HTTP clients, which get each reply as soon as it is ready (window.ts). All calls of a connection
  * share its room. A repeated request waits for room in its shard's route, as a write does, and so keeps its deadline.
  *
- * Invariant: a client's requests on one shard take effect in order. So a read is postponed only if no later request on its
- * shard is a write or has been answered, and the later reads on that shard are then postponed too.
+ * Invariant: a client's requests on one shard take effect in order. So a read is repeated only if no later request on its
+ * shard is a write or has been answered, and the later reads on that shard are then repeated too.
  */
 import {
   assert,
@@ -167,9 +167,9 @@ class Lane {
   pendingCount = 0;
   /** The highest sequence of any write, or of any read that has been answered. */
   passedSequence = 0;
-  /** The postponed reads, and the lowest of their sequences. */
-  postponed: Reply[] = [];
-  postponedSequence = Infinity;
+  /** The reads to repeat, and the lowest of their sequences. */
+  toRepeat: Reply[] = [];
+  firstToRepeat = Infinity;
 }
 
 /** One reply. The record is reused for the next reply with the same token, so that a request needs no object. */
@@ -210,7 +210,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   private replies: Reply[] = [];
   private readonly lanes: (Lane | undefined)[] = [];
   private count = 0;
-  private postponedCount = 0;
+  private toRepeatCount = 0;
   private lastSequence = 0;
   private isReleasingSoon = false;
 
@@ -223,9 +223,9 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     super(deps, limits, output);
   }
 
-  /** If true, nothing may be submitted, because it could overtake a postponed read. `wake` is called afterward. */
+  /** If true, nothing may be submitted, because it could overtake a read to repeat. `wake` is called afterward. */
   get holdsBackCommands(): boolean {
-    return this.postponedCount > 0;
+    return this.toRepeatCount > 0;
   }
 
   /** Submits a request. `shard` is the shard that it goes to, or negative if it isn't ordered with other requests. */
@@ -236,7 +236,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     const reply = this.add(request.token, isWrite ? writeKind : Kind.read);
     const lane = (reply.lane = shard < 0 ? null : (this.lanes[shard % LANE_COUNT] ??= new Lane()));
     if (lane !== null) {
-      assert(lane.postponed.length === 0, 'a request overtook a postponed read');
+      assert(lane.toRepeat.length === 0, 'a request overtook a read to repeat');
       lane.pendingCount++;
       if (isWrite) lane.passedSequence = reply.sequence;
     }
@@ -300,7 +300,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
       this.deps.streams.isLong(bytes, start, end) && encoder.acceptsSlices?.(token, tag) === true;
     const fits = size <= reservedBytes || this.fits(kind, size, isLong);
     const isRead = kind === Kind.read && tag !== Tag.failed;
-    const isBehind = isRead && lane !== null && lane.postponedSequence < reply.sequence;
+    const isBehind = isRead && lane !== null && lane.firstToRepeat < reply.sequence;
     if (lane !== null) lane.pendingCount--;
     if (fits && !isBehind) {
       if (isRead && lane !== null) lane.passedSequence = Math.max(lane.passedSequence, reply.sequence);
@@ -309,11 +309,11 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
       else this.end(reply, token, bytes, start, end);
     } else {
       this.deps.streams.discard(bytes, start);
-      if (isBehind || this.canRepeat(reply)) this.postpone(reply, size, isLong);
+      if (isBehind || this.canRepeat(reply)) this.repeatLater(reply, size, isLong);
       else if (kind === Kind.stored) this.end(reply, token, STORED_REPLY_LOST, 0, STORED_REPLY_LOST.length);
       else this.end(reply, token, NO_ROOM, 0, NO_ROOM.length);
     }
-    if (this.postponedCount > 0 && lane?.pendingCount === 0) this.repeatPostponed(lane);
+    if (this.toRepeatCount > 0 && lane?.pendingCount === 0) this.repeatAll(lane);
   }
 
   /** A client could fill the node's memory by sending one write in its session many times, so stored replies have a limit. */
@@ -357,23 +357,23 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     );
   }
 
-  private postpone(reply: Reply, bytes: number, isLong: boolean): void {
+  private repeatLater(reply: Reply, bytes: number, isLong: boolean): void {
     const { lane } = reply;
-    reply.moveTo(ReplyState.postponed);
+    reply.moveTo(ReplyState.toRepeat);
     reply.droppedBytes = bytes;
     reply.isLong = isLong;
     if (lane === null || reply.kind === Kind.stored) return this.repeat(reply);
-    lane.postponed.push(reply);
-    lane.postponedSequence = Math.min(lane.postponedSequence, reply.sequence);
-    this.postponedCount++;
+    lane.toRepeat.push(reply);
+    lane.firstToRepeat = Math.min(lane.firstToRepeat, reply.sequence);
+    this.toRepeatCount++;
   }
 
   /** Call this once the lane has no results in flight, which could show an older state than a repeated read. */
-  private repeatPostponed(lane: Lane): void {
-    const postponed = lane.postponed.splice(0).sort((a, b) => a.sequence - b.sequence);
-    lane.postponedSequence = Infinity;
-    this.postponedCount -= postponed.length;
-    for (const reply of postponed) this.repeat(reply);
+  private repeatAll(lane: Lane): void {
+    const toRepeat = lane.toRepeat.splice(0).sort((a, b) => a.sequence - b.sequence);
+    lane.firstToRepeat = Infinity;
+    this.toRepeatCount -= toRepeat.length;
+    for (const reply of toRepeat) this.repeat(reply);
     this.wake();
   }
 
@@ -429,7 +429,7 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   override close(): void {
     super.close();
     this.replies = [];
-    this.lanes.length = this.postponedCount = 0;
+    this.lanes.length = this.toRepeatCount = 0;
   }
 }
 
@@ -484,7 +484,7 @@ export class BatchWindow extends SharedWindow<never> implements ReplyRoom {
       this.state = transition(this.state, ReplyState.none);
       return encoder.finish();
     }
-    this.state = transition(transition(this.state, ReplyState.postponed), ReplyState.delayed);
+    this.state = transition(transition(this.state, ReplyState.toRepeat), ReplyState.delayed);
     this.droppedBytes = keptBytes;
     this.pendingCount = reads.length;
     encoder.restart();

@@ -29,7 +29,7 @@ import {
   SHAPE_UNDO,
   Tag,
   type SessionGrant,
-  type ReceiptInfo,
+  type StoredReplyInfo,
 } from '../../protocol/index.js';
 import type { SessionClock } from '../../host/index.js';
 import type { Clock, Entropy, Timers } from '../../ports/index.js';
@@ -91,7 +91,7 @@ export interface ConnectionSessionsDeps {
 /** `ended`: the session can never be resumed with this attempt and position. */
 export type FenceOutcome = 'done' | 'ended' | 'unavailable';
 
-export interface StoredReply extends ReceiptInfo {
+export interface StoredReply extends StoredReplyInfo {
   readonly shard: GroupId;
 }
 
@@ -112,7 +112,7 @@ export class ConnectionSessions {
   }
 
   /** Makes the shards drop all stored replies that their clients have acknowledged, for one session per millisecond. */
-  releaseReceipts(): void {
+  releaseReplies(): void {
     [...this.releasable].forEach((session, i) => this.deps.timers.after(i, () => session.releaseAll()));
     this.releasable.clear();
   }
@@ -244,11 +244,11 @@ export class ConnectionSession implements QueueSession {
           return reply(
             result[0] === Tag.error && result[1] === KvError.connectionEnded ? 'ended' : 'unavailable',
           );
-        const { epoch, receipts } = readFenceResult(result);
+        const { epoch, replies } = readFenceResult(result);
         fenced.add(shard);
         this.in(shard);
         versionNeeded = Math.max(versionNeeded, epoch);
-        for (const reply of receipts) this.addStoredReply({ ...reply, shard });
+        for (const reply of replies) this.addStoredReply({ ...reply, shard });
         reply('done');
       });
     const next = (outcomes: readonly FenceOutcome[] = []): void => {
@@ -287,7 +287,7 @@ export class ConnectionSession implements QueueSession {
           : client.onResult(token, bytes, start, end),
     };
     this.storedReplies.delete(sequence);
-    this.submit(Op.readReceipt, shard, this.tagOf(sequence, 0), reader);
+    this.submit(Op.readReply, shard, this.tagOf(sequence, 0), reader);
   }
 
   /** Whether this resent request may have failed, and a later command then ran in a shard that had one of its keys. */
@@ -380,7 +380,7 @@ export class ConnectionSession implements QueueSession {
         continue;
       stored.isReleasing = true;
       const tag = stored.tagOf(pop ?? acknowledged + 1, pop === undefined ? 0 : SHAPE_UNDO);
-      this.ask(Op.releaseReceipts, shard, tag, ([result]) => {
+      this.ask(Op.releaseReplies, shard, tag, ([result]) => {
         stored.isReleasing = false;
         if (result === Tag.ok && pop === undefined) stored.confirm(acknowledged);
         else if (result === Tag.ok) unknownPops.splice(unknownPops.indexOf(pop as number), 1);

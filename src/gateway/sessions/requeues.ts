@@ -1,5 +1,5 @@
 /**
- * Carries out what replies/pops.ts decides (docs/decisions/0106-kept-replies.md). It tells the shard of a pop that was
+ * Carries out what replies/pops.ts decides (docs/decisions/0106-undelivered-pops.md). It tells the shard of a pop that was
  * delivered, and returns the elements of a requeued one to their key.
  */
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';

@@ -130,7 +130,7 @@ export interface Attempt extends StepOptions {
   readonly flags: number;
   /** The clients' queues, which count the transaction while it is committed but unfinished. */
   readonly queues?: readonly ClientQueue[];
-  /** The requests that get receipts, if any. The primary's part is then prepared too, so that `decide` has the results. */
+  /** The requests whose replies are stored, if any. The primary's part is then prepared too, so that `decide` has the results. */
   readonly tagged?: readonly TaggedRequest[] | undefined;
   /** The primary shard, if the requests have a `Home`. It may have no part. */
   readonly home?: GroupId | undefined;
@@ -160,7 +160,7 @@ export type Outcome =
 
 const CONFLICT: Outcome = { kind: 'conflict', isLong: false };
 const LONG_CONFLICT: Outcome = { kind: 'conflict', isLong: true };
-const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
+const REPLY_DROPPED = Uint8Array.of(Tag.error, KvError.replyDropped);
 const TOO_LARGE: Outcome = { kind: 'failed', result: Uint8Array.of(Tag.error, KvError.tooLarge) };
 
 /** A running attempt. */
@@ -304,7 +304,7 @@ export class TransactionCoordinator {
           if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
         const failure = yield* collect(together, replies, results, round, waits, run);
         if (failure !== null)
-          return yield* this.withReceipt(this.abort(transaction, failure), attempt, primary);
+          return yield* this.withStoredReply(this.abort(transaction, failure), attempt, primary);
       }
       if (locksOnly) {
         const read = yield* readParts(run, (transaction.views = new Map()));
@@ -323,7 +323,7 @@ export class TransactionCoordinator {
         round = yield* roundAfter(round, results, joiner);
         if (round.error === undefined) continue;
         const aborted = this.abort(transaction, { kind: 'failed', result: round.error });
-        return yield* this.withReceipt(aborted, attempt, primary);
+        return yield* this.withStoredReply(aborted, attempt, primary);
       }
       const part = last ?? { shard: primary, indexes: [] };
       return yield* this.decide(head, part, round, results, transaction, isRead ? 0 : attempt.flags);
@@ -349,7 +349,7 @@ export class TransactionCoordinator {
       tagged && joined
         ? {
             shard: part.shard,
-            request: decideWithReceipts(
+            request: decideWithReplies(
               { ...head, flags: transaction.locked.has(part.shard) ? head.flags | PartFlag.holdsLocks : 0 },
               part.shard,
               isRead ? [] : others,
@@ -387,10 +387,10 @@ export class TransactionCoordinator {
   }
 
   /**
-   * A request that was aborted by its own condition or error gets a receipt too. If it were resent, it couldn't run again,
+   * A request that was aborted by its own condition or error gets a stored reply too. If it were resent, it couldn't run again,
    * because the connection's later commands may have run.
    */
-  private *withReceipt(
+  private *withStoredReply(
     outcome: Outcome,
     { tagged, isBatch, map, plan }: Attempt,
     primary: GroupId,
@@ -400,13 +400,13 @@ export class TransactionCoordinator {
     if (result[0] === Tag.failed || isLockedResult(result, 0)) return outcome;
     const head = { id: this.nextId(), flags: 0, mapVersion: map.version };
     const [reply] = (yield [
-      { shard: primary, request: decideWithReceipts(head, primary, [], tagged, [result]), flags: 0 },
+      { shard: primary, request: decideWithReplies(head, primary, [], tagged, [result]), flags: 0 },
     ]) as [Uint8Array];
     if (reply[0] === Tag.int) {
       this.lastSequence = Math.max(this.lastSequence, new ByteReader(reply, 1).u64());
       return CONFLICT;
     }
-    // Without the receipt, the request may run in the next attempt, so this result must not be its reply.
+    // Without the stored reply, the request may run in the next attempt, so this result must not be its reply.
     return reply[0] === Tag.array ? outcome : failureOf(reply, primary, plan, true);
   }
 
@@ -475,7 +475,7 @@ export class TransactionCoordinator {
 }
 
 /** A result that doesn't fit into a log entry is delivered, but can't be replayed. */
-function decideWithReceipts(
+function decideWithReplies(
   head: PartHead,
   primary: GroupId,
   participants: readonly GroupId[],
@@ -484,7 +484,7 @@ function decideWithReceipts(
 ): Uint8Array {
   const w = new ByteWriter(256);
   const ofClients = tagged.some((each) => 'home' in each) ? PartFlag.ofClients : 0;
-  beginDecide(w, { ...head, flags: head.flags | PartFlag.receipts | ofClients }, participants);
+  beginDecide(w, { ...head, flags: head.flags | PartFlag.replies | ofClients }, participants);
   for (const each of tagged) {
     const result = results[each.index] as Uint8Array;
     if ('home' in each) {
@@ -492,7 +492,7 @@ function decideWithReceipts(
       each.home.call?.used.add(primary);
       writeSessionFields(w, each.home);
     } else each.session.in(primary).tagOf(each.number, each.shape).write(w);
-    putValue(w, w.length + result.length > RESULT_BYTES_MAX ? NOT_KEPT : result);
+    putValue(w, w.length + result.length > RESULT_BYTES_MAX ? REPLY_DROPPED : result);
   }
   return w.view();
 }
@@ -643,7 +643,7 @@ function mayHaveRun(reply: Uint8Array): boolean {
   if (tag === Tag.failed) return !isDefiniteFailure(reply, 0);
   return (
     tag === Tag.array ||
-    (tag === Tag.error && (error === KvError.replyNotKept || error === KvError.sequenceAcknowledged))
+    (tag === Tag.error && (error === KvError.replyDropped || error === KvError.sequenceAcknowledged))
   );
 }
 

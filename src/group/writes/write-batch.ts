@@ -296,7 +296,7 @@ function startOf({ data }: WriteBatch, position: number): number {
   return at + 4;
 }
 
-/** A read that gets a receipt doesn't count, because every replica runs it. */
+/** A read whose reply is stored doesn't count, because every replica runs it. */
 export function isReadAt(batch: WriteBatch, position: number): boolean {
   const start = startOf(batch, position);
   return !isWriteOp(batch.data[start] as number) && !hasTag(batch.data, start);

@@ -1,7 +1,7 @@
 /** The ops that resume, release and close sessions. See protocol/connection-encoding.ts and command-encoding.ts. */
 import { ByteWriter, copyBytes } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
-import type { StoredReceipt } from '../sessions/connection-sessions.js';
+import type { StoredReplyWithUndo } from '../sessions/connection-sessions.js';
 import {
   ConnectionTag,
   expectEnd,
@@ -11,7 +11,7 @@ import {
   putBytes,
   putError,
   putOk,
-  putReceiptInfo,
+  putStoredReplyInfo,
   SHAPE_UNDO,
   SessionKind,
 } from '../../protocol/index.js';
@@ -25,22 +25,22 @@ export function* runConnectionOp(c: CommandContext, state: ShardState, op: numbe
   const { connections } = state;
   const tag = new ConnectionTag().read(reader);
   expectEnd(reader);
-  if (op === Op.readReceipt) return connections.putResult(tag, out);
-  if (op === Op.releaseReceipts) {
-    if ((tag.shape & SHAPE_UNDO) === 0) connections.releaseReceipts(tag);
+  if (op === Op.readReply) return connections.putResult(tag, out);
+  if (op === Op.releaseReplies) {
+    if ((tag.shape & SHAPE_UNDO) === 0) connections.releaseReplies(tag);
     else if (connections.check(tag, true) === null)
-      yield* undoPops(c, state, tag.session, connections.receiptOf(tag));
+      yield* undoPops(c, state, tag.session, connections.storedReplyOf(tag));
     return putOk(out);
   }
-  const receipts = connections.fence(tag, op === Op.endSession);
-  if (typeof receipts === 'number') return putError(out, receipts);
+  const replies = connections.fence(tag, op === Op.endSession);
+  if (typeof replies === 'number') return putError(out, replies);
   state.sessions.pops.onHeard(tag.session, c.index);
   const w = new ByteWriter(64);
   w.u64(state.ownership.epoch);
   if (op === Op.endSession) {
-    yield* undoPops(c, state, tag.session, receipts);
+    yield* undoPops(c, state, tag.session, replies);
     connections.close(tag);
-  } else for (const receipt of receipts) putReceiptInfo(w, receipt);
+  } else for (const reply of replies) putStoredReplyInfo(w, reply);
   putBytes(out, w.view());
 }
 
@@ -49,10 +49,10 @@ function* undoPops(
   c: CommandContext,
   state: ShardState,
   session: number,
-  receipts: StoredReceipt[],
+  replies: StoredReplyWithUndo[],
 ): Pausable<void> {
-  for (const { undo } of receipts) checkLockOf(c, undo?.head);
-  for (const { sequence, undo } of receipts.reverse()) {
+  for (const { undo } of replies) checkLockOf(c, undo?.head);
+  for (const { sequence, undo } of replies.reverse()) {
     if (undo === null) continue;
     const { head, elements } = undo;
     // This does nothing if a `redeliver` rule has recorded the pop already.

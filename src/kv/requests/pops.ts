@@ -1,5 +1,5 @@
 /**
- * Prevents popped elements from being lost between a shard and a client (docs/decisions/0106-kept-replies.md). This
+ * Prevents popped elements from being lost between a shard and a client (docs/decisions/0106-undelivered-pops.md). This
  * file defines which requests take data out of a shard, how a pop is undone, and the ops `acknowledge`, `requeue` and
  * `redeliver`.
  *
@@ -60,8 +60,7 @@ export type Taking = (typeof Taking)[keyof typeof Taking];
 /** What the write `bytes[start, end)` takes out of the shard. Never throws, whatever the input. */
 export function takingOf(bytes: Uint8Array, start: number, end: number): Taking {
   const op = bytes[start];
-  if (op === Op.eval || op === Op.transaction || op === Op.decide || op === Op.readReceipt)
-    return Taking.value;
+  if (op === Op.eval || op === Op.transaction || op === Op.decide || op === Op.readReply) return Taking.value;
   if (op !== Op.call) return Taking.nothing;
   const command = commandOfCall(bytes, start, end);
   if (command === undefined || !isTakingCall(command, bytes, start, end)) return Taking.nothing;

@@ -148,7 +148,7 @@ export class RequestRunner {
   /** See `hasCallSession`. */
   private callSession: Session | null = null;
   private readonly callFields = new SessionFieldsSlot();
-  /** What the request is, if it belongs to a resumable connection and gets a receipt. */
+  /** What the request is, if it belongs to a resumable connection and its reply is stored. */
   private tagged: 'read' | 'write' | 'taking' | null = null;
   private readonly tag = new ConnectionTag();
   /** The bytes of such a request if it is a pop. */
@@ -382,8 +382,8 @@ export class RequestRunner {
       case Op.redeliver:
         return runRedeliver(context, state);
       case Op.fence:
-      case Op.readReceipt:
-      case Op.releaseReceipts:
+      case Op.readReply:
+      case Op.releaseReplies:
       case Op.endSession:
         return runConnectionOp(context, state, op);
       case Op.closeSessions:
@@ -486,7 +486,7 @@ export class RequestRunner {
     reader.position = start + COMMAND_HEADER_BYTES;
     const error = connections.check(tag.read(reader), op === Op.resolve);
     if (error !== null) putError(out, error);
-    else if (connections.hasReceipt(tag)) connections.putResult(tag, out);
+    else if (connections.hasStoredReply(tag)) connections.putResult(tag, out);
     else if (op === Op.resolve) putError(out, KvError.notApplied);
     else {
       const taking = takingOf(bytes, start, end);
@@ -511,7 +511,7 @@ export class RequestRunner {
     return false;
   }
 
-  private addReceipt(): void {
+  private storeTaggedReply(): void {
     const { state, out, mark, tag, taggedPop } = this;
     const { buffer } = out;
     this.taggedPop = null;
@@ -528,7 +528,7 @@ export class RequestRunner {
       taggedPop !== null && hasElements(buffer, start)
         ? UndoPieces.of(taggedPop, buffer.subarray(start, out.length))
         : null;
-    state.connections.addReceipt(tag, out, start, state.ownership, this.tagged !== 'write', undo);
+    state.connections.storeReply(tag, out, start, state.ownership, this.tagged !== 'write', undo);
   }
 
   private *finishOrRollBack(rest: Pausable<void>): Pausable<void> {
@@ -641,7 +641,7 @@ export class RequestRunner {
     // A pop that the shard has recorded is redelivered instead.
     if (this.callSession !== null && hasTaken(out.buffer, mark) && out.buffer[mark] !== Tag.unacknowledged)
       state.sessions.store(this.callSession, this.callFields.sequence, out.buffer, mark, out.length, true);
-    if (this.tagged !== null) this.addReceipt();
+    if (this.tagged !== null) this.storeTaggedReply();
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();
     work.spend(stepsForBytes(out.length - mark));

@@ -33,7 +33,7 @@ import {
   readFlag,
   readKey,
   readSummary,
-  Receipt,
+  MigrationOutcome,
   RECORD_LENGTH_BYTES,
   RecordKind,
   type Summary,
@@ -122,18 +122,18 @@ function isInAttempt({ ownership, slotMigration }: ShardState, epoch: number): b
 export function runSeal({ reader, out }: CommandContext, state: ShardState): void {
   const [epoch, maySeparate] = [reader.u64(), readFlag(reader)];
   expectEnd(reader);
-  if (!isInAttempt(state, epoch)) return putInt(out, Receipt.broken);
+  if (!isInAttempt(state, epoch)) return putInt(out, MigrationOutcome.broken);
   const { placements, ownership, slotMigration } = state;
   const links = activeLinks(state.links.list, placements, state.timestampMs);
   const next = ownership.next ?? ownership;
   const separated = slotMigration.isSealed ? [] : separatedLinks(links, placements, next);
-  if (!maySeparate && separated.length > 0) return putInt(out, Receipt.linked);
+  if (!maySeparate && separated.length > 0) return putInt(out, MigrationOutcome.linked);
   if (!slotMigration.isSealed && state.transactions.hasLocks) throw LOCK_CONFLICT;
   // Once their keys are apart, these links must not stop or precede the next split.
   if (separated.length > 0 && !areSameSlots(ownership, next))
     state.links = new KeyLinks(state.links.list.filter((link) => !separated.includes(link)));
   state.seal();
-  putInt(out, Receipt.done);
+  putInt(out, MigrationOutcome.done);
 }
 
 // Receiving.
@@ -144,13 +144,13 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
   const last = readFlag(reader) ? readSummary(reader) : null;
   const isRepeated = number < slotMigration.receivedCount;
   const isNext = number === slotMigration.receivedCount && !slotMigration.isPrepared;
-  if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, Receipt.broken);
+  if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, MigrationOutcome.broken);
   if (isNext) {
     // The last batch lets the slot migration commit. It must wait while a transaction has locked the whole shard,
     // because the set of keys that the shard owns must not change during that transaction.
     const mustWait = last !== null && state.transactions.locks.hasWholeShardLock;
-    if (slotMigration.isDropping || mustWait) return putInt(out, Receipt.dropping);
-    if (last === null && isFull(state) && needsMemory(reader)) return putInt(out, Receipt.full);
+    if (slotMigration.isDropping || mustWait) return putInt(out, MigrationOutcome.dropping);
+    if (last === null && isFull(state) && needsMemory(reader)) return putInt(out, MigrationOutcome.full);
     slotMigration.receivedCount++;
     const records = new ByteReader(reader.buffer, reader.position, reader.end);
     const record = new ByteReader(reader.buffer);
@@ -164,14 +164,14 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
     } catch (error) {
       if (!(error instanceof ShortBytesError)) throw error;
       slotMigration.spoilCopy();
-      return putInt(out, Receipt.broken);
+      return putInt(out, MigrationOutcome.broken);
     } finally {
       incoming.release();
       present.release();
     }
     if (last !== null) prepare(state, last);
   }
-  if (!slotMigration.isPrepared) return putInt(out, Receipt.done);
+  if (!slotMigration.isPrepared) return putInt(out, MigrationOutcome.done);
   const keyCounts = new ByteWriter(256);
   slotMigration.orphans.encode(keyCounts);
   putBytes(out, keyCounts.view());

@@ -18,7 +18,7 @@ import {
   Tag,
   type ConnectionTag,
   type Fence,
-  type ReceiptInfo,
+  type StoredReplyInfo,
 } from '../../protocol/index.js';
 import { SessionState, type Session } from './session.js';
 import type { Sessions } from './sessions.js';
@@ -37,7 +37,7 @@ export interface PopUndo {
   readonly elements: Uint8Array;
 }
 
-export interface StoredReceipt extends ReceiptInfo {
+export interface StoredReplyWithUndo extends StoredReplyInfo {
   /** Valid until the session changes. */
   readonly undo: PopUndo | null;
 }
@@ -83,13 +83,13 @@ export class ConnectionSessions {
   }
 
   /** Returns the stored reply of the tag's command, if any. */
-  receiptOf(tag: ConnectionTag): StoredReceipt[] {
+  storedReplyOf(tag: ConnectionTag): StoredReplyWithUndo[] {
     const session = this.sessions.find(KIND, tag);
     const place = session?.find(tag.sequence) ?? -1;
-    return place < 0 ? [] : [receiptAt(session as Session, place)];
+    return place < 0 ? [] : [storedReplyAt(session as Session, place)];
   }
 
-  hasReceipt(tag: ConnectionTag): boolean {
+  hasStoredReply(tag: ConnectionTag): boolean {
     return (this.sessions.find(KIND, tag)?.find(tag.sequence) ?? -1) >= 0;
   }
 
@@ -97,7 +97,7 @@ export class ConnectionSessions {
    * Stores the rest of `w` from `start` as the reply to a command that has passed `hasRoom` with the same `mayBeLong`,
    * unless the gateway will try the command again. A long result keeps its buffer.
    */
-  addReceipt(
+  storeReply(
     tag: ConnectionTag,
     w: ByteWriter,
     start: number,
@@ -122,7 +122,7 @@ export class ConnectionSessions {
     w.length = end;
   }
 
-  /** Writes the result of the command's receipt. */
+  /** Writes the result of the command's stored reply. */
   putResult(tag: ConnectionTag, out: ByteWriter): void {
     const session = this.sessions.find(KIND, tag);
     const place = session?.find(tag.sequence) ?? -1;
@@ -130,11 +130,11 @@ export class ConnectionSessions {
     const [bytes, start] = [session.bytesOf(place), session.replyStart(place)];
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.notApplied)
       putError(out, KvError.notResent);
-    else session.putReply(place, receiptAt(session, place).bytes, out);
+    else session.putReply(place, storedReplyAt(session, place).bytes, out);
   }
 
   /** Drops the replies that the client has acknowledged. */
-  releaseReceipts(tag: ConnectionTag): void {
+  releaseReplies(tag: ConnectionTag): void {
     const session = this.sessions.find(KIND, tag);
     if (session !== undefined) this.acknowledge(session, tag.lowestPending);
   }
@@ -153,7 +153,7 @@ export class ConnectionSessions {
   // Resuming and ending.
 
   /** Begins the tag's attempt, or rejects all attempts if `isEnd` is set. Returns the replies that remain. */
-  fence(tag: ConnectionTag, isEnd: boolean): StoredReceipt[] | KvError {
+  fence(tag: ConnectionTag, isEnd: boolean): StoredReplyWithUndo[] | KvError {
     const { sessions } = this;
     const known = sessions.find(KIND, tag);
     // The session may have had replies here, so an empty list could make a command run twice.
@@ -165,7 +165,7 @@ export class ConnectionSessions {
     if (isOld && !isEnd) return KvError.connectionEnded;
     sessions.raiseLevel(session, isEnd ? ENDED_LEVEL : levelOf(tag.attempt, 1));
     this.acknowledge(session, tag.lowestPending);
-    return Array.from({ length: session.count }, (_, at) => receiptAt(session, session.firstPlace + at));
+    return Array.from({ length: session.count }, (_, at) => storedReplyAt(session, session.firstPlace + at));
   }
 
   /** Closes a session that `fence` has ended. */
@@ -213,8 +213,8 @@ function levelOf(attempt: number, round: number): number {
   return attempt * (ROUND_MAX + 1) + round;
 }
 
-/** A receipt that was dropped or revoked is only an error. It fits a command of any shape, which is given as 0. */
-function receiptAt(session: Session, place: number): StoredReceipt {
+/** A stored reply that was dropped or revoked is only an error. It fits a command of any shape, which is given as 0. */
+function storedReplyAt(session: Session, place: number): StoredReplyWithUndo {
   const sequence = session.sequenceAt(place);
   const stored = session.bytesOf(place).subarray(session.replyStart(place), session.replyEnd(place));
   const trailerAt = stored.length - TRAILER_BYTES;

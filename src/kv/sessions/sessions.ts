@@ -62,7 +62,7 @@ const SPARE_PLACES = 8192;
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
 const TAKEN_BACK = Uint8Array.of(Tag.nullArray);
 const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
-const NOT_STORED = Uint8Array.of(Tag.error, KvError.replyNotKept);
+const REPLY_DROPPED = Uint8Array.of(Tag.error, KvError.replyDropped);
 
 export class Sessions {
   /** Pops whose replies may not have reached their clients yet. */
@@ -225,7 +225,7 @@ export class Sessions {
     if (sequence < session.lowest) return;
     if (mayBeLong || end - start <= ALWAYS_STORED_BYTES_MAX || this.hasBytes(session, session.longBytes, 0))
       this.addReply(session, sequence, bytes, start, end, this.tick);
-    else this.addReply(session, sequence, NOT_STORED, 0, NOT_STORED.length, 0);
+    else this.addReply(session, sequence, REPLY_DROPPED, 0, REPLY_DROPPED.length, 0);
   }
 
   /**
@@ -385,7 +385,7 @@ export class Sessions {
     const storedBefore = this.tick - LONG_REPLY_STORED_MS / TICK_MS;
     for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
       if (session.isLong(place) && session.storedAt(place) < storedBefore)
-        this.replaceReply(session, place, NOT_STORED);
+        this.replaceReply(session, place, REPLY_DROPPED);
     }
   }
 

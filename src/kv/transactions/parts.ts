@@ -72,8 +72,8 @@ export const PREPARED_MAX = 16_384;
 export const COMMITS_MAX = 65_536;
 const BATCH_STEPS_MAX = 10_000_000;
 const BATCH_REPLY_BYTES_MAX = 1024 * 1024;
-/** A receipt up to this size is stored even if the memory for long receipts is full. */
-const SHORT_RECEIPT_BYTES = 32;
+/** A reply up to this size is stored even if the memory for long replies is full. */
+const SHORT_REPLY_BYTES = 32;
 /**
  * The budget for a part's second run. Both runs cost about the same, and this is twice the highest budget that the
  * first run can have had, so the second run won't exhaust it.
@@ -157,9 +157,9 @@ export class PartRunner {
     const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
     if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
     if (transactions.commits.size >= COMMITS_MAX) throw FULL;
-    if ((flags & PartFlag.receipts) !== 0) {
+    if ((flags & PartFlag.replies) !== 0) {
       const isOfClients = (flags & PartFlag.ofClients) !== 0;
-      if (!(yield* isOfClients ? this.storeReplies() : this.addReceipts())) return;
+      if (!(yield* isOfClients ? this.storeClientReplies() : this.storeConnectionReplies())) return;
     }
 
     if (reader.remaining > 0) {
@@ -175,34 +175,34 @@ export class PartRunner {
     if (participants.length > 0) transactions.commit({ id, mapVersion, participants });
   }
 
-  /** Stores the receipts at the end of a `decide`. If any of them is rejected, stores none, and returns false. */
-  private *addReceipts(): Pausable<boolean> {
+  /** Stores the replies at the end of a `decide`. If any of them is rejected, stores none, and returns false. */
+  private *storeConnectionReplies(): Pausable<boolean> {
     const { reader, out } = this.c;
     const { connections, work } = this.state;
-    const receipts: { tag: ConnectionTag; result: Uint8Array }[] = [];
+    const replies: { tag: ConnectionTag; result: Uint8Array }[] = [];
     while (reader.remaining > 0)
-      receipts.push({ tag: new ConnectionTag().read(reader), result: reader.view(reader.u32()) });
-    for (const { tag, result } of receipts) {
+      replies.push({ tag: new ConnectionTag().read(reader), result: reader.view(reader.u32()) });
+    for (const { tag, result } of replies) {
       // The `decide` itself is in its node's session, which would take a session's errors for its own.
       let error = connections.check(tag);
       if (error === KvError.sessionsFull) error = KvError.notStored;
-      else if (error === null && connections.hasReceipt(tag)) error = KvError.fenced;
-      else if (error === null && !connections.hasRoom(tag, result.length > SHORT_RECEIPT_BYTES))
+      else if (error === null && connections.hasStoredReply(tag)) error = KvError.fenced;
+      else if (error === null && !connections.hasRoom(tag, result.length > SHORT_REPLY_BYTES))
         error = KvError.notStored;
       if (error === null) continue;
       putError(out, error);
       return false;
     }
-    for (const { tag, result } of receipts) {
-      const w = new ByteWriter(result.length + SHORT_RECEIPT_BYTES);
+    for (const { tag, result } of replies) {
+      const w = new ByteWriter(result.length + SHORT_REPLY_BYTES);
       yield* forEachPiece(work, 0, result.length, (from, to) => w.bytes(result, from, to));
-      connections.addReceipt(tag, w, 0, ALL_SLOTS, true);
+      connections.storeReply(tag, w, 0, ALL_SLOTS, true);
     }
     return true;
   }
 
-  /** Like `addReceipts`, for gRPC clients. A rejection is wrapped, because the `decide` has a session of its own. */
-  private *storeReplies(): Pausable<boolean> {
+  /** Like `storeConnectionReplies`, for gRPC clients. A rejection is wrapped, because the `decide` has a session of its own. */
+  private *storeClientReplies(): Pausable<boolean> {
     const { reader, out } = this.c;
     const { sessions, work } = this.state;
     const replies = new Map<string, { session: Session; sequence: number; result: Uint8Array }>();
@@ -212,7 +212,7 @@ export class PartRunner {
       const result = reader.view(reader.u32());
       const key = `${fields.session} ${fields.sequence}`;
       if (replies.has(key)) throw malformed('two replies to one write');
-      const session = sessions.check(fields, rejection, false, result.length > SHORT_RECEIPT_BYTES);
+      const session = sessions.check(fields, rejection, false, result.length > SHORT_REPLY_BYTES);
       if (session === null) {
         out.u8(Tag.bytes);
         out.u32(rejection.length);

@@ -80,7 +80,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.sessionExpired]: FAILURE_TEXTS.SESSION_EXPIRED,
   [KvError.sessionsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.sequenceAcknowledged]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
-  [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, but its reply was lost',
+  [KvError.replyDropped]: 'OUTCOMEUNKNOWN the command was applied, but its reply was lost',
   [KvError.repliesFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.popsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,

@@ -32,8 +32,8 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     rule: "an earlier attempt's cross-shard transaction doesn't commit",
     arena: { kind, scenario: 'oldNodeContinues' },
     file: 'src/kv/transactions/parts.ts',
-    find: 'this.addReceipts())) return;',
-    replace: 'this.addReceipts())) out.length -= 2;',
+    find: 'this.storeConnectionReplies())) return;',
+    replace: 'this.storeConnectionReplies())) out.length -= 2;',
   },
   {
     name: 'no-read-barrier',
@@ -44,7 +44,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     replace: 'true',
   },
   {
-    name: 'receipts-released-early',
+    name: 'stored-replies-released-early',
     rule: 'a stored reply is kept until the client has acknowledged it',
     arena: { kind },
     file: GATEWAY,
@@ -52,12 +52,12 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     replace: 'sequence',
   },
   {
-    name: 'reads-without-receipts',
+    name: 'reads-without-stored-replies',
     rule: 'a read among writes gets its original reply',
     arena: { kind },
     file: 'src/kv/requests/request-runner.ts',
-    find: 'if (this.tagged !== null) this.addReceipt();',
-    replace: "if (this.tagged !== null && this.tagged !== 'read') this.addReceipt();",
+    find: 'if (this.tagged !== null) this.storeTaggedReply();',
+    replace: "if (this.tagged !== null && this.tagged !== 'read') this.storeTaggedReply();",
     without: [{ file: IN_SHARD, find: 'tag.previous = this.lastSent;', replace: 'tag.previous = 0;' }],
   },
   {
@@ -127,15 +127,15 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   {
     name: 'failed-command-runs-late',
     rule: "a failed command doesn't run after a later one",
-    arena: { kind, scenario: 'failedWithoutReceipt' },
+    arena: { kind, scenario: 'failedWithoutStoredReply' },
     file: FRONT_END,
     find: 'session.isOvertaken(number, request)',
     replace: 'false',
   },
   {
-    name: 'receipts-merged-away',
+    name: 'stored-replies-merged-away',
     rule: 'a merged shard is kept while it has stored replies',
-    arena: { kind, scenario: 'receiptsStayBehind' },
+    arena: { kind, scenario: 'storedRepliesStayBehind' },
     file: 'src/kv/requests/slot-migration-commands.ts',
     find: ' + state.connections.storedReplies',
     replace: '',
@@ -183,7 +183,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   {
     name: 'floor-retired-with-shard',
     rule: "a merged shard's expired sessions can't be resumed once it is deleted",
-    arena: { kind, scenario: 'abandonedReceiptsExpire' },
+    arena: { kind, scenario: 'abandonedRepliesExpire' },
     file: 'src/coordinator/slot-migrations/slot-migration-driver.ts',
     find: 'this.passOnFloor(state, status.sessionFloorMs,',
     replace: 'this.passOnFloor(state, 0,',

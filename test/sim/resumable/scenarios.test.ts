@@ -17,12 +17,12 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   allRestart: 'E414 stored replies and fences survive a power loss on all nodes',
   oldNodeContinues: 'E415 a node that the client has left can no longer write',
   oldNodeFollowsKeys: 'E415 nor can it write in a shard that was split off meanwhile',
-  receiptsStayBehind:
+  storedRepliesStayBehind:
     'E415 stored replies are found after a split, and keep a merged shard from being deleted',
-  abandonedReceiptsExpire: 'a merged shard is deleted once its abandoned stored replies have expired',
+  abandonedRepliesExpire: 'a merged shard is deleted once its abandoned stored replies have expired',
   writeWaitsForRead: 'E416 a resent read sees no later write',
   rejectedInFlight: "E416 a command that was rejected on its way doesn't run after the next one",
-  failedWithoutReceipt: "E416 a failed write doesn't run after a later write",
+  failedWithoutStoredReply: "E416 a failed write doesn't run after a later write",
   abortedAcrossShards: 'E416 an aborted cross-shard request gets its original reply',
   keyIsPlaced: "E416 a lost write runs although its key has moved to a later write's shard",
   ended: 'E417 SESSION END requeues unused pops once, even after a split',

@@ -247,7 +247,7 @@ function oldNodeFollowsKeys(seed: number): void {
   assert.equal(ask(world, `GET ${C}`), 'nil');
 }
 
-function receiptsStayBehind(seed: number): void {
+function storedRepliesStayBehind(seed: number): void {
   const world = new ResumableWorld(1, seed);
   world.set('internal.retireAfterMs', '0');
   const client = connect(world).begin();
@@ -262,7 +262,7 @@ function receiptsStayBehind(seed: number): void {
   world.until('retired', 60_000, () => (world.cluster.shardIds.includes(target) ? 'it is there' : null));
 }
 
-function abandonedReceiptsExpire(seed: number): void {
+function abandonedRepliesExpire(seed: number): void {
   const world = new ResumableWorld(1, seed);
   world.set('internal.retireAfterMs', '0');
   const target = world.split(1, MIDDLE_SLOT);
@@ -310,7 +310,7 @@ function rejectedInFlight(seed: number): void {
   );
 }
 
-function failedWithoutReceipt(seed: number): void {
+function failedWithoutStoredReply(seed: number): void {
   const world = new ResumableWorld(1, seed);
   const client = connect(world).begin();
   world.set('readOnly', 'maintenance');
@@ -732,11 +732,11 @@ export const RESUMABLE_SCENARIOS = {
   coordinatorDies,
   oldNodeContinues,
   oldNodeFollowsKeys,
-  receiptsStayBehind,
-  abandonedReceiptsExpire,
+  storedRepliesStayBehind,
+  abandonedRepliesExpire,
   writeWaitsForRead,
   rejectedInFlight,
-  failedWithoutReceipt,
+  failedWithoutStoredReply,
   abortedAcrossShards,
   ended,
   redelivered,

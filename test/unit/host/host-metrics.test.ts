@@ -51,7 +51,7 @@ test('session duplicates are counted once, even after a checkpoint replaced the 
   expect(scraped(registry, 'session_duplicates_total')).toBe(5);
 });
 
-test('receipts are counted until their connection acknowledges them', () => {
+test('stored replies are counted until their connection acknowledges them', () => {
   const { t, registry } = leaderWithMetrics();
   const session = { session: 1, grantedMs: t.host.clock.wallMs(), attempt: 1 };
   const increment = (sequence: number, lowestPending: number): void => {
@@ -61,9 +61,9 @@ test('receipts are counted until their connection acknowledges them', () => {
     t.replica.submitWrite(w.buffer, 0, w.length, new RecordingSink(), sequence);
     t.settle();
   };
-  expect(scraped(registry, 'session_receipts')).toBe(0);
+  expect(scraped(registry, 'session_resumable_replies')).toBe(0);
   for (const sequence of [1, 2, 3]) increment(sequence, 1);
-  expect(scraped(registry, 'session_receipts')).toBe(3);
+  expect(scraped(registry, 'session_resumable_replies')).toBe(3);
   increment(4, 4);
-  expect(scraped(registry, 'session_receipts')).toBe(1);
+  expect(scraped(registry, 'session_resumable_replies')).toBe(1);
 });

@@ -334,7 +334,7 @@ function connections(): Uint8Array[] {
       tag.write(w);
     });
   const decide = encoded((w) => {
-    w.bytes(step.decide(1, [], PartFlag.holdsLocks | PartFlag.receipts));
+    w.bytes(step.decide(1, [], PartFlag.holdsLocks | PartFlag.replies));
     tagOf(4).write(w);
     putValue(w, Uint8Array.of(Tag.ok));
   });
@@ -352,8 +352,8 @@ function connections(): Uint8Array[] {
       fence,
       fence,
       tagged(tagOf(6), call('incr', 'a')),
-      manage(Op.readReceipt, tagOf(2, { attempt: 2 })),
-      manage(Op.releaseReceipts, tagOf(2, { attempt: 2, lowestPending: 2 })),
+      manage(Op.readReply, tagOf(2, { attempt: 2 })),
+      manage(Op.releaseReplies, tagOf(2, { attempt: 2, lowestPending: 2 })),
     ]),
     encodeEntry(NOW_MS + 2000, [
       tagged(tagOf(1, { session: 8 }), call('lpop', 'q')),
@@ -364,7 +364,7 @@ function connections(): Uint8Array[] {
       tagged(tagOf(1, { session: 9 }), call('lpop', 'q')),
       tagged(tagOf(2, { session: 9, round: 2 }), Uint8Array.of(Op.resolve, 0, 0, 0)),
       tagged(tagOf(2, { session: 9 }), call('lpop', 'q')),
-      manage(Op.releaseReceipts, tagOf(1, { session: 9, round: 2, shape: SHAPE_UNDO })),
+      manage(Op.releaseReplies, tagOf(1, { session: 9, round: 2, shape: SHAPE_UNDO })),
       ...calls('lrange q 0 -1'),
     ]),
   ];

@@ -28,8 +28,8 @@ import {
   KeyCounts,
   Op,
   readBatch,
-  readReceipt,
-  Receipt,
+  readMigrationOutcome,
+  MigrationOutcome,
   type Batch,
   type Summary,
 } from '../../../src/protocol/index.js';
@@ -153,9 +153,9 @@ class Pair {
     const batch = this.read(copyBytes);
     if (batch === null) return -1;
     const command = this.receiveCommand(batch.records);
-    let receipt = this.target.run(command);
-    for (; receipt === BigInt(Receipt.dropping); receipt = this.target.run(command)) this.clean();
-    if (receipt !== BigInt(Receipt.done)) return -1;
+    let status = this.target.run(command);
+    for (; status === BigInt(MigrationOutcome.dropping); status = this.target.run(command)) this.clean();
+    if (status !== BigInt(MigrationOutcome.done)) return -1;
     this.token = batch.token;
     this.received++;
     this.sentBytes += batch.records.length;
@@ -168,7 +168,7 @@ class Pair {
   }
 
   seal(): this {
-    expect(this.source.run(encode((w) => encodeSeal(w, this.epoch)))).toBe(BigInt(Receipt.done));
+    expect(this.source.run(encode((w) => encodeSeal(w, this.epoch)))).toBe(BigInt(MigrationOutcome.done));
     return this;
   }
 
@@ -183,7 +183,7 @@ class Pair {
     let orphans: unknown;
     this.target.log.push(entry);
     this.target.kv.apply(this.target.log.length, 1, entry, {
-      onResult: (_, bytes, start, end) => void (orphans = readReceipt(bytes.slice(start, end))),
+      onResult: (_, bytes, start, end) => void (orphans = readMigrationOutcome(bytes.slice(start, end))),
     });
     expect(orphans).toEqual(summary.keyCounts);
     return this;
@@ -344,7 +344,7 @@ test('E220 no shard serves a key between the seal and the commit, and an abort r
 
   pair.abort();
   expect([source.run(lateSeal), ...get(), target.kv.itemCount]).toEqual([
-    BigInt(Receipt.broken),
+    BigInt(MigrationOutcome.broken),
     '$1',
     STALE,
     0,
@@ -450,7 +450,7 @@ test('a batch may be read and received twice, and no other replica continues the
     pair.receiveCommand(batch.records),
     pair.receiveCommand(batch.records, null, 3),
   ];
-  expect(pair.target.apply(command, command, skipping)).toEqual([0n, 0n, BigInt(Receipt.broken)]);
+  expect(pair.target.apply(command, command, skipping)).toEqual([0n, 0n, BigInt(MigrationOutcome.broken)]);
   pair.source.kv = loadedFrom(chunksOf(pair.source.kv));
   expect(pair.read(500)).toBeNull();
 });
@@ -462,7 +462,9 @@ test('a target without memory rejects a batch, and accepts it once memory is fre
   fill(pair.source, '{a}', 1000);
   setBudget(1, 100);
   pair.begin().copy(500);
-  expect(pair.target.run(pair.receiveCommand((pair.read(500) as Batch).records))).toBe(BigInt(Receipt.full));
+  expect(pair.target.run(pair.receiveCommand((pair.read(500) as Batch).records))).toBe(
+    BigInt(MigrationOutcome.full),
+  );
   setBudget(2, 0);
   expect(pair.finish().target.run(cmd.dbsize())).toBe(1000n);
 });
@@ -709,7 +711,9 @@ test('no corrupt batch makes the target throw', () => {
   for (let i = 0; i < 500; i++) {
     const damaged = records.slice(0, i % 2 === 0 ? records.length : prng.below(records.length));
     damaged[prng.below(Math.min(120, damaged.length + 1))] = prng.pick([0, 1, 3, 252, 253, 254, 255]);
-    expect([0n, BigInt(Receipt.broken)]).toContain(pair.begin().target.run(pair.receiveCommand(damaged)));
+    expect([0n, BigInt(MigrationOutcome.broken)]).toContain(
+      pair.begin().target.run(pair.receiveCommand(damaged)),
+    );
   }
 });
 

@@ -91,8 +91,8 @@ import {
 const UNKNOWN_COMMAND = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 const NOT_RESENT = Uint8Array.of(Tag.error, KvError.notResent);
-const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
-const NOT_KEPT_TEXT = kvErrorText(KvError.replyNotKept, 'exec');
+const REPLY_DROPPED = Uint8Array.of(Tag.error, KvError.replyDropped);
+const REPLY_DROPPED_TEXT = kvErrorText(KvError.replyDropped, 'exec');
 
 /** The dependencies that the server shares among all connections' commands. */
 export interface CommandRunnerDeps extends TransactionServer, ReplyEncoderDeps {
@@ -620,7 +620,7 @@ export class CommandRunner
     const hasRun = resumable?.storedReply !== undefined;
     if (rejection !== '') {
       resumable?.setBarrier();
-      encoder.replyWithError(sequence, hasRun ? NOT_KEPT_TEXT : rejection, server.clock.monoMs());
+      encoder.replyWithError(sequence, hasRun ? REPLY_DROPPED_TEXT : rejection, server.clock.monoMs());
       return this.source.onReply();
     }
     reply.sequence = sequence;
@@ -731,7 +731,7 @@ export class CommandRunner
     if (resumable.isDiscarding) return false;
     if (!resumable.beginCommand()) return this.requestResend(resumable);
     if (resumable.storedReply === undefined) return true;
-    if (spec === undefined) this.replyError(NOT_KEPT_TEXT);
+    if (spec === undefined) this.replyError(REPLY_DROPPED_TEXT);
     else if (this.mustWait) this.retryAfter('earlierReads');
     else if (!spec.node?.runsCommands) {
       const sequence = this.addCommand(1, 0);
@@ -743,7 +743,7 @@ export class CommandRunner
       this.runTransaction();
     } else {
       transaction.end();
-      this.replyError(NOT_KEPT_TEXT);
+      this.replyError(REPLY_DROPPED_TEXT);
     }
     return false;
   }
@@ -753,15 +753,15 @@ export class CommandRunner
     const { command, isWrite, access, returnsValues } = this.server.commands[
       this.commandIndex
     ] as CommandSpec;
-    const mayHaveReceipt = isWrite || returnsValues || access === ShardAccess.resendable;
-    return mayHaveReceipt ? shapeOfCommand(command) : UNREPLAYABLE_SHAPE;
+    const mayHaveStoredReply = isWrite || returnsValues || access === ShardAccess.repeatable;
+    return mayHaveStoredReply ? shapeOfCommand(command) : UNREPLAYABLE_SHAPE;
   }
 
   private replay(resumable: Resumable, token: number, shape: number): void {
     const { storedReply, session } = resumable;
     assert(storedReply !== undefined && session !== null, 'a command without a stored reply was replayed');
     if (resumable.replays(storedReply, shape)) session.replay(storedReply, this, token);
-    else this.onResult(token, NOT_KEPT, 0, NOT_KEPT.length);
+    else this.onResult(token, REPLY_DROPPED, 0, REPLY_DROPPED.length);
   }
 
   private isAdmitted(resumable: Resumable, { node, isWrite }: CommandSpec, mayBlock: boolean): boolean {

@@ -66,7 +66,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private commandIndex = 0;
   private watched: WatchedKeys | null = null;
   private hasScan = false;
-  /** Whether a command such as OBJECT IDLETIME reads what differs between replicas. It would fail with a receipt. */
+  /** Whether a command such as OBJECT IDLETIME reads what differs between replicas. It would fail if its reply were stored. */
   private readsReplica = false;
   /** On a listener for Redis Cluster clients (`moved` mode), all keys must have the first key's slot. */
   private firstKeySlot = NO_SLOT;

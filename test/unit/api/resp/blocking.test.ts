@@ -338,7 +338,7 @@ test('an attempt whose reply was dropped during a long outage closes the connect
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   h.pushUntilTried('RPUSH q x');
-  const result = Uint8Array.of(Tag.error, KvError.replyNotKept);
+  const result = Uint8Array.of(Tag.error, KvError.replyDropped);
   h.gateway.waiting = h.gateway.waiting.map((waiting) => ({ ...waiting, result }));
   h.settle();
   expect([client.text, client.ended]).toEqual(['', true]);

@@ -421,7 +421,7 @@ export class KvGateway implements ShardDispatcher {
   }
 }
 
-/** Copies the request, and adds its tag if it gets a receipt. */
+/** Copies the request, and adds its tag if its reply is stored. */
 function commandOf({ queue }: GatewayClient, request: Request): Uint8Array {
   const { commandNumber, shape, bytes, start, end } = request;
   if (queue.session === null || commandNumber === 0) return request.view().slice();

@@ -101,7 +101,7 @@ test('E206 while the store is full, pops are rejected and remove nothing, until 
     expect(d.run(ofNode(command, 2))).toBe('-repliesFull');
   // Other writes still run, but a long reply isn't stored.
   const long = ofNode(cmd.incrByFloat('long', '1e200'), 3);
-  expect([d.run(long), d.run(long)]).toEqual([`$1${'0'.repeat(200)}`, '-replyNotKept']);
+  expect([d.run(long), d.run(long)]).toEqual([`$1${'0'.repeat(200)}`, '-replyDropped']);
   const add = ofNode(cmd.incrByFloat('n', '1e40'), 4);
   expect(d.run(add)).toHaveLength(42);
   expect(d.run(add)).toHaveLength(42);
@@ -117,7 +117,7 @@ test('E206 a silent session that fills the store blocks no other owner, and lose
     expect(resultOf(d, ofNode(RESOLVE, 1)).length).toBeGreaterThan(MIB / 2);
   }
   d.nowMs += 5000;
-  expect(d.run(ofNode(RESOLVE, 1))).toBe('-replyNotKept');
+  expect(d.run(ofNode(RESOLVE, 1))).toBe('-replyDropped');
   expect(d.run(ofNode(RESOLVE, 1, { session: 78, owner: 78 }))).toBe(`$${TEXT}`);
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });

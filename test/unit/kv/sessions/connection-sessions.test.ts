@@ -1,4 +1,4 @@
-/** The receipts and fences of resumable connections are replicated state, whatever the requests are. */
+/** The stored replies and fences of resumable connections are replicated state, whatever the requests are. */
 import { expect, test } from 'vitest';
 
 import { ByteWriter, Prng } from '../../../../src/base/index.js';
@@ -34,7 +34,7 @@ function tagged(tag: ConnectionTag, request: Uint8Array): Uint8Array {
   return w.take();
 }
 
-test('E419 every read gets the same receipt on a replica that was loaded from a snapshot', () => {
+test('E419 every read gets the same stored reply on a replica that was loaded from a snapshot', () => {
   const leader = new KvDriver();
   const reads = EXAMPLES.filter(
     ({ command, succeeds }) => succeeds && !command.isWrite && command.keys.length > 0,
@@ -87,12 +87,12 @@ function randomRequest(prng: Prng, grantedMs: number, position: number): Uint8Ar
     return w.take();
   }
   const isDecide = prng.chance(0.3);
-  const head = { id: { coordinator: 1, sequence }, flags: PartFlag.receipts, mapVersion: 1 };
+  const head = { id: { coordinator: 1, sequence }, flags: PartFlag.replies, mapVersion: 1 };
   if (isDecide) beginDecide(w, head, []);
   else
     beginCommand(
       w,
-      prng.chance(0.1) ? Op.endSession : prng.pick([Op.fence, Op.readReceipt, Op.releaseReceipts]),
+      prng.chance(0.1) ? Op.endSession : prng.pick([Op.fence, Op.readReply, Op.releaseReplies]),
     );
   tag.write(w);
   if (isDecide) putValue(w, new Uint8Array(prng.below(40)).fill(prng.pick([Tag.ok, Tag.error])));
