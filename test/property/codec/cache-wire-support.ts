@@ -478,7 +478,7 @@ function unpack(body: Uint8Array): Uint8Array[] {
 }
 
 function unknownField(prng: Prng): RawField {
-  const field = prng.chance(0.5) ? 20 + prng.below(100) : 2 ** 29 - 1 - prng.below(100);
+  const field = prng.chance(0.5) ? 64 + prng.below(100) : 2 ** 29 - 1 - prng.below(100);
   const wireType = [0, 1, 2, 5][prng.below(4)] as number;
   const count = wireType === 1 ? 8 : wireType === 5 ? 4 : prng.below(200);
   const body = wireType === 0 ? varintOf(prng.u32()) : Array.from({ length: count }, () => prng.below(256));
