@@ -67,14 +67,3 @@ export class Crc64 {
     return [this.high, this.low].map((half) => (half >>> 0).toString(16).padStart(8, '0')).join('');
   }
 }
-
-/** Writes the checksum of `bytes[start, end)` to `into[at, at + 8)`, lowest byte first. */
-export function writeCrc64(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  into: Uint8Array,
-  at: number,
-): void {
-  new Crc64().add(bytes, start, end).writeTo(into, at);
-}

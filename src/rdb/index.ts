@@ -1,5 +1,5 @@
 /** RDB, the format of Redis snapshot files and DUMP payloads. */
-export { Crc64, writeCrc64 } from './crc64.js';
+export { Crc64 } from './crc64.js';
 export { decompressLzfInPieces } from './lzf.js';
 export { isElement, ValueState, WHOLE_STRING } from './rdb-layout.js';
 export { dumpLibraries, readDumpedLibraries } from './rdb-libraries.js';

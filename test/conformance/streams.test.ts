@@ -1,7 +1,8 @@
 /** Runs the client stream suite on the simulated network, on TCP, and on TLS. */
+import { connect as connectTcp } from 'node:net';
 import { connect } from 'node:tls';
 import { parseAddress } from '../../src/adapters/tcp/address.js';
-import { connectTcpStream, createTcpStreams, streamOver } from '../../src/adapters/tcp/streams.js';
+import { createTcpStreams, streamOver } from '../../src/adapters/tcp/streams.js';
 import { TlsAcceptor } from '../../src/adapters/tls/tls-acceptor.js';
 import { MetricsRegistry, Prng } from '../../src/base/index.js';
 import { certificatesOf, TestAuthority } from '../support/certificates.js';
@@ -26,7 +27,8 @@ streamSuite('the simulated network', () => {
 streamSuite('TCP', () => ({
   ...realWorld,
   create: () => createTcpStreams(() => true),
-  connect: connectTcpStream,
+  connect: (address, handler) =>
+    streamOver(connectTcp({ ...parseAddress(address), noDelay: true, allowHalfOpen: true }), handler),
   listen: '127.0.0.1:0',
 }));
 

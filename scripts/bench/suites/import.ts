@@ -10,7 +10,7 @@ import path from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 
 import { ByteWriter } from '../../../src/base/index.js';
-import { putLength, STRING_TYPE, writeCrc64 } from '../../../src/rdb/index.js';
+import { putLength, STRING_TYPE, Crc64 } from '../../../src/rdb/index.js';
 import { numberOption, print, type BenchContext } from '../bench-context.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';
 
@@ -61,7 +61,7 @@ function rdbFile(keys: number, valueBytes: number): Uint8Array {
   }
   w.u8(255);
   w.reserve(8);
-  writeCrc64(w.buffer, 0, w.length, w.buffer, w.length);
+  new Crc64().add(w.buffer, 0, w.length).writeTo(w.buffer, w.length);
   w.length += 8;
   return w.view();
 }

@@ -4,7 +4,7 @@
  */
 import { Slab } from '../../base/index.js';
 import fs from 'node:fs';
-import { connect, createServer, type Socket } from 'node:net';
+import { createServer, type Socket } from 'node:net';
 import {
   COPIED_WRITE_BYTES,
   type ByteStream,
@@ -67,11 +67,6 @@ function listen(
 export function serveStream(socket: Socket, accept: (stream: ByteStream) => StreamHandler): void {
   const stream = new TcpStream(socket);
   stream.attach(accept(stream));
-}
-
-/** Opens a stream that can be used immediately. If connecting fails, `onClose` is called. */
-export function connectTcpStream(address: string, handler: StreamHandler): ByteStream {
-  return streamOver(connect({ ...parseAddress(address), noDelay: true, allowHalfOpen: true }), handler);
 }
 
 /** Wraps a newly opened socket in a stream. */

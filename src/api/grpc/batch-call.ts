@@ -184,20 +184,14 @@ export class BatchCall implements GatewayClient {
     if (!this.begin(reader.header, reader.count, callMs)) return;
     while (reader.next()); // detect any malformed operation before submitting the first one
     reader.reset(bytes);
-    const { scratch, directory, limits, sessionFields } = this.deps;
+    const { scratch, directory } = this.deps;
     while (reader.next()) {
       scratch.reset();
       const rejection =
         reader.kind === OperationKind.get
           ? GET_IN_WRITE
           : ((reader.shard !== 0 || reader.isResolve ? SHARD_IN_BATCH : null) ??
-            encodeWithSession(
-              scratch,
-              reader,
-              limits.valueBytesMax,
-              sessionFields,
-              this.guard.login.principal.owner,
-            ) ??
+            encodeWithSession(this.deps, reader, this.guard.login.principal.owner) ??
             (reader.sequence === 0 ? null : routingRejection(reader.header, this.deps.directory)) ??
             this.guard.admit(this, reader, bytes, this.startedMs));
       const item = newItem(reader.id, reader.kind, resultFlags(reader), rejection);

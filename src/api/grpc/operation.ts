@@ -279,18 +279,25 @@ export function encodeOperation(
   }
 }
 
+/** The part of `CallDeps` that encodes an operation. */
+interface EncodingDeps {
+  readonly scratch: ByteWriter;
+  readonly sessionFields: SessionFieldsSlot;
+  readonly limits: { readonly valueBytesMax: number };
+}
+
 /**
  * Encodes the reader's current operation and its session fields into `scratch`, which must be empty. `encodeOwn`
  * encodes the operations that `encodeOperation` doesn't support.
  */
 export function encodeWithSession(
-  scratch: ByteWriter,
+  deps: EncodingDeps,
   reader: PipelineRequestReader,
-  valueBytesMax: number,
-  sessionFields: SessionFieldsSlot,
   owner: number,
   encodeOwn: ((headerFlags: number) => Rejection | null) | null = null,
 ): Rejection | null {
+  const { scratch } = deps;
+  const { valueBytesMax } = deps.limits;
   const { header, bytes, sequence, lowestPending } = reader;
   const inSession = sequence !== 0 && !isReadKind(reader.kind);
   if (inSession && header.session === 0) return NO_SESSION;
@@ -303,15 +310,14 @@ export function encodeWithSession(
   // is no command to submit and `scratch` is empty.
   if (rejection !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
     return rejection;
-  putSessionOf(scratch, reader, sessionFields, owner);
+  putSessionOf(deps, reader, owner);
   return null;
 }
 
 /** Fills in `sessionFields`, and those of the command in `scratch`. */
 export function putSessionOf(
-  scratch: ByteWriter,
+  { scratch, sessionFields }: EncodingDeps,
   { header, sequence, lowestPending }: PipelineRequestReader,
-  sessionFields: SessionFieldsSlot,
   owner: number,
 ): void {
   sessionFields.session = header.session;

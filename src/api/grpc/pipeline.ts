@@ -652,10 +652,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
    * usual checks, including ACLs. The outcome therefore reveals no more to the client than a retry would.
    */
   private encodeResolve(): void {
-    const { scratch, sessionFields } = this.deps;
+    const { scratch } = this.deps;
     scratch.reset();
     beginCommand(scratch, Op.resolve, HeaderFlag.session);
-    putSessionOf(scratch, this.reader, sessionFields, this.guard.login.principal.owner);
+    putSessionOf(this.deps, this.reader, this.guard.login.principal.owner);
   }
 
   private beginSpan(): Span | null {
@@ -674,28 +674,16 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   private encodeOfKey(): Rejection | null {
     const { reader } = this;
-    const { scratch, limits, sessionFields } = this.deps;
     return (
-      encodeWithSession(
-        scratch,
-        reader,
-        limits.valueBytesMax,
-        sessionFields,
-        this.guard.login.principal.owner,
-      ) ?? this.guard.admit(this, reader, reader.bytes, this.nowMs)
+      encodeWithSession(this.deps, reader, this.guard.login.principal.owner) ??
+      this.guard.admit(this, reader, reader.bytes, this.nowMs)
     );
   }
 
   private encodeOfShard(operation: ShardOperation | CommandCall): Rejection | null {
     const { reader } = this;
-    const { scratch, limits, sessionFields } = this.deps;
-    return encodeWithSession(
-      scratch,
-      reader,
-      limits.valueBytesMax,
-      sessionFields,
-      this.guard.login.principal.owner,
-      (headerFlags) => operation.encode(scratch, reader, headerFlags, this.nowMs),
+    return encodeWithSession(this.deps, reader, this.guard.login.principal.owner, (headerFlags) =>
+      operation.encode(this.deps.scratch, reader, headerFlags, this.nowMs),
     );
   }
 

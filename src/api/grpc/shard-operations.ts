@@ -191,7 +191,7 @@ export class ShardOperation {
     const reader = new ByteReader(bytes, start, end);
     const tag = reader.u8();
     const isTransaction = this.kind === OperationKind.transaction;
-    // `replyDropped` means that the transaction ran, but its session didn't keep the result.
+    // `replyDropped` means that the transaction ran, but the shard didn't store its reply.
     if (isTransaction && tag === Tag.error && bytes[reader.position] === KvError.replyDropped) {
       return outcome.succeed(true, null);
     }

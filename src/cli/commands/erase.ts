@@ -10,7 +10,7 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT, OTHER_EXITS_HELP } from '../runtime/exit-codes.js';
 import { showProgress } from '../runtime/progress.js';
 
-/** Longer than a session can keep a reply. */
+/** Longer than a shard stores a session's reply. */
 const TIMEOUT_MS = 900_000;
 const CALL_MS = 10_000;
 const POLL_MS = 500;

@@ -432,11 +432,10 @@ export class CommandRunner
     if (!isLarge(bytes)) return true;
     if (ready === null) {
       const onReady = (): void => {
-        this.waitingFor = 'nothing';
         this.isPrepared = true;
         this.buffer = buffer;
         this.awaitedBufferBytes = 0;
-        this.wake();
+        this.endWait();
       };
       const buffer = server.largeBuffers.prepare(
         bytes,
@@ -454,9 +453,8 @@ export class CommandRunner
   /** Returns whether the command can run now. If not, it is requeued until it can. */
   private prepare(node: NodeCommand): boolean {
     const done = (mustRepeat?: boolean): void => {
-      this.waitingFor = 'nothing';
       this.isPrepared = mustRepeat !== true;
-      if (!this.isClosed) this.source.onReply();
+      this.endWait();
     };
     if (node.prepare?.(this.server, this.args, done, this)) return true;
     this.retryAfter('callback');
@@ -532,7 +530,7 @@ export class CommandRunner
 
   private endWait(): void {
     this.waitingFor = 'nothing';
-    if (!this.isClosed) this.source.onReply();
+    this.wake();
   }
 
   /** Rejects the command. If it is part of a transaction, the whole transaction will fail. */

@@ -1,7 +1,7 @@
 /** Reads test/data/resp: requests, and the bytes of Redis' reply to each. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { REDIS_VERSION } from '../../../../src/kv/index.js';
-import { writeCrc64 } from '../../../../src/rdb/index.js';
+import { Crc64 } from '../../../../src/rdb/index.js';
 import { withoutEmptyNackedCount } from '../../../support/clients/stream-replies.js';
 import { multibulk } from './resp-harness.js';
 
@@ -73,7 +73,7 @@ function withOldestFormat(reply: string): string {
   const start = reply.indexOf('\n') + 1;
   const payload = Buffer.from(reply.slice(start, -2), 'latin1');
   payload.writeUInt16LE(OLDEST_RDB_VERSION, payload.length - 10);
-  writeCrc64(payload, 0, payload.length - 8, payload, payload.length - 8);
+  new Crc64().add(payload, 0, payload.length - 8).writeTo(payload, payload.length - 8);
   return `${reply.slice(0, start)}${payload.toString('latin1')}\r\n`;
 }
 

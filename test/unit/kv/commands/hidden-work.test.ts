@@ -1,7 +1,7 @@
 /** Requests that would do much more work, or keep much more memory, than their commands suggest. */
 import { describe, expect, test } from 'vitest';
 import { createSha1 } from '../../../../src/adapters/hashes.js';
-import { writeCrc64 } from '../../../../src/rdb/index.js';
+import { Crc64 } from '../../../../src/rdb/index.js';
 import { decompressLzf } from '../../../../src/rdb/lzf.js';
 import { CompiledScripts, ScriptRunner } from '../../../../src/kv/index.js';
 import type { Script } from '../../../../src/protocol/index.js';
@@ -104,7 +104,7 @@ describe('commands of a script', () => {
   function payloadOf(length: number): Uint8Array {
     const payload = Buffer.from([0, 0xc3, 2, 0x80, 0, 0, 0, 0, 0, 97, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     payload.writeUInt32BE(length, 4);
-    writeCrc64(payload, 0, 12, payload, 12);
+    new Crc64().add(payload, 0, 12).writeTo(payload, 12);
     return payload;
   }
 

@@ -1,7 +1,7 @@
 /** DUMP and RESTORE of collections, and the commands that copy collections in pieces. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { PieceWriter, type CollectionType } from '../../../../src/base/index.js';
-import { RdbReader, writeCrc64 } from '../../../../src/rdb/index.js';
+import { RdbReader, Crc64 } from '../../../../src/rdb/index.js';
 import { describeCollection, describeKeys } from '../../../support/clients/cluster-keys.js';
 import { payloadsOf, SAMPLE_COMMANDS } from '../../../support/clients/sample-collections.js';
 import { chunksOf, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
@@ -53,7 +53,7 @@ function contentOf(d: TypesDriver, key: string): string {
 
 function withFooter(body: Iterable<number>, version = 10): Buffer {
   const payload = Buffer.from([...body, version, 0, ...new Uint8Array(8)]);
-  writeCrc64(payload, 0, payload.length - 8, payload, payload.length - 8);
+  new Crc64().add(payload, 0, payload.length - 8).writeTo(payload, payload.length - 8);
   return payload;
 }
 

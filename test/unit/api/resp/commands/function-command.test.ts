@@ -1,6 +1,6 @@
 /** FUNCTION where it differs from Redis, and with hostile arguments. test/data/resp/functions.txt has the rest. */
 import { expect, test } from 'vitest';
-import { writeCrc64 } from '../../../../../src/rdb/index.js';
+import { Crc64 } from '../../../../../src/rdb/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 const library = (name: string, top = '', body = 'return 1'): string =>
@@ -50,7 +50,7 @@ test('a dump can be restored, and a damaged one with a valid checksum gets a rep
   for (let at = 0; at < dump.length - 10; at++) {
     for (const byte of [0, 0x80, 0x81, 0xc3, 0xff]) {
       const damaged = Buffer.from(dump, 'latin1').fill(byte, at, at + 1);
-      writeCrc64(damaged, 0, dump.length - 8, damaged, dump.length - 8);
+      new Crc64().add(damaged, 0, dump.length - 8).writeTo(damaged, dump.length - 8);
       expect(ask('FUNCTION', 'RESTORE', damaged.toString('latin1'), 'FLUSH')).toMatch(/^(-ERR|\+OK)/);
     }
   }

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../../src/base/index.js';
-import { writeCrc64 } from '../../../../../src/rdb/crc64.js';
+import { Crc64 } from '../../../../../src/rdb/crc64.js';
 import { call, KvDriver, type Shown } from '../../../kv/kv-driver.js';
 
 const VALUE_BYTES_MAX = 100_000;
@@ -28,7 +28,7 @@ function read(bytes: Uint8Array): Uint8Array | string {
 /** A type and a string with a valid footer. */
 function payload(...bytes: number[]): Uint8Array {
   const all = Uint8Array.from([...bytes, 10, 0, ...new Uint8Array(8)]);
-  writeCrc64(all, 0, all.length - 8, all, all.length - 8);
+  new Crc64().add(all, 0, all.length - 8).writeTo(all, all.length - 8);
   return all;
 }
 
@@ -38,7 +38,7 @@ const shown = (result: Uint8Array | string): string =>
 
 it("the checksum matches the CRC catalog's check value", () => {
   const sum = new Uint8Array(8);
-  writeCrc64(ascii('123456789'), 0, 9, sum, 0);
+  new Crc64().add(ascii('123456789'), 0, 9).writeTo(sum, 0);
   expect(Buffer.from(sum).toString('hex')).toBe('cad9b8c414d9c6e9'); // E9C6D914C4B8D9CA, lowest byte first
 });
 
