@@ -11,7 +11,7 @@ import type { MonoMs } from '../../base/index.js';
 import type { SessionMessage } from '../../codec/cache/index.js';
 
 /**
- * How many of a session's responses a shard keeps. The window starts at the oldest write that is still pending.
+ * How many replies a shard stores for a session. The window starts at the oldest write that is still pending.
  */
 const WINDOW = 1024;
 const ASK_AGAIN_MS = 500;
@@ -20,7 +20,7 @@ const LANE_SHIFT = 32n;
 /** A shard keeps a session for at least its lifetime less this. */
 const MARGIN_MS = 90_000;
 /**
- * A shard stores a write's result until the session's next write acknowledges it, in memory that all clients share. So
+ * A shard stores a write's reply until the session's next write acknowledges it, in memory that its user's clients share. So
  * after this many bytes of results, a client without further writes acknowledges them with a separate message.
  */
 const RELEASE_BYTES_MIN = 16 * 1024;
