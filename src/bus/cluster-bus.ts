@@ -195,11 +195,6 @@ export class ClusterBus {
     if (outbox.writer.bytes >= FRAME_BYTES_ENOUGH) this.flushOutbox(to, outbox);
   }
 
-  /** Sends a message to all other nodes. */
-  sendToAll(topic: BusTopic, bytes: Uint8Array, start = 0, end = bytes.length): void {
-    for (const node of this.deps.nodes()) this.send(node, topic, bytes, start, end);
-  }
-
   /**
    * Sends a request to each of `nodes`, and collects their replies. It isn't resent. `options.done` is always called
    * once, and never inside this call.

@@ -275,7 +275,7 @@ export class WorkBudget {
 
   /**
    * Charges for heap memory, and for the steps to fill it. Call it before allocating. The memory must either belong to
-   * a Lua value (scripts/lua/vm/collector.ts), or be garbage once the running command or library function has finished.
+   * a Lua value (lua/vm/collector.ts), or be garbage once the running command or library function has finished.
    * @throws BudgetExceededError
    */
   allocate(bytes: number): void {

@@ -21,7 +21,7 @@ export interface ScriptInput {
 export interface ScriptHost {
   /** For `redis.sha1hex`. */
   readonly createSha1: CreateSha1;
-  /** The result of the last command (encoding/result.ts). */
+  /** The result of the last command (protocol/result.ts). */
   readonly result: ByteWriter;
   /**
    * Runs a command, and replaces the contents of `result`. Returns nothing if the result is complete, or else a

@@ -79,11 +79,6 @@ export class ShardMap {
     for (const shard of allShards) if (!hasSlots(shard)) this.addShard(NO_SHARD, shard);
   }
 
-  /** The shard that owns the slot, or null. */
-  shardOfSlot(slot: Slot): ShardEntry | null {
-    return this.shards[this.bySlot[slot] as number] ?? null;
-  }
-
   /** The id of the shard that owns the slot, or -1. */
   shardIdOfSlot(slot: Slot): number {
     return this.shards[this.bySlot[slot] as number]?.id ?? -1;

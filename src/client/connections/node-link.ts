@@ -51,7 +51,6 @@ export class NodeLink {
   state: LinkState = 'idle';
   /** The number of consecutive streams that closed before any message arrived. */
   failures = 0;
-  lastFailure = '';
   /** An idle stream isn't opened before this time. */
   retryAt: MonoMs = 0;
   /** When the current attempt to open the stream started. */
@@ -158,7 +157,6 @@ export class NodeLink {
   lose(why: string): void {
     this.close();
     this.failures++;
-    this.lastFailure = why;
     this.retryAt = this.ports.clock.monoMs() + REOPEN_BACKOFF.jitteredMs(this.failures, this.ports.entropy);
     this.owner.onLost(this, why);
   }

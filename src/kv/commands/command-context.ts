@@ -203,7 +203,7 @@ export class CommandContext implements CollectionHost {
     readonly facts: { idleSecondsOf(item: StoredItem): number | undefined } | null;
     placementHint(): PlacementHint;
   } | null = null;
-  /** The script that finished last. The next one takes over its buffer. It also serves as a sample (scripts/lua/samples.ts). */
+  /** The script that finished last. The next one takes over its buffer. It also serves as a sample (lua/samples.ts). */
   lastScript: { readonly result: ByteWriter } | null = null;
   /** Not replicated. When it rises, the leader asks for a larger budget. */
   lackOfMemoryCount = 0;

@@ -4,7 +4,7 @@
  *
  *   publish-with key messages
  *
- * `messages` is encoded as in encoding/messages.ts. The key is one that the transaction writes. The command follows that
+ * `messages` is encoded as in protocol/messages.ts. The key is one that the transaction writes. The command follows that
  * key if it moves to another shard, and doesn't read it.
  */
 import { ByteReader, copyBytes, type ByteWriter } from '../../base/index.js';

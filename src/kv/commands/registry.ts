@@ -181,11 +181,11 @@ COMMANDS.forEach(({ name }, commandIndex) => {
   indexesByHash[slot] = commandIndex;
 });
 
-/** Returns the index in `COMMANDS` of the command named by argument `at` (case-insensitive), or -1. */
-export function findCommandIndex(args: Arguments, at = 0): number {
+/** Returns the index in `COMMANDS` of the command named by the first argument (case-insensitive), or -1. */
+export function findCommandIndex(args: Arguments): number {
   const { bytes } = args;
-  const start = args.start(at);
-  const end = args.end(at);
+  const start = args.start(0);
+  const end = args.end(0);
   for (let slot = hashName(bytes, start, end); ; slot = (slot + 1) % SLOTS) {
     const commandIndex = indexesByHash[slot] as number;
     if (commandIndex === -1 || isNamed(commandIndex, bytes, start, end)) return commandIndex;

@@ -195,7 +195,7 @@ export class ShardState {
    */
   swapVersion = 0;
   /**
-   * What the running request has published so far (encoding/messages.ts). Messages are rolled back like changes. The
+   * What the running request has published so far (protocol/messages.ts). Messages are rolled back like changes. The
    * list is empty between requests.
    */
   readonly messages: Uint8Array[] = [];

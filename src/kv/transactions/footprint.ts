@@ -67,7 +67,8 @@ export class Footprint implements LockSet {
     return this;
   }
 
-  copy(isWholeShard = this.isWholeShard): LockSet {
+  copy(): LockSet {
+    const { isWholeShard } = this;
     return { locks: isWholeShard ? [] : [...this.locks], isWholeShard, isRead: this.isRead };
   }
 

@@ -1,6 +1,6 @@
 /**
  * The ops that a shard runs in a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). See
- * encoding/transaction-encoding.ts for their encoding and results.
+ * protocol/transaction-encoding.ts for their encoding and results.
  *
  * A part is the share of a transaction that one shard runs. A prepared part runs twice: `prepare` runs it and rolls it
  * back, and it runs again once the transaction commits. Invariant: the second run does exactly what the first run did.

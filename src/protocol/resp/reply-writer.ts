@@ -225,7 +225,7 @@ function writeLatin1(w: ByteWriter, text: string): void {
   w.length = at;
 }
 
-// Encodes the state machine's results (encoding/result.ts) as RESP replies.
+// Encodes the state machine's results (protocol/result.ts) as RESP replies.
 
 /** Whether each pair of a collection with this tag is an array of its own. */
 export function hasNestedPairs(tag: number, version: RespVersion): boolean {

@@ -25,7 +25,7 @@ test('a turn’s messages arrive at their destination in order, in one frame', (
   const [second, third] = [listenTo(w.bus(2)), listenTo(w.bus(3))];
   send(w.bus(1), 'a');
   send(w.bus(1), 'b');
-  w.bus(1).sendToAll(TOPIC, Buffer.from('-all-'), 1, 4);
+  for (const to of [2, 3]) w.bus(1).send(to, TOPIC, Buffer.from('-all-'), 1, 4);
   w.run(10);
   expect(second).toEqual(['1: a', '1: b', '1: all']);
   expect(third).toEqual(['1: all']);

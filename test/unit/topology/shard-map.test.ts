@@ -26,9 +26,8 @@ const example = (): ShardMap =>
 
 test('is searched by slot, shard and node', () => {
   const map = example();
-  expect([0, 8191, 8192, 16000].map((slot) => map.shardOfSlot(slot)?.id)).toEqual([1, 1, 2, 2]);
-  expect(map.shardIdOfSlot(8192)).toBe(2);
-  expect(map.shardOfSlot(16001)).toBeNull();
+  expect([0, 8191, 8192, 16000].map((slot) => map.shardIdOfSlot(slot))).toEqual([1, 1, 2, 2]);
+  expect(map.shardIdOfSlot(16001)).toBe(-1);
   expect(map.shardIdOfSlot(16383)).toBe(-1);
   expect(map.shard(2)?.lastSlot).toBe(16000);
   expect(map.shard(3)).toBeNull();

@@ -172,11 +172,6 @@ export class Subscriptions {
     }
   }
 
-  /** Whether any client has a subscription of this kind. */
-  hasAny(kind: SubscriptionKind): boolean {
-    return this.audiences[kind].size > 0;
-  }
-
   /** All names of one kind. */
   names(kind: SubscriptionKind): IterableIterator<string> {
     return this.audiences[kind].keys();
