@@ -3,11 +3,12 @@
  * its number to a shared list, or does both. The data therefore shows how often each call ran, and what its reply had to be.
  */
 import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../src/base/index.js';
+import type { CacheClient } from '../../src/client/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
 import { multi, script, type Command, type RespRequest } from './workload.js';
 
 export const NUMBERED_KEYS = 'numbered:';
-export const SCRIPT = "return {redis.call('INCR', KEYS[1]), redis.call('LPUSH', KEYS[2], ARGV[1])}";
+const SCRIPT = "return {redis.call('INCR', KEYS[1]), redis.call('LPUSH', KEYS[2], ARGV[1])}";
 const KINDS = ['incr', 'lpush', 'multi', 'script'] as const;
 /** Each block of calls has new lists, so that they stay short and reach every shard. */
 const BLOCK_CALLS = 1_000;
@@ -17,6 +18,18 @@ const CROSS_SLOT_EVERY = 9;
 
 /** Returns the reply to the request's last command. It may throw an error or return it. */
 export type SendCall = (request: RespRequest) => Promise<Reply>;
+
+/** The SDK has no MULTI, so a script runs those commands. `call` sends it, and so has to find out where its keys are. */
+export function sendWithSdk(cache: CacheClient): SendCall {
+  return (request) => {
+    const [name = '', ...words] = request[0] ?? [];
+    if (name === 'EVAL')
+      return cache.eval<Reply>(words[0] ?? '', { keys: words.slice(2, 4), args: words.slice(4) });
+    if (request.length === 1) return cache.call<Reply>(name, ...words);
+    const [[, counter = ''] = [], [, list = '', element = ''] = []] = request.slice(1, -1);
+    return cache.call<Reply>('EVAL', SCRIPT, 2, counter, list, element);
+  };
+}
 
 export interface CallCounts {
   readonly client: string;

@@ -15,12 +15,13 @@
  *   transaction (see `STUCK_AFTER_MS` and `SEAL_WAITS_FOR_MS`).
  * - A `prepare` that waited for a stuck transaction from the same coordinator is returned to the coordinator to be
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
- *   take the lock and get stuck.
+ *   take the lock and get stuck. So would a waiting `prepare` whose coordinator has given up and sent `finish`.
  */
 import { assert, copyBytes, keepCommand, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
   coordinatorOf,
   isBatch,
+  isFinishOf,
   isLockedResult,
   KvError,
   Op,
@@ -79,7 +80,7 @@ class QueuedCommand implements CommandSink {
   readonly reroutes?: true;
   /**
    * Set on a `prepare` that waited for a stuck transaction from the same coordinator. That coordinator may be dead, so
-   * the `prepare` is returned to it instead of being run.
+   * the `prepare` is returned to it instead of being run. The same is done after its transaction's `finish`.
    */
   isSuspect = false;
 
@@ -222,6 +223,9 @@ export class LockQueue {
     const { replica } = this;
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
+    if (op === Op.finish)
+      for (const queued of this.waiting)
+        queued.isSuspect ||= queued.isPrepare && isFinishOf(queued.command, bytes, start);
     // Requests of cross-shard transactions get no connection queue, so that they never wait behind other commands that
     // happen to have the same queue id.
     const queueId = isTransactionOp(op) ? NO_QUEUE : givenQueueId;

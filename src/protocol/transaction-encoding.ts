@@ -220,6 +220,14 @@ export function coordinatorOf(prepare: Uint8Array): number {
   return readU32(prepare, at) * 2 ** 32 + readU32(prepare, at + 4);
 }
 
+/** Whether the `finish` at `bytes[start]` ends the transaction of this `prepare`. */
+export function isFinishOf(prepare: Uint8Array, bytes: Uint8Array, start: number): boolean {
+  const prepareAt = operandsAt(prepare, 0);
+  const finishAt = operandsAt(bytes, start);
+  for (let i = ID_BYTES - 1; i >= 0; i--) if (prepare[prepareAt + i] !== bytes[finishAt + i]) return false;
+  return true;
+}
+
 /** Whether the request is a `prepare` or `decide` of a transaction that only reads. */
 export function isStepOfRead(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start];

@@ -1,10 +1,10 @@
-/** The client libraries of the failover run. Each gets its addresses, and the SDK also a deadline. */
+/** The client libraries of the failover run. Each gets its addresses, and no other option. */
 import { spawn, spawnSync } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
 
 import { ReplyError, type Reply } from '../../chaos/clients/resp-client.js';
-import { SCRIPT, type SendCall } from '../../chaos/workloads/numbered-calls.js';
+import { sendWithSdk, type SendCall } from '../../chaos/workloads/numbered-calls.js';
 import { connect } from '../../src/roots/sdk.js';
 import { PYTHON } from '../libraries/queues/libraries.js';
 
@@ -23,20 +23,9 @@ export function whyClientIsMissing(): string | null {
   return status === 0 ? null : 'redis-py is not installed (apt-get install python3-redis)';
 }
 
-/** The SDK has no MULTI, so a script runs those commands. `call` sends it, and so has to find out where its keys are. */
 export async function startSdk(endpoints: readonly string[]): Promise<Client> {
-  const cache = await connect({ endpoints, deadline: '10s' });
-  return {
-    send(request) {
-      const [name = '', ...words] = request[0] ?? [];
-      if (name === 'EVAL')
-        return cache.eval<Reply>(words[0] ?? '', { keys: words.slice(2, 4), args: words.slice(4) });
-      if (request.length === 1) return cache.call<Reply>(name, ...words);
-      const [[, counter = ''] = [], [, list = '', element = ''] = []] = request.slice(1, -1);
-      return cache.call<Reply>('EVAL', SCRIPT, 2, counter, list, element);
-    },
-    close: () => void cache.close(),
-  };
+  const cache = await connect({ endpoints });
+  return { send: sendWithSdk(cache), close: () => void cache.close() };
 }
 
 function startIoredis(port: number): Client {

@@ -132,6 +132,14 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
       'if (this.isRetired(primary, mapVersion) || this.deps.now() > watched.sinceMs + 30_000) finish(false);',
   },
   {
+    name: 'aborted-waiter-locks',
+    rule: "a waiting `prepare` takes no lock after its transaction's `finish`",
+    arena: scenario('waiterTimesOut'),
+    file: 'src/group/lock-queue.ts',
+    find: 'queued.isPrepare && isFinishOf(',
+    replace: 'false && isFinishOf(',
+  },
+  {
     name: 'nobody-resolves',
     rule: 'a participant resolves the locks of a dead coordinator',
     arena: scenario('coordinatorDies'),

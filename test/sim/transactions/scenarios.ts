@@ -101,6 +101,17 @@ function othersPass(seed: number): void {
   assert.equal(askRedis(world, nodes[0]!, ['GET', NEAR_A]), 'xx');
 }
 
+function waiterTimesOut(seed: number): void {
+  const world = new TransactionWorld(seed, 3, 1_000);
+  const coordinator = world.bystander;
+  world.sendUntil(coordinator, INCREMENT, 'decided');
+  world.cluster.crash(coordinator, 'kill');
+  assert.match(sendRedis(world, world.leaderOf(PRIMARY), INCREMENT)().at(-1) ?? '', /did not respond/);
+  // Recovery releases the first lock after 1.5 s, and would need as long again for a second one.
+  world.run(1_200);
+  assert.ok(!world.isLocked, 'an aborted transaction took the lock');
+}
+
 function primaryMerges(seed: number): void {
   const world = new TransactionWorld(seed, 5);
   const lost = world.separate().participantOnly;
@@ -326,6 +337,7 @@ function coordinatorStops(seed: number): void {
 export const TRANSACTION_SCENARIOS = {
   ...BATCH_SCENARIOS,
   coordinatorDiesWithWaiters,
+  waiterTimesOut,
   slowNetwork,
   splitAmongSlowTransactions,
   coordinatorStops,
