@@ -54,8 +54,10 @@ class TakenPop implements Pop {
   readonly order: number;
   readonly queue: ClientQueue;
   readonly command: Uint8Array;
-  /** Set while the pop's client may claim it. Its own shard decides that, even if its key has moved. */
-  home: Home | null;
+  /** Set if the pop's client may claim it. Its own shard decides that, even if its key has moved. */
+  readonly home: Home | null;
+  /** `moved` if its own shard has let it go, but can't undo it. Once it is `undone`, that shard is told if it has a `home`. */
+  phase: 'taken' | 'moved' | 'undone' = 'taken';
   /** What remains to be requeued, once that has begun. Always null if `result` is. */
   pieces: UndoPieces | null = null;
 
@@ -184,14 +186,17 @@ class RequeueBacklog implements GatewayClient {
     beginCommand(w, Op.requeue);
     for (let pop = waiting.at(-1); pop !== undefined; pop = waiting.at(-1)) {
       if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > REQUEUE_BYTES) break;
-      const pieces = pop.result === null ? null : (pop.pieces ??= UndoPieces.of(pop.command, pop.result));
+      const { result, phase } = pop;
+      const pieces =
+        result === null || phase === 'undone' ? null : (pop.pieces ??= UndoPieces.of(pop.command, result));
       // Only a long pop takes several steps to divide, and it is always the first in its command.
       if (pieces?.divide() === false) {
         this.pops.advancedMs = deps.now();
         return this.schedule(0);
       }
       const undo = pieces?.current() ?? EMPTY_BYTES;
-      const needsOwnShard = pop.result === null || (pop.home !== null && deps.map().shard(shard) !== null);
+      const needsOwnShard =
+        pieces === null || (pop.home !== null && phase === 'taken' && deps.map().shard(shard) !== null);
       const to = needsOwnShard ? shard : ownerOfUndo(deps.map(), undo);
       if (this.sent.length > 0 && to !== this.sentTo) break;
       this.sentTo = to;
@@ -217,11 +222,15 @@ class RequeueBacklog implements GatewayClient {
     const isRetired = deps.map().shard(this.shard) === null;
     for (const [i, pop] of sent.entries()) {
       const isRecorded = pop.result === null;
-      if (i === counts?.doneCount) pop.home = null;
+      if (i === counts?.doneCount) pop.phase = 'moved';
+      if (pop.phase === 'undone' && (i < doneCount || isRetired)) continue;
       if (i >= doneCount && !(isRecorded && isRetired)) this.waiting.push(pop);
       else if (isRecorded) pop.session.onPopEnded(0);
       else if (pop.pieces?.advance() === true) {
         this.pops.advancedMs = deps.now();
+        this.waiting.push(pop);
+      } else if (pop.home !== null) {
+        pop.phase = 'undone';
         this.waiting.push(pop);
       }
     }

@@ -459,6 +459,7 @@ export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void
   let undone = 0;
   for (const [doneCount, { session, sequence, undo }] of pops.entries()) {
     if (undo.length === 0) {
+      state.sessions.onRequeued(session, sequence);
       // If the unacknowledged pop no longer exists, it was already redelivered.
       if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
     } else if (!state.sessions.takeBack(session, sequence)) continue;

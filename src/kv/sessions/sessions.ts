@@ -16,6 +16,7 @@ import { ByteWriter, equalBytes, type ByteReader } from '../../base/index.js';
 import {
   GRANT_AHEAD_MS_MAX,
   hasTaken,
+  isLockedResult,
   KvError,
   putError,
   SESSION_LIFETIME_MS,
@@ -60,7 +61,9 @@ const SPARE_PLACES = 8192;
 
 /** Stored instead of a pop's reply when the pop was undone. */
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
-const TAKEN_BACK = Uint8Array.of(Tag.nullArray);
+/** Stored instead of a blocking pop's reply while it is being requeued, and afterward. A client retries after the first. */
+const REQUEUING = Uint8Array.of(Tag.error, KvError.locked);
+const REQUEUED = Uint8Array.of(Tag.nullArray);
 const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
 const REPLY_DROPPED = Uint8Array.of(Tag.error, KvError.replyDropped);
 
@@ -302,7 +305,7 @@ export class Sessions {
 
   /**
    * Decides whether a node may requeue a pop that is also stored in its client's session. The client claims the pop by
-   * looking up the next sequence number. If the node is first, the client's lookup gets nil.
+   * looking up the next sequence number. If the node is first, the client's lookup waits for `onRequeued`, and then gets nil.
    */
   takeBack(number: number, sequence: number): boolean {
     const session = this.byNumber.get(number);
@@ -310,8 +313,20 @@ export class Sessions {
     if (session === undefined || place < 0 || !hasTaken(session.bytesOf(place), session.replyStart(place)))
       return true;
     if (session.find(sequence + 1) >= 0) return false;
-    this.replaceReply(session, place, TAKEN_BACK);
+    this.replaceReply(session, place, REQUEUING);
     return true;
+  }
+
+  /** All elements of a pop that was taken back are in their key again, which may be in another shard. */
+  onRequeued(number: number, sequence: number): void {
+    const session = this.byNumber.get(number);
+    const place = session?.kind === SessionKind.client ? session.find(sequence) : -1;
+    if (
+      session !== undefined &&
+      place >= 0 &&
+      isLockedResult(session.bytesOf(place), session.replyStart(place))
+    )
+      this.replaceReply(session, place, REQUEUED);
   }
 
   raiseLevel(session: Session, level: number): void {

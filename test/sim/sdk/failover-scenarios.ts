@@ -109,10 +109,9 @@ export const WORK = {
     await Promise.all(lists.map((key) => cache.call('RPUSH', key, `first${round}`, `second${round}`)));
     const elements = await taken;
     await calm();
-    // A pop can overtake an element that is being requeued to another shard.
     for (const [i, key] of lists.entries()) {
       const all = [elements[i], ...((await cache.call<string[] | null>('LPOP', key, 9)) ?? [])];
-      assert.deepEqual(all.sort(), [`first${round}`, `second${round}`]);
+      assert.deepEqual(all, [`first${round}`, `second${round}`]);
     }
   },
 } satisfies Record<string, Work>;
