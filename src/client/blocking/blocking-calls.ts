@@ -13,7 +13,7 @@ import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
-import { deadlinePassed, isOutcome } from '../connections/operation.js';
+import { deadlinePassed, isOutcome, withoutSession } from '../connections/operation.js';
 import { checkFitsMessage } from '../dispatch/operation-table.js';
 import type { BlockingCommand } from './blocking-commands.js';
 import { BlockingStream, type CallSession, type Outcome } from './blocking-stream.js';
@@ -146,14 +146,16 @@ export class BlockingCalls {
   /** Resolves to null if there was no reply, and the wait may continue. */
   private async attempt(wait: Wait, address: string): Promise<DecodedReply | null> {
     const { command } = wait;
-    const call = command.encode(wait.endsAt - this.deps.clock.monoMs());
-    checkFitsMessage(call.length);
-    const stream = this.streamTo(address);
     const { dispatcher, clock } = this.deps;
     const { routes } = dispatcher;
     const { clusterId } = routes;
     const current = command.effect === 'read' ? null : dispatcher.currentSession();
     if (current === 'wait') return null;
+    // An attempt ends before its session does, or it couldn't be looked up.
+    const endsAt = Math.min(wait.endsAt, current?.endAt ?? Infinity);
+    const call = command.encode(endsAt - clock.monoMs());
+    checkFitsMessage(call.length);
+    const stream = this.streamTo(address);
     const shards = [...new Set(command.keys.map((key) => routes.shardOfKey(key)))];
     const session = current && {
       grant: current.forCall(),
@@ -184,7 +186,8 @@ export class BlockingCalls {
         : shards.map((shard) => ({ ...session, shard }));
     if (isLost(outcome)) {
       // The node requeues a pop whose caller has stopped waiting.
-      const found = clock.monoMs() < wait.deadline ? await this.lookUp(wait, call, sessions) : null;
+      if (outcome === null && clock.monoMs() >= wait.deadline) return null;
+      const found = await this.lookUp(wait, call, sessions);
       return found?.type === 'nil' ? null : found;
     }
     if (
@@ -198,12 +201,12 @@ export class BlockingCalls {
       command.effect === 'pop' && reply !== null && reply.type !== 'nil' && reply.type !== 'error';
     if (session !== null && !hasPopped) void stream.confirm(id);
     if (reply?.type === 'error') throw errorOfReply(reply.text);
+    if (reply?.type === 'nil' && endsAt < wait.endsAt) return null;
     // From here on, the call can't be aborted. If the confirmation gets no response, the node may have requeued the
     // elements. Unless their shard says so, they are returned, because running a job twice is better than losing it.
     if (!hasPopped || (await stream.confirm(id))) return reply;
-    const found = await this.lookUp({ ...wait, signal: null, givesUpAt: 0 }, call, sessions).catch(
-      () => null,
-    );
+    const claim = { ...wait, signal: null, deadline: Infinity, givesUpAt: 0 };
+    const found = await this.lookUp(claim, call, sessions).catch(() => null);
     return found?.type === 'nil' ? null : reply;
   }
 
@@ -226,7 +229,7 @@ export class BlockingCalls {
       next !== undefined && dispatcher.routes.clusterId === clusterId;
       [next] = lookups
     ) {
-      const address = dispatcher.addressOf(next.shard);
+      const address = clock.monoMs() < endsAt ? dispatcher.addressOf(next.shard) : '';
       let outcome: Outcome | null = null;
       if (address !== '') {
         const stream = this.streamTo(address);
@@ -238,14 +241,10 @@ export class BlockingCalls {
       if (outcome !== null && 'reply' in outcome) return readReply(outcome.reply);
       if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
       const error = outcome !== null && 'error' in outcome ? outcome.error : null;
-      // A session that is gone hasn't let the call take anything lately.
-      if (error?.code === 'NOT_APPLIED' || error?.code === 'SESSION_EXPIRED') lookups.shift();
+      if (error?.code === 'NOT_APPLIED') lookups.shift();
+      else if (error?.code === 'SESSION_EXPIRED') throw withoutSession(notLookedUp(error.message));
       else if (error !== null && isOutcome(error.code)) throw error;
-      else if (!(await polling.next()))
-        throw new QuorateError(
-          'OUTCOME_UNKNOWN',
-          'the node failed, and the shard did not tell in time whether the command took anything',
-        );
+      else if (!(await polling.next())) throw notLookedUp('its shard did not respond in time');
     }
     return null;
   }
@@ -307,6 +306,13 @@ export class BlockingCalls {
 function isLost(outcome: Outcome | null): boolean {
   if (outcome === null || 'lost' in outcome) return outcome?.wasOpen ?? true;
   return 'error' in outcome && outcome.error.code === 'OUTCOME_UNKNOWN';
+}
+
+function notLookedUp(why: string): QuorateError {
+  return new QuorateError(
+    'OUTCOME_UNKNOWN',
+    `the node failed, and the command may have taken something: ${why}`,
+  );
 }
 
 function readReply(bytes: Uint8Array): DecodedReply {
