@@ -97,6 +97,7 @@ export {
 } from './requests/pops.js';
 export {
   LONG_REPLY_BYTES_MAX,
+  LONG_REPLY_STORED_MS,
   NODE_SESSION_WINDOW,
   SESSION_WINDOW,
   SESSIONS_MAX,

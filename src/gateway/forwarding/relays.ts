@@ -45,6 +45,12 @@ export class Relays {
 
   constructor(private readonly deps: RelaysDeps) {}
 
+  /** Whether the links to half of these nodes are down. */
+  lacksMajority(nodes: readonly { readonly node: NodeId }[]): boolean {
+    const { downSince } = this;
+    return downSince.size > 0 && 2 * nodes.filter(({ node }) => downSince.has(node)).length >= nodes.length;
+  }
+
   /** Returns the relay for the given node, or 0 if frames are sent directly. */
   viaOf(to: NodeId): NodeId {
     if (this.downSince.size === 0) return 0;

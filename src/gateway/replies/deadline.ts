@@ -5,7 +5,7 @@
  * - Its shard is busy with a long request (busy-shards.ts).
  * - A slice of its result arrives.
  * - It waits for room in its client's window, or for a large command to be copied.
- * - It waits in line, and an earlier request of its client succeeds or waits for room.
+ * - It waits in line, and an earlier request of its client succeeds, waits for room, or needs a lost shard that it doesn't.
  *
  * A write that has waited for room also gets time to run, because it would lose its reply if it were sent at the last moment.
  */
@@ -58,6 +58,10 @@ export class Deadlines {
   /** Call this repeatedly while the request waits for its client to read, or for its copy. */
   onWaitingForClient(pendingIndex: number): void {
     if (this.deps.hasRoom()) this.onSuccess(pendingIndex);
+  }
+
+  onBehindLostShard(pendingIndex: number): void {
+    if (this.deps.hasRoom()) this.restart(pendingIndex, this.sweptAtMs);
   }
 
   /** Call this whenever a request begins to wait for room, in its client's window or in its shard. */

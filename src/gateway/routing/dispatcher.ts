@@ -342,6 +342,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       timers,
       now,
       isStopped,
+      isLost: ({ replicas }) => deps.relays.lacksMajority(replicas),
       rejections,
       largeBuffers,
       replies: this.replies,
@@ -750,6 +751,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (!isSweepDue) return;
     this.lastSweepMs = nowMs;
     this.router.followLeaders();
+    this.sequencer.sweep();
     this.failOverdue(nowMs);
     this.runner.failOverdue(nowMs);
     this.forwarder.sweep(nowMs);

@@ -23,6 +23,7 @@ import {
 import { isInLog } from '../../group/index.js';
 import { KvError, putRoutingEpoch, routingEpochOf, Tag, type KeysApart } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
+import type { ShardMap } from '../../topology/index.js';
 import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
 import { fixedResultOf, sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
 import type { CommandReplies } from '../pending/command-replies.js';
@@ -62,6 +63,8 @@ export interface SequencerDeps {
   readonly rejections: Counter;
   readonly largeBuffers: LargeBuffers;
   readonly isStopped: () => boolean;
+  /** Whether the shard seems to have no majority. */
+  readonly isLost: (shard: ShardMap['shards'][number]) => boolean;
 }
 
 /**
@@ -208,6 +211,26 @@ export class Sequencer {
   }
 
   // Deadlines.
+
+  /** A lost shard fails only the requests that need it, and not those that wait in line behind them. */
+  sweep(): void {
+    const { table, deadlines, views, isLost } = this.deps;
+    if (this.holding.size === 0 || !views.map.shards.some(isLost)) return;
+    const lost = new Set(views.map.shards.filter(isLost).map(({ id }) => id));
+    for (const queue of this.holding) {
+      if (!queue.holdsAll) continue;
+      let firstLost = Infinity;
+      for (let at = queue.newestIndex; at >= 0; at = table.olderOf(at))
+        if (lost.has(table.shardOf(at))) firstLost = Math.min(firstLost, table.sequenceOf(at));
+      for (const held of queue.held) {
+        const pendingIndex = table.indexOf(held.handle);
+        if (pendingIndex < 0 || held.origin.memory?.isReady === false) continue;
+        if (table.stateOf(pendingIndex) === PendingState.queued) queue.plan(held, views.map);
+        if (held.shards.some((shard) => lost.has(shard))) firstLost = Math.min(firstLost, held.sequence);
+        else if (held.sequence > firstLost) deadlines.onBehindLostShard(pendingIndex);
+      }
+    }
+  }
 
   /** Fails a held request at its deadline. */
   failOverdue(pendingIndex: number): void {

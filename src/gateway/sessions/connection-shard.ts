@@ -6,10 +6,13 @@
  * prefix, and the rest can be resent without changing the order.
  */
 import type { ByteWriter, MonoMs } from '../../base/index.js';
+import { LONG_REPLY_STORED_MS } from '../../kv/index.js';
 import type { ConnectionTag } from '../../protocol/index.js';
 
 /** How long a command that found no room waits before it is resent. */
 const ROOM_RETRY_MS = 50;
+/** By then, the shard has dropped the replies that the user's other connections haven't acknowledged. */
+const ROOM_WAIT_MS_MAX = LONG_REPLY_STORED_MS + 10_000;
 const STORED_OVERHEAD_BYTES = 64;
 
 /** The part of `ConnectionSession` that its shards share. */
@@ -24,7 +27,7 @@ interface Session {
   onWaiting(): void;
 }
 
-/** Why a command can't be sent yet. With `client`, only an acknowledgment may help, so the wait has no deadline. */
+/** Why a command can't be sent yet. With `client`, it waits for its user to acknowledge replies, and doesn't time out. */
 export type ConnectionWait = 'nothing' | 'shard' | 'client';
 
 export class ConnectionShard {
@@ -44,6 +47,8 @@ export class ConnectionShard {
   private carried = 0;
   private inFlight = 0;
   private retryAtMs: MonoMs = 0;
+  /** Until when the user's other connections may be the reason that there is no room. */
+  private roomDueMs: MonoMs = 0;
 
   constructor(
     private readonly session: Session,
@@ -56,7 +61,7 @@ export class ConnectionShard {
     if (inFlight > 0 && (number <= this.lastSent || this.lacksRoom)) return 'shard';
     if (unknownPops.length > 0) return this.waitFor(unknownPops.at(-1) as number);
     if (!this.lacksRoom || number === 0 || this.clock.monoMs() >= this.retryAtMs) return 'nothing';
-    return this.waitFor(number - 1);
+    return this.waitFor(number - 1) === 'client' || this.retryAtMs < this.roomDueMs ? 'client' : 'shard';
   }
 
   private waitFor(acknowledgment: number): ConnectionWait {
@@ -100,9 +105,13 @@ export class ConnectionShard {
     this.lastNumber = Math.max(this.lastNumber, number);
   }
 
-  onNoRoom(): void {
+  /** Room for replies is freed by acknowledgments, unlike room for sessions. */
+  onNoRoom(isForReply = true): void {
+    const nowMs = this.clock.monoMs();
+    const isNewWait = !this.lacksRoom || nowMs > this.retryAtMs + LONG_REPLY_STORED_MS;
+    if (isNewWait) this.roomDueMs = isForReply ? nowMs + ROOM_WAIT_MS_MAX : 0;
     this.lacksRoom = true;
-    this.retryAtMs = this.clock.monoMs() + ROOM_RETRY_MS;
+    this.retryAtMs = nowMs + ROOM_RETRY_MS;
   }
 
   onLost(): void {

@@ -263,7 +263,7 @@ export class SessionWrites {
     table.unmark(pendingIndex, Mark.inDoubt);
     if (error === KvError.notStored) table.untag(pendingIndex);
     else if (error !== KvError.notApplied) {
-      connection.onNoRoom();
+      connection.onNoRoom(error !== KvError.sessionsFull);
       table.mark(pendingIndex, Mark.waitsForRoom);
     }
     const command = table.commandOf(pendingIndex);

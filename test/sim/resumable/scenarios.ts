@@ -125,14 +125,15 @@ function shardsLoseQuorum(seed: number): void {
     `INCR ${A}`,
     `GET ${A}`,
     `MSET ${A} 0 ${C} 0`,
+    `GET ${NEAR_A}`,
   ];
   const direct = codesOf(connect(world, via).exchange(...commands));
-  assert.equal(direct.join(' '), 'CLUSTERDOWN 1 CLUSTERDOWN CLUSTERDOWN 2 2 TRYAGAIN');
+  assert.equal(direct.join(' '), 'CLUSTERDOWN 1 CLUSTERDOWN CLUSTERDOWN 2 2 TRYAGAIN nil');
   assert.deepEqual(
     codesOf(client.run(...commands)),
     direct.map((code) => code.replace(/\d/, (digit) => `${Number(digit) + 2}`)),
   );
-  assertRejected(connect(world, via), client.token, 'ATTEMPT 2 RECEIVED 8', 'TRYAGAIN');
+  assertRejected(connect(world, via), client.token, 'ATTEMPT 2 RECEIVED 9', 'TRYAGAIN');
   const next = connect(world, via).begin();
   assert.deepEqual(next.run(`INCR ${A}`), ['5']);
   world.restart(...lost);
@@ -640,6 +641,18 @@ function waitsForRoom(seed: number): void {
   }
 }
 
+function waitsForItsUser(seed: number): void {
+  const world = new ResumableWorld(1, seed, { longReplyBytesMax: 4096 });
+  ask(world, `RPUSH l ${'x'.repeat(5000)} y`);
+  const [stalled, waiting] = [connect(world).begin(), connect(world).begin()];
+  stalled.run('LPOP l');
+  waiting.send('LPOP l');
+  world.run(15_000);
+  assert.deepEqual(waiting.replies, []);
+  stalled.send('SESSION ACK 1');
+  assert.deepEqual(waiting.take(1), ['y']);
+}
+
 function longReadIsNotRepeated(seed: number): void {
   const world = new ResumableWorld(1, seed, SMALL_LIMITS);
   for (let i = 0; i < 20; i++) ask(world, `RPUSH l ${VALUE}`);
@@ -752,6 +765,7 @@ export const RESUMABLE_SCENARIOS = {
   allRestart,
   largeReplies,
   waitsForRoom,
+  waitsForItsUser,
   longReadIsNotRepeated,
   readIsSeparated,
   hostile,
