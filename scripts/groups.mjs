@@ -70,6 +70,11 @@ export const GROUPS = {
       steps: [['--max-semi-space-size=64', ...bundled('test/sim/main.ts')]],
       hasHelp: true,
     },
+    proxy: {
+      about: 'run the same workloads and faults directly and through the proxy',
+      steps: [['--max-semi-space-size=64', ...bundled('test/sim/comparison/main.ts')]],
+      hasHelp: true,
+    },
     mutants: {
       about: 'check that the simulator detects planted bugs',
       steps: [tsx('test/sim/mutants/main.ts')],

@@ -49,12 +49,16 @@ const EVERY_RUN: Parts = {
   'mutants-2': ['npm run sim -- mutants --part 2/2'],
   sim: [
     [
-      'npm run sim -- --seed $seed --minutes 10',
-      'npm run sim -- --seed $seed --slot-migrations aimed --minutes 10',
+      'npm run sim -- --seed $seed --minutes 7',
+      'npm run sim -- --seed $seed --slot-migrations aimed --minutes 7',
     ],
     [
       'npm run sim -- --seed $seed --transactions any --minutes 5',
       'npm run sim -- --seed $seed --transactions moving --minutes 5',
+    ],
+    [
+      'npm run sim -- proxy --seed $seed --minutes 3',
+      'npm run sim -- proxy --seed $((seed + 100000)) --minutes 3',
     ],
     [
       'npm run sim -- --seed $seed --encryption --ordered --minutes 4',

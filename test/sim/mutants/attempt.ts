@@ -72,8 +72,11 @@ async function open(arena: ArenaOptions): Promise<Play> {
     }
     case 'resumable': {
       const { RESUMABLE_SCENARIOS } = await import('../resumable/scenarios.js');
-      const { runResumable } = await import('../resumable/run.js');
-      return throwing(arena.scenario === undefined ? runResumable : RESUMABLE_SCENARIOS[arena.scenario]);
+      return throwing(RESUMABLE_SCENARIOS[arena.scenario]);
+    }
+    case 'comparison': {
+      const { runComparison } = await import('../comparison/run.js');
+      return throwing(runComparison);
     }
     case 'subscribers': {
       const { SUBSCRIBER_SCENARIOS } = await import('../subscribers/scenarios.js');

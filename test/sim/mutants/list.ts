@@ -1,4 +1,5 @@
 /** All mutants. */
+import { COMPARISON_MUTANTS } from './comparison-mutants.js';
 import { COORDINATOR_MUTANTS } from './coordinator-mutants.js';
 import { CORE_MUTANTS } from './core-mutants.js';
 import { DISK_MUTANTS } from './disk-mutants.js';
@@ -25,6 +26,7 @@ import { WORK_MUTANTS } from './work-mutants.js';
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   ...LIFECYCLE_MUTANTS,
+  ...COMPARISON_MUTANTS,
   ...COORDINATOR_MUTANTS,
   ...DISK_MUTANTS,
   ...DRAIN_MUTANTS,

@@ -18,8 +18,8 @@
  * - `witness`: Complete nodes in scripted scenarios that forward a read to a deposed leader (`witness-arena.ts`).
  * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
  *   (`transactions/scenarios.ts`).
- * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`), or else
- *   behind the proxy under random faults (`resumable/run.ts`).
+ * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`).
+ * - `comparison`: Complete nodes under random faults, with the same clients directly and behind the proxy (`comparison/run.ts`).
  * - `proxy`: Complete nodes behind the proxy, in a scripted scenario (`proxy/scenarios.ts`).
  * - `subscribers`: Complete nodes with publishers and subscribers, in a scripted scenario (`subscribers/scenarios.ts`).
  * - `watch`: Complete nodes whose clients watch keys under random faults (`resumable/watch-run.ts`).
@@ -55,7 +55,8 @@ export type ArenaOptions =
   | { readonly kind: 'upgrade' }
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
-  | { readonly kind: 'resumable'; readonly scenario?: keyof typeof RESUMABLE_SCENARIOS }
+  | { readonly kind: 'resumable'; readonly scenario: keyof typeof RESUMABLE_SCENARIOS }
+  | { readonly kind: 'comparison' }
   | { readonly kind: 'subscribers'; readonly scenario: keyof typeof SUBSCRIBER_SCENARIOS }
   | { readonly kind: 'proxy'; readonly scenario: keyof typeof PROXY_SCENARIOS }
   | { readonly kind: 'watch' }

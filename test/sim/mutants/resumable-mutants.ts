@@ -46,7 +46,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   {
     name: 'stored-replies-released-early',
     rule: 'a stored reply is kept until the client has acknowledged it',
-    arena: { kind },
+    arena: { kind: 'comparison' },
     file: GATEWAY,
     find: 'Math.min(sequence, this.acknowledged + 1)',
     replace: 'sequence',
@@ -54,7 +54,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
   {
     name: 'reads-without-stored-replies',
     rule: 'a read among writes gets its original reply',
-    arena: { kind },
+    arena: { kind: 'comparison' },
     file: 'src/kv/requests/request-runner.ts',
     find: 'if (this.tagged !== null) this.storeTaggedReply();',
     replace: "if (this.tagged !== null && this.tagged !== 'read') this.storeTaggedReply();",

@@ -13,12 +13,19 @@ import type { PlainWorld } from '../worlds/plain-world.js';
 import { ScriptedClient } from '../worlds/proxy-world.js';
 
 export class ResumableWorld extends CacheWorld {
-  constructor(shards: number, seed: number, limits: Partial<ShardLimits> = {}, outputBytesMax?: number) {
+  constructor(
+    shards: number,
+    seed: number,
+    limits: Partial<ShardLimits> = {},
+    outputBytesMax?: number,
+    nodes = 3,
+  ) {
     const output =
       outputBytesMax === undefined ? {} : { outputBytesMax, outputSoftBytesMax: outputBytesMax / 4 };
     super({
       shards,
       seed,
+      nodes,
       checkpointEntries: 100,
       requestTimeoutMs: 5000,
       createNode: (ports, settings, onRaft, onKv, options) =>

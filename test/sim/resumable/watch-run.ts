@@ -9,9 +9,8 @@ import assert from 'node:assert/strict';
 import type { ByteStream } from '../../../src/ports/index.js';
 import { show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
-import { startSimProxy } from '../world/proxy.js';
+import { beginFault, moveKeys, startLossyProxy } from './faults.js';
 import { ResumableWorld } from './resumable-world.js';
-import { beginFault, moveKeys } from './run.js';
 
 const CLIENTS = 12;
 const FAULTS = 4;
@@ -179,29 +178,17 @@ export function runWatches(seed: number): WatchCounts {
   const world = new ResumableWorld(1 + (seed % 3), seed);
   const { prng, cluster } = world;
   world.set('internal.retireAfterMs', '0');
-  const links = new Set<ByteStream>();
-  const { address } = startSimProxy(world, { seeds: cluster.addresses }, (connect) => (to, handler) => {
-    const link: ByteStream = connect(to, {
-      onData: (bytes) => void (links.has(link) && handler.onData(bytes)),
-      onDrain: () => handler.onDrain(),
-      onClose: () => handler.onClose(),
-      onError: (problem) => handler.onError(problem),
-    });
-    links.add(link);
-    return link;
-  });
-  const run = new Run(world, address);
+  const proxy = startLossyProxy(world);
+  const run = new Run(world, proxy.address);
   run.start(run.flood());
   for (let i = 0; i < CLIENTS; i++) run.start(run.client(i));
   for (let left = FAULTS; left > 0; left--) {
     world.run(prng.below(1500));
     moveKeys(world);
     world.run(prng.below(1500));
-    // The replies to what runs now are lost.
-    const lost = [...links];
-    links.clear();
+    const breakLinks = proxy.loseReplies();
     world.run(prng.below(400));
-    for (const link of lost) link.destroy();
+    breakLinks();
     moveKeys(world);
     world.run(prng.below(200));
     const endFault = beginFault(world, prng.pick(cluster.machines));
