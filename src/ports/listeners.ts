@@ -80,8 +80,6 @@ export interface Caller {
 export interface CallerOutput {
   /** Their size as a fraction of the limit. It may be above 1. */
   readonly fillRatio: number;
-  /** Like `fillRatio`, but for the results of all of a listener's writes. It delays writes, and never fails a read. */
-  readonly sharedFillRatio?: number;
   /**
    * Reports that the next response has `bytes` of a write's result. Those bytes are sent even if they exceed a limit,
    * unless the client disconnects or stops reading.

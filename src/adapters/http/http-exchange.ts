@@ -126,8 +126,8 @@ export class HttpExchange implements HttpRequest {
     if (this.deps.output.takeKeep()) {
       // The socket times out only if the client reads nothing.
       response.setTimeout(WRITE_GRACE_MS, () => socket.destroy());
-      this.deps.unsent.addKept(bytes.length);
-      response.once('close', () => this.deps.unsent.addKept(-bytes.length));
+      const account = this.deps.unsent.keep(bytes.length);
+      response.once('close', () => account?.close());
       return void response.end(bytes);
     }
     this.deps.unsent.add(socket, bytes.length);
@@ -181,16 +181,10 @@ export class HttpExchange implements HttpRequest {
   }
 }
 
-/** One connection's view of the listener's unsent responses. A connection has one response in progress at a time. */
+/** A connection has one response in progress at a time, so none is unread while a request runs. */
 export class HttpOutput implements CallerOutput {
   readonly fillRatio = 0;
   private keepsResponse = false;
-
-  constructor(private readonly unsent: UnsentResponses) {}
-
-  get sharedFillRatio(): number {
-    return this.unsent.keptBytes / this.unsent.bytesMax();
-  }
 
   keep(): void {
     this.keepsResponse = true;
@@ -209,27 +203,23 @@ export class HttpOutput implements CallerOutput {
  * count toward the node's memory for clients.
  */
 export class UnsentResponses {
-  /** The unsent responses to writes. They are counted separately, and never make room for other responses. */
-  keptBytes = 0;
   private readonly bySocket = new Map<
     Socket,
     { bytes: number; readonly account: MemoryAccount | undefined }
   >();
   private readonly watched = new WeakSet<Socket>();
   private totalBytes = 0;
-  /** A write's response has a timeout of its own. */
-  private readonly keptAccount: MemoryAccount | undefined;
 
   constructor(
-    readonly bytesMax: () => number,
+    private readonly bytesMax: () => number,
     private readonly memory?: ClientMemory,
-  ) {
-    this.keptAccount = memory?.account({ readProgress: 0, graceMs: Infinity, evict: () => undefined });
-  }
+  ) {}
 
-  addKept(bytes: number): void {
-    this.keptBytes += bytes;
-    this.keptAccount?.set(this.keptBytes);
+  /** Counts a write's response, but only toward the node's memory. It is never evicted, because it has a timeout. */
+  keep(bytes: number): MemoryAccount | undefined {
+    const account = this.memory?.account({ readProgress: 0, graceMs: Infinity, evict: () => undefined });
+    account?.set(bytes);
+    return account;
   }
 
   /** `bytes` is negative for bytes that have been sent. */

@@ -93,7 +93,7 @@ function listen(
     const client = clients.get(socket) ?? {
       caller: {
         ...callerOf(socket),
-        output: new HttpOutput(unsent),
+        output: new HttpOutput(),
         onLogin: (user: string) => connections.onLogin(socket, user),
       },
       openCount: 0,

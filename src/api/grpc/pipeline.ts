@@ -162,8 +162,6 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private leaseWait: 'none' | 'waiting' | 'over' = 'none';
   private isInMessage = false;
   private nowMs: MonoMs = 0;
-  /** The clients of the pending unordered operations (see `separateClient`). */
-  private readonly separateClients = new Set<GatewayClient>();
   /**
    * How many releases the client may send to each shard. It gets one with each value that the shard stores in a session.
    * Six are enough, for the SDK's three current sessions and the previous ones.
@@ -600,19 +598,14 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
    * ones until it finished. That would delay every caller of the SDK client, because they all share this stream.
    */
   private separateClient(): GatewayClient {
-    const client: GatewayClient = {
+    return {
       queue: new ClientQueue(),
       mayCrossShards: true,
       linkOwner: this.linkOwner,
       window: this.window,
       onWaiting: (token, why) => this.onWaiting(token, why),
-      onResult: (token, bytes, start, end) => {
-        this.onResult(token, bytes, start, end);
-        if (client.queue.total === 0) this.separateClients.delete(client);
-      },
+      onResult: (token, bytes, start, end) => this.onResult(token, bytes, start, end),
     };
-    this.separateClients.add(client);
-    return client;
   }
 
   /**
@@ -903,8 +896,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       span?.end('CANCELLED');
     }
     this.guard.streams.delete(this.onLoginEnded);
-    for (const client of [this, ...this.separateClients]) this.deps.gateway.forget(client);
-    this.separateClients.clear();
+    this.deps.gateway.forget(this);
     this.blocking.close();
     this.window.close();
     this.releaseTokens();

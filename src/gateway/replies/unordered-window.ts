@@ -42,6 +42,8 @@ const IDLE_REPLIES_MAX = 256;
 const IDLE_MS = 1000;
 /** Shards share this many lanes. */
 const LANE_COUNT = 64;
+/** Reads to repeat hold back all of their client's requests, so they fail if their shard sends no result for this long. */
+const STALL_MS = 500;
 
 const NO_ROOM = resultOf((w) =>
   putFailed(w, 'OVERLOADED', 'the client has too many unread replies; read them, then retry', 0),
@@ -111,8 +113,7 @@ abstract class SharedWindow<Long extends SliceEncoder> extends ReplyWindow<Long>
 
   protected hasRoomForWrite(): boolean {
     const share = this.usedShare(false) + this.longBytes / this.limits.outputBytesMax;
-    const sharedShare = this.output.connection?.sharedFillRatio ?? 0;
-    return Math.max(share, sharedShare) <= ROOM_SHARE && !this.deps.memory.isFull;
+    return share <= ROOM_SHARE && !this.deps.memory.isFull;
   }
 
   /** `bytes` is negative to release room. This evicts nobody, because the gateway may be about to send a request. */
@@ -179,10 +180,10 @@ class Reply {
   sequence = 0;
   /** Null if the request isn't ordered with others. */
   lane: Lane | null = null;
-  /** The request that repeats it, whose bytes are in `command`. */
+  /** The request that repeats it. Its bytes are in `command`, which is empty if it can't be repeated. */
   readonly request = new Request();
   command = new ByteWriter(64);
-  /** Null if the request can't be repeated. */
+  /** Null for a blocking command. */
   client: GatewayClient | null = null;
   routingVersion = 0;
   /** The size of the dropped result, and whether it was long. The size is 0 unless the request is being repeated. */
@@ -234,15 +235,16 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     const isWrite = isWriteOp(bytes[start] as number);
     const writeKind = hasSession(bytes, start) ? Kind.stored : Kind.write;
     const reply = this.add(request.token, isWrite ? writeKind : Kind.read);
+    reply.client = client;
     const lane = (reply.lane = shard < 0 ? null : (this.lanes[shard % LANE_COUNT] ??= new Lane()));
     if (lane !== null) {
       assert(lane.toRepeat.length === 0, 'a request overtook a read to repeat');
       lane.pendingCount++;
       if (isWrite) lane.passedSequence = reply.sequence;
     }
-    if (!isWrite) this.keep(reply, client, request, end);
+    if (!isWrite) this.keep(reply, request, end);
     else if (lane !== null && writeKind === Kind.stored && returnsData(bytes, start, end)) {
-      this.keep(reply, client, request, operandsAt(bytes, start));
+      this.keep(reply, request, operandsAt(bytes, start));
       reply.command.buffer[0] = Op.resolve;
       reply.request.toShard(shard);
     }
@@ -258,17 +260,15 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     const reply = (this.replies[token] ??= new Reply());
     reply.moveTo(ReplyState.waiting);
     reply.kind = kind;
+    reply.command.reset();
     reply.sequence = ++this.lastSequence;
     this.count++;
     return reply;
   }
 
-  private keep(reply: Reply, client: GatewayClient, request: Request, end: number): void {
-    const { command } = reply;
-    command.reset();
-    command.bytes(request.bytes, request.start, end);
+  private keep(reply: Reply, request: Request, end: number): void {
+    reply.command.bytes(request.bytes, request.start, end);
     reply.request.repeating(request);
-    reply.client = client;
     reply.routingVersion = this.deps.map().routingVersion;
   }
 
@@ -350,8 +350,8 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
   // Repeating requests.
 
   /** If keys have moved, a later request on the same key may be in another lane. */
-  private canRepeat({ kind, client, lane, sequence, routingVersion }: Reply): boolean {
-    if (kind !== Kind.read) return client !== null;
+  private canRepeat({ kind, command, lane, sequence, routingVersion }: Reply): boolean {
+    if (kind !== Kind.read) return command.length > 0;
     return (
       lane === null || (lane.passedSequence < sequence && routingVersion === this.deps.map().routingVersion)
     );
@@ -363,18 +363,38 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     reply.droppedBytes = bytes;
     reply.isLong = isLong;
     if (lane === null || reply.kind === Kind.stored) return this.repeat(reply);
-    lane.toRepeat.push(reply);
+    if (lane.toRepeat.push(reply) === 1 && lane.pendingCount > 0) this.failIfStalled(lane);
     lane.firstToRepeat = Math.min(lane.firstToRepeat, reply.sequence);
     this.toRepeatCount++;
   }
 
   /** Call this once the lane has no results in flight, which could show an older state than a repeated read. */
   private repeatAll(lane: Lane): void {
-    const toRepeat = lane.toRepeat.splice(0).sort((a, b) => a.sequence - b.sequence);
+    for (const reply of this.takeToRepeat(lane)) this.repeat(reply);
+  }
+
+  private failIfStalled(lane: Lane): void {
+    const { toRepeat, pendingCount } = lane;
+    this.deps.timers.after(STALL_MS, () => {
+      if (lane.toRepeat !== toRepeat || this.toRepeatCount === 0) return;
+      if (lane.pendingCount < pendingCount || this.output.isFull === true) return this.failIfStalled(lane);
+      for (const reply of this.takeToRepeat(lane)) {
+        const { token } = reply.request;
+        reply.droppedBytes = 0;
+        reply.moveTo(ReplyState.waiting);
+        // Encoding may close the window.
+        if (this.replies[token] === reply) this.end(reply, token, NO_ROOM, 0, NO_ROOM.length);
+      }
+    });
+  }
+
+  private takeToRepeat(lane: Lane): Reply[] {
+    const { toRepeat } = lane;
+    lane.toRepeat = [];
     lane.firstToRepeat = Infinity;
     this.toRepeatCount -= toRepeat.length;
-    for (const reply of toRepeat) this.repeat(reply);
     this.wake();
+    return toRepeat.sort((a, b) => a.sequence - b.sequence);
   }
 
   private repeat(reply: Reply): void {
@@ -426,7 +446,9 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     this.reportMemory(false);
   }
 
+  /** Also makes the gateway forget the requests that were submitted here. */
   override close(): void {
+    this.replies.forEach(({ client }) => client !== null && this.deps.gateway.forget(client));
     super.close();
     this.replies = [];
     this.lanes.length = this.toRepeatCount = 0;

@@ -29,7 +29,10 @@ export interface WindowDeps {
   readonly map: () => ShardMap;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly gateway: { submit(client: GatewayClient, request: Request): void };
+  readonly gateway: {
+    submit(client: GatewayClient, request: Request): void;
+    forget(client: GatewayClient): void;
+  };
 }
 
 export interface WindowLimits {

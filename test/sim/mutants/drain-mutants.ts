@@ -56,7 +56,7 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     without: [
       {
         file: 'src/gateway/replies/unordered-window.ts',
-        find: 'return client !== null;',
+        find: 'return command.length > 0;',
         replace: 'return false;',
       },
     ],

@@ -8,10 +8,9 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { HttpExchange, HttpOutput, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
 import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
-import { HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
+import { ClientMemory, HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
-import { GrpcHarness } from '../api/grpc/grpc-harness.js';
 
 const CONNECTIONS_MAX = 8;
 /** More than a connection's buffers can hold. */
@@ -164,14 +163,15 @@ describe('the HTTP listener', () => {
     for (const socket of sockets) socket.destroy();
   });
 
-  it("E294 one client's unread response to a write delays other clients' writes, but doesn't fail their reads", () => {
-    const limits = { outputBytesMax: 100_000, requestTimeoutMs: 5000 };
-    const unsent = new UnsentResponses(() => limits.outputBytesMax);
-    unsent.keptBytes = 60_000;
-    const output = { connection: new HttpOutput(unsent) };
-    const window = new GrpcHarness().commands.unorderedWindow(limits, output, { encode: () => undefined });
-    window.expect(0, true);
-    expect([window.hasRoomForRead(10_000), window.hasRoomFor(0)]).toEqual([true, false]);
+  it("E294 unread responses to writes delay other clients only once they fill the node's memory", () => {
+    const memory = new ClientMemory(100_000, new InputBudget(1024, () => undefined), () => undefined);
+    const unsent = new UnsentResponses(() => 1000, memory);
+    const first = unsent.keep(500_000);
+    expect(memory.isFull).toBe(false);
+    const second = unsent.keep(500_000);
+    expect(memory.isFull).toBe(true);
+    for (const account of [first, second]) account?.close();
+    expect(memory.bytes).toBe(0);
   });
 
   it('closes the connection with the most unread bytes, and not a stream that has waited longer', () => {
@@ -204,7 +204,7 @@ describe('the HTTP listener', () => {
     const deps = {
       input: new InputBudget(1024, () => undefined),
       unsent: new UnsentResponses(() => 1024),
-      output: new HttpOutput(new UnsentResponses(() => 1024)),
+      output: new HttpOutput(),
       bodyMsMax: 1,
     };
     const exchange = new HttpExchange(message, new ServerResponse(message), new FakeCaller('a:1'), deps);

@@ -5,6 +5,7 @@ import {
   CALL_OPERATION,
   decodeReply,
   OperationKind,
+  Order,
   PipelineResponseReader,
   UNARY_REQUESTS,
   UNARY_RESPONSES,
@@ -82,6 +83,35 @@ it('the short reads behind a repeated one are repeated too, and a later write wa
   expect(lengths).toEqual([...lengths].sort((a, b) => b - a));
   expect(lengths.filter((length) => length > VALUE_BYTES - 20)).toHaveLength(20);
   expect(new Set(lengths).size).toBeGreaterThan(2);
+});
+
+it('an unordered read that waits to be repeated ends with its stream', () => {
+  const h = setUp();
+  const fill = (w: PipelineRequestWriter): void => {
+    for (let id = 0; id < 6; id++) w.get(id, KEY, false);
+  };
+  send(h, fill, { order: Order.none }).close();
+  const { submitted } = h.gateway;
+  h.settle();
+  expect([h.gateway.submitted, h.gateway.memory.bytes]).toEqual([submitted, 0]);
+});
+
+it("a shard that stops answering doesn't keep a stream from its other shards", () => {
+  const h = setUp();
+  const output = { fillRatio: 1, keep: () => undefined };
+  Object.assign(h.guard, { output });
+  const stream = h.open();
+  stream.handler?.onMessage(batch((w) => [0, 1].forEach((id) => w.get(id, KEY, false))));
+  h.gateway.deliver(0);
+  const unanswered = h.gateway.waiting.splice(0);
+  output.fillRatio = 0;
+  stream.handler?.onMessage(batch((w) => w.get(2, OTHER_KEY, false)));
+  h.time.advance(600);
+  h.settle();
+  h.gateway.waiting.push(...unanswered);
+  h.settle();
+  const { results } = readResponses(stream.writes);
+  expect(results.map(({ id, error }) => `${id} ${error ?? 'ok'}`)).toEqual(['0 OVERLOADED', '2 ok', '1 ok']);
 });
 
 it('E162 unary reads wait until their connection has room, and take turns', () => {
