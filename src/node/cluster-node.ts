@@ -477,8 +477,12 @@ export class ClusterNode {
     this.served.changed();
   }
 
-  /** Stops immediately. Pending commands are rejected. */
+  /** Call this once the listeners are closed. It waits only for pops, and rejects the pending commands. */
   stop(done: () => void): void {
+    this.shutdown.finishPops(() => this.stopNow(done));
+  }
+
+  private stopNow(done: () => void): void {
     if (this.isStopped) return;
     this.isStopped = true;
     for (const service of this.services) service.stop?.();

@@ -10,8 +10,8 @@
  *   6. Write checkpoints to speed up the next start.
  *
  * Throughout, the node forwards new commands to the new leaders. Each step has its own time limit, and
- * `shutdown.timeoutMs` limits the total. Shortly before it, the remaining clients are disconnected, so that their pops are
- * requeued. That continues while it advances. Then the caller closes whatever is left.
+ * `shutdown.timeoutMs` limits the total. Shortly before it, the remaining clients are disconnected. Then the caller closes
+ * its listeners, and calls `finishPops`.
  */
 import { ByteWriter, gather, type MonoMs, type NodeId, numbered } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
@@ -89,7 +89,7 @@ export class GracefulShutdown {
   /** Callbacks to run once all clients are gone. Null until the node starts closing their connections. */
   private closing: (() => void)[] | null = null;
   private areClientsClosed = false;
-  private disconnectedAtMs: MonoMs | null = null;
+  private areClientsDisconnected = false;
   private waitsForQuorum = true;
   /** The result of the latest quorum check, or null before the first result. */
   private risks: StopRisks | null = null;
@@ -154,6 +154,15 @@ export class GracefulShutdown {
     );
   }
 
+  /** Waits until the shards know the outcome of each pop. Call this last, because closing a connection may requeue pops. */
+  finishPops(done: () => void, sinceMs = this.deps.clock.monoMs()): void {
+    const { clock, timers, dispatcher } = this.deps;
+    const nowMs = clock.monoMs();
+    const isStuck = nowMs - Math.max(sinceMs, dispatcher.requeueAdvancedMs) >= POPS_MS_MAX;
+    if (!dispatcher.hasUnacknowledgedPops || isStuck || this.isAlone(nowMs)) done();
+    else timers.after(POLL_MS, () => this.finishPops(done, sinceMs));
+  }
+
   private announceTo(node: NodeId): void {
     this.deps.peers.send(node, 'forward', encodeLeaving(new ByteWriter(8), this.deps.nodeId));
   }
@@ -166,8 +175,8 @@ export class GracefulShutdown {
     // this node.
     this.advance(this.transfers.poll(), nowMs);
     const leftMs = this.begunMs + timeoutMs - nowMs;
-    if (leftMs <= Math.min(DISCONNECT_MS, timeoutMs / 4)) this.disconnectClients(nowMs);
-    const isLate = leftMs <= 0 && !this.waitsForPops(this.disconnectedAtMs ?? nowMs, nowMs);
+    if (leftMs <= Math.min(DISCONNECT_MS, timeoutMs / 4)) this.disconnectClients();
+    const isLate = leftMs <= 0;
     if (this.step !== 'nothing' && !isLate && !this.isAlone(nowMs)) {
       timers.after(POLL_MS, () => this.poll(done));
       return;
@@ -185,17 +194,12 @@ export class GracefulShutdown {
     done();
   }
 
-  private disconnectClients(nowMs: MonoMs): void {
-    if (this.disconnectedAtMs !== null) return;
-    this.disconnectedAtMs = nowMs;
+  private disconnectClients(): void {
+    if (this.areClientsDisconnected) return;
+    this.areClientsDisconnected = true;
     this.closeClients(() => undefined);
     this.deps.resp.disconnectAll();
     this.deps.cache.disconnectAll();
-  }
-
-  private waitsForPops(sinceMs: MonoMs, nowMs: MonoMs): boolean {
-    const { hasUnacknowledgedPops, requeueAdvancedMs } = this.deps.dispatcher;
-    return hasUnacknowledgedPops && nowMs - Math.max(sinceMs, requeueAdvancedMs) < POPS_MS_MAX;
   }
 
   private enter(step: Step, nowMs: MonoMs): void {
@@ -221,7 +225,7 @@ export class GracefulShutdown {
       if (resp.connectionCount + cache.streamCount === 0) this.enter('peers', nowMs);
       else if (sinceMs >= BUSY_MS_MAX && this.closing === null) this.closeClients(() => undefined);
     } else if (this.step === 'peers') {
-      if (forwardServer.hasPending || this.waitsForPops(this.stepBegunMs, nowMs)) return;
+      if (forwardServer.hasPending) return;
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);

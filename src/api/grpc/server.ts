@@ -4,6 +4,7 @@ import {
   ByteWriter,
   copyBytes,
   InFlightMap,
+  WRITE_GRACE_MS,
   type ErrorReason,
   type MetricsRegistry,
 } from '../../base/index.js';
@@ -273,6 +274,8 @@ class Server implements CacheServer, PipelineDeps {
     for (const pipeline of this.pipelines) pipeline.quit();
     if (this.pipelines.size === 0) return this.deps.timers.soon(() => this.reportClosed());
     this.deps.timers.after(CLOSE_WAIT_MS, () => this.reportClosed());
+    // Redis clients get the same time. The rest of the shutdown is left for requeueing.
+    this.deps.timers.after(this.limits.requestTimeoutMs + WRITE_GRACE_MS, () => this.disconnectAll());
   }
 
   disconnectAll(): void {

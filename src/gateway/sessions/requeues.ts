@@ -81,10 +81,12 @@ class TakenPop implements Pop {
   }
 
   acknowledge(): void {
+    this.pops.undeliveredCount--;
     if (this.result === null) this.session.onPopEnded(this.sequence);
   }
 
   requeue(): void {
+    this.pops.undeliveredCount--;
     this.pops.requeue(this);
   }
 }
@@ -98,6 +100,7 @@ export class Pops {
   };
   /** When the requeueing of a long pop last advanced. */
   advancedMs: MonoMs = -Infinity;
+  undeliveredCount = 0;
   private readonly queues = new Map<GroupId, RequeueBacklog>();
   private readonly slab = new Slab();
 
@@ -105,7 +108,10 @@ export class Pops {
 
   /** Whether any elements are being requeued, or may have to be. */
   get isBusy(): boolean {
-    return this.abandoned.queue.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
+    return (
+      this.undeliveredCount + this.abandoned.queue.total > 0 ||
+      [...this.queues.values()].some(({ isBusy }) => isBusy)
+    );
   }
 
   /** Call this before delivering the result of a pending pop. If it took anything, its client's window gets a `Pop`. */
@@ -116,6 +122,7 @@ export class Pops {
     if (!isUnacknowledged && (window?.addPop === undefined || !hasElements(bytes, start))) return;
     const result = isUnacknowledged ? null : this.keep(bytes, start, end);
     const pop = new TakenPop(this, table, pendingIndex, end - start, result);
+    this.undeliveredCount++;
     if (isUnacknowledged) pop.session.onPopBegun();
     if (window?.addPop === undefined) pop.acknowledge();
     else window.addPop(table.tokenOf(pendingIndex), pop);

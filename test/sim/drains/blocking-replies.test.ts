@@ -68,6 +68,16 @@ test.each([
   expect([isDelivered, Number(left[0])]).toEqual(fate === 'finishes' ? [true, 0] : [false, count]);
 });
 
+test('E388 a node that shuts down requeues a pop that is unwritten when its listener closes', async () => {
+  const world = new TinyWorld(1, 1);
+  const via = world.leaderOf(1);
+  sendRedis(world, via, [['RPUSH', 'q', 'a']])();
+  await world.play(() => world.post(via, ['LPOP', 'q'], 0, 0));
+  expect(world.number('LLEN', 'q')).toBe(0);
+  await world.play(() => new Promise<void>((resolve) => world.cluster.stop(via, () => resolve())));
+  expect(Number(sendRedis(world, world.leaderOf(1), [['LLEN', 'q']])()[0])).toBe(1);
+});
+
 test('a blocking XREAD that fails closes the results that it already has', () => {
   const world = new TinyWorld(3, 1, 1024 * 1024);
   const via = world.leaderOf(1);

@@ -51,11 +51,18 @@ export class TinyWorld extends CacheWorld {
     /** The size limit of a result that is sent in slices. */
     slicedReplyBytesMax = REPLY_RATIO * outputBytesMax,
     readonly httpHandlers = new Map<string, HttpHandler>(),
+    /** What to do when the HTTP listener with this address closes its connections. */
+    readonly onHttpClosed = new Map<string, () => void>(),
   ) {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) => {
       const listen: HttpListeners['listen'] = (address, handle, done) => {
         httpHandlers.set(address, handle);
-        ports.http.listen(address, handle, done);
+        ports.http.listen(address, handle, (error, bound, close) =>
+          done(error, bound, (closed) => {
+            close(closed);
+            ports.timers.soon(() => onHttpClosed.get(address)?.());
+          }),
+        );
       };
       const limits = {
         ...settings.limits,
@@ -141,7 +148,7 @@ export class TinyWorld extends CacheWorld {
 
   /**
    * Runs a command with `POST /v1/call`, and returns the response's body. Pauses after each piece of a streamed body,
-   * and disconnects once it has `lengthMax` characters.
+   * and disconnects once it has `lengthMax` characters. With 0, a whole response stays unwritten.
    */
   post(via: Machine, [command, ...args]: Command, pauseMs = 0, lengthMax = Infinity): Promise<string> {
     const handle = this.httpHandlers.get(via.settings.http) ?? assert.fail('no HTTP listener');
@@ -178,7 +185,11 @@ export class TinyWorld extends CacheWorld {
         },
         { host: 'localhost', 'content-type': 'application/json' },
       );
-      handle(request, ({ body }) => resolve(Buffer.from(body).toString()));
+      handle(request, ({ body, onWritten }) => {
+        if (lengthMax === 0) this.onHttpClosed.set(via.settings.http, () => onWritten?.(false));
+        else onWritten?.(true);
+        resolve(Buffer.from(body).toString());
+      });
     });
   }
 }
