@@ -106,7 +106,8 @@ function waiterTimesOut(seed: number): void {
   const coordinator = world.bystander;
   world.sendUntil(coordinator, INCREMENT, 'decided');
   world.cluster.crash(coordinator, 'kill');
-  assert.match(sendRedis(world, world.leaderOf(PRIMARY), INCREMENT)().at(-1) ?? '', /did not respond/);
+  // A forwarded `prepare` is in its node's session, which rejects it once the node has moved on.
+  assert.match(sendRedis(world, world.leaderOf(PARTICIPANT), INCREMENT)().at(-1) ?? '', /did not respond/);
   // Recovery releases the first lock after 1.5 s, and would need as long again for a second one.
   world.run(1_200);
   assert.ok(!world.isLocked, 'an aborted transaction took the lock');
