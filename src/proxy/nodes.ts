@@ -17,6 +17,8 @@ export const HEALTH = ['SESSION', 'HEALTH'];
 export class KnownNode implements LinkListener {
   status: 'unknown' | 'healthy' | 'failing' = 'unknown';
   problem = '';
+  /** Whether a failing node still answers. If most shards are down, all nodes fail, but those that answer serve the rest. */
+  answers = false;
   /** False for a seed that no node advertises. Each connection to it may reach a different node. */
   isListed = false;
   /** The number of links that use this address, apart from the health check's. */
@@ -63,7 +65,7 @@ export class KnownNode implements LinkListener {
       const text = contentOf(reply);
       // A full node still serves the connections that it has.
       if (text.startsWith('ERR max number of clients')) return;
-      return this.fail(/^(ERR unknown command|NOAUTH)/.test(text) ? NOT_QUORATE : text);
+      return /^(ERR unknown command|NOAUTH)/.test(text) ? this.fail(NOT_QUORATE) : this.fail(text, true);
     }
     if (this.status === 'failing')
       this.ports.logger.info('a node is usable again', { address: this.address });
@@ -71,11 +73,12 @@ export class KnownNode implements LinkListener {
     this.problem = '';
   }
 
-  fail(problem: string): void {
+  fail(problem: string, answers = false): void {
     if (this.status !== 'failing')
       this.ports.logger.warn('a node is unusable', { address: this.address, why: problem });
     this.status = 'failing';
     this.problem = problem;
+    this.answers = answers;
   }
 
   onFrame(bytes: Uint8Array, start: number, end: number): void {
@@ -111,8 +114,15 @@ export class Nodes {
     return this.all.some(isHealthy);
   }
 
-  get hasHealthyListed(): boolean {
-    return this.all.some((node) => node.isListed && isHealthy(node));
+  /** Whether a silent connection to an unlisted address may have reached a failing node, and could use a healthy one. */
+  get areListedMixed(): boolean {
+    const listed = this.all.filter(({ isListed }) => isListed);
+    return listed.some(isHealthy) && listed.some(({ status }) => status === 'failing');
+  }
+
+  /** Whether connections should leave this node. */
+  hasBetterThan({ status, answers }: KnownNode): boolean {
+    return status === 'failing' && (this.hasHealthy || (!answers && this.all.some(isAnswering)));
   }
 
   get areAllForeign(): boolean {
@@ -125,7 +135,10 @@ export class Nodes {
     const random = (nodes: KnownNode[]): KnownNode | undefined =>
       nodes[this.ports.entropy.below(Math.max(1, nodes.length))];
     const best = avoided === null ? (others.find(isHealthy) ?? others[0]) : random(others);
-    return best ?? this.all.find(isHealthy) ?? (random(this.all) as KnownNode);
+    return (best ??
+      this.all.find(isHealthy) ??
+      random(this.all.filter(isAnswering)) ??
+      random(this.all)) as KnownNode;
   }
 
   /** Returns true if the caller should send SESSION NODES now. */
@@ -150,12 +163,16 @@ export class Nodes {
     for (const node of this.all) node.isListed = listed.includes(node.address);
   }
 
-  /** Checks the nodes in use, and all nodes up to the first healthy one, which new connections will use. */
+  /**
+   * Checks the nodes in use, and all nodes up to the first healthy one, which new connections will use. An unlisted address
+   * may lead to any node.
+   */
   tick(): void {
     this.listDueMs -= TICK_MS;
+    const checksAll = this.all.some(({ isListed, users }) => !isListed && users > 0);
     let hasFound = false;
     for (const node of this.all) {
-      if (node.users > 0 || !hasFound) node.check();
+      if (node.users > 0 || !hasFound || checksAll) node.check();
       else node.stopChecking();
       hasFound ||= isHealthy(node);
     }
@@ -168,4 +185,8 @@ export class Nodes {
 
 function isHealthy(node: KnownNode): boolean {
   return node.status === 'healthy';
+}
+
+function isAnswering(node: KnownNode): boolean {
+  return node.status === 'failing' && node.answers;
 }

@@ -60,10 +60,10 @@ export class Scripts {
     }
   }
 
-  /** Whether the node got the scripts after this many doubts. If not, `waiter` is told when to ask again. */
-  areRestored(node: KnownNode, doubts: number, waiter: { advance(): void }): boolean {
+  /** Whether the node got the scripts after this many doubts. If not, `waiter`, who has this login, is told when to ask again. */
+  areRestored(node: KnownNode, doubts: number, login: Words, waiter: { advance(): void }): boolean {
     if (node.restoredDoubts < doubts && this.link === null)
-      this.restore(node, this.doubts, this.cache.list());
+      this.restore(node, this.doubts, this.cache.list(), login);
     if (node.restoredDoubts >= doubts) return true;
     this.waiting.add(waiter);
     return false;
@@ -85,7 +85,7 @@ export class Scripts {
   }
 
   /** Restores the scripts of one login, and then the rest. */
-  private restore(node: KnownNode, doubts: number, scripts: readonly Script[]): void {
+  private restore(node: KnownNode, doubts: number, scripts: readonly Script[], fallback: Words): void {
     assert(doubts > node.restoredDoubts, 'scripts were restored twice');
     this.link?.destroy();
     const login = scripts[0]?.login;
@@ -103,14 +103,13 @@ export class Scripts {
         const reply = contentOf(bytes.subarray(start, end));
         const script = own[at++];
         if (bytes[start] === ERROR) {
-          // The connections with this login can't move either.
           if (node.status === 'healthy' && /^(WRONGPASS|NOAUTH|ERR AUTH)/.test(reply))
-            for (const each of own) this.cache.delete(each);
+            for (const each of own) this.disown(each, fallback);
           return link.destroy();
         }
         if (script !== undefined && reply !== '1' && this.cache.delete(script))
           this.losses += Number(reply === '0' && script.isNeeded);
-        if (at === own.length) this.restore(node, doubts, rest);
+        if (at === own.length) this.restore(node, doubts, rest, fallback);
       },
     });
     this.link = link;
@@ -123,6 +122,13 @@ export class Scripts {
       link.add(text.length === 0 ? words : [...words, decodeLatin1(text, 0, text.length)]);
     }
     link.flush();
+  }
+
+  /** The script's login no longer works. Others may rely on the script, so its loss must still be noticed. */
+  private disown(script: Script, fallback: Words): void {
+    if (!this.cache.delete(script) || !script.isNeeded) return;
+    if (isSameLogin(script.login, fallback)) this.losses++;
+    else this.cache.add({ ...script, text: EMPTY_BYTES, login: fallback });
   }
 
   private need(script: Script, login: Words): void {

@@ -47,7 +47,7 @@ export class SessionEnder {
   tick(): void {
     for (const [link, node] of this.attempts) {
       link.tick();
-      if (link.silentMs >= ATTEMPT_MS_MAX || (node.status === 'failing' && this.nodes.hasHealthy))
+      if (link.silentMs >= ATTEMPT_MS_MAX || this.nodes.hasBetterThan(node))
         link.onError("the node doesn't respond");
     }
     this.startDue();

@@ -283,7 +283,8 @@ export class Upstream implements LinkListener, StateListener {
   private hasScripts(): boolean {
     const { scripts } = this.deps;
     if (this.scriptLosses === null || this.scriptDoubts === null) return true;
-    if (!scripts.areRestored(must(this.node, 'the node'), this.scriptDoubts, this)) return false;
+    if (!scripts.areRestored(must(this.node, 'the node'), this.scriptDoubts, this.state.login, this))
+      return false;
     if (scripts.losses === this.scriptLosses) this.scriptDoubts = null;
     else this.giveUp('the nodes have lost a script that the proxy could not load again');
     return !this.isClosed;
@@ -569,7 +570,7 @@ export class Upstream implements LinkListener, StateListener {
     this.enter('greeting');
     this.ask(link, HEALTH, (reply) => {
       node.onHealth(reply);
-      if (node.isForeign || (node.status === 'failing' && nodes.hasHealthy)) this.onLost(node.problem);
+      if (node.isForeign || nodes.hasBetterThan(node)) this.onLost(node.problem);
       else if (reply[0] === ERROR && node.status !== 'failing') this.onLost(contentOf(reply));
       // The node may have restarted since it got the scripts, while this connection had no link.
       else this.scriptDoubts = this.problem === '' ? scripts.doubts : ++scripts.doubts;
@@ -738,7 +739,7 @@ export class Upstream implements LinkListener, StateListener {
     }
     if (link === null || node === null) return;
     link.tick();
-    if (node.status === 'failing' && this.deps.nodes.hasHealthy) return this.onLost(node.problem);
+    if (this.deps.nodes.hasBetterThan(node)) return this.onLost(node.problem);
     if (link.silentMs >= this.silentMsMax(link, node, isDue)) return this.onLost("it doesn't respond");
     if (this.phase === 'ready' && !this.isCanceling) this.maintain(link, node, isDue);
   }
@@ -770,7 +771,7 @@ export class Upstream implements LinkListener, StateListener {
   private silentMsMax(link: Link, node: KnownNode, isDue: boolean): number {
     if (this.phase !== 'ready') return link.hasReplied ? REPLY_MS_MAX : CONNECT_MS_MAX;
     if (node.isListed || node.status === 'failing') return Infinity;
-    if (this.expected.length > 0 || this.deps.nodes.hasHealthyListed) return SILENT_MS_MAX;
+    if (this.expected.length > 0 || this.deps.nodes.areListedMixed) return SILENT_MS_MAX;
     return isDue ? REPLY_MS_MAX : Infinity;
   }
 

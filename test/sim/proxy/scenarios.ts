@@ -100,6 +100,75 @@ export const PROXY_SCENARIOS = {
     expectNoScript(client, FIRST.digest);
   },
 
+  /** The script's last user can't log in anymore, but another user relies on the script too. */
+  scriptOutlivesLogin(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const [client, former] = [world.connect(), world.connect()];
+    client.ask('ACL SETUSER app on >a-long-password ~* +@all', `EVAL ${FIRST.text} 1 n`);
+    former.ask('AUTH app a-long-password', `EVALSHA ${FIRST.digest} 1 n`, 'QUIT');
+    client.ask('ACL DELUSER app');
+    world.failOver();
+    assert.deepEqual(client.ask('INCR n'), ['3']);
+    world.restartAll();
+    client.send('MULTI', 'INCR m', `EVALSHA ${FIRST.digest} 1 n`, 'EXEC');
+    world.run(3000);
+    assert.deepEqual([client.isClosed, world.connect().ask('GET m')], [true, ['nil']]);
+  },
+
+  /** The first connections use the given address, which the nodes don't advertise. */
+  staysOnUnlistedAddress(seed: number): void {
+    const world = new ProxyWorld({ seeds: [BALANCER] }, seed);
+    const [client, worker] = [world.connect(), world.connect()];
+    worker.send('BLPOP jobs 0');
+    world.stepUntil('a link', 1000, () => world.links.length > 0);
+    client.ask('CLIENT PAUSE 4000 WRITE', 'INCR n');
+    assert.equal(world.metric('reconnects_total'), 0);
+    world.cluster.pause(world.machineAt(world.links[0]));
+    world.run(3000);
+    world.connect().ask('RPUSH jobs job');
+    assert.deepEqual(worker.take(1), ['[jobs job]']);
+  },
+
+  /** With two of three shards down, no node is healthy. */
+  mostShardsAreDown(seed: number): void {
+    const world = new ProxyWorld({}, seed, undefined, { shards: 3, replicas: 1 });
+    const idle = world.connect();
+    idle.ask('PING', 'PING');
+    world.run(1000);
+    const alive = [1, 2, 3].find((id) => world.leaderOf(id) !== world.usedMachine);
+    const machine = world.leaderOf(must(alive, 'a shard on another node'));
+    const command = `INCR ${' bca'[alive as number]}`;
+    for (const other of world.cluster.machines) if (other !== machine) world.cluster.pause(other);
+    world.run(5000);
+    const clients = [idle, ...Array.from({ length: 8 }, () => world.connect())];
+    for (const client of clients) client.send(command);
+    world.run(1000);
+    assert.equal(clients.flatMap(({ replies }) => replies.filter(Number)).length, clients.length);
+  },
+
+  /** The nodes' logs have sessions from faster clocks, and the write is waiting when the first node starts. */
+  restartWithEarlierClocks(seed: number): void {
+    const world = new ProxyWorld({}, seed, undefined, { shards: 1 });
+    const { machines } = world.cluster;
+    for (let offsetMs = 3_600_000; offsetMs < 4_300_000; offsetMs += 30_000) {
+      for (const { clock } of machines) clock.wallOffsetMs = offsetMs;
+      world.run(100);
+      world.ask(['GETDEL', 'k']);
+    }
+    const client = world.connect();
+    client.ask('PING');
+    for (const machine of machines) {
+      world.cluster.crash(machine, 'kill');
+      machine.clock.wallOffsetMs = 0;
+    }
+    client.send('INCR n');
+    for (const machine of machines) {
+      world.cluster.start(machine);
+      world.run(2000);
+    }
+    assert.deepEqual(client.take(1), ['1']);
+  },
+
   /** Even an idle connection is closed, so that its application sets up its functions and settings again. */
   clusterRestartsEmpty(seed: number): void {
     const world = MemoryWorld.start(1, seed);

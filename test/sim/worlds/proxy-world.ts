@@ -64,10 +64,11 @@ export class ProxyWorld extends PlainWorld {
 
   /** The node of the newest link. */
   get usedMachine(): Machine {
-    return must(
-      this.cluster.machines[this.cluster.addresses.indexOf(this.links.at(-1)?.address ?? '')],
-      'machine',
-    );
+    return this.machineAt(this.links.at(-1));
+  }
+
+  machineAt(link: { readonly address: string } | undefined): Machine {
+    return must(this.cluster.machines[this.cluster.addresses.indexOf(link?.address ?? '')], 'machine');
   }
 
   /** The size of the replies to SESSION HEALTH, CLUSTER and BEGIN, which a new link gets first. */
