@@ -75,6 +75,8 @@ export interface HostOptions {
   /** Returns the node that hosts a replica according to the shard map, or 0 if it is unknown. */
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId;
   readonly mapVersion: () => number;
+  /** All nodes of the cluster. */
+  readonly nodes?: () => readonly { readonly id: NodeId }[];
   /** Whether a node has announced that it is shutting down, in which case it doesn't accept leadership. */
   readonly isStopping: (node: NodeId) => boolean;
   /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
@@ -166,6 +168,7 @@ export class Host implements ReplicaHost {
       ...options,
       replicas,
       touch: (node) => this.outbox.touch(node),
+      morePeers: () => (this.sessionClock.isFarAhead ? (options.nodes?.() ?? []) : []),
       quiesces: hostMetrics.quiesces,
     });
     this.inbox = new MessageInbox({

@@ -23,6 +23,8 @@ export interface HostQuiescenceDeps {
   readonly mapVersion: () => number;
   /** Sends a node an empty frame, unless another frame is going to it in this turn. */
   readonly touch: (node: NodeId) => void;
+  /** Nodes that need heartbeats even if they share no group with this one. */
+  readonly morePeers?: () => readonly { readonly id: NodeId }[];
   readonly quiesces: Counter;
 }
 
@@ -119,6 +121,7 @@ export class HostQuiescence {
     this.tickScheduler.tick(visit);
     if (tickCount % deps.heartbeatTicks !== 0) return;
     for (const node of this.heartbeatPeers.list(deps.mapVersion(), nowMs)) deps.touch(node);
+    for (const { id } of deps.morePeers?.() ?? []) if (id !== deps.nodeId) deps.touch(id);
   }
 }
 

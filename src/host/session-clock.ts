@@ -12,12 +12,12 @@ const TIME_MS_MAX = 2 ** 47;
 const CENTURY_MS = 100 * 365 * 86_400_000;
 /** Other nodes already know this node's wall clock, and needn't hear of a smaller difference from it. */
 const AHEAD_MS_MIN = 100;
-const SHARDS_READ_MS = 100;
+const READ_MS = 100;
 
 export class SessionClock {
   /** This clock minus the monotonic clock. */
   private offsetMs = -Infinity;
-  private shardsReadAtMs: MonoMs = -Infinity;
+  private readAtMs: MonoMs = -Infinity;
 
   /** `shardsMs` returns the latest `Kv.sessionClockMs` of this node's replicas, which is how a restart is bridged. */
   constructor(
@@ -31,6 +31,13 @@ export class SessionClock {
     return this.observe(this.clock.wallMs());
   }
 
+  /** Like `nowMs`, but cheap enough for every command, because it may be `READ_MS` late in following other clocks. */
+  atMs(monoMs: MonoMs): number {
+    if (monoMs - this.readAtMs < READ_MS) return this.offsetMs + monoMs + (this.clock.skippedMs ?? 0);
+    this.readAtMs = monoMs;
+    return this.nowMs();
+  }
+
   /** Advances this clock to at least `timeMs`, and returns its time. */
   observe(timeMs: number): number {
     const monoMs = Math.floor(this.clock.monoMs() + (this.clock.skippedMs ?? 0));
@@ -41,13 +48,14 @@ export class SessionClock {
   /** How far this clock is ahead of the wall clock, for other nodes. It is called for every Raft frame. */
   aheadMs(): number {
     const wallMs = this.clock.wallMs();
-    const monoMs = this.clock.monoMs();
-    if (monoMs - this.shardsReadAtMs >= SHARDS_READ_MS) {
-      this.shardsReadAtMs = monoMs;
-      this.observe(this.shardsMs());
-    }
+    this.atMs(this.clock.monoMs());
     const aheadMs = Math.floor(this.observe(wallMs) - wallMs);
     return aheadMs < AHEAD_MS_MIN ? 0 : aheadMs;
+  }
+
+  /** If so, even nodes without replicas must hear of this clock, or the shards would reject all their sessions. */
+  get isFarAhead(): boolean {
+    return this.aheadMs() > GRANT_AHEAD_MS_MAX;
   }
 
   /**

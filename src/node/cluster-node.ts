@@ -419,6 +419,7 @@ export class ClusterNode {
       snapshotBytesPerSecond: clusterSettingsOf(view.state).movesBytesPerSecondMax,
       nodeOf: (group, replica) => view.nodeOf(group, replica),
       mapVersion: () => view.version,
+      nodes: () => view.map.nodes,
       isStopping: (node) => this.shutdown.isStopping(node),
       evictsLeaders: (node) => view.map.node(node)?.state === 'draining' || view.isUnreachable(node),
       onRoleChange: (replica, change) => {

@@ -124,7 +124,7 @@ export class Resumable {
       this.awaitsAcknowledgment = true;
       this.wake();
     };
-    const delayMs = Math.ceil(Math.max(0, session.renewAtMs - clock.monoMs()));
+    const delayMs = Math.ceil(session.leftMs(clock.monoMs()));
     this.cancelRenewal = timers.after(delayMs, () => this.queue.blocking?.stop());
   }
 
@@ -216,7 +216,7 @@ export class Resumable {
 
   /** A session is needed until all of its stored replies have been replayed. */
   private isOld(session: ConnectionSession, nowMs: MonoMs): boolean {
-    return nowMs >= session.renewAtMs && this.number > session.lastStored;
+    return session.leftMs(nowMs) === 0 && this.number > session.lastStored;
   }
 
   private get isBehindBarrier(): boolean {

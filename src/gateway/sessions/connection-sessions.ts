@@ -85,7 +85,7 @@ export interface ConnectionSessionsDeps {
   readonly clusterId: () => string;
   /** Returns hexadecimal digits. */
   readonly sha256: (bytes: Uint8Array) => string;
-  readonly sessionClock: Pick<SessionClock, 'nowMs' | 'allows'>;
+  readonly sessionClock: Pick<SessionClock, 'nowMs' | 'atMs' | 'allows'>;
 }
 
 /** `ended`: the session can never be resumed with this attempt and position. */
@@ -154,8 +154,8 @@ export class ConnectionSessions {
 
 /** One attempt of a session. */
 export class ConnectionSession implements QueueSession {
-  /** From this time on, new commands need a new session. */
-  renewAtMs: MonoMs;
+  /** On the session clock. */
+  private renewAtMs: number;
   /** The number of the last command that ran in an earlier attempt, or 0. */
   lastStored = 0;
   /** No command after this one has failed in this attempt. */
@@ -185,10 +185,13 @@ export class ConnectionSession implements QueueSession {
   ) {
     Object.assign(this.tag, grant);
     this.isSettled = grant.attempt === 1;
-    // After a step of the clocks, a session seems older than it is. It is then replaced early.
-    const ageMs = Math.max(0, deps.sessionClock.nowMs() - grant.grantedMs);
-    this.renewAtMs = deps.clock.monoMs() + SESSION_LIFETIME_MS / 2 - ageMs;
+    this.renewAtMs = Math.min(grant.grantedMs, deps.sessionClock.nowMs()) + SESSION_LIFETIME_MS / 2;
     this.endMs = deps.clock.monoMs() + SESSION_LIFETIME_MS;
+  }
+
+  /** How long it is until new commands need a new session. A step of the session clock shortens that. */
+  leftMs(nowMs: MonoMs): number {
+    return Math.max(0, this.renewAtMs - this.deps.sessionClock.atMs(nowMs));
   }
 
   /** Whether the session is closed, or so old that the shards are about to drop it. */
@@ -321,7 +324,7 @@ export class ConnectionSession implements QueueSession {
   }
 
   expire(): void {
-    this.renewAtMs = Math.min(this.renewAtMs, this.deps.clock.monoMs());
+    this.renewAtMs = 0;
   }
 
   get hasUnknownPops(): boolean {

@@ -56,6 +56,7 @@ import {
   putArray,
   putInt,
   putOk,
+  SESSION_LIFETIME_MS,
 } from '../../protocol/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { readReadOnlyMode } from '../state/read-only.js';
@@ -73,12 +74,6 @@ const ITEM_REF_BYTES = 16;
 const REAPED_FIELD_STEPS_MAX = 200_000;
 /** A reap can't pause, so notifications name only this many fields of the hashes that it removes entirely. */
 const NOTED_FIELDS_MAX = 65_536;
-/**
- * A recovery invalidates all sessions granted up to the log's current time plus this margin. The margin is needed
- * because a session's grant time comes from a node's clock, and clocks may differ by half of this margin. It may also
- * invalidate a few new sessions, which does little harm.
- */
-const CLOCK_SKEW_MS = 1000;
 
 export function encodeReap(w: ByteWriter, items: readonly ItemRef[]): void {
   encodeItemRefs(w, Op.reap, items);
@@ -249,12 +244,15 @@ export function runRaiseVersion(context: CommandContext, versions: VersionRange)
   putInt(context.out, state.clusterVersion);
 }
 
-/** Rejects all sessions granted so far, and restarts the change feed. */
+/**
+ * Rejects all sessions granted so far, and restarts the change feed. The session clocks follow the floor, so it is raised far
+ * enough for the nodes to replace their connections' sessions before a write is rejected.
+ */
 export function runRecovered(context: CommandContext): void {
   const { reader, state } = context;
   const sessionClockMs = reader.u64();
   expectEnd(reader);
-  state.beginNewHistory(Math.min(Number.MAX_SAFE_INTEGER - 1, sessionClockMs + CLOCK_SKEW_MS));
+  state.beginNewHistory(Math.min(Number.MAX_SAFE_INTEGER - 1, sessionClockMs + SESSION_LIFETIME_MS));
   putInt(context.out, context.index);
 }
 

@@ -130,9 +130,10 @@ export class Sessions {
     return this.ofUsers.bytes + this.ofNodes.bytes;
   }
 
-  /** What the nodes' session clocks must have reached. A client may have added a little to the latest grant time. */
+  /** What the nodes' session clocks must have reached. A client may have added a little to a recent grant time. */
   get clockMs(): number {
-    return Math.max(this.floorMs + 1, this.latestMs - GRANT_AHEAD_MS_MAX);
+    const pastMs = this.nextFloors.at(-1 - GRANT_AHEAD_MS_MAX / TICK_MS) ?? 0;
+    return Math.max(this.floorMs + 1, pastMs + 1, this.latestMs - GRANT_AHEAD_MS_MAX);
   }
 
   values(): IterableIterator<Session> {

@@ -93,7 +93,8 @@ test('E124 old replicas that return are notified of their removal, and rejoin as
   const world = new LostWorld(40);
   expect(world.recover()).toMatchObject({ plan: { kind: 'recover' } });
   world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
-  world.ask(['SET', 'kept', 'after']);
+  // Even a node without replicas learns that the recovery has advanced the session clock.
+  expect(world.ask(['SET', 'kept', 'after'])[0]).toContain('OK');
   for (const machine of world.lost) world.cluster.start(machine);
   world.run(10_000);
   for (const machine of world.lost) {

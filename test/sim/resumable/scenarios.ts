@@ -539,12 +539,19 @@ function recovered(seed: number): void {
   const world = new ResumableWorld(1, seed);
   const client = connect(world).begin();
   client.run('INCR n');
+  const worker = connect(world).begin();
+  worker.send('BLPOP jobs 0');
+  world.run(200);
   const w = new ByteWriter();
   encodeRecovered(w, Math.floor(world.cluster.usualWallMs()));
   submitTo(world, 1, w.view());
   world.run(3000);
   assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
-  assert.deepEqual(codesOf([...client.run('INCR n'), ...client.run('INCR n')]), ['TRYAGAIN', '2']);
+  assert.deepEqual(client.run('INCR n', 'INCR n', 'RPUSH jobs job'), ['2', '3', '1']);
+  world.run(200);
+  assert.deepEqual(worker.replies, []);
+  worker.proceed();
+  assert.deepEqual(worker.run('BLPOP jobs 0'), ['[jobs job]']);
 }
 
 function users(seed: number): void {

@@ -809,7 +809,7 @@ export class CommandRunner
     return isBlocked && this.server.pause.holds(command.isWrite) ? 'later' : 'now';
   }
 
-  /** Handles an empty result, which means that the blocking command gets no reply. A resumable client resends it. */
+  /** The blocking command was interrupted, or its session has expired, so it gets no reply. A resumable client resends it. */
   private closeWithoutReply(sequence: number): void {
     const { resumable } = this.client;
     if (resumable === null) {
@@ -909,7 +909,8 @@ export class CommandRunner
         this.replies.commands.setStart(token, this.queue.wokenMs);
         if (this.replies.pops?.has(token) === true) this.source.onUnblocked();
       }
-      if (start === end) return this.closeWithoutReply(token);
+      if (start === end || (bytes[start] === Tag.error && bytes[start + 1] === KvError.connectionEnded))
+        return this.closeWithoutReply(token);
     }
     if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
     this.encoder.onResult(token, bytes, start, end, nowMs);

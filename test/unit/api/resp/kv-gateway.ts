@@ -219,7 +219,7 @@ export class KvGateway implements ShardDispatcher {
       onMapChange: () => undefined,
       entropy: { u32: () => 1 },
       clusterId: () => 'test',
-      sessionClock: { nowMs: () => this.nowMs, allows: () => true },
+      sessionClock: { nowMs: () => this.nowMs, atMs: () => this.nowMs, allows: () => true },
       sha256: (bytes) => createHash('sha256').update(bytes).digest('hex'),
     });
     return { gateway, waitQueues };

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, HISTORY_TERMS } from '../../../../src/base/index.js';
 import { createKv, encodeRecovered, type Kv } from '../../../../src/kv/index.js';
-import { KvError, Tag } from '../../../../src/protocol/index.js';
+import { KvError, SESSION_LIFETIME_MS, Tag } from '../../../../src/protocol/index.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
@@ -51,18 +51,18 @@ test('E124 all sessions from before the recovery are rejected, even after a snap
   for (const shard of [kv, copyOf(kv)]) {
     expect(apply(shard, 4, 1000, NOW_MS + 1000, incr(9, NOW_MS))).toEqual(EXPIRED);
     expect(apply(shard, 5, 1000, NOW_MS + 1000, incr(8, NOW_MS + 900))).toEqual(EXPIRED);
-    expect(apply(shard, 6, 1000, NOW_MS + 9000, incr(9, NOW_MS + 8000))).toEqual(two);
-    expect(apply(shard, 7, 1000, NOW_MS + 9000, incr(9, NOW_MS + 8000))).toEqual(two);
+    expect(apply(shard, 6, 1000, NOW_MS + 9000, incr(9, NOW_MS + 8000 + SESSION_LIFETIME_MS))).toEqual(two);
+    expect(apply(shard, 7, 1000, NOW_MS + 9000, incr(9, NOW_MS + 8000 + SESSION_LIFETIME_MS))).toEqual(two);
   }
   expect(copyOf(kv).stateHash()).toBe(kv.stateHash());
 });
 
 test("a retry doesn't run again after a recovery if a fast clock granted its session", () => {
   const kv = createKv(OPTIONS);
-  expect(apply(kv, 1, 1, NOW_MS, incr(9, NOW_MS + 30_000))).toEqual(one);
+  expect(apply(kv, 1, 1, NOW_MS, incr(9, NOW_MS + HOUR_MS))).toEqual(one);
   apply(kv, 2, 1000, NOW_MS, recovered());
-  expect(apply(kv, 3, 1000, NOW_MS, incr(9, NOW_MS + 30_000))).toEqual(EXPIRED);
-  expect(apply(kv, 4, 1000, NOW_MS, incr(8, NOW_MS + 30_001))).toEqual(two);
+  expect(apply(kv, 3, 1000, NOW_MS, incr(9, NOW_MS + HOUR_MS))).toEqual(EXPIRED);
+  expect(apply(kv, 4, 1000, NOW_MS, incr(8, NOW_MS + HOUR_MS + 1))).toEqual(two);
 });
 
 test('the snapshot loads after a recovery that drops its own session', () => {

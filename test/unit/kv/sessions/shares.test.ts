@@ -4,9 +4,9 @@ import { describe, expect, it } from 'vitest';
 import { ConnectionSessions } from '../../../../src/kv/sessions/connection-sessions.js';
 import { SessionState, type Session } from '../../../../src/kv/sessions/session.js';
 import { encodeSessions, readSessions } from '../../../../src/kv/sessions/session-chunks.js';
-import { Sessions, STORED_REPLIES_MAX } from '../../../../src/kv/sessions/sessions.js';
+import { Sessions, STORED_REPLIES_MAX, TICK_MS } from '../../../../src/kv/sessions/sessions.js';
 import { ByteReader } from '../../../../src/base/index.js';
-import { ConnectionTag, KvError, SessionKind } from '../../../../src/protocol/index.js';
+import { ConnectionTag, KvError, SESSION_LIFETIME_MS, SessionKind } from '../../../../src/protocol/index.js';
 
 const BYTES_MAX = 64 * 1024;
 const SESSIONS_MAX = 64;
@@ -129,6 +129,18 @@ describe('E109 a closed session', () => {
       expect(copy.sums()).toEqual(shard.sessions.sums());
     }
   });
+});
+
+it('makes a restarted node grant sessions that have most of their lifetime left', () => {
+  const { sessions } = new Shard();
+  sessions.open(client, { session: 1, grantedMs: 1e9, owner: ANN });
+  const pass = (ms: number): void => {
+    for (let left = ms; left > 0; left -= TICK_MS) sessions.onTime(0, TICK_MS);
+  };
+  pass(SESSION_LIFETIME_MS - TICK_MS);
+  sessions.open(client, { session: 2, grantedMs: sessions.clockMs, owner: ANN });
+  pass(0.8 * SESSION_LIFETIME_MS);
+  expect([...sessions.values()].map(({ session }) => session)).toEqual([2]);
 });
 
 describe('a shard that takes over keys', () => {
