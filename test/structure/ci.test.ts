@@ -24,6 +24,7 @@ const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
 /** The file that documents each command's options. */
 const HELP_FILES: Readonly<Record<string, string>> = {
   sim: 'test/sim/main.ts',
+  'sim proxy': 'test/sim/comparison/main.ts',
   'sim mutants': 'test/sim/mutants/main.ts',
   'fuzz differential': 'test/differential/main.ts',
   'fuzz lua': 'test/fuzz/lua/main.ts',
