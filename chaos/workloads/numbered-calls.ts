@@ -110,8 +110,9 @@ export class NumberedCalls {
     const prefix = `${NUMBERED_KEYS}${this.client}:`;
     const list = `${prefix}{${Math.floor(number / BLOCK_CALLS)}.${number % BLOCK_LISTS}}`;
     let counter = `${list}${number}`;
+    // The colon keeps the added digits from turning one call's counter into another's.
     if (this.crossesSlots(number))
-      for (counter = `${prefix}${number}`; halfOf(counter) === halfOf(list);)
+      for (counter = `${prefix}${number}:`; halfOf(counter) === halfOf(list);)
         counter += String(counter.length);
     const increment = ['INCR', counter];
     const push = ['LPUSH', list, String(number)];

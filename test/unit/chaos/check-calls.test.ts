@@ -50,3 +50,15 @@ test('an error needs a fault that explains it, and never excuses half a transact
   expect(await problemsWith(2, () => error, 'disk-full')).toEqual([]);
   expect(await problemsWith(2, ([first = []], run) => run(first) && error, 'disk-full')).toHaveLength(1);
 });
+
+test('no two calls share a counter, even if all of them cross slots', async () => {
+  const counters: string[] = [];
+  const calls = new NumberedCalls('client', () => true);
+  for (let number = 0; number < 5_000; number++)
+    await calls.call((request) => {
+      for (const [name, key = '', , firstKey = ''] of request)
+        if (name === 'INCR' || name === 'EVAL') counters.push(name === 'INCR' ? key : firstKey);
+      return Promise.resolve(1);
+    });
+  expect(new Set(counters).size).toBe(3_750);
+});
