@@ -60,7 +60,7 @@ export class Scripts {
     }
   }
 
-  /** Whether the node got the scripts after this many doubts. If not, `waiter`, who has this login, is told when to ask again. */
+  /** Whether the node's scripts were restored since `doubts` had this value. If not, `waiter` is called when it should check again. */
   areRestored(node: KnownNode, doubts: number, login: Words, waiter: { advance(): void }): boolean {
     if (node.restoredDoubts < doubts && this.link === null)
       this.restore(node, this.doubts, this.cache.list(), login);

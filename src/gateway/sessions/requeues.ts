@@ -56,7 +56,7 @@ class TakenPop implements Pop {
   readonly command: Uint8Array;
   /** Set if the pop's client may claim it. Its own shard decides that, even if its key has moved. */
   readonly home: Home | null;
-  /** `moved` if its own shard has let it go, but can't undo it. Once it is `undone`, that shard is told if it has a `home`. */
+  /** `moved`: its own shard has released it, but can't undo it. With a `home`, that shard is notified once it is `undone`. */
   phase: 'taken' | 'moved' | 'undone' = 'taken';
   /** What remains to be requeued, once that has begun. Always null if `result` is. */
   pieces: UndoPieces | null = null;
