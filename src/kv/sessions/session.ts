@@ -36,6 +36,8 @@ export class Usage {
   replies = 0;
   /** Bytes of long replies. */
   bytes = 0;
+  /** For one user, the part of `bytes` that answers the oldest pending command of a session. */
+  oldestBytes = 0;
 }
 
 /** A closed session is `settled` if its node knows that none of its writes is still on its way. */
@@ -178,6 +180,12 @@ export class Session implements SessionGrant {
   }
   sequenceAt(place: number): number {
     return this.sequences[place] as number;
+  }
+  /** The size of the reply to the oldest pending command if that is stored and long, or else 0. */
+  get oldestBytes(): number {
+    const { first } = this;
+    const isStored = this.count > 0 && this.sequences[first] === this.lowest && this.isLong(first);
+    return isStored ? this.replyEnd(first) - this.replyStart(first) : 0;
   }
   get firstPlace(): number {
     return this.first;

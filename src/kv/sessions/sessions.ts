@@ -188,19 +188,18 @@ export class Sessions {
   /**
    * Returns null if there is room for the reply to this command, or else `sessionsFull` or `repliesFull`. A user gets
    * more only while it holds less than is still free. The session's own replies count twice, so that it leaves room for
-   * its user's other sessions. For a client's oldest pending command they don't count, because they can't be released
-   * before it has run.
+   * its user's other sessions. For a client's oldest pending command, only the replies to other such commands count.
+   * The rest may be waiting for this command, or for a shard that is down.
    */
   roomError(session: Session, sequence: number, mayBeLong: boolean): KvError | null {
-    const isOldest = sequence === session.lowest && session.kind !== SessionKind.node;
-    const free = STORED_REPLIES_MAX - this.totalOf(session.kind).replies;
-    if (session.usage.replies + (isOldest ? -2 : 1) * session.count >= free) return KvError.sessionsFull;
-    if (!mayBeLong) return null;
-    const { longBytes } = session;
-    const hasRoom = isOldest
-      ? this.hasBytes(session, -longBytes, longBytes)
-      : this.hasBytes(session, longBytes, 0);
-    return hasRoom ? null : KvError.repliesFull;
+    const { usage, longBytes } = session;
+    if (sequence === session.lowest && session.kind !== SessionKind.node) {
+      const hasRoom = !mayBeLong || this.hasBytes(session, usage.oldestBytes - usage.bytes, longBytes);
+      return hasRoom ? null : KvError.repliesFull;
+    }
+    if (usage.replies + session.count >= STORED_REPLIES_MAX - this.totalOf(session.kind).replies)
+      return KvError.sessionsFull;
+    return !mayBeLong || this.hasBytes(session, longBytes, 0) ? null : KvError.repliesFull;
   }
 
   /** Whether the session's user would have room for a long reply if it held `moreBytes`, and `freedBytes` were free. */
@@ -513,6 +512,7 @@ export class Sessions {
     this.sessionsB = (this.sessionsB + Math.imul(sign, session.sumB)) | 0;
     usage.replies += replies;
     usage.bytes += bytes;
+    if (bytes !== 0) usage.oldestBytes += sign * session.oldestBytes;
     total.replies += replies;
     total.bytes += bytes;
     if (session.kind === SessionKind.connection) this.connectionReplies += replies;

@@ -14,6 +14,7 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   readIsSeparated: 'E416 a read whose keys a split separates gets its original reply',
   waitsForRoom: "E419 commands wait in order for room, and for their client's acknowledgment",
   waitsForItsUser: "E419 a command waits for the room that its user's other connection has taken",
+  roomBehindLostShard: "E419 replies that wait for a lost shard don't hold up their user's other connections",
   coordinatorDies: 'E414 a cross-shard transaction runs once if its node dies at any step',
   allRestart: 'E414 stored replies and fences survive a power loss on all nodes',
   oldNodeContinues: 'E415 a node that the client has left can no longer write',

@@ -660,6 +660,19 @@ function waitsForItsUser(seed: number): void {
   assert.deepEqual(waiting.take(1), ['y']);
 }
 
+/** A reply that fills the user's room can't be acknowledged, because it follows a command for a shard that is down. */
+function roomBehindLostShard(seed: number): void {
+  const world = new ResumableWorld(3, seed, { longReplyBytesMax: 4096 });
+  ask(world, `RPUSH ${C} ${'x'.repeat(5000)} y`);
+  const [stalled, other] = [connect(world).begin(), connect(world).begin()];
+  holdNextCommand(world, world.shardOfKey(A));
+  stalled.send(`INCR ${A}`, `LPOP ${C}`);
+  world.run(500);
+  other.send(`LPOP ${C}`);
+  world.run(200);
+  assert.deepEqual([stalled.replies, other.replies], [[], ['y']]);
+}
+
 function longReadIsNotRepeated(seed: number): void {
   const world = new ResumableWorld(1, seed, SMALL_LIMITS);
   for (let i = 0; i < 20; i++) ask(world, `RPUSH l ${VALUE}`);
@@ -772,6 +785,7 @@ export const RESUMABLE_SCENARIOS = {
   allRestart,
   largeReplies,
   waitsForRoom,
+  roomBehindLostShard,
   waitsForItsUser,
   longReadIsNotRepeated,
   readIsSeparated,

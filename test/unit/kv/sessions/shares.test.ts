@@ -75,6 +75,24 @@ describe('E206 a user holds less than is free', () => {
   });
 });
 
+it("E317 a user's oldest commands wait for each other's replies, and not for later ones", () => {
+  const shard = new Shard();
+  const { sessions } = shard;
+  shard.fill(shard.open(ANN), BYTES_MAX / 2);
+  const answered: Session[] = [];
+  const answerOldest = (): boolean => {
+    const session = shard.open(ANN);
+    sessions.release(session, 1);
+    if (sessions.roomError(session, 1, true) !== null) return false;
+    sessions.store(session, 1, new Uint8Array(4096), 0, 4096, true);
+    return answered.push(session) > 0;
+  };
+  while (answerOldest());
+  expect(sessions.longBytes).toBe((3 * BYTES_MAX) / 4);
+  sessions.release(answered[0] as Session, 2);
+  expect([answerOldest(), answerOldest()]).toEqual([true, false]);
+});
+
 describe('E109 a closed session', () => {
   it('frees its replies and its quota at once, and rejects its late writes', () => {
     const shard = new Shard();
