@@ -34,6 +34,14 @@ export function rangesOf(shards: readonly ShardSlots[], maySplit: boolean): Slot
   });
 }
 
+/** Returns a function that gives the index of a key's range. */
+export function rangeFinder(ranges: readonly SlotRange[]): (key: string) => number {
+  return (key) => {
+    const slot = slotOf(key);
+    return ranges.findIndex((range) => hasSlot(range, slot));
+  };
+}
+
 /** Returns a hash tag for each range. Keys with that tag hash into the range. */
 export function tagsOf(ranges: readonly SlotRange[]): string[] {
   return ranges.map((range) => {

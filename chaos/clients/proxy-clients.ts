@@ -37,7 +37,7 @@ export class ProxyClients {
     const send: SendCall = async (request) => (await client.callAll(request)).at(-1) ?? null;
     for (let isWorking = true; isWorking && !this.context.isOver;) {
       const pipeline = Array.from({ length: prng.between(1, PIPELINE_CALLS_MAX) }, () =>
-        this.calls.call(send),
+        this.calls.call(send, () => this.context.nowNs() / 1e6),
       );
       isWorking = (await Promise.all(pipeline)).every(Boolean);
       await rest(this.context, prng.below(PAUSE_MS_MAX));

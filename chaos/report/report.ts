@@ -1,6 +1,5 @@
 /** A run's report as plain data. It is built once, and used for both the summary and the timeline. */
-import { hasSlot } from '../../src/base/index.js';
-import { slotOf } from '../slot-ranges.js';
+import { rangeFinder } from '../slot-ranges.js';
 import { repeatLine } from '../options.js';
 import type { Evidence } from '../evidence.js';
 import { longestOfOneFault } from '../verdict/check-availability.js';
@@ -64,11 +63,7 @@ function rangeReports(
 ): RangeReport[] {
   const harmful = faults.filter(affectsNode);
   const placeOf = (node: number): number => places.get(node) ?? 0;
-  const rangeOf = (key: string): number => {
-    const slot = slotOf(key);
-    return ranges.findIndex((range) => hasSlot(range, slot));
-  };
-  const availability = availabilityOf(history.operations, ranges.length, rangeOf, durationMs);
+  const availability = availabilityOf(history.operations, ranges.length, rangeFinder(ranges), durationMs);
   return ranges.map((range, i) => {
     const { longest, outages } = availability[i] as Availability;
     const described = (span: Span): Outage => {

@@ -1,5 +1,6 @@
 /** Checks that calls through the proxy ran exactly once (chaos/workloads/numbered-calls.ts). */
-import type { CallCounts } from '../workloads/numbered-calls.js';
+import { during, type Span } from '../report/outages.js';
+import type { CallCounts, FailedCall } from '../workloads/numbered-calls.js';
 import { firstFew, type Check } from './check.js';
 
 /** The errors that a kind of fault may cause. A full disk rejects writes, and a wrong clock can end a session. */
@@ -7,26 +8,51 @@ const EXCUSED_ERRORS: Readonly<Record<string, RegExp>> = {
   'disk-full': /^(MISCONF|EXECABORT|TRYAGAIN) /,
   clock: /^OUTCOMEUNKNOWN |connection was closed/,
 };
+/** The errors of a command whose shard stays unavailable. It gets them on a direct connection too. */
+const TIMEOUT_ERRORS = /^(CLUSTERDOWN|LOADING|OUTCOMEUNKNOWN) /;
+/** The default of `limits.requestTimeoutMs`. */
+const REQUEST_TIMEOUT_MS = 5_000;
 
-export function failedCalls({ errors }: CallCounts): number {
-  return [...errors.values()].reduce((sum, count) => sum + count, 0);
+/** Returns the number of calls that failed with each message. */
+export function countByText(failures: readonly FailedCall[]): Map<string, number> {
+  const counts = new Map<string, number>();
+  for (const { text } of failures) counts.set(text, (counts.get(text) ?? 0) + 1);
+  return counts;
 }
 
-export function checkCalls(counts: CallCounts, faults: readonly { readonly kind: string }[] = []): Check {
-  const { client, calls, duplicated, lost, wrongReplies, errors } = counts;
-  const failed = failedCalls(counts);
+/** @param outages The periods in which other clients found that a shard accepted no writes. */
+export function checkCalls(
+  { client, calls, duplicated, lost, wrongReplies, failures }: CallCounts,
+  faults: readonly { readonly kind: string }[] = [],
+  outages: readonly Span[] = [],
+): Check {
+  const isExcused = (call: FailedCall): boolean =>
+    faults.some(({ kind }) => EXCUSED_ERRORS[kind]?.test(call.text)) ||
+    (TIMEOUT_ERRORS.test(call.text) && coveredMs(call, outages) >= REQUEST_TIMEOUT_MS);
   const problems = [
-    calls === failed && 'no call succeeded',
+    calls === failures.length && 'no call succeeded',
     duplicated > 0 && `${duplicated} calls ran more than once`,
     lost > 0 && `${lost} calls were lost, or ran only in part`,
     wrongReplies > 0 && `${wrongReplies} calls got a wrong reply`,
-    ...[...errors]
-      .filter(([text]) => !faults.some(({ kind }) => EXCUSED_ERRORS[kind]?.test(text)))
-      .map(([text, count]) => `${count} calls failed with ${text}`),
+    ...[...countByText(failures.filter((call) => !isExcused(call)))].map(
+      ([text, count]) => `${count} calls failed with ${text}`,
+    ),
   ];
   return {
     name: client,
-    holds: `${calls - failed} calls ran exactly once and got the right reply, and ${failed} failed`,
+    holds: `${calls - failures.length} calls ran exactly once and got the right reply, and ${failures.length} failed`,
     problems: firstFew(problems.filter((problem) => problem !== false)),
   };
+}
+
+/** Returns how much of the span lies in at least one of the others. */
+function coveredMs(span: Span, others: readonly Span[]): number {
+  let totalMs = 0;
+  let countedUntilMs = span.fromMs;
+  for (const { fromMs, untilMs } of during(others, span).sort((a, b) => a.fromMs - b.fromMs)) {
+    const endMs = Math.min(untilMs, span.untilMs);
+    totalMs += Math.max(0, endMs - Math.max(fromMs, countedUntilMs));
+    countedUntilMs = Math.max(countedUntilMs, endMs);
+  }
+  return totalMs;
 }

@@ -2,8 +2,9 @@
 import type { PlanInfo } from '../../src/ports/index.js';
 import type { Evidence } from '../evidence.js';
 import { expiryBounds } from '../expiry-bounds.js';
+import { availabilityOf, type Span } from '../report/outages.js';
 import { groupsServing, isEnded, plansOf } from '../report/run-events.js';
-import { slotOf } from '../slot-ranges.js';
+import { rangeFinder, slotOf } from '../slot-ranges.js';
 import type { WatchFindings } from '../clients/key-watcher.js';
 import { isSlotMigrationFault } from '../cluster/slot-migrations.js';
 import { memoryMaxBytes } from '../cluster/servers.js';
@@ -45,7 +46,7 @@ export function checkRun(run: Evidence): Check[] {
   if (run.appends !== null) checks.push(checkAppends(run.appends));
   const canNodesDie = options.faults.some((fault) => !NETWORK_FAULTS.includes(fault));
   if (run.queues !== null) checks.push(checkQueues(run.queues, canNodesDie));
-  if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults));
+  if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults, outagesOf(run)));
   if (options.evicts) checks.push(checkEvictions(run));
   if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));
@@ -95,6 +96,11 @@ export function checkFromOutside(run: Evidence): Check[] {
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
   const holds = `all ${run.faults.length} faults ended, and the run's keys are deleted`;
   return [...checks, { ...checkCourse(run), holds }];
+}
+
+function outagesOf({ history, ranges, durationMs }: Evidence): Span[] {
+  const availability = availabilityOf(history.operations, ranges.length, rangeFinder(ranges), durationMs);
+  return availability.flatMap(({ outages }) => outages);
 }
 
 function checkWatchOf(findings: WatchFindings, { watch }: Pick<Evidence, 'watch'>): Check {

@@ -5,6 +5,7 @@
 import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
+import type { Span } from '../report/outages.js';
 import { multi, script, type Command, type RespRequest } from './workload.js';
 
 export const NUMBERED_KEYS = 'numbered:';
@@ -40,14 +41,19 @@ export interface CallCounts {
   lost: number;
   /** Calls that ran once, and whose reply doesn't match the data. */
   wrongReplies: number;
-  /** The number of calls that failed with each message. */
-  readonly errors: Map<string, number>;
+  readonly failures: FailedCall[];
+}
+
+/** The span is the time from the call to its error. */
+export interface FailedCall extends Span {
+  readonly text: string;
 }
 
 export class NumberedCalls {
   started = 0;
   finished = 0;
   private readonly replies: Reply[] = [];
+  private readonly failures: FailedCall[] = [];
 
   /** `crossesSlots` selects the calls whose keys are in different halves of the slots. The others stay in one slot. */
   constructor(
@@ -55,19 +61,21 @@ export class NumberedCalls {
     private readonly crossesSlots = (number: number): boolean => number % CROSS_SLOT_EVERY === 0,
   ) {}
 
-  /** Makes the next call, and never retries it. Returns whether it succeeded. */
-  async call(send: SendCall): Promise<boolean> {
+  /** Makes the next call, and never retries it. Returns whether it succeeded. `nowMs` dates a failure. */
+  async call(send: SendCall, nowMs = (): number => performance.now()): Promise<boolean> {
     const number = this.started++;
+    const fromMs = nowMs();
     const reply = await send(this.requestOf(number)).catch((error: unknown) => new ReplyError(String(error)));
     this.replies[number] = reply;
     this.finished++;
+    if (reply instanceof ReplyError) this.failures.push({ text: reply.text, fromMs, untilMs: nowMs() });
     return !(reply instanceof ReplyError);
   }
 
   /** Compares the replies with the data. No call may be in flight. */
   async audit(read: (command: Command) => Promise<Reply>): Promise<CallCounts> {
-    const { client, started: calls } = this;
-    const counts: CallCounts = { client, calls, duplicated: 0, lost: 0, wrongReplies: 0, errors: new Map() };
+    const { client, started: calls, failures } = this;
+    const counts: CallCounts = { client, calls, duplicated: 0, lost: 0, wrongReplies: 0, failures };
     for (let first = 0; first < calls; first += BLOCK_CALLS) {
       const numbers = Array.from({ length: Math.min(BLOCK_CALLS, calls - first) }, (_, i) => first + i);
       const reads = new Map<string, Command>();
@@ -99,7 +107,6 @@ export class NumberedCalls {
     });
     const hasFailed = reply instanceof ReplyError;
     const missing = effects.filter(({ runs }) => runs === 0).length;
-    if (hasFailed) counts.errors.set(reply.text, (counts.errors.get(reply.text) ?? 0) + 1);
     if (effects.some(({ runs }) => runs > 1)) counts.duplicated++;
     else if (missing > 0 && (!hasFailed || missing < effects.length)) counts.lost++;
     else if (!hasFailed && String(reply) !== effects.map(({ result }) => result).join())

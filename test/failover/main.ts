@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 
 import { parseInteger, UsageError } from '../../chaos/options.js';
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
-import { checkCalls, failedCalls } from '../../chaos/verdict/check-calls.js';
+import { checkCalls, countByText } from '../../chaos/verdict/check-calls.js';
 import { runMain } from '../support/processes/run-main.js';
 import { whyClientIsMissing } from './clients.js';
 import { CROSSING_RATIO_MIN, EXPOSED_CALLS, runFailovers } from './run.js';
@@ -43,12 +43,12 @@ async function main(): Promise<number> {
   const { clients, splits } = await running.finally(() => sandbox.close());
   note(`${faults} faults and ${splits} splits, ${usesProxy ? 'with' : 'without'} the proxy`);
   for (const counts of clients) {
-    const { client, duplicated, lost, wrongReplies, errors, hits, crossing } = counts;
+    const { client, duplicated, lost, wrongReplies, failures, hits, crossing } = counts;
     console.log(
       `${client}: ${counts.calls} calls (${crossing} across shards), ${duplicated} ran more than once, ${lost} lost, ${wrongReplies} wrong replies, ` +
-        `${failedCalls(counts)} errors; ${hits} faults hit its node`,
+        `${failures.length} errors; ${hits} faults hit its node`,
     );
-    for (const [text, count] of errors) console.log(`  ${count} times: ${text}`);
+    for (const [text, count] of countByText(failures)) console.log(`  ${count} times: ${text}`);
   }
   const hasProblems = clients.some((counts) => checkCalls(counts).problems.length > 0);
   const crossesEnough = clients.every(({ crossing }) => crossing >= CROSSING_RATIO_MIN * calls);

@@ -18,7 +18,7 @@ it('the SDK, and ioredis and redis-py behind the proxy, run each call once while
   });
   const flawless = { calls: 1_000, duplicated: 0, lost: 0, wrongReplies: 0 };
   expect(outcome).toMatchObject({ clients: [flawless, flawless, flawless], splits: 1 });
-  expect(outcome.clients.flatMap(({ errors }) => [...errors])).toEqual([]);
+  expect(outcome.clients.flatMap(({ failures }) => failures)).toEqual([]);
   for (const { hits, crossing, calls } of outcome.clients) {
     expect(hits).toBeGreaterThan(0);
     expect(crossing).toBeGreaterThanOrEqual(CROSSING_RATIO_MIN * calls);

@@ -30,6 +30,6 @@ test('cross-shard calls on hot keys share log entries, and outlast a failover wi
     await calling;
     const counts = await calls.audit(([name = '', ...words]) => cache.call<Reply>(name, ...words));
     expect(counts).toMatchObject({ duplicated: 0, lost: 0, wrongReplies: 0 });
-    expect([...counts.errors]).toEqual([]);
+    expect(counts.failures).toEqual([]);
   });
 });

@@ -51,6 +51,21 @@ test('an error needs a fault that explains it, and never excuses half a transact
   expect(await problemsWith(2, ([first = []], run) => run(first) && error, 'disk-full')).toHaveLength(1);
 });
 
+test('a call may time out only if shards were unavailable for its whole timeout', () => {
+  const problems = (text: string, ...outages: [number, number][]): number => {
+    const failures = [{ text, fromMs: 10_000, untilMs: 18_000 }];
+    const counts = { client: 'client', calls: 2, duplicated: 0, lost: 0, wrongReplies: 0, failures };
+    const spans = outages.map(([fromMs, untilMs]) => ({ fromMs, untilMs }));
+    return checkCalls(counts, [], spans).problems.length;
+  };
+  const timedOut = 'CLUSTERDOWN the shard is not available';
+  expect(problems(timedOut, [9_000, 15_000])).toBe(0);
+  expect(problems(timedOut, [15_000, 30_000], [10_000, 12_000])).toBe(0);
+  expect(problems(timedOut)).toBe(1);
+  expect(problems(timedOut, [0, 14_000], [11_000, 14_500], [17_900, 30_000])).toBe(1);
+  expect(problems('ERR syntax error', [0, 30_000])).toBe(1);
+});
+
 test('no two calls share a counter, even if all of them cross slots', async () => {
   const counters: string[] = [];
   const calls = new NumberedCalls('client', () => true);
