@@ -201,8 +201,10 @@ export class Nemesis {
         return this.injectFault(kind, await cluster.coordinator());
       case 'corrupt':
         return this.injectFault(kind, this.weak);
-      case 'kill':
-        return this.injectFault(prng.chance(0.5) ? 'power' : 'kill', prng.between(1, cluster.size));
+      case 'kill': {
+        const cutsPower = !this.kinds.includes('power') && prng.chance(0.5);
+        return this.injectFault(cutsPower ? 'power' : 'kill', prng.between(1, cluster.size));
+      }
       default:
         return this.injectFault(kind, prng.between(1, cluster.size));
     }
