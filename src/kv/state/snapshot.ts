@@ -238,6 +238,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private coldItemCount = 0;
   private isCanceled = false;
   private readonly reader = new ByteReader(new Uint8Array(0));
+  /** A view of the reader's chunk, with which items are copied and hashed a word at a time. */
+  private view: DataView | null = null;
   private readonly item = new Item();
   /**
    * The large collection whose records are being read into `item`, and the expected record count of each of its trees.
@@ -286,6 +288,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   private read(chunk: Uint8Array): void {
     const reader = this.reader.reset(chunk);
+    this.view = new DataView(chunk.buffer, chunk.byteOffset, chunk.length);
     const kind = reader.u8();
     if (this.state === null) {
       rejectIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
@@ -461,6 +464,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     reader.skip(valueLength);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
+    item.valueView = this.view;
     item.type = type;
     if (type === STRING_TYPE || valueLength > 0) return this.addItem(state, item);
     rejectIf(item.isCold, 'a large collection on disk');

@@ -36,6 +36,7 @@ import {
   type Segment,
 } from './segment-store.js';
 import { ANY_VERSION, type FrozenItems, type ItemRef, type Table } from './table.js';
+import { UnindexedItems } from './unindexed-items.js';
 
 /** The exclusive upper bound for hashes. */
 const HASH_COUNT = 2 ** 32;
@@ -66,23 +67,6 @@ const PREFETCHED_ITEM_BYTES = 192;
 /** Scratch space for all tables. Positions that don't fit are not prefetched. */
 const prefetchedPositions = new Uint32Array(128);
 
-/**
- * Loading a snapshot adds items to the index in batches of this size, which take about a millisecond each. Copying
- * items pushes the index out of the CPU cache, so indexing each item immediately would miss the cache every time.
- */
-const UNINDEXED_ITEMS_MAX = 16_384;
-const PREFETCHED_PAGES = 32;
-
-/**
- * Items that `load` has stored, but not indexed yet. Both arrays hold signed integers, which V8 stores without
- * allocating.
- */
-class UnindexedItems {
-  readonly hashes: number[] = [];
-  readonly positions: number[] = [];
-  count = 0;
-}
-
 /** Hashes a key to 32 bits, as a signed integer. */
 export interface KeyHash {
   hash32(bytes: Uint8Array, start: number, end: number): number;
@@ -108,7 +92,7 @@ export class CompactTable implements Table {
   private index: PageIndex;
   private compaction: Compaction;
   private duePages = new DuePages();
-  private unindexed = new UnindexedItems();
+  private unindexed: UnindexedItems;
   private writes = 0;
   /** The key's slot in the index page that the last `find` opened, or -1 if the key is absent. */
   private lookupSlot = NO_LOOKUP;
@@ -130,6 +114,7 @@ export class CompactTable implements Table {
   ) {
     this.store = new SegmentStore(SHARED_ARENAS, undefined, releaseLater);
     this.index = this.createIndex();
+    this.unindexed = new UnindexedItems(this.index);
     this.compaction = this.createCompaction();
   }
 
@@ -346,7 +331,7 @@ export class CompactTable implements Table {
   }
 
   beginLoad(itemCount: number): void {
-    this.index.expect(itemCount);
+    this.unindexed.expect(itemCount);
   }
 
   load(item: Item, buffer?: Uint8Array): void {
@@ -360,35 +345,18 @@ export class CompactTable implements Table {
     if (expiryMs !== 0) this.countExpiry(expiryMs, 1);
     const dueMs = dueMsOf(item);
     if (dueMs !== 0) this.duePages.lower(index.directory.pageOf(hash), dueMs);
-    unindexed.hashes[unindexed.count] = hash;
     const position =
       buffer === undefined
         ? this.store.add(item, digest, 0)
         : LARGE_FROM + this.store.large.adopt(item, buffer, digest);
-    unindexed.positions[unindexed.count++] = position | 0;
-    if (unindexed.count === UNINDEXED_ITEMS_MAX) this.indexLoaded();
+    unindexed.add(hash, position | 0);
+    if (index.wantsSplit) this.split();
     this.afterWrite();
   }
 
   endLoad(): void {
-    this.indexLoaded();
-    this.unindexed = new UnindexedItems();
-  }
-
-  private indexLoaded(): void {
-    const { index, unindexed } = this;
-    const { hashes, positions, count } = unindexed;
-    for (let start = 0; start < count; start += PREFETCHED_PAGES) {
-      const end = Math.min(count, start + PREFETCHED_PAGES);
-      index.prefetch(hashes, start, end);
-      for (let i = start; i < end; i++) {
-        index.open(hashes[i] as number);
-        index.insert(hashes[i] as number, positions[i] as number);
-      }
-    }
-    unindexed.count = 0;
+    this.unindexed.finish();
     this.lookupSlot = NO_LOOKUP;
-    while (index.wantsSplit) this.split();
   }
 
   remove(item: Item): void {
@@ -422,7 +390,7 @@ export class CompactTable implements Table {
     this.index = this.createIndex();
     this.compaction = this.createCompaction();
     this.duePages = new DuePages();
-    this.unindexed = new UnindexedItems();
+    this.unindexed = new UnindexedItems(this.index);
     this.itemCount = 0;
     this.contentBytes = 0;
     this.expiringCount = this.expirySeconds = 0;

@@ -102,8 +102,6 @@ export class KeyHasher {
  * size, or its digest would differ.
  */
 export const DIGEST_BLOCK_BYTES = 4096;
-/** A field (such as a key or value) below this length is always read byte by byte. */
-const VIEW_BYTES_MIN = 16;
 /** The minimum length for using `stripes`. For fewer bytes, merging its four sums would cost more than they save. */
 export const STRIPED_BYTES_MIN = 64;
 /** The digest's multipliers: xxHash32's primes. They are exported because the bundler inlines only exported constants. */
@@ -168,10 +166,10 @@ export class Digest {
    * split at multiples of `DIGEST_BLOCK_BYTES`.
    */
   wholeWords(bytes: Uint8Array, start: number, end: number): void {
-    // Every field may be in a different buffer, and creating a `DataView` for a short field isn't worth the cost.
-    if (end - start >= STRIPED_BYTES_MIN || (end - start >= VIEW_BYTES_MIN && bytes === this.source)) {
-      this.longBytes(bytes, start, end);
-    } else {
+    if (end - start >= STRIPED_BYTES_MIN) this.longBytes(bytes, start, end);
+    else if (bytes === this.source) this.viewedWords(this.view, start, end);
+    else {
+      // Every field may be in a different buffer, and creating a `DataView` for a short field isn't worth the cost.
       let { a, b } = this;
       for (let i = start | 0; i < end; i = (i + 4) | 0) {
         const word =
@@ -251,8 +249,12 @@ export class Digest {
       this.stripes(view, at, at + count);
       at += count;
     }
+    this.viewedWords(view, at, end);
+  }
+
+  private viewedWords(view: DataView, start: number, end: number): void {
     let { a, b } = this;
-    for (; at < end; at = (at + 4) | 0) {
+    for (let at = start | 0; at < end; at = (at + 4) | 0) {
       const word = view.getInt32(at, true);
       b = mixB(b, word, (a = mixA(a, word)));
     }

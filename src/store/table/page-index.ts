@@ -25,6 +25,8 @@ const PAGE_ITEMS_MIN = 24;
  * come from splits.
  */
 const EXPECTED_PAGES_MAX = 2 ** 20;
+/** `expect` leaves room for the keys that the log after a checkpoint adds, because a split hashes a whole page again. */
+const EXPECTED_PAGE_ITEMS = 42;
 /** A block is replaced with the next smaller size when that size would leave this many free slots. */
 const SPARE_ON_SHRINK = 2;
 const NO_WORDS = new Int32Array(0);
@@ -53,7 +55,7 @@ export class PageIndex {
   private readonly movedTags: number[] = [];
   private readonly movedPositions: number[] = [];
   private movedCount = 0;
-  /** The number of items that `expect` was called with, rounded up to whole pages. */
+  /** The number of items that `expect` was called with, as far as its pages can hold them. */
   private expected = 0;
 
   constructor(
@@ -150,14 +152,14 @@ export class PageIndex {
 
   /**
    * Prepares an empty index for this many items. Creates their pages, and sizes the first blocks to about what they
-   * will need.
+   * will need. Returns how many of the items it is prepared for.
    */
-  expect(itemCount: number): void {
+  expect(itemCount: number): number {
     const { directory } = this;
     assert(this.itemCount === 0, 'items are expected by an index that has some');
-    const pages = Math.min(EXPECTED_PAGES_MAX, Math.ceil(itemCount / PAGE_ITEMS));
+    const pages = Math.min(EXPECTED_PAGES_MAX, Math.ceil(itemCount / EXPECTED_PAGE_ITEMS));
     while (directory.pageCount < pages) directory.add();
-    this.expected = pages * PAGE_ITEMS;
+    return (this.expected = Math.min(itemCount, pages * PAGE_ITEMS));
   }
 
   /** Adds an item to the open page, which must be the page for the item's hash. */

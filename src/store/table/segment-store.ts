@@ -724,8 +724,8 @@ export class Segment implements SlotHolder {
     if (expiryBytes > 0) at = putExpiry(bytes, at, expiryMs);
     const { keyBytes, keyEnd, valueBytes, valueStart } = item;
     // In a checkpoint, the value directly follows the key, so a single copy is enough.
-    if (keyEnd === valueStart && keyBytes === valueBytes)
-      copyInto(bytes, at, keyBytes, item.keyStart, item.valueEnd);
+    if (keyEnd === valueStart && keyBytes === valueBytes && item.valueView !== null)
+      copyWords(this, at, keyBytes, item.valueView, item.keyStart, keyLength + valueLength);
     else {
       copyInto(bytes, at, keyBytes, item.keyStart, keyEnd);
       copyValue(this, at + keyLength, item);
