@@ -9,8 +9,9 @@ import { useFollowed, type Load } from './live.js';
 export function useOutage(): Outage | null {
   const { data: cluster, error } = useFollowed<ResponseOf<'cluster'>>(may('quorate|status') ? 'cluster' : null);
   const { data: load } = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
-  const { data: status } = useFollowed<{ json: KnownCluster }>(error === undefined ? null : 'status');
   const silent = load?.silent.map(({ id }) => id) ?? [];
+  const needsStatus = error !== undefined || (cluster !== undefined && outageOfCluster(cluster, silent) !== null);
+  const { data: status } = useFollowed<{ json: KnownCluster }>(needsStatus ? 'status' : null);
   if (error !== undefined && status !== undefined) return outageOf(status.json, silent);
-  return cluster === undefined ? null : outageOfCluster(cluster, silent);
+  return cluster === undefined ? null : outageOfCluster(cluster, silent, status?.json);
 }

@@ -21,6 +21,8 @@ interface Row extends NodeInfo {
    */
   readonly condition: string;
   readonly tone: Tone;
+  /** Why the node didn't report its load. A node that reads its checkpoints gives its progress. */
+  readonly whySilent: string | undefined;
 }
 
 const COLUMNS: readonly Column<Row>[] = [
@@ -34,13 +36,14 @@ const COLUMNS: readonly Column<Row>[] = [
     title: 'Address',
     isWide: true,
     value: ({ addresses, labels }) => [addresses.grpc, ...labels].join(' '),
-    show: ({ addresses, labels, isCoordinator, unreachableFrom }) => (
+    show: ({ addresses, labels, isCoordinator, unreachableFrom, whySilent }) => (
       <>
         <span class="code">{addresses.grpc}</span>
         <small class="muted">
           {[
             ...labels,
             ...(isCoordinator ? ['coordinator'] : []),
+            ...(whySilent?.includes('loading') === true ? [whySilent] : []),
             ...(unreachableFrom.length > 0
               ? [`unreachable from ${count(unreachableFrom.length, 'node')}`]
               : []),
@@ -74,7 +77,7 @@ export function NodesPage(): VNode {
   const { data: load } = useLoad();
   const chosen = Number(usePlace().parameters.get('node'));
   const loads = new Map(load?.nodes.map((node) => [node.id, node]));
-  const silent = new Set(load?.silent.map(({ id }) => id));
+  const silent = new Map(load?.silent.map(({ id, message }) => [id, message]));
   return (
     <Loaded from={cluster}>
       {({ nodes, coordinator }) => {
@@ -96,6 +99,7 @@ export function NodesPage(): VNode {
               isCoordinator: node.id === coordinator,
               condition,
               tone,
+              whySilent: silent.get(node.id),
             };
           });
         return (

@@ -38,8 +38,10 @@ export interface AdminDeps
   readonly dispatcher: Dispatcher;
   readonly bus: MessageBus;
   readonly monitor: () => Statistics;
-  /** Whether replicas are being loaded from disk. */
+  /** Whether the node is reading its checkpoints. */
   readonly isLoading: () => boolean;
+  /** Whether most commands would fail because this node or others are loading their data. */
+  readonly waitsForLoading: () => boolean;
   /** If true, the node removes itself from its cluster. */
   readonly isLeaving: boolean;
 }
@@ -95,7 +97,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     memory,
     users,
     readProcess: ports.readProcess,
-    isLoading: () => deps.isLoading() || isRestoring(),
+    isLoading: () => deps.waitsForLoading() || isRestoring(),
   });
 
   const handlers = {

@@ -106,6 +106,7 @@ export class RedisOperations implements NodeOperations, NodeService {
     const { host, view, clock, readProcess, metrics } = this.deps;
     const replicas = this.shards();
     const { state } = view;
+    const progress = host.loading.progress();
     return {
       version: VERSION,
       nodeId: host.nodeId,
@@ -115,6 +116,10 @@ export class RedisOperations implements NodeOperations, NodeService {
       memory: this.memoryFacts(replicas),
       checkpoints: {
         isLoading: this.deps.isLoading(),
+        load: progress && {
+          ...progress,
+          startedAtMs: clock.wallMs() - (clock.monoMs() - host.loading.sinceMs),
+        },
         isWriting: replicas.some(({ checkpoints }) => checkpoints.isWriting),
         written: this.checkpointsWritten,
         hasFailed: this.hasSaveFailed,

@@ -21,6 +21,7 @@ export * from './in-flight-map.js';
 export * from './input-budget.js';
 export * from './key-placements.js';
 export * from './linked-keys.js';
+export * from './load-progress.js';
 export * from './metrics.js';
 export * from './node-info.js';
 export * from './ownership.js';

@@ -79,6 +79,8 @@ export const BusTopic = {
   placementRequest: 33,
   // api/resp/discovery/sentinel.ts
   primarySurvey: 34,
+  // node/loading-nodes.ts
+  nodeLoading: 60,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

@@ -52,6 +52,8 @@ export interface HostServices {
   readonly nearestNode: NodeId;
   /** Whether any node in the cluster is restarting. Non-urgent work is postponed during a restart. */
   readonly isNodeRestarting: boolean;
+  /** Whether this node is loading its data. It then starts a checkpoint only if something needs one. */
+  readonly postponesCheckpoints: boolean;
   /** Whether other checkpoints are queued behind the one that is being written. */
   readonly hasWaitingCheckpoints: boolean;
   /**

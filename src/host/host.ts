@@ -42,6 +42,7 @@ import { SessionClock } from './session-clock.js';
 import { DiskStall, PeerDiskStatus } from './disk-health.js';
 import { createHostMetrics } from './host-metrics.js';
 import { LeaderTransfers } from './leader-transfers.js';
+import { LocalLoading } from './local-loading.js';
 import { NearestPeer } from './nearest-peer.js';
 import { HostQuiescence } from './quiescence.js';
 import { DroppedMessages, MessageInbox, Outbox } from './raft-messages.js';
@@ -111,6 +112,7 @@ export class Host implements ReplicaHost {
   readonly largeRequestSlot = new LargeRequestSlot();
   readonly largeBuffers = new LargeBuffers((run) => this.options.timers.soon(run));
   readonly leaderTransfers: LeaderTransfers;
+  readonly loading: LocalLoading;
   private readonly replicas = new Map<GroupId, Replica>();
   private readonly turns: TurnLoop;
   private readonly inbox: MessageInbox;
@@ -136,6 +138,7 @@ export class Host implements ReplicaHost {
       for (const { machine } of replicas.values()) latestMs = Math.max(latestMs, machine.sessionClockMs ?? 0);
       return latestMs;
     });
+    this.loading = new LocalLoading(clock);
     this.nodeId = options.nodeId;
     this.clock = clock;
     this.store = store;
@@ -233,6 +236,7 @@ export class Host implements ReplicaHost {
   addReplica(replica: Replica): void {
     assert(!this.replicas.has(replica.group), `group ${replica.group} already has a replica on this node`);
     this.replicas.set(replica.group, replica);
+    this.loading.onStarted(replica);
     this.markDirty(replica);
   }
 
@@ -251,6 +255,7 @@ export class Host implements ReplicaHost {
       });
     }
     this.replicas.delete(group);
+    this.loading.forget(group);
     this.quiescence.endedLeaderships.onRole(group, false, this.clock.monoMs());
     this.snapshotTransfers.onReplicaRemoved(group);
     this.leaderTransfers.forget(group);
@@ -437,6 +442,10 @@ export class Host implements ReplicaHost {
 
   get isNodeRestarting(): boolean {
     return this.restartWatch.isUnderWay(this.clock.monoMs());
+  }
+
+  get postponesCheckpoints(): boolean {
+    return this.loading.postponesCheckpoints;
   }
 
   get hasWaitingCheckpoints(): boolean {

@@ -23,6 +23,7 @@ export {
   type MetaResult,
 } from './meta-client.js';
 export {
+  askAllStatuses,
   askStatuses,
   formatRejection,
   isForwarded,
@@ -54,7 +55,7 @@ export {
   type Membership,
 } from './node-identity.js';
 export type { NodeService } from './node-service.js';
-export type { NodeStatus, ReplicaStatus } from './node-status.js';
+export type { NodeStatus, ReplicaStatus, WaitingShards } from './node-status.js';
 export type { PeerRegistry } from './peer-registry.js';
 export { giveUpMembership, type NodeRegistration } from './registration.js';
 export { servingGroups, type ServedGroups } from './served-groups.js';

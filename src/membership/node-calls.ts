@@ -262,12 +262,25 @@ export function surveyReplicas(
 
 type AskedStatus = NodeStatus & { readonly mapVersion: number };
 
-/** `done` gets the statuses of the nodes that responded. */
+/**
+ * `done` gets the statuses of the nodes that responded. A node that is reading its checkpoints counts as down, because
+ * its status lacks replicas that it has.
+ */
 export function askStatuses(
   client: ControlClient,
   nodes: readonly MetaNode[],
   done: (statuses: readonly AskedStatus[]) => void,
   timeoutMs = CALL_MS,
+): void {
+  askAllStatuses(client, nodes, (all) => done(all.filter(({ isReading }) => isReading !== true)), timeoutMs);
+}
+
+/** Like `askStatuses`, but includes the nodes that are reading their checkpoints. */
+export function askAllStatuses(
+  client: ControlClient,
+  nodes: readonly MetaNode[],
+  done: (statuses: readonly AskedStatus[]) => void,
+  timeoutMs: number,
 ): void {
   const ask = (member: MetaNode, reply: (status: AskedStatus | null) => void): void =>
     callNode(client, member, 'status', {}, timeoutMs, (_, response) =>

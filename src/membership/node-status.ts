@@ -1,5 +1,5 @@
 /** What a node reports about itself and its replicas. */
-import type { GroupId, NodeId, Ownership } from '../base/index.js';
+import type { GroupId, LoadProgress, NodeId, Ownership } from '../base/index.js';
 import type { HaltReport } from '../coordinator/index.js';
 import type { StreamStatus } from '../group/index.js';
 import type { ReceiveStatus } from '../host/index.js';
@@ -46,6 +46,13 @@ export interface ReplicaStatus {
   readonly clusterVersion: number;
 }
 
+/** Shards that no node can serve until some node has loaded its data. */
+export interface WaitingShards {
+  readonly shards: readonly GroupId[];
+  /** The node that one of them waits for, and its progress. */
+  readonly why: string;
+}
+
 export interface NodeStatus {
   /** `nodeId` is 0 and `clusterId` is '' until the node is a member of a cluster. */
   readonly nodeId: NodeId;
@@ -61,6 +68,11 @@ export interface NodeStatus {
    * (node/readiness.ts).
    */
   readonly catchingUp?: readonly GroupId[];
+  /** Present while this node reads its checkpoints or replays its log. */
+  readonly loading?: LoadProgress | undefined;
+  /** The node is reading its checkpoints. It takes no part in the cluster yet, and `replicas` is incomplete. */
+  readonly isReading?: boolean;
+  readonly waitingShards?: WaitingShards | undefined;
   readonly isStopping?: boolean;
   readonly replicas: readonly ReplicaStatus[];
   /**

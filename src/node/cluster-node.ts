@@ -53,6 +53,7 @@ import {
 import { createReplicas, type ReplicaOptions, type ReplicaParts } from '../replicas/index.js';
 import { createMonitoring, EventQueue, type MonitoringParts } from '../monitor/index.js';
 import { CatchUp, Readiness } from './readiness.js';
+import { LoadingNodes } from './loading-nodes.js';
 import { pollServices } from './service-polls.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { PeerEvents } from './listeners/peer-events.js';
@@ -103,6 +104,7 @@ export class ClusterNode {
   readonly calls: NodeCalls;
   readonly elections: ElectionWaits;
   readonly served: ServedGroups;
+  readonly loadingNodes: LoadingNodes;
   readonly catchUp: CatchUp;
   readonly readiness: Readiness;
   readonly keyChange: KeyChange;
@@ -115,7 +117,7 @@ export class ClusterNode {
   readonly admin: AdminParts;
   /** The control calls that only a member can handle. */
   readonly handlers: Omit<CallHandlers, 'status' | 'hello' | 'init' | 'bootstrap'>;
-  /** Replicas are being loaded from disk. */
+  /** The node is reading its checkpoints, and has no links to other nodes yet. */
   isLoading = true;
   private readonly dispatcher: Dispatcher;
   private readonly forwardServer: ForwardServer;
@@ -207,6 +209,8 @@ export class ClusterNode {
 
     const messaging = createBus({
       ...context,
+      // Clients may be served before the peer network has started.
+      peers: { send: (to, channel, frame) => !this.isLoading && peers.send(to, channel, frame) },
       directory,
       nodes: () => book.nodes(),
       replicas: () => host.all(),
@@ -215,6 +219,14 @@ export class ClusterNode {
     });
     const { bus, interests, changes, contacts, checks, publications, shardMessages } = messaging;
     this.shardMessages = shardMessages;
+    const loadingNodes = (this.loadingNodes = new LoadingNodes({
+      ...context,
+      bus,
+      served: this.served,
+      isReading: () => this.isLoading,
+      // If this fails, `start` tries again and reports the error.
+      onAlone: () => this.listeners.open(() => undefined),
+    }));
 
     const routing = createGateway({
       ...context,
@@ -233,6 +245,8 @@ export class ClusterNode {
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
       isRestoring: () => this.admin.isRestoring(),
+      whyLoading: (shard) => loadingNodes.whyWaiting(shard),
+      isAnyShardLoading: () => loadingNodes.hasWaitingShards,
       placer: {
         isOn: () => clusterSettingsOf(view.state).placesAutomatically,
         request: (link, onRejected) => this.admin.placer.request(link, onRejected),
@@ -254,6 +268,7 @@ export class ClusterNode {
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,
       isLoading: () => this.isLoading,
+      waitsForLoading: () => loadingNodes.blocksClients,
       monitor: () => this.monitoring.monitor,
       unserved: () => this.readiness.unserved(),
     }));
@@ -382,6 +397,7 @@ export class ClusterNode {
       ...membership.publishers,
       functions.lease,
       this.keyChange,
+      loadingNodes,
       this.catchUp,
       this.readiness,
       resp.sentinel,
@@ -466,6 +482,7 @@ export class ClusterNode {
       this.membership.hintCache.load(storedHints, ports.clock.monoMs());
       this.onHints();
     });
+    this.loadingNodes.start();
   }
 
   /**

@@ -11,6 +11,7 @@
 import {
   assert,
   CorrelationIds,
+  describeLoading,
   IN_MEMORY_PREFIX,
   isError,
   KNOWN_VERSIONS,
@@ -399,17 +400,27 @@ class QuorateNode implements Node {
     const begin = (): void => {
       if (membership === null) this.listenToNodes(() => this.reservePorts(done), done);
       else
-        this.startMember(membership, [...store.recovered.groups, ...lost], false, (error) => {
-          if (error !== null) done(error);
-          else this.listenToNodes(() => done(null), done);
-        });
+        this.listenToNodes(
+          () => this.startMember(membership, [...store.recovered.groups, ...lost], false, done),
+          done,
+        );
     };
     this.flush(store, () => this.secret.load(self.addresses.peer, membership, begin));
   }
 
-  /** Listens on the peer port for control calls from other nodes, such as the bootstrap node or nodes that join. */
+  /**
+   * Listens on the peer port for control calls from other nodes, such as the bootstrap node or nodes that join. While
+   * this node reads its checkpoints, they can only get its status.
+   */
   private listenToNodes(then: () => void, failed: (error: Error) => void): void {
-    const control = withCallLog(this.control, this.ports);
+    const logged = withCallLog(this.control, this.ports);
+    const control: ControlHandler = (method, request, reply, ...rest) => {
+      const { clusterNode } = this;
+      if (clusterNode?.isLoading !== true || method === 'status')
+        return logged(method, request, reply, ...rest);
+      const message = describeLoading('the node', clusterNode.loadingNodes.ownProgress());
+      reply({ code: 'UNAVAILABLE', message }, null);
+    };
     this.ports.nodeCallServer.listen(this.settings.peer, control, (error, _bound, close) => {
       if (this.stopped) {
         if (error === null) close(() => undefined);

@@ -9,10 +9,12 @@
  * other nodes never does.
  */
 import {
+  describeLoading,
   isInMemory,
   META_GROUP,
   hasSlots,
   type GroupId,
+  type LoadProgress,
   type LogIndex,
   type MetricsRegistry,
   type MonoMs,
@@ -31,6 +33,7 @@ import {
   type ClusterView,
   type MemberLiveness,
   type ServedGroups,
+  type WaitingShards,
 } from '../membership/index.js';
 
 /** The liveness probe fails once a log write has been stuck for this long. */
@@ -45,10 +48,11 @@ const STARTUP_GRACE_MS = 10_000;
 export const OTHER_PROCESSES_START = 'other processes of this server are still starting';
 
 export interface ReadinessDeps {
-  /** Replicas are being loaded from disk. */
+  /** The node is reading its checkpoints. */
   readonly isLoading: boolean;
   readonly shutdown: { readonly isInProgress: boolean };
-  readonly host: { readonly logWriteMs: number };
+  readonly host: { readonly logWriteMs: number; readonly loading: { progress(): LoadProgress | null } };
+  readonly loadingNodes: { waitingShards(): WaitingShards | null };
   readonly view: { readonly state: MetaState };
   readonly served: Pick<ServedGroups, 'leaderless' | 'unserved' | 'hasMajority' | 'isBlocked'>;
   readonly catchUp: Pick<CatchUp, 'behind' | 'predecessors' | 'isDamaged' | 'stop'>;
@@ -96,10 +100,12 @@ export class Readiness {
 
   /** One sentence for each reason the node isn't ready. Empty if it is ready. */
   missing(): readonly string[] {
-    const { shutdown, isLoading, view, served } = this.deps;
+    const { shutdown, isLoading, host, view, served } = this.deps;
     if (shutdown.isInProgress) return ['the node is shutting down'];
     if (this.whyDead() !== '') return [this.whyDead()];
-    if (isLoading) return ['replicas are being loaded from disk'];
+    const progress = this.isStarting ? host.loading.progress() : null;
+    if (progress !== null) return [describeLoading('this node', progress)];
+    if (isLoading) return ['this node is loading its data'];
     if (this.isStarting) {
       const missing = this.missingAtStart();
       if (missing.length > 0) return missing;
@@ -109,7 +115,7 @@ export class Readiness {
     const unserved = served.unserved();
     const shards = unserved.filter((group) => group !== META_GROUP).length;
     if (shards > 0 && 2 * shards >= view.state.shards.filter(hasSlots).length)
-      return [describeMissing(unserved)];
+      return [this.describeMissing(unserved)];
     return this.ports.isServerStarting?.() === true ? [OTHER_PROCESSES_START] : [];
   }
 
@@ -120,7 +126,7 @@ export class Readiness {
     const electing = leaderless
       .filter((group) => !served.isBlocked(group))
       .filter((group) => !isSure || (served.hasMajority(group) && !catchUp.isDamaged(group)));
-    if (electing.length > 0) return [describeMissing(electing)];
+    if (electing.length > 0) return [this.describeMissing(electing)];
     // Knowing the leaders doesn't prove that this node is still a member. For a few seconds, peers also tell a removed
     // node who the leaders are.
     if (!isSure && this.deps.mayBeRemoved) return ["the cluster hasn't confirmed this node's membership yet"];
@@ -137,10 +143,11 @@ export class Readiness {
     });
     return [...rebuilding, ...naming(catchUp.behind(), (names) => `replicas of ${names} are catching up`)];
   }
-}
 
-function describeMissing(groups: readonly GroupId[]): string {
-  return `no leader for ${nameGroups(groups).join(', ')}`;
+  private describeMissing(groups: readonly GroupId[]): string {
+    const waiting = this.deps.loadingNodes.waitingShards();
+    return `no leader for ${nameGroups(groups).join(', ')}${waiting === null ? '' : `: ${waiting.why}`}`;
+  }
 }
 
 export interface CatchUpDeps {

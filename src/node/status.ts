@@ -40,6 +40,9 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
     whyDead: clusterNode.readiness.whyDead(),
     unserved: clusterNode.readiness.unserved(),
     catchingUp: clusterNode.catchUp.behind(),
+    loading: clusterNode.host.loading.progress() ?? undefined,
+    isReading: clusterNode.isLoading,
+    waitingShards: clusterNode.loadingNodes.waitingShards() ?? undefined,
     isStopping: clusterNode.shutdown.isInProgress,
     replicas: replicas.map((replica): ReplicaStatus => ({
       group: replica.group,

@@ -39,6 +39,7 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   INVALID_ARGUMENT: SEE_HELP,
   OUTCOME_UNKNOWN: MAY_HAVE_APPLIED,
   DEADLINE_EXCEEDED: 'check with `quorate status` that every shard has a leader, or raise --timeout',
+  LOADING: 'nothing was changed; `quorate status` shows the time left',
   OUT_OF_MEMORY: 'nothing was written; run `quorate doctor` for advice on memory',
   SHARD_FULL: 'nothing was written; `quorate doctor` shows why the shard has not been split',
   MEMORY_SHARE_EXCEEDED: 'nothing was written; retry in a few seconds, or raise memory.max',

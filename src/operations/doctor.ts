@@ -88,8 +88,8 @@ export function diagnose(facts: Facts): Finding[] {
 }
 
 function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
-  if (cluster !== null) return outageOfCluster(cluster);
   const status = nodes.find((node) => isExpectedNode(node, clusterId))?.status ?? null;
+  if (cluster !== null) return outageOfCluster(cluster, [], status === null ? {} : parseStatus(status));
   const down = nodes.filter((node) => !isExpectedNode(node, clusterId)).map(({ id }) => id);
   return status === null ? null : outageOf(parseStatus(status), down);
 }

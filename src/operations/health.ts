@@ -41,18 +41,19 @@ export function findWeakShards({ nodes, shards, replicas }: ClusterResponse): We
 
 /**
  * `silent` lists the nodes that the caller can't reach. They count as down even if the response lists them as alive,
- * because the coordinator takes a few seconds to notice a failure.
+ * because the coordinator takes a few seconds to notice a failure. The last argument is any node's status.
  */
 export function outageOfCluster(
   { nodes, shards }: ClusterResponse,
   silent: readonly number[] = [],
+  { waitingShards }: KnownCluster = {},
 ): Outage | null {
   const down = nodes.filter(
     ({ id, state, isAlive }) => state !== 'removed' && (!isAlive || silent.includes(id)),
   );
   const unserved = shards.filter(({ leader }) => leader === 0).map(({ id }) => id);
   return outageOf(
-    { nodes, shards: shardsWithSlots({ shards }), unserved },
+    { nodes, shards: shardsWithSlots({ shards }), unserved, waitingShards },
     down.map(({ id }) => id),
   );
 }
@@ -68,16 +69,22 @@ export function namesOf(shards: readonly ShardInfo[]): string | null {
   return names.length === 0 ? null : names.join(' and ');
 }
 
-export function problemsOf(cluster: ClusterResponse): string[] {
+/** `loading` describes the nodes that are loading their data, and `known` is any node's status. */
+export function problemsOf(
+  cluster: ClusterResponse,
+  loading: ReadonlyMap<number, string> = new Map(),
+  known: KnownCluster = {},
+): string[] {
   const { nodes, plans, replicas, restore } = cluster;
   const members = nodes.filter(({ state }) => state !== 'removed');
-  const weak = findWeakShards(cluster);
+  const weak = findWeakShards(withoutWaitingShards(cluster, known));
   const [lost, leaderless, few] = [namesOf(weak.lost), namesOf(weak.leaderless), namesOf(weak.short)];
   return [
     ...(restore
       ? [`${describeRestore(restore)}; if it is no longer running, resume it: ${continueRestore(restore)}`]
       : []),
-    ...members.filter(({ isAlive }) => !isAlive).map(deadNode),
+    ...loading.values(),
+    ...members.filter(({ id, isAlive }) => !isAlive && !loading.has(id)).map(deadNode),
     ...(lost === null
       ? []
       : [
@@ -92,6 +99,17 @@ export function problemsOf(cluster: ClusterResponse): string[] {
       .filter(({ state }) => state === 'paused')
       .map(({ id }) => `plan ${id} is paused: quorate plan resume ${id}`),
   ];
+}
+
+/** A shard that waits for a node to load its data needs no other explanation, and no repair. */
+export function withoutWaitingShards(
+  cluster: ClusterResponse,
+  { waitingShards }: KnownCluster,
+): ClusterResponse {
+  return {
+    ...cluster,
+    shards: cluster.shards.filter(({ id }) => waitingShards?.shards.includes(id) !== true),
+  };
 }
 
 function deadNode({ id, addresses, replicas }: NodeInfo): string {
@@ -127,6 +145,8 @@ export interface KnownCluster {
   }[];
   /** Shards that have had no working leader for several seconds. */
   readonly unserved?: readonly number[];
+  /** Shards that wait for a node to load its data, and that node's progress. */
+  readonly waitingShards?: { readonly shards: readonly number[]; readonly why: string } | undefined;
 }
 
 /** The headline that `quorate status`, `quorate doctor` and the console show first during an outage. */
@@ -137,22 +157,29 @@ export interface Outage {
   readonly next: string;
 }
 
+export const WAIT_FOR_LOADING = 'wait for it to finish; a restart would begin the load again';
+
 /** Returns null if every shard is available. `down` lists the nodes that don't respond. */
 export function outageOf(known: KnownCluster, down: readonly number[]): Outage | null {
-  const { nodes = [], unserved = [] } = known;
+  const { nodes = [], unserved = [], waitingShards } = known;
+  const isWaiting = (id: number): boolean => waitingShards?.shards.includes(id) === true;
   const shards = (known.shards ?? []).filter(
     ({ id, slots: [first, last] = [0, 0] }) => id !== 0 && first <= last,
   );
-  const lost = shards.filter(({ replicas }) => {
+  const lost = shards.filter(({ id, replicas }) => {
     const voters = replicas.filter(({ isLearner }) => !isLearner);
-    return 2 * voters.filter(({ node }) => down.includes(node)).length >= voters.length;
+    return !isWaiting(id) && 2 * voters.filter(({ node }) => down.includes(node)).length >= voters.length;
   });
-  const affected = shards.filter((shard) => lost.includes(shard) || unserved.includes(shard.id));
+  const affected = shards.filter(
+    (shard) => lost.includes(shard) || unserved.includes(shard.id) || isWaiting(shard.id),
+  );
   if (affected.length === 0) return null;
   const isTotal = affected.length === shards.length;
   const state = isTotal ? 'Unavailable' : 'Partly unavailable';
   const named = `shard${affected.length === 1 ? '' : 's'} ${rangesText(affected.map(({ id }) => id).sort((a, b) => a - b))}`;
   const effect = `clients can't read or write ${isTotal ? 'any keys' : `the keys of ${named}`}`;
+  if (waitingShards !== undefined && affected.every(({ id }) => isWaiting(id)))
+    return { headline: `${state}: ${waitingShards.why}`, effect, next: WAIT_FOR_LOADING };
   if (lost.length === 0) {
     const headline = `${state}: no working leader for ${affected.length} of ${count(shards.length, 'shard')}`;
     return {

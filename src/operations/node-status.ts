@@ -1,5 +1,5 @@
 /** Parses the JSON in a node's status, and queries several nodes at once. None of this needs a coordinator. */
-import { QuorateError, type NodeId } from '../base/index.js';
+import { describeLoading, QuorateError, type LoadProgress, type NodeId } from '../base/index.js';
 import type { ClusterResponse, StatusResponse } from '../ports/index.js';
 import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
 import { isAccessError, type AdminClient } from './cluster.js';
@@ -8,6 +8,13 @@ export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
   if (json === '') return {};
   const value: unknown = JSON.parse(json);
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+}
+
+/** Describes the progress of a node that is loading its data. Returns null if it isn't, or another node has responded. */
+export function loadingOf(node: NodeId, status: StatusResponse | null): string | null {
+  const progress =
+    status?.nodeId === node ? (parseStatus(status)['loading'] as LoadProgress | undefined) : undefined;
+  return progress === undefined ? null : describeLoading(`node ${node}`, progress);
 }
 
 /** How often the node's disk failed its checks within a week (storage/disk-failures.ts). */

@@ -25,6 +25,7 @@ import {
 } from '../settings/index.js';
 import {
   StorageError,
+  type CheckpointMeta,
   type CheckpointPointer,
   type CheckpointStore,
   type LogStore,
@@ -140,7 +141,7 @@ function loadNewest(
     const machine = deps.machineOf(recovered.group);
     if (pointer === undefined) return done(machine, null, broken, 0);
     if ((deps.halt ?? null) !== null) return done(machine, pointer, broken, 0);
-    deps.checkpoints.load(recovered.group, pointer, machine.loader(), (error, meta, bytes) => {
+    const onLoaded = (error: Error | null, meta: CheckpointMeta | null, bytes: number): void => {
       if (error === null && meta !== null && meta.stateHash === machine.stateHash())
         return done(machine, pointer, broken, bytes);
       machine.close?.();
@@ -167,7 +168,15 @@ function loadNewest(
       });
       broken.push(pointer);
       attempt(i + 1);
-    });
+    };
+    deps.checkpoints.load(
+      recovered.group,
+      pointer,
+      machine.loader(),
+      onLoaded,
+      'full',
+      (readBytes, fileBytes) => deps.host.loading.onRead(recovered.group, readBytes, fileBytes),
+    );
   };
   attempt(0);
 }

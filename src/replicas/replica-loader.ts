@@ -67,6 +67,7 @@ export class ReplicaLoader {
     const loadNext = (group: RecoveredGroup, next: () => void): void => {
       if (!this.isStopped) this.loadKnown(group, next);
     };
+    for (const group of groups) this.expect(group);
     SHARED_ARENAS.growInBulk(true);
     recoverEach(groups, loadNext, () => {
       SHARED_ARENAS.growInBulk(false);
@@ -81,6 +82,7 @@ export class ReplicaLoader {
       this.loading.set(group, machine);
       return machine;
     };
+    this.expect(recovered);
     const groupsHere = view.state.shards.length + 1;
     const deps = { host, checkpoints, createRaft, machineOf, entropy, logger, settings, groupsHere };
     recoverGroup({ ...deps, halt: this.deps.haltOf(recovered) }, recovered, () => {
@@ -90,6 +92,11 @@ export class ReplicaLoader {
       if (replica !== null) this.resize(replica);
       done();
     });
+  }
+
+  private expect({ group, checkpoints: [newest] }: RecoveredGroup): void {
+    const { host } = this.deps;
+    host.loading.expect(group, newest !== undefined, host.store.logBytes(group, newest?.index));
   }
 
   private resize({ raft, machine, checkpoints }: Replica): void {
@@ -118,6 +125,7 @@ export class ReplicaLoader {
     const { host, view, logger } = this.deps;
     const { group } = recovered;
     if (isRetired(view.state, group)) {
+      host.loading.forget(group);
       this.deps.deleteRetired(group);
       return next();
     }
@@ -130,6 +138,7 @@ export class ReplicaLoader {
     // The next message from the group's leader contains the id. This node then asks for the replica to be replaced,
     // because part of its log is lost.
     logger.warn('skipping a replica whose id is unknown', { group });
+    host.loading.forget(group);
     next();
   }
 }

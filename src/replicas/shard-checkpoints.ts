@@ -58,11 +58,17 @@ export interface ShardCheckpointsDeps {
 export class ShardCheckpoints {
   private nextCheckMs: MonoMs = 0;
   private pausedUntilMs: MonoMs = 0;
+  private wasPostponing = false;
 
   constructor(private readonly deps: ShardCheckpointsDeps) {}
 
   poll(nowMs: MonoMs): void {
     const { host, intervalMs } = this.deps;
+    const { wasPostponing } = this;
+    this.wasPostponing = host.postponesCheckpoints;
+    if (this.wasPostponing) return;
+    // A replica checks whether a checkpoint is due when it applies an entry, and it may not get another one.
+    if (wasPostponing) for (const { checkpoints } of host.all()) checkpoints.maybeStart();
     if (intervalMs === 0) return;
     if (nowMs >= this.pausedUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
     if (nowMs < this.nextCheckMs) return;

@@ -239,6 +239,7 @@ export interface CheckpointStore {
     loader: SnapshotLoader,
     done: (error: Error | null, meta: CheckpointMeta | null, bytes: number) => void,
     pace?: 'full' | 'gentle',
+    onProgress?: (readBytes: number, fileBytes: number) => void,
   ): void;
   openStream(
     group: GroupId,

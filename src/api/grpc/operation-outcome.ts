@@ -394,6 +394,7 @@ const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   MEMORY_SHARE_EXCEEDED: 200,
   DISK_FULL: 1000,
   RESTORING: 1000,
+  LOADING: 1000,
   NOT_INITIALIZED: 500,
   SHARD_LEADER_UNKNOWN: 100,
 };

@@ -3,7 +3,7 @@
  * that they change.
  */
 import type { Permissions, UserChange } from '../../access/index.js';
-import type { ErrorReason, QuorateError, WallMs } from '../../base/index.js';
+import type { ErrorReason, LoadProgress, QuorateError, WallMs } from '../../base/index.js';
 import type { Advice, ProcessStats, SlowCommandInfo } from '../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
@@ -30,7 +30,10 @@ export interface MemoryFacts {
 
 /** Checkpoints take the place of Redis' RDB saves. The log on disk has every acknowledged write even without them. */
 export interface CheckpointFacts {
+  /** Most commands would fail with LOADING. */
   readonly isLoading: boolean;
+  /** This node's own load, during which other nodes may serve its commands. */
+  readonly load: (LoadProgress & { readonly startedAtMs: WallMs }) | null;
   readonly isWriting: boolean;
   readonly written: number;
   /** Whether the last `writeCheckpoints` failed. */

@@ -152,6 +152,8 @@ export const ERROR_REASONS = {
   BAD_BACKUP: { number: 56, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
   /** The cluster's `readOnly` setting is on, so nothing was changed. The message explains why. */
   READ_ONLY: { number: 57, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'READONLY' },
+  /** The shard has no leader because a node is still loading its data. The message has the progress. */
+  LOADING: { number: 58, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'LOADING' },
 } as const satisfies Record<string, ErrorRow>;
 
 /** One row of the table. All fields are required for every reason. */

@@ -6,10 +6,10 @@ import { isInMemory } from '../../base/index.js';
 import { isAccessError, orFailure } from '../../operations/cluster.js';
 import { outageOf, outageOfCluster, problemsOf, shardsWithSlots } from '../../operations/health.js';
 import { describeLimit } from '../../operations/limit-text.js';
-import { membersKnownTo, parseStatus } from '../../operations/node-status.js';
+import { loadingOf, membersKnownTo, parseStatus } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { count, durationText } from '../../operations/text.js';
-import type { ClusterResponse } from '../../ports/index.js';
+import type { ClusterResponse, StatusResponse } from '../../ports/index.js';
 import {
   describeNodes,
   describeOutage,
@@ -22,11 +22,7 @@ import { alignColumns, indent } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
-import {
-  describeClusterEncryption,
-  encryptionOf,
-  type NodeEncryption,
-} from '../../operations/encryption-status.js';
+import { describeClusterEncryption, encryptionOf } from '../../operations/encryption-status.js';
 
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster
@@ -64,13 +60,17 @@ async function showStatus(run: CommandRun): Promise<number> {
     if (!QuorateError.is(error) || !NO_COORDINATOR.has(error.code)) throw error;
     return showWithoutCoordinator(run, error);
   }
-  const outage = outageOfCluster(reply);
-  const problems = problemsOf(reply);
   const storage = isInMemory(reply.clusterId) ? 'memory' : 'disk';
-  const [advised, encryption] = await Promise.all([
+  const [advised, statuses] = await Promise.all([
     orFailure(run.call('advice', {}, LIMIT_MS)),
-    askEncryption(run, reply),
+    askStatuses(run, reply),
   ]);
+  const encryption = statuses.map(({ id, status }) => encryptionOf(id, status));
+  const loading = loadingNodes(statuses);
+  const coordinator = statuses.find(({ status }) => status?.nodeId === reply.coordinator)?.status ?? null;
+  const known = coordinator === null ? {} : parseStatus(coordinator);
+  const outage = outageOfCluster(reply, [], known);
+  const problems = problemsOf(reply, loading, known);
   const firstLimit = QuorateError.is(advised) ? null : (advised.firstLimit ?? null);
   run.print({ ...reply, storage, plans: reply.plans.map(planData), problems, firstLimit, encryption }, [
     ...(outage === null ? [] : describeOutage(outage)),
@@ -85,14 +85,29 @@ async function showStatus(run: CommandRun): Promise<number> {
   return EXIT.done;
 }
 
-function askEncryption(run: CommandRun, { nodes }: ClusterResponse): Promise<NodeEncryption[]> {
+interface AskedNode {
+  readonly id: number;
+  readonly status: StatusResponse | null;
+}
+
+/** Also asks the nodes that seem to be down, because they may be loading their data. */
+function askStatuses(run: CommandRun, { nodes }: ClusterResponse): Promise<AskedNode[]> {
   const members = nodes.filter(({ state }) => state !== 'removed');
   return Promise.all(
-    members.map(async ({ id, isAlive, addresses }) => {
-      const status = isAlive ? await orFailure(run.at(addresses.grpc).call('status', {}, LIMIT_MS)) : null;
-      return encryptionOf(id, QuorateError.is(status) ? null : status);
+    members.map(async ({ id, addresses }) => {
+      const status = await orFailure(run.at(addresses.grpc).call('status', {}, LIMIT_MS));
+      return { id, status: QuorateError.is(status) ? null : status };
     }),
   );
+}
+
+function loadingNodes(nodes: readonly AskedNode[]): Map<number, string> {
+  const loading = new Map<number, string>();
+  for (const { id, status } of nodes) {
+    const text = loadingOf(id, status);
+    if (text !== null) loading.set(id, text);
+  }
+  return loading;
 }
 
 /**

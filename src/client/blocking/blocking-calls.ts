@@ -28,6 +28,7 @@ const ATTEMPTS_MS_MIN = 1000;
  */
 const TRANSIENT: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
   'UNAVAILABLE',
+  'LOADING',
   'OUTCOME_UNKNOWN',
   'OVERLOADED',
   'QUOTA_EXCEEDED',

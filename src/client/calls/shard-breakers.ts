@@ -168,7 +168,7 @@ export class ShardBreakers implements CallWatcher {
 export function isUnavailable(error: unknown): error is QuorateError {
   if (!QuorateError.is(error) || isFull(error) || error.details['lastReason'] === 'QUOTA_EXCEEDED')
     return false;
-  return ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN'].includes(error.code);
+  return ['UNAVAILABLE', 'LOADING', 'DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN'].includes(error.code);
 }
 
 /** Whether a write failed because memory, a prefix's limit or the disk is full. */

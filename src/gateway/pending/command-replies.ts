@@ -11,6 +11,7 @@ import {
   reasonFromNumber,
   type Counter,
   type ErrorReason,
+  type GroupId,
   type NodeId,
 } from '../../base/index.js';
 import { isLockedResult, putFailed, Tag } from '../../protocol/index.js';
@@ -25,6 +26,14 @@ import { Mark, PendingState, type PendingTable } from './pending-table.js';
 const RESUME_RATIO = 0.8;
 export const SHARD_IS_BUSY = 'the shard is busy with a long request';
 const UNREAD = 'the client has too many unread replies or large commands; read its replies, then retry';
+/** The failures that say only that no leader was found in time. */
+const UNEXPLAINED: readonly ErrorReason[] = [
+  'SHARD_LEADER_UNKNOWN',
+  'NOT_LEADER',
+  'SHARD_NOT_LOCAL',
+  'UNAVAILABLE',
+  'DEADLINE_EXCEEDED',
+];
 const IN_DOUBT = 'a write that may have been applied got a definite failure';
 
 export interface CommandRepliesDeps {
@@ -32,6 +41,8 @@ export interface CommandRepliesDeps {
   readonly spans: CommandSpans | null;
   readonly timers: Timers;
   readonly busy: BusyShards;
+  /** See `DispatcherDeps`. */
+  readonly whyLoading: (shard: GroupId) => string | null;
   /** Counts the commands that were rejected because the table was full. */
   readonly overloaded: () => Counter;
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
@@ -93,12 +104,20 @@ export class CommandReplies {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
+    if (UNEXPLAINED.includes(reason) && this.failIfLoading(handle, table.shardOf(pendingIndex))) return;
     if (table.has(pendingIndex, Mark.inDoubt) && ERROR_REASONS[reason].definite) reason = 'OUTCOME_UNKNOWN';
     // A resumable connection's reads are looked up like writes.
     if (reason === 'OUTCOME_UNKNOWN' && !table.isWrite(pendingIndex)) reason = 'UNAVAILABLE';
     this.scratch.reset();
     putFailed(this.scratch, reason, message, leaderNode);
     this.reply(pendingIndex, this.scratch.buffer, 0, this.scratch.length);
+  }
+
+  /** Fails the command and returns true if this shard waits for a node to load its data. */
+  failIfLoading(handle: number, shard: GroupId): boolean {
+    const why = this.deps.whyLoading(shard);
+    if (why !== null) this.fail(handle, 'LOADING', why);
+    return why !== null;
   }
 
   /** Fails a command that couldn't be sent in time. */

@@ -26,6 +26,8 @@ export interface DeadlinesDeps {
   readonly now: () => MonoMs;
   /** Whether the node is below its limit on pending commands. Unsent requests may wait only while others fit. */
   readonly hasRoom: () => boolean;
+  /** If so, another node would do no better, and a client that gave up on this one wouldn't know what became of its writes. */
+  readonly isAnyShardLoading: () => boolean;
   /** Whether this node leads the shard. */
   readonly leads: (shard: GroupId) => boolean;
 }
@@ -115,6 +117,7 @@ export class Deadlines {
       // A long request may hold locks in other shards too.
       const isHeldUp =
         busy.hasAny ||
+        this.deps.isAnyShardLoading() ||
         table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) ||
         (state !== PendingState.transaction && leads(table.shardOf(pendingIndex)));
       if (isHeldUp) client.onWaiting(table.tokenOf(pendingIndex), isBusy && isReportDue ? 'busy' : 'here');

@@ -150,6 +150,9 @@ export interface DispatcherDeps {
   readonly readOnlyReason: () => string | null;
   /** Whether the cluster is being restored, in which case all commands are rejected. */
   readonly isRestoring: () => boolean;
+  /** If the shard has no leader because a node is loading its data, describes that node's progress. Otherwise null. */
+  readonly whyLoading: (shard: GroupId) => string | null;
+  readonly isAnyShardLoading: () => boolean;
   readonly placer: Placer;
   /** Grants the node's own sessions. */
   readonly sessions: SessionGrants;
@@ -205,6 +208,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       now,
       limits: deps.limits,
       hasRoom: () => this.replies.hasRoom,
+      isAnyShardLoading: deps.isAnyShardLoading,
       leads: (shard) => deps.host.replica(shard)?.serves === true,
     }));
     this.replies = new CommandReplies({
@@ -212,6 +216,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       spans,
       timers,
       busy,
+      whyLoading: deps.whyLoading,
       overloaded: () => metrics.overloaded('pending'),
       pendingBytesMax: deps.inflightBytesMax,
       onSuccess: (pendingIndex) => deadlines.onSuccess(pendingIndex),

@@ -237,8 +237,10 @@ export class Sequencer {
     const { table, replies, views } = this.deps;
     const handle = table.handleOf(pendingIndex);
     const { waitingFor, held } = table.queueOf(pendingIndex);
-    if (waitingFor === 'client') replies.failUnread(handle);
-    else if (this.deps.placements.has(handle))
+    if (waitingFor === 'client') return replies.failUnread(handle);
+    // The request is the first in line, or waits for that one.
+    if (held[0]?.shards.some((shard) => replies.failIfLoading(handle, shard)) === true) return;
+    if (this.deps.placements.has(handle))
       replies.fail(handle, 'DEADLINE_EXCEEDED', 'the keys are being moved into one shard');
     else if (held.some(({ isAtomic }) => isAtomic))
       replies.fail(handle, 'DEADLINE_EXCEEDED', 'timed out waiting to start a cross-shard transaction');

@@ -106,7 +106,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     const { machine } = this.replica;
     const { memory } = machine;
     // Most calls end here, without measuring the state.
-    if (!due.isDue(limits)) return;
+    if (!due.isDue(limits) || this.host.postponesCheckpoints) return;
     const nowMs = this.host.clock.monoMs();
     if (memory !== undefined && (memory.ownership.next !== null || memory.isDroppingOrphans))
       this.migratingUntilMs = nowMs + BETWEEN_SLICES_MS;

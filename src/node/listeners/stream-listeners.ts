@@ -11,6 +11,7 @@ export interface StreamAddress {
 /** Listens for connections on several addresses. The listeners are opened one at a time and closed together. */
 export class Listeners {
   private readonly closers: CloseListener[] = [];
+  private readonly waiting: ((error: Error | null) => void)[] = [];
   private isClosed = false;
 
   constructor(
@@ -18,15 +19,22 @@ export class Listeners {
     private readonly addresses: readonly StreamAddress[],
   ) {}
 
-  /** `done` gets the error from the first address that fails. */
+  /** Can be called repeatedly. `done` gets the error from the first address that fails. */
   open(done: (error: Error | null) => void): void {
+    if (this.waiting.push(done) > 1) return;
+    this.openNext((error) => {
+      for (const waiter of this.waiting.splice(0)) waiter(error);
+    });
+  }
+
+  private openNext(done: (error: Error | null) => void): void {
     const next = this.addresses[this.closers.length];
     if (next === undefined || this.isClosed) return done(null);
     this.streams.listen(next.address, next.accept, (error, _bound, close) => {
       if (error !== null) return done(error);
       this.closers.push(close);
       if (this.isClosed) this.close();
-      this.open(done);
+      this.openNext(done);
     });
   }
 

@@ -28,6 +28,7 @@ const TRANSIENT_CODES: ReadonlySet<ErrorReason> = new Set([
   'NOT_LEADER',
   'SHARD_NOT_LOCAL',
   'SHARD_LEADER_UNKNOWN',
+  'LOADING',
   'STALE_MAP',
   'REPLICA_REMOVED',
   'NOT_INITIALIZED',

@@ -1,8 +1,8 @@
 /** Findings about the cluster as a whole: its coordinator, members, plans, versions and settings. */
 import { META_GROUP, type NodeId, numbered } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
-import { findWeakShards, namesOf } from '../health.js';
-import { parseStatus } from '../node-status.js';
+import { findWeakShards, namesOf, WAIT_FOR_LOADING, withoutWaitingShards } from '../health.js';
+import { loadingOf, parseStatus } from '../node-status.js';
 import { STUCK_MS } from '../plans.js';
 import { count, durationText } from '../text.js';
 import { isExpectedNode, nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
@@ -14,13 +14,22 @@ const SAFE_REPLICAS = 3;
 
 export function findInCluster(facts: Facts): Finding[] {
   const { cluster, settings } = facts;
+  const loading = facts.nodes.flatMap(({ id, status }) => {
+    const what = loadingOf(id, status);
+    return what === null ? [] : [problem('node_not_ready', what, WAIT_FOR_LOADING, 'quorate status')];
+  });
   // Without a coordinator, nothing else can be repaired, so report only that. A coordinator may still respond for a
   // while after the meta group has lost its quorum, so a lost quorum also counts as having no coordinator.
   if (cluster === null || findWeakShards(cluster).lost.some(({ id }) => id === META_GROUP))
-    return [withoutCoordinator(facts)];
+    return [...loading, withoutCoordinator(facts)];
+  const coordinator = facts.nodes.find(({ id }) => id === cluster.coordinator)?.status ?? null;
   return [
+    ...loading,
     ...findInMembers(cluster, facts),
-    ...findInShards(cluster, facts),
+    ...findInShards(
+      withoutWaitingShards(cluster, coordinator === null ? {} : parseStatus(coordinator)),
+      facts,
+    ),
     ...checkPlans(cluster),
     ...findStuckSlotMigration(cluster),
     ...checkVersions(cluster),
@@ -255,6 +264,7 @@ function findInMembers(cluster: ClusterResponse, { nodes, clusterId }: Facts): F
     .flatMap((member) => {
       const facts = nodes.find(({ id }) => id === member.id);
       const isRunning = facts !== undefined && isExpectedNode(facts, clusterId);
+      if (isRunning && loadingOf(member.id, facts.status) !== null) return [];
       return checkReachability(member, cluster, isRunning, facts ?? null) ?? checkState(member);
     });
 }

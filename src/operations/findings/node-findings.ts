@@ -7,7 +7,7 @@ import type { NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
 import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
-import { addressProblemsOf, diskFailuresOf, secretProblemsOf } from '../node-status.js';
+import { addressProblemsOf, diskFailuresOf, loadingOf, secretProblemsOf } from '../node-status.js';
 import { bytesText, count, durationText } from '../text.js';
 import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
@@ -106,7 +106,7 @@ function checkStatus(
   const report = status.ready ? notice : problem;
   const found = problems.map((text) => report('wrong_address', `node ${id}: ${text}`, CORRECT_ADDRESS));
   const missing = status.missing.filter((what) => ![...problems, ...secretProblemsOf(status)].includes(what));
-  if (missing.length > 0 && !isExplained) {
+  if (missing.length > 0 && !isExplained && loadingOf(id, status) === null) {
     const next = 'it becomes ready automatically once this is resolved';
     found.push(
       problem(

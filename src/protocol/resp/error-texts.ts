@@ -45,6 +45,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   NODE_REMOVED: 'CLUSTERDOWN the node was removed from the cluster; nothing was applied',
   TARGET_TOO_SLOW: 'TRYAGAIN the replica is too far behind; nothing was applied',
   RESTORING: 'LOADING the cluster is being restored from a backup; nothing was applied',
+  LOADING: 'LOADING the dataset is being loaded into memory; nothing was applied',
   BAD_BACKUP: 'ERR the backup is corrupt; nothing was applied',
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
   PERMISSION_DENIED: 'NOPERM the user does not have permission for this request; nothing was applied',

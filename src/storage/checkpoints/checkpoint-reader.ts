@@ -40,15 +40,12 @@ export interface CheckpointInfo {
   readonly plainBytes: number;
 }
 
+/** `readBytes` is the position in the file after the chunk. */
+type OnChunk = (plain: Uint8Array, readBytes: number, fileBytes: number) => void;
 type Scanned = (error: Error | null, facts: CheckpointInfo | null) => void;
 
 /** Passes the decompressed chunks to `onChunk` in order. The scan fails if `onChunk` throws. The file is left open. */
-export function scanCheckpoint(
-  file: OpenFile,
-  deps: ScanDeps,
-  onChunk: ((plain: Uint8Array) => void) | null,
-  done: Scanned,
-): void {
+export function scanCheckpoint(file: OpenFile, deps: ScanDeps, onChunk: OnChunk | null, done: Scanned): void {
   file.size((error, bytes) => {
     if (error) done(error, null);
     else if (bytes === 0)
@@ -70,7 +67,7 @@ class CheckpointScan {
     private readonly file: OpenFile,
     private readonly fileBytes: number,
     private readonly deps: ScanDeps,
-    private readonly onChunk: ((plain: Uint8Array) => void) | null,
+    private readonly onChunk: OnChunk | null,
     private readonly onDone: Scanned,
   ) {
     this.ahead = new ReadAhead(file, fileBytes);
@@ -117,7 +114,7 @@ class CheckpointScan {
       }
       this.frames++;
       this.plainBytes += plain.length;
-      this.onChunk?.(plain);
+      this.onChunk?.(plain, this.position, this.fileBytes);
       this.deps.timers.soon(() => this.guard(() => this.nextSection()));
     });
   }

@@ -67,6 +67,7 @@ export function openCheckpoints(deps: CheckpointDeps): CheckpointStore {
 }
 
 type Operation = 'write' | 'load' | 'receive';
+type OnProgress = (readBytes: number, fileBytes: number) => void;
 type Received = (error: Error | null, receiver: CheckpointReceiver | null) => void;
 
 class FileCheckpoints implements CheckpointStore {
@@ -136,11 +137,12 @@ class FileCheckpoints implements CheckpointStore {
     loader: SnapshotLoader,
     done: (error: Error | null, meta: CheckpointMeta | null, bytes: number) => void,
     pace: 'full' | 'gentle' = 'full',
+    onProgress?: OnProgress,
   ): void {
     const { clock, timers } = this.deps;
     const sinceMs = clock.monoMs();
     const paced = pace === 'gentle' ? throttledTimers(clock, timers) : timers;
-    this.scan(group, pointer, loader, paced, (error, facts) => {
+    this.scan(group, pointer, loader, paced, onProgress, (error, facts) => {
       const failure = error ?? finishLoad(loader);
       if (failure || !facts) {
         const known = failure ?? new StorageError('CORRUPT_CHECKPOINT', 'nothing was read');
@@ -314,11 +316,15 @@ class FileCheckpoints implements CheckpointStore {
     pointer: CheckpointPointer,
     loader: SnapshotLoader,
     timers: Timers,
+    onProgress: OnProgress | undefined,
     done: (error: Error | null, facts: CheckpointInfo | null) => void,
   ): void {
     this.deps.files.open(this.pathOf(group, pointer), 'read', (openError, file) => {
       if (openError || !file) return done(asMissing(openError, pointer), null);
-      const push = (chunk: Uint8Array): void => loader.push(chunk);
+      const push = (chunk: Uint8Array, readBytes: number, fileBytes: number): void => {
+        loader.push(chunk);
+        onProgress?.(readBytes, fileBytes);
+      };
       const paced: Timers = {
         after: (delayMs, run) => timers.after(delayMs, run),
         soon: (run) => timers.soon(() => void (loader.mustWait?.(run) === true || run())),

@@ -75,6 +75,8 @@ export class SimDisk {
   boots = 1;
   /** Called with an operation's trace line when the operation begins. */
   onSubmit: ((what: string) => void) | null = null;
+  /** If this returns true, the operation doesn't begin until `resume` is called. */
+  hold: ((what: string, resume: () => void) => boolean) | null = null;
   private readonly options: Required<SimDiskOptions>;
   private readonly tree = new FileTree();
   private readonly stores = new Map<string, StoreImage>();
@@ -268,6 +270,7 @@ export class SimDisk {
     complete: () => void,
   ): void {
     if (this.isOver(owner)) return;
+    if (this.hold?.(what, () => this.submit(owner, what, latency, effect, complete)) === true) return;
     this.onSubmit?.(what);
     const [low, high] = this.options[latency];
     // Use the larger factor. Their product would delay an fsync for minutes, long after both faults have ended.

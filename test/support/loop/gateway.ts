@@ -243,6 +243,8 @@ export class GatewayNode {
       inflightBytesMax,
       writeRejection: () => this.rejection,
       readOnlyReason: () => null,
+      whyLoading: () => null,
+      isAnyShardLoading: () => false,
       isRestoring: () => this.isRestoring,
       sessions: new SessionGrants(id, world.entropy, new SessionClock(clock)),
     });

@@ -48,6 +48,7 @@ export class ManualHost implements ReplicaHost {
   nearestNode = 0;
   isNodeRestarting = false;
   hasWaitingCheckpoints = false;
+  readonly postponesCheckpoints = false;
   /** Readys that are waiting for their writes to become durable, in order. */
   unsaved: Waiting[] = [];
   readonly silent: Replica[] = [];

@@ -20,7 +20,7 @@ it.each([
       checkpoints: { written: 0, pointers: [], request: (reply: (typeof replies)[0]) => replies.push(reply) },
     }));
     const operations = new RedisOperations({
-      host: { all: () => replicas },
+      host: { all: () => replicas, loading: { progress: () => null } },
       view: { state: {}, map: EMPTY_SHARD_MAP },
       memory: { ownLimits: {}, clusterSettings: {} },
       metrics: { sum: () => 0 },

@@ -18,7 +18,7 @@ let facts: {
   isLoading: boolean;
   mayBeRemoved: boolean;
   shutdown: { isInProgress: boolean };
-  host: { logWriteMs: number };
+  host: { logWriteMs: number; loading: { progress(): null } };
 };
 let metrics: MetricsRegistry;
 let readiness: Readiness;
@@ -31,7 +31,7 @@ beforeEach(() => {
     isLoading: false,
     mayBeRemoved: false,
     shutdown: { isInProgress: false },
-    host: { logWriteMs: 0 },
+    host: { logWriteMs: 0, loading: { progress: () => null } },
   };
   metrics = new MetricsRegistry();
   const served = {
@@ -47,7 +47,12 @@ beforeEach(() => {
     stop: () => undefined,
   };
   readiness = new Readiness(
-    Object.assign(facts, { served, catchUp, view: { state: makeState(3, 8) } }),
+    Object.assign(facts, {
+      served,
+      catchUp,
+      loadingNodes: { waitingShards: () => null },
+      view: { state: makeState(3, 8) },
+    }),
     { clock: { monoMs: () => nowMs }, isServerStarting: () => isServerStarting },
     metrics,
   );
@@ -55,7 +60,7 @@ beforeEach(() => {
 
 it('a starting node waits for every group, at first even for groups that seem to have lost their majority', () => {
   facts.isLoading = true;
-  expect(readiness.missing()).toEqual(['replicas are being loaded from disk']);
+  expect(readiness.missing()).toEqual(['this node is loading its data']);
   facts.isLoading = false;
   leaderless = [META_GROUP, 3];
   lost = [3];

@@ -119,7 +119,7 @@ export class CommandObserver implements ReplyListener {
  * with any word, including a stored value.
  */
 const CODE =
-  /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
+  /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
 /** The start of a channel or pattern that may match keyspace notifications. */
 const KEY_EVENTS = /^(__key|_{0,2}(ke?)?[*?[\\])/;
 const MINUS = 0x2d;

@@ -226,6 +226,7 @@ export class FakeNode implements NodeOperations {
       },
       checkpoints: {
         isLoading: false,
+        load: null,
         isWriting: false,
         written: 2,
         hasFailed: false,

@@ -81,6 +81,24 @@ describe('status', () => {
     ]);
   });
 
+  it('shows the progress of nodes that are loading, and does not advise a restart or a recovery', async () => {
+    const nodes = [makeNode(1, { isAlive: false }), makeNode(2), makeNode(3, { isAlive: false })];
+    const shards = makeCluster().shards.slice(1);
+    const loading = { loadedBytes: 1, totalBytes: 4, leftSeconds: 9 };
+    const waitingShards = { shards: [1, 2], why: 'node 3 is loading its data (25%, about 9 s left)' };
+    const control = new FakeCluster(({ method, address }) => {
+      const nodeId = Number(address[1]);
+      const json = JSON.stringify(nodeId === 2 ? { waitingShards } : { loading });
+      return method === 'status'
+        ? { clusterId: 'c1', nodeId, ready: false, missing: [], json }
+        : makeCluster({ nodes, shards });
+    });
+    const { out } = await runCommand(['status'], control);
+    expect(out).toContain(`Unavailable: ${waitingShards.why}`);
+    expect(out).toContain('! node 1 is loading its data (25%, about 9 s left)');
+    expect(out).not.toMatch(/not responding|election|shard recover/);
+  });
+
   it('reports a lost majority before its consequences', async () => {
     const nodes = [makeNode(1), makeNode(2, { isAlive: false }), makeNode(3, { isAlive: false })];
     const shards = makeCluster().shards.map((shard) => ({ ...shard, leader: 0 }));

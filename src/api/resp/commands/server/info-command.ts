@@ -2,11 +2,11 @@
  * The INFO command, which reports this node's statistics in Redis' sections, plus one section that is specific to
  * Quorate.
  */
-import type { ByteWriter, NodeId } from '../../../../base/index.js';
+import { loadedPercent, type ByteWriter, type NodeId } from '../../../../base/index.js';
 import { Outcome, textOf, writeError, writeVerbatim } from '../../../../protocol/index.js';
 import { REDIS_VERSION } from '../../../../kv/index.js';
 import type { CommandContext, CommandServer, NodeCommand } from '../../command-context.js';
-import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
+import type { CheckpointFacts, DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';
 import { clientTypeOf } from '../client-list.js';
 import { sentinelRows } from '../sentinel-command.js';
@@ -209,10 +209,10 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
  * RDB saves.
  */
 function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
-  const { isLoading, isWriting, hasFailed, written, lastAtMs, newerEntries } = facts.checkpoints;
+  const { isLoading, load, isWriting, hasFailed, written, lastAtMs, newerEntries } = facts.checkpoints;
   return [
     ['loading', isLoading ? 1 : 0],
-    ['async_loading', 0],
+    ['async_loading', load !== null && !isLoading ? 1 : 0],
     ...zeros('current_cow_peak', 'current_cow_size', 'current_cow_size_age'),
     ['current_fork_perc', '0.00'],
     ...zeros('current_save_keys_processed', 'current_save_keys_total'),
@@ -233,6 +233,19 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
     ['aof_last_write_status', 'ok'],
     ...zeros('aof_rewrites', 'aof_rewrites_consecutive_failures', 'aof_last_cow_size'),
     ...zeros('module_fork_in_progress', 'module_fork_last_cow_size'),
+    ...(load === null ? [] : loadingRows(load)),
+  ];
+}
+
+function loadingRows(load: NonNullable<CheckpointFacts['load']>): readonly InfoRow[] {
+  return [
+    ['loading_start_time', Math.floor(load.startedAtMs / 1000)],
+    ['loading_total_bytes', load.totalBytes],
+    ['loading_rdb_used_mem', 0],
+    ['loading_loaded_bytes', load.loadedBytes],
+    ['loading_loaded_perc', loadedPercent(load).toFixed(2)],
+    // Clients wait this long before they ask again.
+    ['loading_eta_seconds', Math.max(1, load.leftSeconds)],
   ];
 }
 
