@@ -38,6 +38,8 @@ export const LONG_REPLY_BYTES_MAX = 64 * 1024 * 1024;
 /** A user may hold this fraction of `LONG_REPLY_BYTES_MAX` even if others' replies exceed it up to `EXCESS_FACTOR`. */
 const SHARE_MIN = 1 / 64;
 const EXCESS_FACTOR = 16;
+/** An oldest command passes at most this many times `LONG_REPLY_BYTES_MAX` of other sessions' replies. */
+const PASSED_FACTOR = 2;
 /** A user that is out of room loses its long replies at this age. */
 export const LONG_REPLY_STORED_MS = 60_000;
 /** A reply up to this length, such as a stream id or an error, needs no room for long replies. */
@@ -194,8 +196,11 @@ export class Sessions {
   roomError(session: Session, sequence: number, mayBeLong: boolean): KvError | null {
     const { usage, longBytes } = session;
     if (sequence === session.lowest && session.kind !== SessionKind.node) {
-      const hasRoom = !mayBeLong || this.hasBytes(session, usage.oldestBytes - usage.bytes, longBytes);
-      return hasRoom ? null : KvError.repliesFull;
+      const laterBytes = Math.min(
+        usage.bytes - usage.oldestBytes,
+        longBytes + PASSED_FACTOR * this.longBytesMax,
+      );
+      return !mayBeLong || this.hasBytes(session, -laterBytes, longBytes) ? null : KvError.repliesFull;
     }
     if (usage.replies + session.count >= STORED_REPLIES_MAX - this.totalOf(session.kind).replies)
       return KvError.sessionsFull;

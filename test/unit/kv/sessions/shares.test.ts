@@ -91,6 +91,9 @@ it("E317 a user's oldest commands wait for each other's replies, and not for lat
   expect(sessions.longBytes).toBe((3 * BYTES_MAX) / 4);
   sessions.release(answered[0] as Session, 2);
   expect([answerOldest(), answerOldest()]).toEqual([true, false]);
+  // A reply that exceeds the memory by far does count.
+  shard.fill(shard.open(BOB), 4 * BYTES_MAX);
+  expect(sessions.roomError(shard.open(BOB), 0, true)).toBe(KvError.repliesFull);
 });
 
 describe('E109 a closed session', () => {
