@@ -36,13 +36,73 @@ function runJobs(): void {
   }
 }
 
+/** Periodic timers run at multiples of this time. */
+const WAKE_UP_MS = 250;
+
+/** The time in whole milliseconds, as Node's timers count it. */
+function timerClockMs(): number {
+  const [seconds, nanoseconds] = process.hrtime();
+  return seconds * 1000 + Math.floor(nanoseconds / 1e6);
+}
+
+/** Each process has its own phase. Nodes on one machine would otherwise tick together, and split their votes more often. */
+const PHASE_MS = timerClockMs();
+
+/** Shortens a delay so that it ends at a shared wake-up, but by at most half. The next one then gets there. */
+export function alignedDelayMs(delayMs: number, nowMs = timerClockMs() - PHASE_MS): number {
+  // Node may run a timer a millisecond early.
+  const alignedMs = Math.floor((nowMs + delayMs + 1) / WAKE_UP_MS) * WAKE_UP_MS - nowMs;
+  return Math.max(alignedMs, Math.ceil(delayMs / 2));
+}
+
+/** Calls `run` about every `periodMs` at a shared wake-up, without keeping the process alive. */
+export function repeatInBackground(periodMs: number, run: () => void): void {
+  setTimeout(() => {
+    run();
+    repeatInBackground(periodMs, run);
+  }, alignedDelayMs(periodMs)).unref();
+}
+
+/** The event loop counts as busy if its utilization is at least this fraction. */
+const BUSY_SHARE_MIN = 0.05;
+
+/**
+ * Calls `sample` every `periodMs` while the event loop is busy, and otherwise only at the shared wake-ups. Its arguments
+ * are how late the call is, and how long it was meant to wait. The returned function stops the sampling.
+ */
+export function sampleWhileBusy(
+  periodMs: number,
+  sample: (lateMs: number, delayMs: number) => void,
+): () => void {
+  let timer: NodeJS.Timeout;
+  let isBusy = false;
+  let last = performance.eventLoopUtilization();
+  let lastMs = performance.now();
+  const schedule = (fromMs: number): void => {
+    const delayMs = isBusy ? periodMs : alignedDelayMs(WAKE_UP_MS);
+    timer = setTimeout(() => {
+      const nowMs = performance.now();
+      if (!isBusy || nowMs - lastMs >= WAKE_UP_MS) {
+        const now = performance.eventLoopUtilization();
+        isBusy = now.active - last.active >= BUSY_SHARE_MIN * (nowMs - lastMs);
+        [last, lastMs] = [now, nowMs];
+      }
+      schedule(nowMs);
+      sample(Math.max(0, nowMs - fromMs - delayMs), delayMs);
+    }, delayMs).unref();
+  };
+  schedule(lastMs);
+  return () => clearTimeout(timer);
+}
+
 /**
  * Implements the `Timers` port with Node's event loop. `soon` is `setImmediate`, which runs after the sockets have been
  * polled.
  */
 export const systemTimers: Timers = {
-  after(delayMs, run) {
-    const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delayMs)), DELAY_MS_MAX));
+  after(delayMs, run, kind) {
+    const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), DELAY_MS_MAX);
+    const timer = setTimeout(run, kind === 'periodic' ? alignedDelayMs(wholeMs) : wholeMs);
     return () => clearTimeout(timer);
   },
   soon(run) {

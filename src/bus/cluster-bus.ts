@@ -72,6 +72,8 @@ export const BusTopic = {
   waiterPark: 26,
   waiterLeave: 27,
   waiterUpdate: 28,
+  waitersRenew: 54,
+  waitersDiffer: 55,
   // gateway/busy-shards.ts
   shardBusy: 31,
   transactionWaiting: 32,

@@ -93,7 +93,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     streams,
     sessionClock: host.sessionClock,
     clusterId: () => directory.clusterId(),
-    waiters: new Waiters({ bus, directory, bootNumber, metrics }),
+    waiters: new Waiters({ bus, directory, timers, bootNumber, metrics }),
     limits,
     onMapChange: (listener) => directory.onChange(listener),
   });

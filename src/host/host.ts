@@ -190,6 +190,7 @@ export class Host implements ReplicaHost {
     this.snapshotTransfers = new SnapshotTransfers(this, replicas, options.hasRoomFor, logger);
     this.turns = new TurnLoop({
       tickMs,
+      electionTicks: options.electionTicks,
       clock,
       timers: options.timers,
       store,
@@ -226,6 +227,11 @@ export class Host implements ReplicaHost {
     return this.turns.isStopped;
   }
 
+  /** Whether all groups are quiesced, and no request or message has needed the host for a while. */
+  get isIdle(): boolean {
+    return this.turns.isIdle;
+  }
+
   /** Schedules a turn. */
   wake(): void {
     this.turns.schedule();
@@ -257,6 +263,7 @@ export class Host implements ReplicaHost {
     this.replicas.delete(group);
     this.loading.forget(group);
     this.quiescence.endedLeaderships.onRole(group, false, this.clock.monoMs());
+    this.turns.endLongTick();
     this.snapshotTransfers.onReplicaRemoved(group);
     this.leaderTransfers.forget(group);
   }
@@ -312,6 +319,7 @@ export class Host implements ReplicaHost {
     if (channel === 'bulk') this.snapshotTransfers.onLinkDown(node);
     if (channel !== 'raft') return;
     this.quiescence.liveness.onLinkDown(node);
+    this.turns.endLongTick();
     for (const replica of this.replicas.values()) {
       for (const home of replica.configuration.homes) {
         if (home.node === node) replica.raft.onUnreachable(home.replica);
@@ -456,6 +464,7 @@ export class Host implements ReplicaHost {
 
   onRoleChange(replica: Replica, change: RoleChange): void {
     this.quiescence.endedLeaderships.onRole(replica.group, change.role === 'leader', this.clock.monoMs());
+    this.turns.endLongTick();
     this.options.onRoleChange(replica, change);
   }
 

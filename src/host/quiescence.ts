@@ -112,16 +112,21 @@ export class HostQuiescence {
 
   /**
    * Checks the other nodes' liveness, ticks the groups that are awake, and sends node-level heartbeats. `visit` ticks a
-   * replica and returns whether the replica needs more ticks.
+   * replica and returns whether the replica needs more ticks. A long tick stands for several `ticks`.
    */
-  tick(tickCount: number, nowMs: MonoMs, visit: (replica: Replica) => boolean): void {
+  tick(tickCount: number, ticks: number, nowMs: MonoMs, visit: (replica: Replica) => boolean): void {
     const { deps } = this;
-    this.liveness.checkTimeouts(nowMs);
+    this.liveness.checkTimeouts(nowMs, (ticks - 1) * deps.tickMs);
     this.takeEvents();
-    this.tickScheduler.tick(visit);
-    if (tickCount % deps.heartbeatTicks !== 0) return;
+    this.tickScheduler.tick(visit, ticks);
+    if (tickCount % deps.heartbeatTicks >= ticks) return;
     for (const node of this.heartbeatPeers.list(deps.mapVersion(), nowMs)) deps.touch(node);
     for (const { id } of deps.morePeers?.() ?? []) if (id !== deps.nodeId) deps.touch(id);
+  }
+
+  /** Whether the next tick may be this late without delaying the news that a node is down or has stopped leading. */
+  mayWait(delayMs: number, nowMs: MonoMs): boolean {
+    return this.liveness.nextTimeoutMs > nowMs + delayMs && !this.endedLeaderships.isAnnouncing(nowMs);
   }
 }
 
@@ -263,18 +268,30 @@ export class NodeLiveness {
     this.events.push({ kind: 'process_ended', node });
   }
 
-  /** Marks nodes down if they have been silent for too long. Called on every tick, after the sockets have been read. */
-  checkTimeouts(nowMs: MonoMs): void {
+  /** The earliest time at which `checkTimeouts` may mark a node down, unless a link breaks before. */
+  get nextTimeoutMs(): MonoMs {
+    let nextMs = Infinity;
+    for (const peer of this.peers.values()) if (!peer.down) nextMs = Math.min(nextMs, this.timeoutOf(peer));
+    return nextMs;
+  }
+
+  private timeoutOf({ heardAtMs, linkDown }: Peer): MonoMs {
+    return heardAtMs + (linkDown ? 1 : LINK_UP_TIMEOUT_FACTOR) * this.silenceMs;
+  }
+
+  /**
+   * Marks nodes down if they have been silent for too long. Called on every tick, after the sockets have been read.
+   * `extraMs` is how much longer than usual the tick was meant to be.
+   */
+  checkTimeouts(nowMs: MonoMs, extraMs = 0): void {
     const sinceMs = this.checkedAtMs === null ? 0 : nowMs - this.checkedAtMs;
     this.checkedAtMs = nowMs;
-    const linkUpLimitMs = LINK_UP_TIMEOUT_FACTOR * this.silenceMs;
-    if (sinceMs >= linkUpLimitMs) this.events.push({ kind: 'stalled' });
-    const isLate = sinceMs > this.lateMs;
+    if (sinceMs >= LINK_UP_TIMEOUT_FACTOR * this.silenceMs) this.events.push({ kind: 'stalled' });
+    const isLate = sinceMs > this.lateMs + extraMs;
     this.isCheckSkipped = isLate && !this.isCheckSkipped;
     if (this.isCheckSkipped) return;
     for (const [node, peer] of this.peers) {
-      const limitMs = peer.linkDown ? this.silenceMs : linkUpLimitMs;
-      if (peer.down || nowMs - peer.heardAtMs < limitMs) continue;
+      if (peer.down || nowMs < this.timeoutOf(peer)) continue;
       peer.down = true;
       this.events.push({ kind: 'leaderships_ended', node, groups: null });
     }
@@ -344,6 +361,10 @@ export class TickScheduler {
     this.ticksPerWake = Math.max(1, Math.floor(WAKE_MS / tickMs));
   }
 
+  get hasAwake(): boolean {
+    return this.ticking.length > 0;
+  }
+
   /** Call this whenever the replica may have been woken. */
   noteAwake(replica: Replica): void {
     if (replica.quiescence.ticking || replica.raft.quiesced) return;
@@ -351,8 +372,8 @@ export class TickScheduler {
     this.ticking.push(replica);
   }
 
-  /** `visit` ticks a replica and returns whether the replica needs more ticks. */
-  tick(visit: (replica: Replica) => boolean): void {
+  /** `visit` ticks a replica and returns whether the replica needs more ticks. The sweep advances by `ticks`. */
+  tick(visit: (replica: Replica) => boolean, ticks = 1): void {
     let kept = 0;
     for (let i = 0; i < this.ticking.length; i++) {
       const replica = this.ticking[i] as Replica;
@@ -363,7 +384,7 @@ export class TickScheduler {
       }
     }
     this.ticking.length = kept;
-    this.sweepSome();
+    for (let i = 0; i < ticks; i++) this.sweepSome();
   }
 
   private sweepSome(): void {
@@ -413,10 +434,14 @@ export class EndedLeaderships {
     this.lastAtMs = nowMs;
   }
 
+  isAnnouncing(nowMs: MonoMs): boolean {
+    return this.number > 0 && nowMs - this.lastAtMs <= ANNOUNCE_MS;
+  }
+
   /** Returns the information for a frame header, or null if this node has never lost leadership. */
   forHeader(nowMs: MonoMs): LeadershipEndings | null {
     if (this.number === 0) return null;
-    if (this.groups.length > 0 && nowMs - this.lastAtMs > ANNOUNCE_MS) this.groups = [];
+    if (this.groups.length > 0 && !this.isAnnouncing(nowMs)) this.groups = [];
     return { number: this.number, groups: this.groups };
   }
 }

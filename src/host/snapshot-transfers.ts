@@ -39,6 +39,10 @@ export class SnapshotTransfers {
     private readonly logger: Logger,
   ) {}
 
+  get isReceiving(): boolean {
+    return this.receivers.size > 0;
+  }
+
   onFrame(from: NodeId, bytes: Uint8Array): void {
     const frame = decodeBulkFrame(bytes);
     if (frame.kind === 'offer') {

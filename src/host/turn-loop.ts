@@ -17,8 +17,9 @@
  * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. Once it has spent `APPLY_MS_MAX` applying entries,
  *   it applies at most one more entry per replica. The rest waits for the next turn.
  * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
+ * - While nothing needs ticks, one *long tick* stands for several (docs/decisions/0168-idle-nodes.md).
  */
-import { appended, assert, NO_ITEMS, type Fatal, type ReadyNumber } from '../base/index.js';
+import { appended, assert, NO_ITEMS, type Fatal, type MonoMs, type ReadyNumber } from '../base/index.js';
 import type { Replica, SnapshotTraffic } from '../group/index.js';
 import type { CancelTimer, Clock, Timers } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
@@ -40,9 +41,11 @@ const LONE_TURNS_MIN = 8;
 const LONE_TURNS_PER_WAIT = 16;
 /** Snapshot transfers check their timeouts at this interval, in ticks. */
 const TICKS_PER_TRANSFER_TICK = 16;
+const LONG_TICK_MS_MAX = 250;
 
 export interface TurnLoopDeps {
   readonly tickMs: number;
+  readonly electionTicks: number;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly store: LogStore;
@@ -76,8 +79,12 @@ export class TurnLoop {
   private loneTurns = 0;
   /** Until this tick, frames wait for the end of their turn, because `atTurnEnd` is likely to add more. */
   private sharesWritesUntilTick = 0;
-  private isTickDue = false;
+  /** How many ticks the due tick stands for, or 0 if none is due. */
+  private dueTicks = 0;
   private tickCount = 0;
+  /** When the current long tick began, or null if ticks have their usual length. */
+  private longTickSinceMs: MonoMs | null = null;
+  private lastTurnWithoutTick = 0;
   private cancelTick: CancelTimer = () => undefined;
   private stopped = false;
 
@@ -87,8 +94,13 @@ export class TurnLoop {
     return this.stopped;
   }
 
+  /** Whether ticks are long, and nothing else has needed a turn since before the last one. */
+  get isIdle(): boolean {
+    return this.longTickSinceMs !== null && this.tickCount > this.lastTurnWithoutTick;
+  }
+
   start(): void {
-    this.scheduleTick();
+    this.scheduleTick(this.deps.tickMs, 1);
   }
 
   stop(): void {
@@ -169,7 +181,8 @@ export class TurnLoop {
     this.requestCount = 0;
     const startMs = this.deps.clock.monoMs();
     this.stepMessages();
-    if (this.isTickDue) this.countTick();
+    if (this.dueTicks > 0) this.countTick();
+    else this.lastTurnWithoutTick = this.tickCount;
     this.proposeCommands();
     const visited = this.processReady();
     this.deps.outbox.flush(this.tickCount >= this.sharesWritesUntilTick);
@@ -177,6 +190,7 @@ export class TurnLoop {
     this.applyCommitted(visited);
     this.wasShort = this.deps.clock.monoMs() - startMs < SHORT_TURN_MS;
     this.isRunning = false;
+    if (this.longTickSinceMs !== null && this.needsTicks) this.endLongTick();
     this.scheduleNext();
     this.endTurn();
   }
@@ -200,8 +214,9 @@ export class TurnLoop {
    * here, after the sockets have been read.
    */
   private countTick(): void {
-    this.isTickDue = false;
-    this.tickCount++;
+    const ticks = this.dueTicks;
+    this.dueTicks = 0;
+    this.tickCount += ticks;
     const { clock, store, quiescence, diskStall, clockWatch, leaderTransfers } = this.deps;
     const { snapshotTraffic, snapshotTransfers } = this.deps;
     const nowMs = clock.monoMs();
@@ -209,8 +224,8 @@ export class TurnLoop {
     this.deps.nearestPeer.tick();
     snapshotTraffic.tick(nowMs);
     clockWatch.tick();
-    const isTransferTick = this.tickCount % TICKS_PER_TRANSFER_TICK === 0;
-    quiescence.tick(this.tickCount, nowMs, (replica) => {
+    const isTransferTick = this.tickCount % TICKS_PER_TRANSFER_TICK < ticks;
+    quiescence.tick(this.tickCount, ticks, nowMs, (replica) => {
       if (isTransferTick) replica.checkpoints.streams.tick(nowMs);
       const mayCampaign = !diskStall.isStalled && clockWatch.mayCampaign(replica.raft);
       const needsTicks = replica.tick(mayCampaign || replica.raft.role === 'leader');
@@ -332,13 +347,45 @@ export class TurnLoop {
     if (this.dirty.length > 0 || this.deps.inbox.needsTurn) this.schedule();
   }
 
-  private scheduleTick(): void {
-    this.cancelTick = this.deps.timers.after(this.deps.tickMs, () => {
-      if (this.stopped) return;
-      this.isTickDue = true;
-      this.scheduleTick();
-      this.schedule();
-    });
+  // ---- the next tick -------------------------------------------------------------------------------------------
+
+  private get needsTicks(): boolean {
+    const { quiescence, store, snapshotTransfers } = this.deps;
+    return quiescence.tickScheduler.hasAwake || store.writing || store.dirty || snapshotTransfers.isReceiving;
+  }
+
+  /** Returns to the usual ticks. The next one comes when it would have without the long tick. */
+  endLongTick(): void {
+    if (this.longTickSinceMs === null || this.stopped) return;
+    const { clock, tickMs } = this.deps;
+    const passedMs = clock.monoMs() - this.longTickSinceMs;
+    this.longTickSinceMs = null;
+    this.cancelTick();
+    const ticks = Math.min(Math.floor(passedMs / tickMs) + 1, this.longTicks);
+    this.scheduleTick(Math.max(0, ticks * tickMs - passedMs), ticks);
+  }
+
+  /** It is less than an election timeout, after which a node with a broken link counts as down. */
+  private get longTicks(): number {
+    const { tickMs, electionTicks } = this.deps;
+    return Math.min(Math.floor(LONG_TICK_MS_MAX / tickMs), electionTicks - 1);
+  }
+
+  private scheduleTick(delayMs: number, ticks: number, kind?: 'periodic'): void {
+    this.cancelTick = this.deps.timers.after(delayMs, () => this.onTick(ticks), kind);
+  }
+
+  private onTick(ticks: number): void {
+    if (this.stopped) return;
+    const { clock, tickMs, quiescence } = this.deps;
+    const { longTicks } = this;
+    const nowMs = clock.monoMs();
+    const isLong = longTicks > 1 && !this.needsTicks && quiescence.mayWait(longTicks * tickMs, nowMs);
+    this.dueTicks = ticks;
+    this.longTickSinceMs = isLong ? nowMs : null;
+    if (isLong) this.scheduleTick(longTicks * tickMs, longTicks, 'periodic');
+    else this.scheduleTick(tickMs, 1);
+    this.schedule();
   }
 }
 

@@ -86,20 +86,22 @@ export class Gossip {
   }
 
   start(): void {
-    this.cancel = this.deps.timers.after(PERIOD_MS, () => {
-      if (this.stopped) return;
-      const { view, nodeId, bootNumber, silentNodes } = this.deps;
-      const peers = this.deps.book.nodes();
-      if (++this.periods % PERIODS_PER_FULL_SYNC === 0) {
-        this.peerStates.clear();
-        view.reachability.retain(new Set([nodeId, ...peers]));
-      }
-      if (this.periods >= PERIODS_UNTIL_FIRST_REPORT)
-        view.reachability.report(nodeId, bootNumber, silentNodes());
-      for (const { node } of view.incomplete?.metaGroup.replicas ?? []) this.onMapRequest(node, -1);
-      if (peers.length > 0) this.sendUpdate(peers[this.deps.entropy.below(peers.length)] as NodeId);
-      this.start();
-    });
+    this.cancel = this.deps.timers.after(PERIOD_MS, () => this.onPeriod(), 'periodic');
+  }
+
+  private onPeriod(): void {
+    if (this.stopped) return;
+    const { view, nodeId, bootNumber, silentNodes } = this.deps;
+    const peers = this.deps.book.nodes();
+    if (++this.periods % PERIODS_PER_FULL_SYNC === 0) {
+      this.peerStates.clear();
+      view.reachability.retain(new Set([nodeId, ...peers]));
+    }
+    if (this.periods >= PERIODS_UNTIL_FIRST_REPORT)
+      view.reachability.report(nodeId, bootNumber, silentNodes());
+    for (const { node } of view.incomplete?.metaGroup.replicas ?? []) this.onMapRequest(node, -1);
+    if (peers.length > 0) this.sendUpdate(peers[this.deps.entropy.below(peers.length)] as NodeId);
+    this.start();
   }
 
   stop(): void {

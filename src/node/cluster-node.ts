@@ -475,7 +475,12 @@ export class ClusterNode {
         if (error !== null || this.isStopped) return done(error);
         this.host.start();
         this.membership.gossip.start();
-        pollServices(this.services, ports, () => this.isStopped);
+        pollServices(
+          this.services,
+          ports,
+          () => this.isStopped,
+          () => this.host.isIdle,
+        );
         this.listeners.open(done);
       });
       this.membership.book.start(this.view.state, ports.clock.monoMs());

@@ -14,11 +14,15 @@ const PAUSE_MS = 2;
 /** After this long, a round finishes without pausing, so that a busy event loop can't stretch it. */
 const ROUND_MS_MAX = 25;
 
-/** Polls the services in order until `isStopped`. The first round has finished when this returns. */
+/**
+ * Polls the services in order until `isStopped`. The first round has finished when this returns. While the node `isIdle`,
+ * a round doesn't pause, because waking up costs more than a slice.
+ */
 export function pollServices(
   services: readonly NodeService[],
   { clock, timers }: Pick<NodePorts, 'clock' | 'timers'>,
   isStopped: () => boolean,
+  isIdle: () => boolean,
 ): void {
   const pollFrom = (first: number, mayPauseUntilMs: MonoMs): void => {
     if (isStopped()) return;
@@ -28,7 +32,8 @@ export function pollServices(
         return void timers.after(PAUSE_MS, () => pollFrom(i, mayPauseUntilMs));
       services[i]?.poll?.(nowMs);
     }
-    timers.after(POLL_MS, () => pollFrom(0, clock.monoMs() + ROUND_MS_MAX));
+    timers.after(POLL_MS, beginRound, 'periodic');
   };
+  const beginRound = (): void => pollFrom(0, isIdle() ? -Infinity : clock.monoMs() + ROUND_MS_MAX);
   pollFrom(0, -Infinity);
 }

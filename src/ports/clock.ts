@@ -17,8 +17,11 @@ export type CancelTimer = () => void;
 
 /** Schedules work on the event loop. Callbacks never run synchronously. */
 export interface Timers {
-  /** Runs `run` once, at least `delayMs` from now. */
-  after(delayMs: number, run: () => void): CancelTimer;
+  /**
+   * Runs `run` once, at least `delayMs` from now. A `periodic` timer may run after half of that time, so that the periodic
+   * work of an idle process shares a few wake-ups (docs/decisions/0168-idle-nodes.md).
+   */
+  after(delayMs: number, run: () => void, kind?: 'periodic'): CancelTimer;
   /** Runs `run` once in the next event loop iteration, after pending input has been read. */
   soon(run: () => void): void;
   /**

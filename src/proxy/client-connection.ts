@@ -1,12 +1,18 @@
 /** An application's connection to the proxy: its buffers, its flow control, and what happens when it ends. */
 import { assert, ByteWriter } from '../base/index.js';
-import type { ByteStream, StreamHandler } from '../ports/index.js';
+import type { ByteStream, CancelTimer, StreamHandler } from '../ports/index.js';
 import { CommandReader } from './command-reader.js';
 import { Kind } from './commands.js';
 import { flushTo, trim } from './frames.js';
 import { LOW_MEMORY_BYTES, TICK_MS } from './options.js';
 import type { PopHold } from './pop-hold.js';
-import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
+import {
+  IDLE_AFTER_MS,
+  Upstream,
+  type Application,
+  type CloseReason,
+  type UpstreamDeps,
+} from './upstream.js';
 
 // One connection's shares of `bufferBytesMax`.
 const OUTPUT_SHARE = 1 / 16;
@@ -23,6 +29,8 @@ const PROBE_MS = 2 * TICK_MS;
 export interface ClientHost extends UpstreamDeps {
   readonly isStopping: boolean;
   readonly popHold: PopHold;
+  /** The clients that get every tick. The others get one when the nodes' health changes. */
+  readonly active: Set<ClientConnection>;
   /** Begins the hold for all clients, and returns what `PopHold.begin` does. */
   holdPops(): number;
   addBufferedBytes(bytes: number): void;
@@ -54,12 +62,17 @@ export class ClientConnection implements StreamHandler, Application {
   /** See `beforePop`. */
   private probe: 'none' | 'due' | 'sent' | 'passed' = 'none';
   private probeMs = 0;
+  /** For how long ticks have been the only events. */
+  private idleMs = 0;
+  private isActive = false;
+  private cancelWake: CancelTimer | null = null;
 
   constructor(
     private readonly stream: ByteStream,
     private readonly host: ClientHost,
   ) {
     this.reader = new CommandReader(host, () => new Upstream(host, this));
+    this.setActive(true);
   }
 
   onData(bytes: Uint8Array): void {
@@ -109,9 +122,26 @@ export class ClientConnection implements StreamHandler, Application {
   }
 
   advance(): void {
+    this.idleMs = 0;
+    this.setActive(true);
+    this.proceed();
+  }
+
+  private setActive(isActive: boolean): void {
+    if (isActive === this.isActive) return;
+    this.isActive = isActive;
+    this.cancelWake?.();
+    this.cancelWake = null;
+    if (isActive) this.host.active.add(this);
+    else this.host.active.delete(this);
+  }
+
+  private proceed(): void {
     if (!this.isFinished) this.exchange();
     this.controlFlow();
-    if (this.isFinished && this.isStreamClosed) this.host.remove(this);
+    if (!this.isFinished || !this.isStreamClosed) return;
+    this.setActive(false);
+    this.host.remove(this);
   }
 
   abort(reason: CloseReason): void {
@@ -139,9 +169,20 @@ export class ClientConnection implements StreamHandler, Application {
     const awaited = isDue && upstream.queue.firstKind !== Kind.pop ? upstream.queue.received + 1 : 0;
     this.isStalled = awaited !== 0 && awaited === this.awaited;
     this.awaited = awaited;
+    this.idleMs += TICK_MS;
     upstream?.tick();
-    this.advance();
+    this.proceed();
     trim(this.output);
+    if (this.idleMs > IDLE_AFTER_MS && !this.isFinished) this.stopTicksIfIdle(unreadBytes);
+  }
+
+  private stopTicksIfIdle(unreadBytes: number): void {
+    const { clock, timers } = this.host.ports;
+    const isWaiting =
+      unreadBytes > 0 || this.isPaused || this.hasInputEnded || this.reader.lastReply !== null;
+    const leftMs = isWaiting ? 0 : (this.reader.upstream?.idleUntilMs ?? Infinity) - clock.monoMs();
+    this.setActive(leftMs <= 0);
+    if (leftMs > 0 && leftMs < Infinity) this.cancelWake ??= timers.after(leftMs, () => this.advance());
   }
 
   private exchange(): void {

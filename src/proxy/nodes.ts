@@ -102,6 +102,7 @@ export class Nodes {
   /** In order of preference. */
   all: KnownNode[];
   private listDueMs = 0;
+  private lastSummary = '';
 
   constructor(
     private readonly ports: ProxyPorts,
@@ -141,9 +142,22 @@ export class Nodes {
       random(this.all)) as KnownNode;
   }
 
+  /** Returns true if anything that decides whether a connection should move has changed since the last call. */
+  takeChange(): boolean {
+    const last = this.lastSummary;
+    this.lastSummary = this.all
+      .map(({ address, status, answers, isListed }) => `${address} ${status} ${answers} ${isListed}`)
+      .join();
+    return this.lastSummary !== last;
+  }
+
+  get isListingDue(): boolean {
+    return this.listDueMs <= 0 && this.options.discovers;
+  }
+
   /** Returns true if the caller should send SESSION NODES now. */
   claimListing(): boolean {
-    if (this.listDueMs > 0 || !this.options.discovers) return false;
+    if (!this.isListingDue) return false;
     this.listDueMs = LIST_EVERY_MS;
     return true;
   }

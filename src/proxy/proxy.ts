@@ -21,11 +21,13 @@ export class RespProxy implements ClientHost {
   readonly byClientId = new Map<string, Upstream>();
   readonly counters: UpstreamDeps['counters'];
   readonly popHold = new PopHold();
+  readonly active = new Set<ClientConnection>();
   private readonly clients = new Set<ClientConnection>();
   private bufferedBytes = 0;
   private isEvictionDue = false;
   private onStopped: (() => void) | null = null;
   private stoppingMs = 0;
+  private wasListingDue = false;
 
   constructor(
     readonly ports: ProxyPorts,
@@ -158,11 +160,21 @@ export class RespProxy implements ClientHost {
         return this.onStopped();
       }
     }
-    if (this.popHold.isActive) this.popHold.tick([...this.clients].some((client) => client.isStalled));
+    if (this.popHold.isActive) this.popHold.tick([...this.active].some((client) => client.isStalled));
     this.nodes.tick();
     this.ender.tick();
     this.scripts.tick();
-    for (const client of this.clients) client.tick();
+    for (const client of this.nodes.takeChange() ? this.clients : this.active) client.tick();
+    if (this.nodes.isListingDue && !this.wasListingDue) this.offerListing();
+    this.wasListingDue = this.nodes.isListingDue;
     this.ports.timers.after(TICK_MS, () => this.tick());
+  }
+
+  /** No active client has asked for the list of nodes. If no idle one can either, the next one that can will. */
+  private offerListing(): void {
+    for (const client of this.clients) {
+      if (!this.nodes.isListingDue) return;
+      if (!this.active.has(client)) client.tick();
+    }
   }
 }

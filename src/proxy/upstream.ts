@@ -43,6 +43,8 @@ const TOKEN_AGE_MS_MAX = 4 * 60_000;
 const IDLE_MS = 10_000;
 /** How long to wait for a reply if no health check covers the wait. */
 const REPLY_MS_MAX = 15_000;
+/** A connection on which nothing has happened for this long has passed all the limits that count its ticks. */
+export const IDLE_AFTER_MS = Math.max(IDLE_MS, REPLY_MS_MAX);
 /** The share of the timeout for which healthy nodes may fail to reach a shard. A new connection would then do better. */
 const REFUSED_SHARE = 1 / 3;
 /** Replies of this size are acknowledged at once, because later commands may be waiting for their room in a shard. */
@@ -742,6 +744,21 @@ export class Upstream implements LinkListener, StateListener {
     if (this.deps.nodes.hasBetterThan(node)) return this.onLost(node.problem);
     if (link.silentMs >= this.silentMsMax(link, node, isDue)) return this.onLost("it doesn't respond");
     if (this.phase === 'ready' && !this.isCanceling) this.maintain(link, node, isDue);
+  }
+
+  /**
+   * Until when ticks have nothing to do, provided that nothing has happened for `IDLE_AFTER_MS`, and nothing happens to
+   * this connection or to the nodes. It is 0 if the next tick is needed.
+   */
+  get idleUntilMs(): number {
+    const { node, queue } = this;
+    const isWaiting = queue.length === 0 || (this.isBlocked && this.sent > queue.received);
+    const isReady = this.phase === 'ready' && this.expected.length === 0 && this.undeliveredPop === 0;
+    if (!isWaiting || !isReady || this.isCanceling || node?.status !== 'healthy') return 0;
+    if (node.isListed) return Infinity;
+    // No health check covers this link.
+    if (this.getsPushes) return 0;
+    return this.isBlocked ? this.blockedUntilMs : Infinity;
   }
 
   /** Whether a fault is holding up the commands. A healthy node may take as long as it would on a direct connection. */

@@ -62,7 +62,7 @@ export class DirectoryGuard {
   }
 
   private poll(): void {
-    if (!this.stopped) this.cancelTimer = this.deps.timers.after(POLL_MS, () => this.check());
+    if (!this.stopped) this.cancelTimer = this.deps.timers.after(POLL_MS, () => this.check(), 'periodic');
   }
 
   /** Checks immediately. Used when a caller finds that a file is missing. */

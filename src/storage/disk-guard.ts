@@ -109,14 +109,15 @@ export class DiskGuard {
   }
 
   private poll(): void {
-    this.cancelTimer = this.deps.timers.after(POLL_MS, () => {
+    const run = (): void => {
       assert(!this.checking, 'a disk check is already in progress');
       this.checking = true;
       this.check(() => {
         this.checking = false;
         if (!this.stopped) this.poll();
       });
-    });
+    };
+    this.cancelTimer = this.deps.timers.after(POLL_MS, run, 'periodic');
   }
 
   private become(state: DiskState): void {

@@ -20,7 +20,7 @@ const LIVENESS = 'liveness';
  * whether it is ready. The Kubernetes documentation suggests `readiness` and `liveness` for its probes.
  */
 const NAMES = ['', 'quorate.v1.Cache', 'readiness', LIVENESS];
-/** How often the status is polled, so that changes can be sent to `Watch` calls. */
+/** How often the status is polled while there are `Watch` calls. */
 const POLL_MS = 100;
 
 export interface HealthService {
@@ -36,12 +36,26 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
   });
   const probeOf = (name: string) => must(probes[name === LIVENESS ? 1 : 0], 'a probe');
 
+  let timer: NodeJS.Timeout | undefined;
+  const poll = (): void => {
+    for (const probe of probes) {
+      const { status: now } = probe.current();
+      if (now === probe.lastSent) continue;
+      probe.lastSent = now;
+      for (const call of probe.watchers) call.write(RESPONSE.encode({ status: now }));
+    }
+    const isWatched = probes.some(({ watchers }) => watchers.size > 0);
+    timer = isWatched ? setTimeout(poll, POLL_MS).unref() : undefined;
+  };
+
   const check = methodOf('Check', (call, name) => {
     if (NAMES.includes(name)) call.reply(RESPONSE.encode(probeOf(name).current()));
     else call.finish(status.NOT_FOUND, 'unknown service');
   });
   const watch = methodOf('Watch', (call, name) => {
     const isKnown = NAMES.includes(name);
+    if (timer === undefined) poll();
+    timer ??= setTimeout(poll, POLL_MS).unref();
     const { lastSent, watchers } = probeOf(name);
     call.write(RESPONSE.encode({ status: isKnown ? lastSent : 'serviceUnknown' }));
     if (isKnown) watchers.add(call);
@@ -55,19 +69,10 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
     ),
   );
 
-  const timer = setInterval(() => {
-    for (const probe of probes) {
-      const { status: now } = probe.current();
-      if (now === probe.lastSent) continue;
-      probe.lastSent = now;
-      for (const call of probe.watchers) call.write(RESPONSE.encode({ status: now }));
-    }
-  }, POLL_MS);
-  timer.unref();
   return {
     methods: [check, watch, list],
     end() {
-      clearInterval(timer);
+      clearTimeout(timer);
       for (const { watchers } of probes) for (const call of watchers) call.finish(status.OK, '');
     },
   };

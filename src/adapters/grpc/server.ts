@@ -105,6 +105,7 @@ export class GrpcServer {
   private newSession: ServerHttp2Session | undefined;
   private newStream: [Connection, ServerHttp2Stream, IncomingHttpHeaders, headerBytes: number] | undefined;
   private isClosing = false;
+  private checks: NodeJS.Timeout | undefined;
 
   /** `methods` is keyed by path. */
   constructor(
@@ -162,7 +163,17 @@ export class GrpcServer {
     this.newSession = undefined;
     const connection = new Connection(socket, session, caller, hasLogin, this.options, this.anonymous);
     this.connections.set(session, connection);
-    socket.once('close', () => this.connections.delete(session));
+    this.checks ??= setInterval(() => this.checkConnections(), DEAD_CHECK_MS).unref();
+    socket.once('close', () => {
+      this.connections.delete(session);
+      if (this.connections.size > 0) return;
+      clearInterval(this.checks);
+      this.checks = undefined;
+    });
+  }
+
+  private checkConnections(): void {
+    for (const connection of this.connections.values()) connection.checkProgress();
   }
 
   /** Sends GOAWAY to all clients, and gives open calls `graceMs` to finish. The caller closes the remaining sockets. */
@@ -218,13 +229,7 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
       if (code?.startsWith('ERR_HTTP2') === true && code !== 'ERR_HTTP2_SESSION_ERROR')
         options.onCutOff('protocol');
     });
-    // Node.js keeps a destroyed session's socket open until the client has read everything, which it may never do.
-    const check = setInterval(() => {
-      if (session.destroyed) return void socket.destroy();
-      this.checkProgress();
-    }, DEAD_CHECK_MS).unref();
     socket.once('close', () => {
-      clearInterval(check);
       anonymous.remove(this);
       this.account?.close();
       this.account = undefined;
@@ -268,7 +273,10 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     this.account?.set(0);
   }
 
-  private checkProgress(): void {
+  /** Called every `DEAD_CHECK_MS`. */
+  checkProgress(): void {
+    // Node.js keeps a destroyed session's socket open until the client has read everything, which it may never do.
+    if (this.session.destroyed) return void this.socket.destroy();
     const { bytesWritten } = this.socket;
     const isStalled = this.fillRatio > 1 && bytesWritten - this.writtenBytesAtCheck < PROGRESS_BYTES_MIN;
     this.writtenBytesAtCheck = bytesWritten;

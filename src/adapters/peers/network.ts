@@ -333,10 +333,11 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   // --- periodic checks ---
 
   private scheduleHousekeeping(): void {
-    this.cancelHousekeeping = this.timers.after(HOUSEKEEPING_MS, () => {
+    const run = (): void => {
       this.housekeeping();
       if (!this.stopped) this.scheduleHousekeeping();
-    });
+    };
+    this.cancelHousekeeping = this.timers.after(HOUSEKEEPING_MS, run, 'periodic');
   }
 
   private housekeeping(): void {

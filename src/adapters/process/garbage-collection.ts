@@ -1,5 +1,6 @@
 /** Tunes V8's garbage collector, so that a node stays within its memory limit and returns memory when it is idle. */
 import v8 from 'node:v8';
+import { repeatInBackground, sampleWhileBusy } from '../system.js';
 
 // The next two functions set how much garbage V8 leaves uncollected: little on a node with little memory, and more on
 // other nodes. Both must be called before anything is allocated, and apply for the life of the process
@@ -79,10 +80,10 @@ export class BufferGrowth {
  */
 export function limitDeadBuffers(growthBytesMax: number): void {
   const growth = new BufferGrowth(growthBytesMax);
-  setInterval(() => {
+  sampleWhileBusy(BUFFER_CHECK_MS, () => {
     const { external_memory: bytes } = v8.getHeapStatistics();
     if (growth.isDue(bytes, performance.now())) triggerMarking();
-  }, BUFFER_CHECK_MS).unref();
+  });
 }
 
 /** Makes V8 start marking. This doesn't use `new ArrayBuffer`, which the bundler would remove as dead code. */
@@ -139,7 +140,7 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
   const idleTime = new IdleTime();
   let lastUsedBytes = 0;
   let last = performance.eventLoopUtilization();
-  setInterval(() => {
+  repeatInBackground(IDLE_CHECK_MS, () => {
     const now = performance.eventLoopUtilization();
     const heap = v8.getHeapStatistics();
     const bytes = heap.total_physical_size + heap.external_memory;
@@ -153,5 +154,5 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
       if (shrinksHeap) v8.setFlagsFromString('--no-optimize-for-size');
     }
     last = now;
-  }, IDLE_CHECK_MS).unref();
+  });
 }

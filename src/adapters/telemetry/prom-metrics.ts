@@ -2,7 +2,7 @@
  * Renders the metrics registry as Prometheus text. The node only increments plain numbers. On a scrape, this reads
  * them, and prom-client formats them along with its own process metrics (`process_*`, `nodejs_*`).
  */
-import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { createHistogram } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { collectDefaultMetrics, Registry, type Metric } from 'prom-client';
 import {
@@ -12,10 +12,12 @@ import {
   type MetricFamily,
   type MetricsRegistry,
 } from '../../base/index.js';
+import { sampleWhileBusy } from '../system.js';
 
 const PREFIX = 'quorate_';
 /** How long rendering runs before it yields to other work. Rendering all metrics takes 5 to 10 ms with 16 shards. */
 const SLICE_MS = 0.5;
+const NEVER_MS = 2 ** 31 - 1;
 
 interface Sample {
   readonly labels: Record<string, string | number>;
@@ -29,7 +31,10 @@ let sampledProcess: Registry | undefined;
 
 function sampleProcess(): Registry {
   const register = new Registry();
-  collectDefaultMetrics({ register });
+  // prom-client's event loop monitor would wake the process a hundred times a second, and can't be turned off.
+  collectDefaultMetrics({ register, eventLoopMonitoringPrecision: NEVER_MS });
+  for (const { name } of register.getMetricsAsArray())
+    if (name.startsWith('nodejs_eventloop_lag_')) register.removeSingleMetric(name);
   return register;
 }
 
@@ -111,7 +116,7 @@ function histogramSamples(name: string, labels: Labels, cell: Histogram): Sample
 
 const RESOLUTION_MS = 10;
 const RESET_MS = 30_000;
-const NANOSECONDS_PER_SECOND = 1e9;
+const MICROSECONDS_PER_SECOND = 1e6;
 
 export interface LoopDelay {
   /** In seconds. `quantile` must be above 0 and at most 1. */
@@ -125,20 +130,25 @@ export interface LoopDelay {
  * one. Every 30 seconds, the older measurement is reset and the two swap roles.
  */
 export function measureLoopDelay(): LoopDelay {
-  let older = monitorEventLoopDelay({ resolution: RESOLUTION_MS });
-  let younger = monitorEventLoopDelay({ resolution: RESOLUTION_MS });
-  older.enable();
-  younger.enable();
+  let [older, younger] = [createHistogram(), createHistogram()];
+  const record = (microseconds: number): void => {
+    older.record(microseconds);
+    younger.record(microseconds);
+  };
+  const stopSampling = sampleWhileBusy(RESOLUTION_MS, (lateMs, delayMs) => {
+    record(Math.max(1, Math.round(1000 * lateMs)));
+    // The samples that an idle event loop skips count as on time. Otherwise one stall would decide a high quantile.
+    for (let ms = 2 * RESOLUTION_MS; ms <= delayMs; ms += RESOLUTION_MS) record(1);
+  });
   const timer = setInterval(() => {
     older.reset();
     [older, younger] = [younger, older];
   }, RESET_MS).unref();
   return {
-    at: (quantile) => older.percentile(quantile * 100) / NANOSECONDS_PER_SECOND,
+    at: (quantile) => older.percentile(quantile * 100) / MICROSECONDS_PER_SECOND,
     stop: () => {
       clearInterval(timer);
-      older.disable();
-      younger.disable();
+      stopSampling();
     },
   };
 }

@@ -8,6 +8,7 @@ import {
   toHex,
   type InputBudget,
   type MetricsRegistry,
+  type MonoMs,
 } from '../../base/index.js';
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespListener, type RespRouting } from '../../settings/index.js';
@@ -186,6 +187,8 @@ class Server implements RespServer, ConnectionDeps {
   private readonly runSlowCheck = (): void => this.checkSlow();
   /** Connections that have held replies back since the last `releaseReplies`. */
   private readonly holding = new Set<Connection>();
+  /** When `closeOverdue` has to run next, and the limit for which that was computed. */
+  private sweep = { dueMs: 0, idleMsMax: Infinity };
   private acceptsClients = true;
   private onAllClosed: (() => void) | null = null;
   private cachedRunId: string | null = null;
@@ -387,29 +390,32 @@ class Server implements RespServer, ConnectionDeps {
 
   private sample(): void {
     this.statistics.sample();
-    const { idleSecondsMax } = this.settings;
-    if (idleSecondsMax > 0) this.closeIdle(idleSecondsMax * 1000);
-    this.closeAnonymous();
-    if (this.onAllClosed === null) this.deps.timers.after(SAMPLE_MS, () => this.sample());
+    const idleMsMax = this.settings.idleSecondsMax * 1000 || Infinity;
+    if (this.clock.monoMs() >= this.sweep.dueMs || idleMsMax !== this.sweep.idleMsMax)
+      this.sweep = { dueMs: this.closeOverdue(idleMsMax), idleMsMax };
+    if (this.onAllClosed === null) this.deps.timers.after(SAMPLE_MS, () => this.sample(), 'periodic');
   }
 
-  private closeAnonymous(): void {
-    const latestMs = this.clock.monoMs() - LOGIN_MS_MAX;
+  /** Closes the clients that are idle or haven't logged in. Returns the earliest time at which another may be overdue. */
+  private closeOverdue(idleMsMax: number): MonoMs {
+    const nowMs = this.clock.monoMs();
+    let nextMs = nowMs + Math.min(LOGIN_MS_MAX, idleMsMax);
+    const isOverdue = (dueMs: MonoMs): boolean => {
+      if (dueMs >= nowMs) nextMs = Math.min(nextMs, dueMs);
+      return dueMs < nowMs;
+    };
+    for (const connection of idleMsMax === Infinity ? [] : [...this.connections.values()]) {
+      // As in Redis, clients that are waiting for messages are allowed to be idle.
+      const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';
+      if (connection.pendingCount > 0 || waitsForMessages || connection.waitsForPause) continue;
+      if (isOverdue(connection.activeMs + idleMsMax)) connection.kill();
+    }
     for (const connection of this.allConnections()) {
       const { client, connectedMs, listener } = connection;
       const lacksLogin = (client.user ?? client.previousUser) === null && !listener.isLoginOff;
-      if (lacksLogin && connectedMs < latestMs) connection.quit();
+      if (lacksLogin && isOverdue(connectedMs + LOGIN_MS_MAX)) connection.quit();
     }
-  }
-
-  private closeIdle(idleMsMax: number): void {
-    const nowMs = this.clock.monoMs();
-    for (const connection of [...this.connections.values()]) {
-      const isIdle = connection.pendingCount === 0 && nowMs - connection.activeMs > idleMsMax;
-      // As in Redis, clients that are waiting for messages are allowed to be idle.
-      const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';
-      if (isIdle && !waitsForMessages && !connection.waitsForPause) connection.kill();
-    }
+    return nextMs;
   }
 
   private traffic(): TrafficTotals {

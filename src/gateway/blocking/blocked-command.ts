@@ -68,7 +68,6 @@ import {
   type Waiting,
 } from '../request.js';
 import type { ResultStreams } from '../streams/result-streams.js';
-import { WAITER_RENEWAL_MS } from './waiter-messages.js';
 import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
 
 /** The maximum number of keys in one blocking command. */
@@ -519,12 +518,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     else this.try([keyAt]);
   }
 
-  /** Parks the waiters. With `renews`, waiters that are already parked are renewed. */
-  private park(renews: boolean): void {
+  /** Parks the waiters. With `includesAll`, those that aren't idle are parked again too. */
+  private park(includesAll: boolean): void {
     this.plan();
     for (const part of this.parts) {
       if (!this.hasSeenNothing && !part.hasSeenNothing) continue;
-      if (renews || part.waiter.state === 'idle')
+      if (includesAll || part.waiter.state === 'idle')
         this.deps.waiters.park(part.waiter, this.readinessCheckOf(part).subarray(CALL_HEAD_BYTES));
     }
   }
@@ -549,19 +548,20 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return Math.max(this.endMs, this.startMs + lineMs + FIRST_REPLY_MS);
   }
 
-  /** A single timer covers whichever comes first: the timeout, the next check or the waiter renewal. */
-  private setTimer(isRenewal = false): void {
+  /** A single timer covers the timeout and the next check. A parked client needs no checks, and may need no timer. */
+  private setTimer(isParked = false): void {
     const { clock, timers } = this.deps;
     const pollMs = Math.max(POLL_MS, (1000 * this.all.waiting.size) / CHECKS_PER_SECOND_MAX);
     const nowMs = clock.monoMs();
     const isInLine = this.isBehindOthers && this.parts.every(({ waiter }) => waiter.state !== 'idle');
     const recheckMs = isInLine ? Math.max(this.endMs - nowMs, RECHECK_MS) : Infinity;
-    const delayMs = Math.min(isRenewal ? WAITER_RENEWAL_MS : pollMs, recheckMs, this.timeoutAtMs - nowMs);
+    const delayMs = Math.min(isParked ? Infinity : pollMs, recheckMs, this.timeoutAtMs - nowMs);
     this.cancelTimer?.();
-    this.cancelTimer = timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer(isRenewal));
+    this.cancelTimer =
+      delayMs === Infinity ? null : timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer());
   }
 
-  private onTimer(isRenewal: boolean): void {
+  private onTimer(): void {
     const { round } = this;
     const nowMs = this.deps.clock.monoMs();
     if (nowMs >= this.timeoutAtMs) return this.endWith(this.ending ?? TIMED_OUT);
@@ -575,10 +575,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       this.park(true);
       this.check();
     } else if (nowMs >= this.endMs) this.check();
-    else {
-      if (isRenewal) this.park(true);
-      this.setTimer(true);
-    }
+    else this.setTimer(true);
   }
 
   onWoken(waiter: Waiter, keyIndex: number, hasFailed: boolean): void {

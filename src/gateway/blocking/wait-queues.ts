@@ -34,7 +34,7 @@ import { EncodedArguments, putDatabase, putValue, Tag, textOf } from '../../prot
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
 import { hashOfKey } from './key-effects.js';
-import { WAITER_RENEWAL_MS, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
+import { addToDigest, WAITER_RENEWAL_MS, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
 import { WaitersFirst, type Arrival, type AwaitedKeys, type Turn } from './waiters-first.js';
 
 /** If a woken client hasn't reported back after this time, its elements are offered to the next clients. */
@@ -88,7 +88,8 @@ interface ParkedWaiter {
   /** The line for each of the waiter's keys, in the same order. Empty once the waiter is woken. */
   lines: Line[];
   claim: { readonly line: Line; readonly cancel: CancelTimer } | null;
-  renewedMs: MonoMs;
+  /** When its node last parked it. */
+  parkedMs: MonoMs;
 }
 
 interface Line {
@@ -127,6 +128,8 @@ interface Line {
 export class WaitQueues implements BusListener {
   private readonly shards = new Map<GroupId, ShardLines>();
   private readonly byNode = new Map<NodeId, Map<number, ParkedWaiter>>();
+  /** When each node's renewal last matched its waiters here. */
+  private readonly renewedMs = new Map<NodeId, MonoMs>();
   private bytes = 0;
   private lastRank = 0;
   private sweptMs: MonoMs = 0;
@@ -136,7 +139,7 @@ export class WaitQueues implements BusListener {
   private inboxBytes = 0;
 
   constructor(private readonly deps: WaitQueuesDeps) {
-    deps.bus.listen([BusTopic.waiterPark, BusTopic.waiterLeave], this);
+    deps.bus.listen([BusTopic.waiterPark, BusTopic.waiterLeave, BusTopic.waitersRenew], this);
   }
 
   get waiterCount(): number {
@@ -176,10 +179,11 @@ export class WaitQueues implements BusListener {
   }
 
   private take(from: NodeId, topic: number, r: ByteReader): void {
+    if (topic === BusTopic.waitersRenew) return this.renew(from, r.u32());
     const id = r.u32();
     const known = this.byNode.get(from)?.get(id);
     if (topic === BusTopic.waiterPark && known?.claim === null) {
-      known.renewedMs = this.deps.clock.monoMs();
+      known.parkedMs = this.deps.clock.monoMs();
       return this.notify(known, WaiterUpdate.parked);
     }
     if (known !== undefined) {
@@ -189,7 +193,17 @@ export class WaitQueues implements BusListener {
     if (topic === BusTopic.waiterPark) this.park(from, id, r);
   }
 
+  /** After a mismatch, the node parks all its waiters again. Those that it no longer has aren't renewed, and expire. */
+  private renew(node: NodeId, digest: number): void {
+    let own = 0;
+    for (const id of this.byNode.get(node)?.keys() ?? []) own = addToDigest(own, id);
+    if (own === digest) return void this.renewedMs.set(node, this.deps.clock.monoMs());
+    this.w.reset();
+    this.deps.bus.send(node, BusTopic.waitersDiffer, this.w);
+  }
+
   onLinkDown(node: NodeId): void {
+    this.renewedMs.delete(node);
     for (const waiter of this.byNode.get(node)?.values() ?? []) this.remove(waiter);
   }
 
@@ -200,7 +214,11 @@ export class WaitQueues implements BusListener {
     }
     if (nowMs - this.sweptMs < WAITER_RENEWAL_MS) return;
     this.sweptMs = nowMs;
-    this.rejectAll(({ renewedMs }) => nowMs - renewedMs > WAITER_LIFETIME_MS);
+    const oldestMs = nowMs - WAITER_LIFETIME_MS;
+    for (const [node, waiters] of this.byNode) {
+      if ((this.renewedMs.get(node) ?? -Infinity) >= oldestMs) continue;
+      for (const waiter of waiters.values()) if (waiter.parkedMs < oldestMs) this.reject(waiter);
+    }
   }
 
   stop(): void {
@@ -209,14 +227,14 @@ export class WaitQueues implements BusListener {
   }
 
   private close(group: GroupId, shard: ShardLines): void {
-    if (!shard.isEmpty) this.rejectAll((waiter) => waiter.shard === shard);
+    if (!shard.isEmpty) this.rejectAll(shard);
     shard.close();
     this.shards.delete(group);
   }
 
-  private rejectAll(isRejected: (waiter: ParkedWaiter) => boolean): void {
+  private rejectAll(shard: ShardLines): void {
     for (const waiters of this.byNode.values()) {
-      for (const waiter of waiters.values()) if (isRejected(waiter)) this.reject(waiter);
+      for (const waiter of waiters.values()) if (waiter.shard === shard) this.reject(waiter);
     }
   }
 
@@ -249,7 +267,7 @@ export class WaitQueues implements BusListener {
       shard,
       lines: [],
       claim: null,
-      renewedMs: clock.monoMs(),
+      parkedMs: clock.monoMs(),
     };
     for (let at = 1; at + READINESS_STEP <= args.count; at += READINESS_STEP)
       waiter.lines.push(shard.join(waiter, database, args, at));

@@ -2,9 +2,11 @@
  * The messages between a node with blocked clients and the leaders of their shards
  * (docs/decisions/0107-blocking-commands.md).
  *
- *   waiterPark    u32 waiter | u32 shard | u8 database | u64 rank | u32 count | value argument…
- *   waiterLeave   u32 waiter
- *   waiterUpdate  u32 waiter | u8 update | u64 rank | u32 index of a key
+ *   waiterPark     u32 waiter | u32 shard | u8 database | u64 rank | u32 count | value argument…
+ *   waiterLeave    u32 waiter
+ *   waiterUpdate   u32 waiter | u8 update | u64 rank | u32 index of a key
+ *   waitersRenew   u32 digest of all the waiters that the sender has with the receiver
+ *   waitersDiffer  no fields; the response to a renewal if the receiver has other waiters
  *
  * A waiter represents a blocked client (waiters.ts). Parking a waiter registers it with the shard's leader, which keeps
  * the waiters in line, lowest rank first. A new waiter has rank 0 until the leader assigns one. The arguments are those
@@ -31,8 +33,15 @@ export const WaiterUpdate = {
 } as const;
 export type WaiterUpdate = (typeof WaiterUpdate)[keyof typeof WaiterUpdate];
 
-/** A parked waiter is renewed at this interval. */
+/** A node renews its waiters at this interval, with one message for each node that has some. */
 export const WAITER_RENEWAL_MS = 5000;
+
+/** Adds a waiter to a digest, which starts at 0. The order doesn't matter. IDs are consecutive, so they are mixed first. */
+export function addToDigest(digest: number, id: number): number {
+  const mixed = Math.imul(id ^ (id >>> 16), 0x9e3779b1);
+  return (digest + Math.imul(mixed ^ (mixed >>> 15), 0x9e3779b1)) >>> 0;
+}
+
 /** A waiter with longer arguments isn't parked, and its client polls instead. */
 export const WAITER_BYTES_MAX = 256 * 1024;
 

@@ -15,9 +15,16 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
+import type { Timers } from '../../ports/index.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
-import { WAITER_BYTES_MAX, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
+import {
+  addToDigest,
+  WAITER_BYTES_MAX,
+  WAITER_RENEWAL_MS,
+  WaiterUpdate,
+  type WaiterBus,
+} from './waiter-messages.js';
 
 /** Keeps waiter IDs far apart after a restart, so that a leader doesn't confuse old waiters with new ones. */
 const IDS_PER_START = 0x9e3779b1;
@@ -59,6 +66,7 @@ export class Waiter {
 export interface WaitersDeps {
   readonly bus: WaiterBus;
   readonly directory: Pick<ClusterDirectory, 'leaderOf' | 'onChange'>;
+  readonly timers: Timers;
   readonly bootNumber: number;
   readonly metrics: Pick<GatewayMetrics, 'onLimitHit'>;
 }
@@ -69,17 +77,18 @@ export class Waiters implements BusListener {
   /** The last known leader of each shard that has had waiters. */
   private readonly leaders = new Map<GroupId, NodeId>();
   private lastId: number;
+  private isRenewalScheduled = false;
   private readonly w = new ByteWriter(256);
   private readonly reader = new ByteReader(EMPTY_BYTES);
 
   constructor(private readonly deps: WaitersDeps) {
     this.lastId = Math.imul(deps.bootNumber, IDS_PER_START) >>> 0;
-    deps.bus.listen([BusTopic.waiterUpdate], this);
+    deps.bus.listen([BusTopic.waiterUpdate, BusTopic.waitersDiffer], this);
     deps.directory.onChange(() => this.followLeaders());
   }
 
   /**
-   * Parks or renews the waiter. `conditions` says what the client waits for, encoded as the arguments of the internal
+   * Parks the waiter, even if it is already parked. `conditions` says what the client waits for, encoded as the arguments of the internal
    * `readiness` command (kv/commands/waiting.ts).
    */
   park(waiter: Waiter, conditions: Uint8Array): void {
@@ -104,6 +113,29 @@ export class Waiters implements BusListener {
     w.u32(Math.min(waiter.count, 0xffff_ffff));
     w.bytes(conditions);
     this.deps.bus.send(node, BusTopic.waiterPark, w);
+    this.scheduleRenewal();
+  }
+
+  private scheduleRenewal(): void {
+    if (this.isRenewalScheduled) return;
+    this.isRenewalScheduled = true;
+    this.deps.timers.after(WAITER_RENEWAL_MS, () => this.renew(), 'periodic');
+  }
+
+  /** Tells each leader which waiters it should have. It responds only if it has others, because something was lost. */
+  private renew(): void {
+    const { w } = this;
+    this.isRenewalScheduled = false;
+    this.followLeaders();
+    const digests = new Map<NodeId, number>();
+    for (const { node, id } of this.waiters.values())
+      if (node !== 0) digests.set(node, addToDigest(digests.get(node) ?? 0, id));
+    for (const [node, digest] of digests) {
+      w.reset();
+      w.u32(digest);
+      this.deps.bus.send(node, BusTopic.waitersRenew, w);
+    }
+    if (digests.size > 0) this.scheduleRenewal();
   }
 
   /** The client has stopped waiting. If it had been woken, the next client in line gets its turn. */
@@ -124,7 +156,8 @@ export class Waiters implements BusListener {
     waiter.state = 'idle';
   }
 
-  onMessage(from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    if (topic === BusTopic.waitersDiffer) return this.parkAgain(from, ({ isParked }) => isParked);
     const r = this.reader.reset(bytes, start, end);
     const waiter = this.waiters.get(r.u32());
     if (waiter?.node !== from) return;
@@ -142,8 +175,12 @@ export class Waiters implements BusListener {
   }
 
   onGap(node: NodeId): void {
+    this.parkAgain(node, () => true);
+  }
+
+  private parkAgain(node: NodeId, isAffected: (waiter: Waiter) => boolean): void {
     for (const waiter of [...this.waiters.values()]) {
-      if (waiter.node !== node) continue;
+      if (waiter.node !== node || !isAffected(waiter)) continue;
       waiter.state = 'idle';
       waiter.holder.onWaiterLost(true);
     }

@@ -58,12 +58,13 @@ export class Lifetime {
   }
 
   readonly timers: Timers = {
-    after: (delayMs, run) => {
+    after: (delayMs, run, kind) => {
       if (this.isOver) return () => undefined;
-      const cancel = systemTimers.after(delayMs, () => {
+      const fire = (): void => {
         this.openTimers.delete(cancel);
         this.run(run, undefined);
-      });
+      };
+      const cancel = systemTimers.after(delayMs, fire, kind);
       this.openTimers.add(cancel);
       return () => {
         this.openTimers.delete(cancel);

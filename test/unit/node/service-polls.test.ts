@@ -4,7 +4,7 @@ import { pollServices } from '../../../src/node/service-polls.js';
 
 /** Polls three services that each take `tookMs`. `next` fires the timer, and returns the services that were polled. */
 function polling(tookMs: number) {
-  const state = { nowMs: 0, isStopped: false };
+  const state = { nowMs: 0, isStopped: false, isIdle: false };
   const polled: string[] = [];
   const due: (() => void)[] = [];
   const poll = (name: string): void => {
@@ -13,7 +13,12 @@ function polling(tookMs: number) {
   };
   const services = ['a', 'b', 'c'].map((name) => ({ poll: () => poll(name) }));
   const timers = { after: (_: number, run: () => void) => due.push(run) };
-  pollServices(services, { clock: { monoMs: () => state.nowMs }, timers } as never, () => state.isStopped);
+  pollServices(
+    services,
+    { clock: { monoMs: () => state.nowMs }, timers } as never,
+    () => state.isStopped,
+    () => state.isIdle,
+  );
   expect(polled.splice(0)).toEqual(['a', 'b', 'c']);
   const next = (): string => {
     due.shift()?.();
@@ -33,6 +38,12 @@ it('finishes a round at once on a busy event loop', () => {
   expect(next()).toBe('a');
   state.nowMs += 100;
   expect(next()).toBe('bc');
+});
+
+it("doesn't pause on an idle node", () => {
+  const { state, next } = polling(1);
+  state.isIdle = true;
+  expect(next()).toBe('abc');
 });
 
 it('polls no service after the node has stopped during a pause', () => {

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import { ByteWriter } from '../../../../src/base/index.js';
-import { WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
+import { WAITER_RENEWAL_MS, WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
 import { Waiter, Waiters } from '../../../../src/gateway/blocking/waiters.js';
 import { BusTopic } from '../../../../src/bus/cluster-bus.js';
 import { CLAIM_MS, WAITERS_BYTES_MAX } from '../../../../src/gateway/blocking/wait-queues.js';
@@ -23,7 +23,13 @@ function setUp() {
   const directory = { leaderOf: () => 3, onChange: () => undefined };
   const hits: string[] = [];
   const metrics = { onLimitHit: (limit: string) => void hits.push(limit) };
-  const waiters = new Waiters({ bus: new WaiterBus(bus, 2, leader.time), directory, bootNumber: 1, metrics });
+  const waiters = new Waiters({
+    bus: new WaiterBus(bus, 2, leader.time),
+    timers: leader.time,
+    directory,
+    bootNumber: 1,
+    metrics,
+  });
   const update: string[] = [];
   const settle = (): void => {
     do leader.settle();
@@ -32,7 +38,10 @@ function setUp() {
   const park = (name: string, key: string, waiter?: Waiter): Waiter => {
     const holder = {
       onWoken: () => update.push(`${name} woken`),
-      onWaiterLost: () => update.push(`${name} lost`),
+      onWaiterLost: (mayPark: boolean) => {
+        update.push(`${name} lost`);
+        if (mayPark) waiters.park(waiter as Waiter, w.view());
+      },
     };
     const w = new ByteWriter();
     for (const word of [key, 'list', '']) putValue(w, Buffer.from(word));
@@ -45,16 +54,32 @@ function setUp() {
     leader.ask(leader.connect(), `${command}\r\n`);
     settle();
   };
-  return { buses, leader, waiters, update, hits, settle, park, call };
+  const renew = (): void => {
+    leader.time.advance(WAITER_RENEWAL_MS);
+    settle();
+    leader.waitQueues.poll(leader.time.monoMs());
+    settle();
+  };
+  return { buses, leader, waiters, update, hits, settle, park, call, renew };
 }
 
 test('the messages are those of the golden file', () => {
-  const { buses, waiters, update, park, call } = setUp();
+  const { buses, waiters, update, settle, park, call, renew } = setUp();
   const waiter = park('a', 'q');
+  renew();
   call('RPUSH q x');
   waiters.leave(waiter);
+  buses.bus(3).receive(2, BusTopic.waitersRenew, new Uint8Array(4).fill(1));
+  settle();
+  const topics: number[] = [
+    BusTopic.waiterPark,
+    BusTopic.waiterLeave,
+    BusTopic.waiterUpdate,
+    BusTopic.waitersRenew,
+    BusTopic.waitersDiffer,
+  ];
   const sent = buses.sent
-    .filter(({ topic }) => topic >= BusTopic.waiterPark && topic <= BusTopic.waiterUpdate)
+    .filter(({ topic }) => topics.includes(topic))
     .map(({ topic, bytes }) => [topic, Buffer.from(bytes).toString('hex')]);
   const golden = JSON.parse(
     readFileSync(new URL('../../../golden/bus-waiters-v1.json', import.meta.url), 'utf8'),
@@ -76,18 +101,39 @@ test('a waiter that was woken but got nothing keeps its place, and an unused wak
   expect(update.at(-1)).toBe('b woken');
 });
 
-test('waiters are dropped when they are not renewed, or their node is gone', () => {
-  const { leader, update, settle, park } = setUp();
-  const renewed = park('a', 'q');
-  park('b', 'q');
-  leader.time.advance(10_000);
-  park('a', 'q', renewed);
-  leader.time.advance(10_000);
-  leader.waitQueues.poll(leader.time.monoMs());
-  settle();
-  expect([update, leader.waitQueues.waiterCount]).toEqual([['b lost'], 1]);
+test('one message renews all the waiters of a node, until the node is gone', () => {
+  const { buses, leader, update, park, renew } = setUp();
+  for (let i = 0; i < 100; i++) park('a', `q${i}`);
+  buses.sent.length = 0;
+  for (let i = 0; i < 12; i++) renew();
+  expect(buses.sent.map(({ topic }) => topic)).toEqual(Array(12).fill(BusTopic.waitersRenew));
+  expect([update, leader.waitQueues.waiterCount]).toEqual([[], 100]);
   leader.waitQueues.onLinkDown(2);
   expect(leader.waitQueues.waiterCount).toBe(0);
+});
+
+test('BL4 the next renewal recovers a wake-up that was lost without a gap', () => {
+  const { buses, leader, update, park, renew } = setUp();
+  park('a', 'q');
+  leader.ask(leader.connect(), 'RPUSH q x\r\n');
+  leader.settle();
+  buses.drop();
+  expect(update).toEqual([]);
+  renew();
+  expect(update).toEqual(['a lost', 'a woken']);
+});
+
+test('a waiter that its node no longer has expires, and the others stay', () => {
+  const { buses, leader, waiters, update, park, renew } = setUp();
+  const kept = park('kept', 'q');
+  const { rank } = kept;
+  waiters.leave(park('gone', 'q'));
+  buses.drop();
+  for (let i = 0; i < 4; i++) renew();
+  expect([leader.waitQueues.waiterCount, kept.isParked, kept.rank]).toEqual([1, true, rank]);
+  update.length = 0;
+  renew();
+  expect(update).toEqual([]);
 });
 
 test('a flood of waiters is processed over several turns, and malformed messages are ignored', () => {

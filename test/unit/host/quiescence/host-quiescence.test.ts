@@ -55,12 +55,14 @@ test('E85 quiesced groups send no messages of their own, and their number adds n
   const costs = [4, GROUPS].map((groups) => {
     const hosts = makeQuiet(groups, true);
     const terms = groupsOf(groups).map((group) => hosts.node(1).replica(group).raft.term);
+    hosts.world.run(1_000); // the long ticks begin
+    hosts.peers.frames.length = 0;
     const before = hosts.world.loop.eventsRun;
-    hosts.world.run(10_000);
+    hosts.world.run(9_000);
     const raft = hosts.peers.frames.filter((frame) => frame.channel === 'raft');
     expect(raft.flatMap((frame) => messagesOf(frame.bytes))).toEqual([]);
-    // Three nodes have six directed links, each with a heartbeat every two ticks.
-    expect(raft.length).toBe((6 * 10_000) / (2 * TICK_MS));
+    // Three nodes have six directed links, each with a heartbeat per long tick, which stands for nine ticks.
+    expect(raft.length).toBe((6 * 9_000) / (9 * TICK_MS));
     expect(groupsOf(groups).map((group) => hosts.node(1).replica(group).raft.term)).toEqual(terms);
     for (const node of hosts.nodes) {
       const gauge = node.metrics.list().find((family) => family.name === 'raft_quiesced_groups');
