@@ -51,6 +51,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/memory.js'),
   },
   {
+    name: 'sizing',
+    summary: 'memory, disk space and CPU time for the sizing guide, and latency by distance between nodes',
+    load: () => import('./suites/sizing.js'),
+  },
+  {
     name: 'large',
     summary: 'values of 1, 4 and 8 MiB: stalls, elections, and the latency of small commands',
     load: () => import('./suites/large.js'),

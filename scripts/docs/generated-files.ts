@@ -1,7 +1,7 @@
 /** Every generated file in the repository, with its path and expected content. */
 import path from 'node:path';
 
-import { benchmarksPage } from '../bench/results/docs-table.js';
+import { benchmarksPage, sizingPage } from '../bench/results/docs-table.js';
 import { alertRules, chartAlertRules } from './alerts.js';
 import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
@@ -10,13 +10,16 @@ import { limitsPage } from './limits-page.js';
 import { metricsPage } from './metrics-page.js';
 import { settingsPage } from './settings-page.js';
 
+const ROOT = path.resolve(import.meta.dirname, '..', '..');
+
 export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   'src/settings/flags/defaults.ts': flagDefaults,
   'docs/reference/commands.md': commandsPage,
   'docs/reference/settings.md': settingsPage,
   'docs/reference/limits.md': limitsPage,
   'docs/reference/metrics.md': metricsPage,
-  'docs/reference/benchmarks.md': () => benchmarksPage(path.resolve(import.meta.dirname, '..', '..')),
+  'docs/reference/benchmarks.md': () => benchmarksPage(ROOT),
+  'docs/operations/sizing.md': () => sizingPage(ROOT),
   'deploy/prometheus/alerts.yml': alertRules,
   'deploy/helm/quorate/files/alerts.yml': chartAlertRules,
   'deploy/grafana/dashboards/quorate.json': dashboard,

@@ -1,5 +1,5 @@
 /**
- * Generates the tables in docs/reference/benchmarks.md. With `--docs`, a suite saves its results in docs/benchmarks.
+ * Generates the tables in docs/reference/benchmarks.md and docs/operations/sizing.md. With `--docs`, a suite saves its results in docs/benchmarks.
  * `npm run docs` generates the tables from those files, so the page always matches the measurements.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -7,17 +7,21 @@ import path from 'node:path';
 
 import { table } from '../../docs/table.js';
 import type { Conditions } from '../processes/machine.js';
-import { fillTable, floorTables, programTables, targetTable } from './figure-tables.js';
+import { fillTable, floorTables, programTables, requestCpuTable, targetTable } from './figure-tables.js';
 import { figureOf, peerOf, rateRatio, whole } from './report.js';
 import { ROWS } from './rows.js';
 import type { Row } from './rows.js';
 import type { Results } from './samples.js';
+import { SIZING_PARTS, sizingTable, type SizingPart } from './sizing-tables.js';
 import { median } from './statistics.js';
 import type { Figures } from './targets.js';
 
 const PAGE = 'docs/reference/benchmarks.md';
 const RESULTS_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
+const SIZING_PAGE = 'docs/operations/sizing.md';
+const SIZING_FILE = 'docs/benchmarks/sizing.json';
+const NOT_MEASURED = 'Not measured yet.\n';
 const END = '<!-- end -->\n';
 
 /** The label of each table row, keyed by the id of Quorate's benchmark row. */
@@ -52,6 +56,8 @@ export interface SavedResults {
 /** Saved results, keyed by the suite's name and arguments. */
 type SavedFigures = Record<string, { readonly conditions: string; readonly figures: Figures }>;
 
+type SavedSizing = Partial<Record<SizingPart, SavedFigures[string] & { readonly scale: number }>>;
+
 interface SavedRow {
   /** The formatted result, with a unit unless it is operations per second. */
   readonly figure: string;
@@ -84,10 +90,26 @@ export function saveResults(root: string, conditions: Conditions, results: Resul
 
 /** Replaces the saved results of one command, and leaves the other commands' results unchanged. */
 export function saveFigures(root: string, command: string, conditions: Conditions, figures: Figures): void {
-  const rounded = Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))] as const);
   const saved = load<SavedFigures>(root, FIGURES_FILE);
-  saved[command] = { conditions: summaryOf(conditions), figures: Object.fromEntries(rounded) };
+  saved[command] = { conditions: summaryOf(conditions), figures: rounded(figures) };
   save(root, FIGURES_FILE, saved);
+}
+
+/** Like `saveFigures`, for one part of the `sizing` suite. */
+export function saveSizing(
+  root: string,
+  part: SizingPart,
+  scale: number,
+  conditions: Conditions,
+  figures: Figures,
+): void {
+  const saved = load<SavedSizing>(root, SIZING_FILE);
+  saved[part] = { conditions: summaryOf(conditions), scale, figures: rounded(figures) };
+  save(root, SIZING_FILE, saved);
+}
+
+function rounded(figures: Figures): Figures {
+  return Object.fromEntries(Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))]));
 }
 
 function summaryOf({
@@ -110,9 +132,10 @@ function load<T>(root: string, file: string): T {
   return JSON.parse(readFileSync(path.join(root, file), 'utf8')) as T;
 }
 
-function save(root: string, file: string, saved: SavedResults | SavedFigures): void {
+function save(root: string, file: string, saved: SavedResults | SavedFigures | SavedSizing): void {
   writeFileSync(path.join(root, file), `${JSON.stringify(saved, null, 2)}\n`);
   writeFileSync(path.join(root, PAGE), benchmarksPage(root));
+  writeFileSync(path.join(root, SIZING_PAGE), sizingPage(root));
 }
 
 /** Returns the current page with regenerated tables. */
@@ -125,7 +148,7 @@ export function benchmarksPage(root: string): string {
     Object.entries(saved)
       .filter(([command]) => command.startsWith(suite))
       .map(([command, { conditions }]) => `- \`npm run bench -- ${command}\`: ${conditions}.\n`)
-      .join('') || 'Not measured yet.\n';
+      .join('') || NOT_MEASURED;
   const blocks = {
     'npm run bench -- targets --docs': `${floorTables(figures)}\n${sources('targets')}`,
     'npm run bench -- programs --docs':
@@ -134,13 +157,39 @@ export function benchmarksPage(root: string): string {
     'npm run docs': targetTable(figures),
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),
   };
-  let page = readFileSync(path.join(root, PAGE), 'utf8');
+  return withBlocks(root, PAGE, blocks);
+}
+
+/** Returns the current sizing guide with regenerated tables. */
+export function sizingPage(root: string): string {
+  const saved = load<SavedSizing>(root, SIZING_FILE);
+  const blocks = SIZING_PARTS.map((part) => {
+    const command = `npm run bench -- sizing --only ${part}`;
+    const result = saved[part];
+    if (result === undefined) return [`${command} --docs`, NOT_MEASURED] as const;
+    const source = `\`${command}${result.scale === 1 ? '' : ` --scale ${result.scale}`}\`: ${result.conditions}.`;
+    return [`${command} --docs`, `${sizingTable(part, result.figures)}\n${source}\n`] as const;
+  });
+  const { targets } = load<SavedFigures>(root, FIGURES_FILE);
+  const requests =
+    targets === undefined
+      ? NOT_MEASURED
+      : `${requestCpuTable(targets.figures)}\n\`npm run bench -- targets\`: ${targets.conditions}.\n`;
+  return withBlocks(root, SIZING_PAGE, {
+    ...Object.fromEntries(blocks),
+    'npm run bench -- targets --docs': requests,
+  });
+}
+
+/** Returns a page in which the text between each command's markers is replaced. */
+function withBlocks(root: string, file: string, blocks: Readonly<Record<string, string>>): string {
+  let page = readFileSync(path.join(root, file), 'utf8');
   for (const [command, text] of Object.entries(blocks)) {
     const marker = `<!-- begin: written by ${command} -->\n`;
     const begin = page.indexOf(marker);
     const end = page.indexOf(END, begin);
     if (begin < 0 || end < 0)
-      throw new Error(`${PAGE} has no begin and end markers for the table of ${command}`);
+      throw new Error(`${file} has no begin and end markers for the table of ${command}`);
     page = `${page.slice(0, begin)}${marker}\n${text}\n${page.slice(end)}`;
   }
   return page;

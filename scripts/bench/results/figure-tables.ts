@@ -59,6 +59,18 @@ export function floorTables(figures: Figures): string {
   return [rates, latencies, replication].join('\n');
 }
 
+/** For the sizing guide. */
+export function requestCpuTable(figures: Figures): string {
+  const line = (label: string, shape: string): string[] => [
+    label,
+    ...['writes', 'reads'].map((load) => cell(figures, `node.${load}.${shape}.cpu`)),
+  ];
+  return table(
+    ['CPU µs per request', 'Write', 'Read'],
+    [line('Without pipelining', '64x1'), line('Pipelines of 16 commands', '64x16')],
+  );
+}
+
 /** Each figure is followed by its ratio to Redis. */
 export function programTables(figures: Figures): string {
   const withRatio = (name: string): string =>

@@ -24,8 +24,8 @@ export interface RunningQuorate extends RunningSystem {
   killAndRestart(node: number, timeoutMs: number): Promise<number>;
 }
 
-/** More flags for all nodes, or for the node with this index. */
-type MoreFlags = readonly string[] | ((node: number) => readonly string[]);
+/** More flags for all nodes, or for the node with this index and these ports for other nodes. */
+type MoreFlags = readonly string[] | ((node: number, ports: readonly number[]) => readonly string[]);
 
 const START_MS_MAX = 60_000;
 /** Leaders are still being balanced for a while after the nodes are ready. */
@@ -46,8 +46,8 @@ export async function startCluster(
   shards = 16,
   more: MoreFlags = [],
 ): Promise<RunningQuorate> {
-  const nodes = await startNodes(context, directory, 3, (i, grpc) => [
-    ...(typeof more === 'function' ? more(i) : more),
+  const nodes = await startNodes(context, directory, 3, (i, grpc, peerPort) => [
+    ...(typeof more === 'function' ? more(i, [grpc[i] as number, peerPort]) : more),
     '--join',
     grpc
       .filter((_, other) => other !== i)
@@ -135,7 +135,7 @@ async function startNodes(
   context: BenchContext,
   directory: string,
   count: number,
-  more: (i: number, grpcPorts: readonly number[]) => string[],
+  more: (i: number, grpcPorts: readonly number[], peerPort: number) => string[],
 ): Promise<RunningQuorate> {
   const ports = await freePorts(5 * count);
   const take = (kind: number): number[] => ports.slice(kind * count, (kind + 1) * count);
@@ -162,7 +162,7 @@ async function startNodes(
       at(forwardPorts[i]),
     );
     if (context.hasMoved) args.push('--resp', `${at(movedPorts[i])},routing=moved`);
-    args.push(...more(i, grpcPorts));
+    args.push(...more(i, grpcPorts, peerPorts[i] as number));
     const command = [
       ...(context.tracer ?? []),
       process.execPath,

@@ -10,6 +10,7 @@ import {
   docsRows,
   docsTable,
   saveFigures,
+  saveSizing,
 } from '../../../scripts/bench/results/docs-table.js';
 import { parseOptions } from '../../../scripts/bench/options.js';
 import { ROWS, selectRows } from '../../../scripts/bench/results/rows.js';
@@ -34,11 +35,16 @@ it('shows the ratio beside both figures', () => {
 it('keeps the figures of other commands when one is measured again', () => {
   const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-docs-'));
   onTestFinished(() => rmSync(root, { recursive: true }));
-  for (const directory of ['docs/benchmarks', 'docs/reference'])
+  for (const directory of ['docs/benchmarks', 'docs/operations', 'docs/reference'])
     mkdirSync(path.join(root, directory), { recursive: true });
-  for (const file of ['docs/reference/benchmarks.md', 'docs/benchmarks/newest.json'])
+  for (const file of [
+    'docs/reference/benchmarks.md',
+    'docs/operations/sizing.md',
+    'docs/benchmarks/newest.json',
+  ])
     copyFileSync(file, path.join(root, file));
-  writeFileSync(path.join(root, 'docs/benchmarks/targets.json'), '{}');
+  for (const name of ['targets', 'sizing'])
+    writeFileSync(path.join(root, `docs/benchmarks/${name}.json`), '{}');
   const conditions = { date: '2030-01-02', commit: 'abc', node: 'v20.1.0', redis: '7.0' } as Conditions;
   saveFigures(root, 'targets', conditions, { 'node.writes.64x1': 1 });
   saveFigures(root, 'fill --only counts', conditions, { 'fill.written': 3.6 });
@@ -47,7 +53,11 @@ it('keeps the figures of other commands when one is measured again', () => {
   expect(page).toContain('| writes, 64 clients | 12,000 | 0.50 | - |');
   expect(page).toContain('| 3.60 | at most 3.5 | 2 | missed |');
   expect(page).toContain('`npm run bench -- fill --only counts`: 2030-01-02, commit abc');
+  saveSizing(root, 'expiry', 2, conditions, { keys: 1000, writing: 3, expiring: 1 });
   expect(benchmarksPage(root)).toBe(page);
+  const guide = readFileSync(path.join(root, 'docs/operations/sizing.md'), 'utf8');
+  expect(guide).toContain('| Removing them | 1.0 |');
+  expect(guide).toContain('`npm run bench -- sizing --only expiry --scale 2`: 2030-01-02, commit abc');
 });
 
 it('is fully measured', () => {
