@@ -117,6 +117,8 @@ export class ChangeSubscriptions {
   constructor(
     private readonly replica: FeedReplica,
     private readonly resyncs: (reason: 'too_old' | 'other_history') => Counter,
+    /** Called when a read leaves more than a quarter of the retained events unread. */
+    private readonly onBehind?: () => void,
   ) {}
 
   /**
@@ -198,6 +200,8 @@ export class ChangeSubscriptions {
     const reply: FeedReply =
       feed === null || !isOpen ? { kind: 'unavailable' } : feed.read(from, bytesMax, out);
     const { kind } = reply;
+    if (kind === 'changes' && 4 * (reply.newest.version - reply.next.version) > (feed?.eventCount ?? 0))
+      this.onBehind?.();
     if (kind === 'too_old' || kind === 'other_history') this.resyncs(kind).inc();
     reader.pastVersion = kind === 'end' ? from.version : Infinity;
     reader.fromIndex = kind === 'ahead' ? from.index : Infinity;

@@ -61,7 +61,4 @@ type OptionalMember =
   | 'memory';
 
 export interface Machine
-  extends
-    StateMachine,
-    Pick<Kv, 'read' | 'readAt' | 'nextDueMs' | 'encodeReap'>,
-    Partial<Pick<Kv, OptionalMember>> {}
+  extends StateMachine, Pick<Kv, 'read' | 'readAt' | 'nextDueMs'>, Partial<Pick<Kv, OptionalMember>> {}

@@ -51,7 +51,9 @@ import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
-import { ExpiryReaper, Redelivery, RuleMaintenance } from './writes/maintenance.js';
+import { BackgroundWork } from './writes/background-work.js';
+import { backgroundTasksOf } from './writes/background-tasks.js';
+import { Redelivery } from './writes/redelivery.js';
 import { WriteAdmission, type BudgetLimits } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
@@ -150,8 +152,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly writes: WriteQueue;
   private readonly applier: EntryApplier;
   private readonly applyBatching: ApplyBatching;
-  private readonly reaper: ExpiryReaper;
-  private readonly ruleMaintenance: RuleMaintenance;
+  /** Exists only while the replica leads a shard, so nothing carries over to a later term. */
+  private background: BackgroundWork | null = null;
   private readonly redelivery: Redelivery;
   private readonly lostTailCheck = new LostTailCheck();
   private readonly lostCommitCheck: LostCommitCheck | null;
@@ -193,7 +195,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.lostCommitCheck = options.mayLoseCommitted === true ? new LostCommitCheck() : null;
     this.membership = new Membership(this, host, () => host.onConfiguration(this));
     this.checkpoints = new ReplicaCheckpoints(this, host, logger, options.checkpointLimits);
-    this.feed = new ChangeSubscriptions(this, host.metrics.feedResyncs);
+    this.feed = new ChangeSubscriptions(this, host.metrics.feedResyncs, () => this.background?.pause());
     this.readIndex = new ReadIndex(this, host, this.reads, this.usesLeases);
     this.admission = new WriteAdmission(this, host);
     this.writes = new WriteQueue(this, host, this.proposals, this.reads, this.admission);
@@ -215,12 +217,6 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       else this.addRead(command, 0, command.length, sink, token, flags, false);
     });
     this.applyBatching = new ApplyBatching(this.raft);
-    this.reaper = new ExpiryReaper(this, host.metrics.expired, (command) =>
-      this.submitWrite(command.buffer, 0, command.length, this.reaper, 0, CommandFlag.alone),
-    );
-    this.ruleMaintenance = new RuleMaintenance(this, host.metrics.evictedByRules, (command, sink) =>
-      this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),
-    );
     this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
       this.submitWrite(command.buffer, 0, command.length, this.redelivery, 0, CommandFlag.alone),
     );
@@ -350,8 +346,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.writes.isPaused ||
       this.reads.hasAny ||
       this.applier.hasEntries ||
-      this.reaper.isBusy ||
-      this.ruleMaintenance.isBusy ||
+      this.background?.isBusy === true ||
       this.redelivery.isBusy ||
       this.admission.isBusy ||
       this.locks.isBusy ||
@@ -521,8 +516,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.raft.tick(decide);
     if (this.raft.role === 'leader') {
       this.replicationLag.note(this.raft.lastIndex, nowMs);
-      this.reaper.poll();
-      this.ruleMaintenance.tick();
+      this.background?.tick();
       this.redelivery.tick(nowMs);
       this.admission.tick();
       this.locks.tick(nowMs, this.isLeadingLongRequest);
@@ -544,6 +538,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.rejectUnproposed('UNAVAILABLE');
       return 0;
     }
+    this.background?.onProposed();
     return this.writes.propose();
   }
 
@@ -583,7 +578,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (this.stopped || this.mayDelayApply) return false;
     try {
       const hasMore = this.applier.run(untilMonoMs);
-      this.ruleMaintenance.poll();
+      this.background?.poll();
       this.locks.poll();
       return hasMore;
     } catch (error) {
@@ -715,15 +710,27 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.leadsSinceMs = host.clock.monoMs();
     this.logClock.restart(this.machine.timestampMs(), host.trustedWallMs(), logMonoMs(host.clock));
     this.replicationLag.clear();
-    this.reaper.restart();
-    this.ruleMaintenance.restart();
+    this.background = this.createBackgroundWork();
     this.redelivery.restart();
     this.writes.resetHold();
     this.admission.restart();
     this.locks.restart();
   }
 
+  private createBackgroundWork(): BackgroundWork | null {
+    const { memory } = this.machine;
+    if (memory === undefined) return null;
+    return new BackgroundWork(backgroundTasksOf(this, memory, this.host), {
+      mayPropose: () => this.serves && !this.writes.isStopped,
+      takeWriteSteps: () => memory.takeWriteSteps(),
+      submit: (command, sink) =>
+        this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),
+      endEntry: () => this.writes.endEntry(),
+    });
+  }
+
   private endLeadership(): void {
+    this.background = null;
     const { clock, metrics } = this.host;
     metrics.leaderTenure.observe((clock.monoMs() - this.leadsSinceMs) / 1000);
     this.rejectUnproposed('NOT_LEADER');

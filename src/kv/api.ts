@@ -21,6 +21,8 @@ import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
 import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
+import type { RuleCommand } from './requests/rule-commands.js';
+import type { PendingEvictions } from './rules/rule-evictor.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
@@ -146,15 +148,12 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Drops the paused read, if there is one. */
   cancelRead(): void;
   /**
-   * Returns at most `countMax` items that are expired at `nowMs`, for a `reap` command. Returns the same items until
-   * they are reaped.
+   * Visits the next few items that have expired at `nowMs`, or have expired fields (`Databases.sweepDue`). An item may
+   * not be reaped while it belongs to another shard, is sealed for a slot migration, or is locked.
    */
-  dueForReap(nowMs: number, countMax: number): readonly ItemRef[];
-  /**
-   * Writes one `reap` command for the items that `dueForReap` returns, and returns how many there are. Writes nothing
-   * if there are none. The entry's timestamp must be `nowMs` or later.
-   */
-  encodeReap(nowMs: number, countMax: number, out: ByteWriter): number;
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: (mayReap: boolean) => void): number;
+  /** The steps that clients' writes have used since the last call, in the entries that this replica proposed. */
+  takeWriteSteps(): number;
   /** A lower bound for the next expiry, in milliseconds of log time. Infinity if no item has an expiry. */
   nextDueMs(): number;
 
@@ -219,7 +218,7 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   undoUnacknowledgedPops(): Generator<unknown, void>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
-  encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
+  encodeRuleCommand(rule: Rule, out: ByteWriter, pending?: PendingEvictions): RuleCommand;
   /** Chooses the items to evict. Null if there is no budget, or if neither the policy nor any rule allows eviction. */
   readonly evictor: Evictor | null;
   /** Writes the command that frees the memory of items which the evictor has chosen. */

@@ -12,6 +12,7 @@ export {
   encodeRecovered,
   encodeSetBudget,
   encodeSkipVersions,
+  REAPED_FIELD_STEPS_MAX,
 } from './requests/internal-commands.js';
 export { EXPIRY_MS_MAX, KEY_TOO_LONG } from './commands/command-context.js';
 export * from './commands/command.js';
@@ -78,6 +79,7 @@ export {
   type FeedPosition,
 } from './feed/feed.js';
 export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';
+export { PendingEvictions } from './rules/rule-evictor.js';
 export { encodeSetRules, needsCommand } from './requests/rule-commands.js';
 export { withinPrefix } from './rules/ordered-index.js';
 export type { RuleOptions } from './rules/rule-encoding.js';

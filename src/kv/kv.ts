@@ -32,14 +32,13 @@ import {
   createEvictor,
   Digest,
   endMsOf,
-  isDue,
-  Item,
   PIECE_BYTES,
   zeroFreedBuffers,
   type Budget,
   type ColdTier,
   type EvictionPolicy,
   type Evictor,
+  type Item,
   type ItemRef,
 } from '../store/index.js';
 import {
@@ -55,7 +54,7 @@ import {
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
-import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
+import { encodeDemote, encodeEvict } from './requests/internal-commands.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, keepSnapshotShapes, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
@@ -67,7 +66,8 @@ import type { SessionPops } from './sessions/unacknowledged-pops.js';
 import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner } from './requests/request-runner.js';
 import { ResultStreamer } from './result-streamer.js';
-import { encodeRuleCommand } from './requests/rule-commands.js';
+import { encodeRuleCommand, type RuleCommand } from './requests/rule-commands.js';
+import { PendingEvictions } from './rules/rule-evictor.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
@@ -140,6 +140,7 @@ class ShardKv implements Kv, LocalState {
   onPublished: MessageListener | null = null;
   isApplying = false;
   changeCount = 0;
+  private writeSteps = 0;
   /** Databases replaced by a loaded snapshot, kept while their frozen views are still being read. */
   private replaced: Databases[] = [];
   private loading: KvSnapshotLoader | null = null;
@@ -299,6 +300,8 @@ class ShardKv implements Kv, LocalState {
         }
         sliceSteps = runner.sliceSteps;
         if (state.messages.length > 0) this.publish();
+        if (results !== null && !isRead && isForClient(data[start] as number))
+          this.writeSteps += state.work.usedSteps;
         results?.onResult(entry.position, out.buffer, 0, out.length);
         releaseResult(out);
       }
@@ -440,23 +443,18 @@ class ShardKv implements Kv, LocalState {
     if (this.entry === null) this.reads.reset(this.state);
   }
 
-  dueForReap(nowMs: number, countMax: number): readonly ItemRef[] {
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: (mayReap: boolean) => void): number {
     const { state } = this;
     const { databases } = state;
-    if (!state.slotMigration.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
-    // Expired keys aren't reaped while they belong to another shard, are sealed for a slot migration, or are locked.
-    const item = new Item();
-    const mayReap = (database: number): boolean => isDue(item, nowMs) && state.mayChange(database, item);
-    return databases
-      .dueInTurn(nowMs)
-      .filter(({ hash, version }) => databases.findVersion(hash, version, item, mayReap) >= 0)
-      .slice(0, countMax);
+    return databases.sweepDue(cursor, nowMs, into, () =>
+      visit(state.mayChange(databases.sweptDatabase, into)),
+    );
   }
 
-  encodeReap(nowMs: number, countMax: number, out: ByteWriter): number {
-    const items = this.dueForReap(nowMs, countMax);
-    if (items.length > 0) encodeReap(out, items);
-    return items.length;
+  takeWriteSteps(): number {
+    const { writeSteps } = this;
+    this.writeSteps = 0;
+    return writeSteps;
   }
 
   get memory(): Kv {
@@ -592,8 +590,8 @@ class ShardKv implements Kv, LocalState {
     return this.state.rules;
   }
 
-  encodeRuleCommand(rule: Rule, out: ByteWriter): boolean {
-    return encodeRuleCommand(this.state, rule, out);
+  encodeRuleCommand(rule: Rule, out: ByteWriter, pending = new PendingEvictions()): RuleCommand {
+    return encodeRuleCommand(this.state, rule, out, pending);
   }
 
   get evictor(): Evictor | null {
@@ -830,6 +828,10 @@ class ShardKv implements Kv, LocalState {
       throw error;
     }
   }
+}
+
+function isForClient(op: number): boolean {
+  return op < Op.reap || op === Op.decide || op === Op.finish;
 }
 
 function hasOnlyMarks(data: Uint8Array, count: number): boolean {

@@ -212,10 +212,6 @@ class MetaReplicaMachine extends MetaMachine implements Machine {
   nextDueMs(): number {
     return Infinity;
   }
-
-  encodeReap(): number {
-    return 0;
-  }
 }
 
 // ---- cold tier --------------------------------------------------------------------------------------------------

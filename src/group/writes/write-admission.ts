@@ -49,6 +49,7 @@ import type { CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { Machine } from '../machine.js';
 import type { ReplicaContext } from '../replica-context.js';
+import { BATCHES_IN_FLIGHT_MAX } from './background-work.js';
 import {
   pickBatch,
   withLeadingCommand,
@@ -78,6 +79,11 @@ const UNCHECKED_BYTES_MAX = 3 * 1024 ** 3;
 const SLOWDOWN_MS_MAX = ADMISSION_WAIT_MS / 2;
 /** The maximum number of eviction-only entries that one call of `admit` returns. */
 const BARE_EVICTIONS_MAX = 4;
+/**
+ * More of them follow with each log write, until this fraction of the shard's items is being evicted. Beyond that, the
+ * evictor would come around to the items that it has already chosen.
+ */
+const EVICTING_SHARE_MAX = 1 / 8;
 
 export type BudgetLimits = Omit<Budget, 'version'>;
 
@@ -216,7 +222,9 @@ export class WriteAdmission implements CommandSink {
       if (ready === null && this.waiting[0] !== first) continue; // all of its commands were rejected
       if (ready === null) break;
       admitted = appended(admitted, ready);
-      if (ready.sinks[0] === this && ready.count === 1 && ++bareEvictions >= BARE_EVICTIONS_MAX) break;
+      if (ready.sinks[0] !== this || ready.count > 1 || ++bareEvictions < BARE_EVICTIONS_MAX) continue;
+      this.due ||= this.reservations.mayEvictMore;
+      break;
     }
     // Ticks end the wait. A quiesced group gets none, and there may be no proposal to wake it.
     if (this.waiting.length > 0 && this.replica.raft.quiesced) {
@@ -608,6 +616,14 @@ class MemoryReservations {
     this.moves -= reservation.moves;
     if (reservation.freedItems > 0) this.evictionsInFlight--;
     return true;
+  }
+
+  /** Whether more evictions may be proposed before those in flight are applied. */
+  get mayEvictMore(): boolean {
+    return (
+      this.evictionsInFlight < BATCHES_IN_FLIGHT_MAX &&
+      this.freedItems < EVICTING_SHARE_MAX * this.memory.itemCount
+    );
   }
 
   /** Returns how far over budget the shard would be with `more` additional bytes, or 0 if they fit. */

@@ -121,6 +121,11 @@ export class WriteQueue {
     return !this.isHoldGivenUp || !this.isHeld;
   }
 
+  /** Whether new commands would have to wait for the end of a pause or a hold. */
+  get isStopped(): boolean {
+    return this.isPaused || this.isHeld;
+  }
+
   private get isHeld(): boolean {
     const { raft } = this.replica;
     return raft.role === 'leader' && (raft.isTransferring || !raft.leaderReady);
@@ -153,6 +158,11 @@ export class WriteQueue {
     });
     copying.set(batch, command);
     this.sealed = appended(this.sealed, batch);
+  }
+
+  /** Makes the next command begin a new entry. */
+  endEntry(): void {
+    if (this.open.count > 0) this.seal();
   }
 
   addTimeReads(batch: ReadBatch): void {

@@ -53,7 +53,6 @@ import {
   expectEnd,
   malformed,
   Op,
-  putArray,
   putInt,
   putOk,
   SESSION_LIFETIME_MS,
@@ -68,10 +67,10 @@ import type { ShardState } from '../state/shard-state.js';
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
 /**
- * One `reap` command spends this many steps on hash fields, which removes about 1,300 short ones. This affects the state,
+ * One `reap` command spends this many steps on hash fields, which removes about 650 short ones. This affects the state,
  * so changing it needs a new cluster version.
  */
-const REAPED_FIELD_STEPS_MAX = 200_000;
+export const REAPED_FIELD_STEPS_MAX = 100_000;
 /** A reap can't pause, so notifications name only this many fields of the hashes that it removes entirely. */
 const NOTED_FIELDS_MAX = 65_536;
 
@@ -115,8 +114,7 @@ export function encodeRecovered(w: ByteWriter, sessionClockMs: number): void {
 /**
  * Removes the listed items that still have the listed version. `reap` only removes expired items. If two items match a
  * hash and version, the first removable one is chosen. The list doesn't name databases, so that a SWAPDB in flight
- * doesn't invalidate it. The result is the number of removed items. It is wrapped in an array if expired hash fields may
- * be left.
+ * doesn't invalidate it. The result is the number of removed items.
  */
 export function runRemoveItems(
   context: CommandContext,
@@ -166,7 +164,6 @@ export function runRemoveItems(
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);
     removed++;
   }
-  if (fieldStepsLeft <= 0) putArray(context.out, 1);
   putInt(context.out, removed);
 }
 

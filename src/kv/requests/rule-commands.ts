@@ -23,7 +23,7 @@ import {
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
 import { putRuleList, readRuleList, type RuleList } from '../rules/rule-encoding.js';
-import type { RuleEvictor } from '../rules/rule-evictor.js';
+import type { PendingEvictions, RuleEvictor } from '../rules/rule-evictor.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { Rule } from '../rules/rule.js';
 import { hasPrefixOf, outlives } from '../rules/shard-rules.js';
@@ -44,6 +44,23 @@ const WORTHWHILE_VICTIMS_MIN = 16;
  * from disk. This is a few milliseconds of work.
  */
 const TIER_VICTIMS_MAX = 512;
+
+/** Rough costs for `RuleCommand.steps`. */
+const SCAN_STEPS = 40 * SCAN_ITEMS_MAX;
+const SAMPLED_ITEM_STEPS = 4;
+const VICTIM_STEPS = 80;
+
+export interface RuleCommand {
+  /** About how much work it takes to build the command and to apply it (compute/work-budget.ts). */
+  readonly steps: number;
+  /**
+   * Whether the rule's next command should wait, because this search was expensive and found few items, or because the
+   * scan has reached a locked key or has no memory for an index.
+   */
+  readonly mustPause: boolean;
+  /** Call it when the command has been applied or rejected. */
+  readonly onDone?: () => void;
+}
 
 export function encodeSetRules(w: ByteWriter, list: RuleList): void {
   beginCommand(w, Op.setRules);
@@ -86,47 +103,55 @@ function needsEviction(rule: Rule): boolean {
   );
 }
 
-/**
- * Writes the next command for a rule that needs one. Writes nothing if no item to evict was found. Returns false if the
- * next command should wait, because this search was expensive and found few items, or because the scan has reached a
- * locked key or has no memory for an index.
- */
-export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter): boolean {
+/** Writes the next command for a rule that needs one. Writes nothing if no further item to evict was needed or found. */
+export function encodeRuleCommand(
+  state: ShardState,
+  rule: Rule,
+  w: ByteWriter,
+  pending: PendingEvictions,
+): RuleCommand {
   const { rules, databases, lastVersion } = state;
   const { evictor, coldEvictor, usage, excessBytes, coldExcessBytes } = rule;
   if (usage.isScanning) {
     beginCommand(w, Op.scanForRules);
-    return !isScanAtLock(state, rule);
+    return { steps: SCAN_STEPS, mustPause: isScanAtLock(state, rule) };
   }
   // Indexing and eviction take turns, so that neither can hold up the other.
   rule.hasJustIndexed =
     rule.index?.isBuilding === true && hasRoomToIndex(state) && !(rule.hasJustIndexed && needsEviction(rule));
   if (rule.hasJustIndexed) {
     beginCommand(w, Op.scanForRules);
-    return true;
+    return { steps: SCAN_STEPS, mustPause: false };
   }
   let visited = 0;
   const isCandidate = (item: Item): boolean => {
     visited++;
-    if (!hasPrefixOf(rule, item)) return false;
+    if (!hasPrefixOf(rule, item) || pending.has(item)) return false;
     const database = databases.sweptDatabase;
     const mayDelete = !state.placements.isQueue(database) && state.mayChange(database, item);
     return (mayDelete && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
   };
-  const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
-    from === null || from.isExhausted || bytes === 0
-      ? []
-      : from
-          .choose(source, isCandidate, bytes, lastVersion)
-          .slice(0, databases.tier === null ? Infinity : TIER_VICTIMS_MAX);
+  const releases: (() => void)[] = [];
+  const choose = (from: RuleEvictor | null, source: SweepSource, excess: number): ItemRef[] => {
+    const bytes = excess - pending.bytesOf(from);
+    if (from === null || from.isExhausted || bytes <= 0) return [];
+    const chosen = from
+      .choose(source, isCandidate, bytes, lastVersion)
+      .slice(0, databases.tier === null ? Infinity : TIER_VICTIMS_MAX);
+    if (chosen.length > 0) releases.push(pending.add(from, chosen));
+    return chosen;
+  };
   // Cold items are evicted first, to free disk space for the items that move out of memory.
   const victims = [
     ...choose(coldEvictor, databases.onDisk, coldExcessBytes),
     ...choose(evictor, databases.inMemory, excessBytes),
   ];
-  if (victims.length === 0) return false;
+  const steps = SAMPLED_ITEM_STEPS * visited + VICTIM_STEPS * victims.length;
+  const isCovered = visited === 0 && pending.bytesOf(evictor) + pending.bytesOf(coldEvictor) > 0;
+  if (victims.length === 0) return { steps, mustPause: !isCovered };
   encodeEvictForRules(w, victims);
-  return victims.length >= WORTHWHILE_VICTIMS_MIN || visited <= SCAN_ITEMS_MAX;
+  const mustPause = victims.length < WORTHWHILE_VICTIMS_MIN && visited > SCAN_ITEMS_MAX;
+  return { steps, mustPause, onDone: () => releases.forEach((release) => release()) };
 }
 
 function isScanAtLock({ transactions }: ShardState, { usage }: Rule): boolean {

@@ -42,6 +42,38 @@ interface Candidate extends ItemRef {
   readonly score: number;
 }
 
+/** The items of a leader's `evictForRules` commands that are in flight. They mustn't be chosen or counted again. */
+export class PendingEvictions {
+  private readonly versions = new Set<number>();
+  private readonly bytes = new Map<RuleEvictor | null, number>();
+
+  has(item: ItemRef): boolean {
+    return this.versions.has(item.version);
+  }
+
+  bytesOf(evictor: RuleEvictor | null): number {
+    return this.bytes.get(evictor) ?? 0;
+  }
+
+  /** Returns a function that takes the victims out again. */
+  add(evictor: RuleEvictor, victims: readonly Candidate[]): () => void {
+    let bytes = 0;
+    for (const { version, charge } of victims) {
+      this.versions.add(version);
+      bytes += charge;
+    }
+    this.bytes.set(evictor, this.bytesOf(evictor) + bytes);
+    return () => {
+      for (const { version } of victims) this.versions.delete(version);
+      const left = this.bytesOf(evictor) - bytes;
+      if (left > 0) this.bytes.set(evictor, left);
+      else this.bytes.delete(evictor);
+      // Some of the victims may have stayed, and the searches in the meantime have passed over them.
+      evictor.searchAgain();
+    };
+  }
+}
+
 export class RuleEvictor {
   /** Created on first use, since most shards may have no keys with the prefix. */
   private ranking: Ranking | null = null;
@@ -86,7 +118,7 @@ export class RuleEvictor {
     isCandidate: (item: Item) => boolean,
     chargeMin: number,
     lastVersion: number,
-  ): ItemRef[] {
+  ): Candidate[] {
     const { item } = this;
     const ranking = this.policy === 'oldest' ? null : this.fittedRanking();
     const sample: Candidate[] = [];

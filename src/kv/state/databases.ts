@@ -25,6 +25,9 @@ import { DATABASE_COUNT } from '../../protocol/index.js';
 /** A sweep cursor is database * HASH_COUNT + the cursor within that database's table. */
 const HASH_COUNT = 2 ** 32;
 
+/** The same for `sweepDue`. */
+const DUE_CURSOR_COUNT = 2 ** 33;
+
 /** The database whose items `Databases.sweep` visits for this cursor. */
 export function databaseOfCursor(cursor: number): number {
   return Math.floor(cursor / HASH_COUNT);
@@ -60,7 +63,7 @@ export class Databases {
    * From then on, every table is a `TieredTable`.
    */
   tier: ColdTier | null = null;
-  /** The database of the items that `sweep` is visiting. */
+  /** The database of the items that `sweep` or `sweepDue` is visiting. */
   sweptDatabase = 0;
   /** Holds on the large strings that the tables no longer use, but that the running request may still read. */
   private readonly holds: BufferHold[] = [];
@@ -299,9 +302,14 @@ export class Databases {
     return found;
   }
 
-  /** See `Table.dueInTurn`. */
-  dueInTurn(nowMs: number): readonly ItemRef[] {
-    return this.existing.flatMap((table) => table.dueInTurn(nowMs));
+  /** Like `Table.sweepDue`. Successive calls cover all databases. */
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: () => void): number {
+    const database = (this.sweptDatabase = Math.floor(cursor / DUE_CURSOR_COUNT));
+    const next = this.toRead(database).sweepDue(cursor % DUE_CURSOR_COUNT, nowMs, into, visit);
+    if (next > 0) return database * DUE_CURSOR_COUNT + next;
+    for (let other = database + 1; other < DATABASE_COUNT; other++)
+      if (this.toRead(other).nextDueMs <= nowMs) return other * DUE_CURSOR_COUNT;
+    return 0;
   }
 
   /**

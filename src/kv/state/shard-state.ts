@@ -759,7 +759,7 @@ export class ShardState {
     this.onChange(kind, this.found, name);
     if (!this.rules.isEmpty) this.rules.count(this, this.found, -1);
     this.work.spend(stepsForRemoval(this.found));
-    this.table.remove(this.found);
+    this.table.remove(this.found, kind === EventKind.expired || name === EventName.hexpired);
   }
 
   /**

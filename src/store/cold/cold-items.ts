@@ -18,8 +18,8 @@ import { FrozenColdItems } from './frozen-cold-items.js';
 
 /** The number of records that one `sweep` reads. */
 const SWEEP_RECORDS = 8;
-/** The number of records that one call of `dueInTurn` reads. */
-const TURN_RECORDS = 256;
+/** The number of records that one `sweepDue` reads. */
+const DUE_RECORDS = 64;
 const NO_HASH = -1;
 
 /**
@@ -56,8 +56,6 @@ export class ColdItems {
   private sweepHashes: number[] = [];
   /** `sweep` reuses `sweepHashes` only if it is called with this cursor. */
   private sweepCursor = NO_HASH;
-  /** The hash at which `dueInTurn` continues. */
-  private turnHash = 0;
 
   constructor(private readonly store: ColdStore) {
     this.records = new ColdRecords(store.createSpace());
@@ -138,21 +136,22 @@ export class ColdItems {
 
   /** Like `Table.due`, but expiry times are rounded up to a whole second. */
   due(nowMs: number, countMax: number): ItemRef[] {
-    return this.expiredAmong(this.records.filter.due(nowMs, countMax), nowMs).slice(0, countMax);
+    return this.dueAmong(this.records.filter.due(nowMs, countMax), nowMs).slice(0, countMax);
   }
 
-  /** See `Table.dueInTurn`. */
-  dueInTurn(nowMs: number): ItemRef[] {
-    const hashes = this.records.filter.dueFrom(this.turnHash, nowMs, TURN_RECORDS);
-    this.turnHash = hashes.length < TURN_RECORDS ? 0 : (hashes.at(-1) as number) + 1;
-    return this.expiredAmong(hashes, nowMs);
+  /** Like `Table.sweepDue`, with a hash as the cursor. For a long value, `into` gets only the length. */
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: () => void): number {
+    const { hashes, end } = this.records.filter.dueFrom(cursor, nowMs);
+    for (const item of this.dueAmong(hashes.slice(0, DUE_RECORDS), nowMs)) {
+      into.show(item);
+      visit();
+    }
+    into.release();
+    return hashes[DUE_RECORDS] ?? end % END_OF_HASHES;
   }
 
-  private expiredAmong(hashes: readonly number[], nowMs: number): ItemRef[] {
-    return hashes
-      .flatMap((hash) => this.records.read(hash))
-      .filter((item) => isDue(item, nowMs))
-      .map(({ hash, version }) => ({ hash, version }));
+  private dueAmong(hashes: readonly number[], nowMs: number): Item[] {
+    return hashes.flatMap((hash) => this.records.read(hash)).filter((item) => isDue(item, nowMs));
   }
 
   get nextDueMs(): number {

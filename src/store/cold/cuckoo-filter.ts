@@ -207,17 +207,20 @@ export class CuckooFilter {
     return found;
   }
 
-  /** The lowest `countMax` hashes, starting at `from`, whose records are due at `nowMs`, in ascending order. */
-  dueFrom(from: number, nowMs: number, countMax: number): number[] {
-    const found: number[] = [];
+  /**
+   * Searches the next page that may have due records, starting at the hash `from`. Returns their hashes in ascending
+   * order, and the end of the searched range.
+   */
+  dueFrom(from: number, nowMs: number): { hashes: number[]; end: number } {
     const nowSeconds = Math.floor(nowMs / 1000);
-    for (let index = this.indexOf(from); index < this.pages.length && found.length < countMax; index++) {
-      const page = this.pageAt(index);
-      const due: number[] = [];
-      if (page.leastSeconds <= nowSeconds) page.findDue(nowSeconds, PAGE_SLOTS, due);
-      found.push(...due.filter((hash) => hash >= from));
-    }
-    return found.sort((a, b) => a - b).slice(0, countMax);
+    let index = this.indexOf(from);
+    while (index < this.pages.length && this.pageAt(index).leastSeconds > nowSeconds) index++;
+    const due: number[] = [];
+    this.pages[index]?.findDue(nowSeconds, PAGE_SLOTS, due);
+    const end = this.pages[index + 1]?.firstHash ?? END_OF_HASHES;
+    if (end === END_OF_HASHES)
+      this.leastSeconds = this.pages.reduce((least, page) => Math.min(least, page.leastSeconds), Infinity);
+    return { hashes: Array.from(Uint32Array.from(due.filter((hash) => hash >= from)).sort()), end };
   }
 
   private setEntry(entry: Entry): void {

@@ -157,9 +157,9 @@ export class TieredTable implements Table {
     this.hot.edit(...edit);
   }
 
-  remove(item: Item): void {
+  remove(item: Item, isExpired?: boolean): void {
     if (item.isCold) this.cold.remove(item);
-    else this.hot.remove(item);
+    else this.hot.remove(item, isExpired);
   }
 
   countRead(item: Item): void {
@@ -224,8 +224,11 @@ export class TieredTable implements Table {
     return found.length < countMax ? [...found, ...this.cold.due(nowMs, countMax - found.length)] : found;
   }
 
-  dueInTurn(nowMs: number): ItemRef[] {
-    return [...this.hot.dueInTurn(nowMs), ...this.cold.dueInTurn(nowMs)];
+  /** The cursors of the items on disk follow those of the items in memory. */
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: () => void): number {
+    if (cursor < END_OF_HASHES) return this.hot.sweepDue(cursor, nowMs, into, visit) || END_OF_HASHES;
+    const next = this.cold.sweepDue(cursor - END_OF_HASHES, nowMs, into, visit);
+    return next === 0 ? 0 : END_OF_HASHES + next;
   }
 
   maintain(itemsMax: number): boolean {

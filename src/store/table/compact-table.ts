@@ -96,8 +96,6 @@ export class CompactTable implements Table {
   private writes = 0;
   /** The key's slot in the index page that the last `find` opened, or -1 if the key is absent. */
   private lookupSlot = NO_LOOKUP;
-  /** The page at which `dueInTurn` continues. */
-  private turnPage = 0;
   private readonly views = new Set<FrozenTable>();
   /** Stores that were cleared but still have open views. */
   private cleared: SegmentStore[] = [];
@@ -359,7 +357,7 @@ export class CompactTable implements Table {
     this.lookupSlot = NO_LOOKUP;
   }
 
-  remove(item: Item): void {
+  remove(item: Item, isExpired = false): void {
     const { index, store } = this;
     const { position } = item;
     const hash = item.hash | 0;
@@ -371,7 +369,7 @@ export class CompactTable implements Table {
     index.removeAt(slot);
     store.delete(position);
     if (index.wantsMerge) this.merge();
-    this.afterWrite();
+    this.afterWrite(isExpired);
   }
 
   close(): void {
@@ -453,24 +451,23 @@ export class CompactTable implements Table {
 
   due(nowMs: number, countMax: number): ItemRef[] {
     const found: ItemRef[] = [];
-    const { duePages } = this;
+    const { duePages, scratch } = this;
+    const add = (): void => {
+      if (found.length < countMax) found.push({ hash: scratch.hash, version: scratch.version });
+    };
     let page = duePages.leastMs > nowMs ? -1 : duePages.nextPage(0, nowMs);
     for (let looked = 0; page >= 0 && looked < DUE_ITEMS_MAX && found.length < countMax;) {
-      looked += this.findDue(page, nowMs, countMax, found);
+      looked += this.visitDue(page, nowMs, scratch, add);
       page = duePages.nextPage(page + 1, nowMs);
     }
     return found;
   }
 
-  dueInTurn(nowMs: number): ItemRef[] {
-    const found: ItemRef[] = [];
-    const { duePages } = this;
-    let page = duePages.nextPage(this.turnPage, nowMs);
-    if (page < 0) page = duePages.nextPage(0, nowMs);
-    for (let looked = 0; page >= 0 && looked < DUE_ITEMS_MAX; page = duePages.nextPage(page + 1, nowMs))
-      looked += this.findDue(page, nowMs, Infinity, found);
-    this.turnPage = Math.max(0, page);
-    return found;
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: () => void): number {
+    const page = this.duePages.nextPage(cursor, nowMs);
+    if (page >= 0) this.visitDue(page, nowMs, into, visit);
+    into.release();
+    return page + 1;
   }
 
   maintain(itemsMax: number): boolean {
@@ -613,8 +610,9 @@ export class CompactTable implements Table {
     this.count(digest);
   }
 
-  private afterWrite(): void {
-    this.compaction.step();
+  private afterWrite(isExpiry = false): void {
+    if (isExpiry) this.compaction.isPostponed = true;
+    else this.compaction.step();
     if (++this.writes % RECLAIM_WRITES !== 0) return;
     this.releaseScratch();
     SHARED_FRAMES.reclaimRetired();
@@ -652,9 +650,7 @@ export class CompactTable implements Table {
     const { index, duePages } = this;
     const last = index.directory.pageCount - 1;
     const into = index.merge();
-    if (!duePages.has(last)) return;
-    duePages.set(last, Infinity);
-    duePages.set(into, this.earliestIn(into));
+    duePages.move(last, into);
   }
 
   private earliestIn(page: number): number {
@@ -668,23 +664,21 @@ export class CompactTable implements Table {
     return earliest;
   }
 
-  /**
-   * Adds the page's expired items to `found`, up to a total of `countMax`, and records the page's exact earliest expiry
-   * in `duePages`. Returns the page's item count.
-   */
-  private findDue(page: number, nowMs: number, countMax: number, found: ItemRef[]): number {
-    const { index, store, scratch, hasher } = this;
+  /** Visits the page's due items, and records its exact earliest expiry in `duePages`. Returns its item count. */
+  private visitDue(page: number, nowMs: number, into: Item, visit: () => void): number {
+    const { index, store } = this;
     index.openPage(page);
+    this.prefetchKeys();
     let earliest = Infinity;
     for (let slot = 0; slot < index.count; slot++) {
       const position = index.positionAt(slot);
-      const expiryMs = store.dueMsAt(position, scratch);
+      const expiryMs = store.dueMsAt(position, into);
       if (expiryMs === 0) continue;
       if (expiryMs < earliest) earliest = expiryMs;
-      if (expiryMs > nowMs || found.length >= countMax) continue;
-      store.view(position, scratch);
-      const hash = hasher.hash32(scratch.keyBytes, scratch.keyStart, scratch.keyEnd) >>> 0;
-      found.push({ hash, version: scratch.version });
+      if (expiryMs > nowMs) continue;
+      store.view(position, into);
+      into.hash = this.hashAt(position, into);
+      visit();
     }
     this.duePages.set(page, earliest);
     return index.count;
@@ -812,6 +806,8 @@ const IDLE_END_SHARE = 1 / 256;
  */
 const STEP_ITEMS_MAX = 64;
 const STEP_BYTES_MAX = 64 * 1024;
+/** The garbage of a mass expiry is spread over more writes, so that they don't become much slower. */
+const POSTPONED_STEP_ITEMS_MAX = 16;
 
 /**
  * Reclaims the space used by dead items. It picks the segment with roughly the most garbage (the victim), copies its
@@ -824,6 +820,8 @@ const STEP_BYTES_MAX = 64 * 1024;
 class Compaction {
   /** The number of items moved so far. Tests use it to measure work. */
   movedItems = 0;
+  /** Whether items have expired since the garbage was last within its limit. */
+  isPostponed = false;
   /** The segment that is being emptied, and the offset that was reached. */
   private victim: Segment | null = null;
   private offset = 0;
@@ -841,7 +839,9 @@ class Compaction {
   step(): void {
     const { store } = this;
     const live = store.usedBytes - store.deadBytes;
-    if (store.deadBytes > live * BUSY_SHARE + SLACK_BYTES) this.run(STEP_ITEMS_MAX, STEP_BYTES_MAX);
+    if (store.deadBytes > live * BUSY_SHARE + SLACK_BYTES)
+      this.run(this.isPostponed ? POSTPONED_STEP_ITEMS_MAX : STEP_ITEMS_MAX, STEP_BYTES_MAX);
+    else this.isPostponed = false;
   }
 
   /** A step while the table is idle. Returns false when there is too little garbage left. */

@@ -703,6 +703,14 @@ export class DuePages {
     else if (before === this.minimums[part]) this.recompute(part, bounds);
   }
 
+  /** Records that all items of page `from` have moved to page `to`. */
+  move(from: number, to: number): void {
+    const bound = this.parts[from >>> PART_BITS]?.[from & (PART_PAGES - 1)] ?? Infinity;
+    if (bound === Infinity) return;
+    this.lower(to, bound);
+    this.set(from, Infinity);
+  }
+
   /** Whether bounds are stored for the part that contains this page. If not, none of the page's items has an expiry. */
   has(page: number): boolean {
     return (this.parts[page >>> PART_BITS] ?? null) !== null;

@@ -129,8 +129,11 @@ export interface Table {
    */
   load(item: Item, buffer?: Uint8Array): void;
   endLoad(): void;
-  /** Removes the item that `find` has just found. */
-  remove(item: Item): void;
+  /**
+   * Removes the item that `find` has just found. Removing an expired item doesn't compact the table, because items that
+   * were written together tend to expire together, and would be moved just before they are removed.
+   */
+  remove(item: Item, isExpired?: boolean): void;
   /** Removes all items. Frozen views still show them. */
   clear(): void;
   /** Frees all memory, and cuts off all frozen views. The table must not be used again. */
@@ -161,10 +164,10 @@ export interface Table {
   /** Returns up to `countMax` items that are due (`dueMsOf`) at `nowMs`. The work is bounded, so some may be left out. */
   due(nowMs: number, countMax: number): ItemRef[];
   /**
-   * Returns some expired items, resuming where the last call stopped. Unlike `due`, it moves past items that the caller
-   * doesn't remove.
+   * Like `sweep`, but visits only the items that are due at `nowMs`, in the next page that may have some. The cursors
+   * differ from those of `sweep`, and are below 2^33. A pass may miss items if the table changes in between.
    */
-  dueInTurn(nowMs: number): ItemRef[];
+  sweepDue(cursor: number, nowMs: number, into: Item, visit: () => void): number;
   /** A lower bound for the next expiry of an item or a hash field. Infinity if there is none. */
   readonly nextDueMs: number;
 

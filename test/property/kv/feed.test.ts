@@ -18,7 +18,15 @@ import {
   type Kv,
 } from '../../../src/kv/index.js';
 import { FeedCopy, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
-import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from '../../unit/kv/kv-driver.js';
+import {
+  chunksOf,
+  cmd,
+  DEFAULTS,
+  encodeEntry,
+  loadedFrom,
+  dueForReap,
+  encodeDue,
+} from '../../unit/kv/kv-driver.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 
 interface LoggedEntry {
@@ -53,7 +61,7 @@ class Log {
     if (prng.chance(0.05)) return null;
     if (prng.chance(0.05)) return new Uint8Array(0);
     const w = new ByteWriter();
-    if (prng.chance(0.1) && kv.encodeReap(nowMs, prng.between(1, 8), w) > 0)
+    if (prng.chance(0.1) && encodeDue(kv, nowMs, prng.between(1, 8), w) > 0)
       return encodeEntry(nowMs, [w.take()]);
     const commands = Array.from({ length: prng.below(6) }, () => this.command());
     if (prng.chance(0.1)) commands.push(this.evict());
@@ -101,7 +109,7 @@ class Log {
   /** Evicts some existing keys and one missing key. */
   private evict(): Uint8Array {
     const { prng, kv } = this;
-    const names = kv.dueForReap(Number.MAX_SAFE_INTEGER, prng.below(4)).slice();
+    const names = dueForReap(kv, Number.MAX_SAFE_INTEGER, prng.below(4)).slice();
     const w = new ByteWriter();
     encodeEvict(w, [...names, { hash: 7, version: kv.lastVersion + 100 }]);
     return w.take();

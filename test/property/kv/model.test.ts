@@ -16,6 +16,7 @@ import {
   KvDriver,
   latin1,
   loadedFrom,
+  dueForReap,
   type SetOptions,
   type Shown,
 } from '../../unit/kv/kv-driver.js';
@@ -447,7 +448,7 @@ test('E87: reads with any clock change nothing, so that replicas with different 
   for (const [i, entry] of driver.log.entries()) {
     const nowMs = prng.below(10) * START_MS;
     other.read(command, 0, command.length, nowMs, out);
-    other.dueForReap(nowMs, 10);
+    dueForReap(other, nowMs, 10);
     other.nextDueMs();
     applyTo(other, entry, i + 1);
     other.read(command, 0, command.length, nowMs, out);

@@ -7,7 +7,16 @@ import { ByteWriter, encodeUtf8, Prng } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
 import { Item } from '../../../src/store/index.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
-import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
+import {
+  call,
+  chunksOf,
+  cmd,
+  DEFAULTS,
+  encodeEntry,
+  loadedFrom,
+  restOf,
+  encodeDue,
+} from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 
@@ -59,7 +68,7 @@ function applyAll(kv: Kv, index: number, entry: Uint8Array): { results: string[]
   for (; kv.isPaused; pauses++) {
     // Inspect the state, as a leader does between turns.
     kv.valueLengthOf(pauses % 3, encodeUtf8('a'), 0, 1);
-    kv.encodeReap(NOW_MS + index, 10, new ByteWriter());
+    encodeDue(kv, NOW_MS + index, 10, new ByteWriter());
     kv.sweep(0, new Item(), () => undefined);
     kv.continueApply();
   }

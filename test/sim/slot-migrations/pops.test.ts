@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
-import { REDELIVER_AFTER_MS } from '../../../src/group/writes/maintenance.js';
+import { REDELIVER_AFTER_MS } from '../../../src/group/writes/redelivery.js';
 import { askRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';

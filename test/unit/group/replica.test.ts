@@ -334,7 +334,6 @@ test('apply stops when its time slice is used up, and reports that work remains'
         'done' as const,
       readAt: () => 'done' as const,
       nextDueMs: () => Infinity,
-      encodeReap: () => 0,
     },
   ).lead();
   const sink = new RecordingSink();
@@ -369,7 +368,6 @@ test('a batch of reads with large replies runs in order over several turns, and 
       },
       readAt: () => 'done' as const,
       nextDueMs: () => Infinity,
-      encodeReap: () => 0,
     },
   ).lead();
   const tokens: number[] = [];

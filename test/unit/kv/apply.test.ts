@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { ByteWriter, readU32 } from '../../../src/base/index.js';
 import { COMMAND_HEADER_BYTES, isCall } from '../../../src/protocol/index.js';
 import { createKv, encodeReap } from '../../../src/kv/index.js';
-import { applyTo, call, cmd, DEFAULTS, encodeEntry, KvDriver, Op } from './kv-driver.js';
+import { applyTo, call, cmd, DEFAULTS, encodeEntry, KvDriver, Op, dueForReap } from './kv-driver.js';
 
 describe('entries', () => {
   test('every command has one result, in order, including a read inside an entry', () => {
@@ -50,7 +50,7 @@ describe('malformed bytes', () => {
     const d = new KvDriver();
     d.apply(cmd.set('k', '5', { px: 50 }), cmd.set('l', '6'));
     const reap = new ByteWriter();
-    encodeReap(reap, d.kv.dueForReap(d.nowMs + 100, 10));
+    encodeReap(reap, dueForReap(d.kv, d.nowMs + 100, 10));
     const commands = [
       cmd.get('k'),
       cmd.set('k', 'value', { px: 5 }),
@@ -117,7 +117,7 @@ describe('malformed bytes', () => {
     d.run(cmd.set('k', 'v', { px: 1 }));
     d.nowMs += 1;
     const w = new ByteWriter();
-    encodeReap(w, [...d.kv.dueForReap(d.nowMs, 1), { hash: 1, version: 1 }]);
+    encodeReap(w, [...dueForReap(d.kv, d.nowMs, 1), { hash: 1, version: 1 }]);
     const bytes = w.take();
     bytes[bytes.length - 8] = 255;
     expect(d.run(bytes)).toBe('-malformed');

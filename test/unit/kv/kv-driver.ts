@@ -28,11 +28,13 @@ import {
   createKv,
   encodeMark,
   encodeRandomKey,
+  encodeReap,
   encodeScan,
   NO_LINKS,
   type Kv,
   type KvOptions,
 } from '../../../src/kv/index.js';
+import { Item, type ItemRef } from '../../../src/store/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
 import { call, callWith, type Argument } from '../../support/loop/commands.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
@@ -264,12 +266,32 @@ export class KvDriver {
     let dropped = 0n;
     for (let left = countMax; left > 0 && this.kv.nextDueMs() <= this.nowMs;) {
       w.reset();
-      const named = this.kv.encodeReap(this.nowMs, left, w);
-      if (named > 0) dropped += [this.run(w.take())].flat()[0] as bigint;
+      const named = encodeDue(this.kv, this.nowMs, left, w);
+      if (named > 0) dropped += this.run(w.take()) as bigint;
       left -= named;
     }
     return dropped;
   }
+}
+
+/** Up to `countMax` items that a leader would list in a `reap` at `nowMs`. */
+export function dueForReap(kv: Kv, nowMs: number, countMax: number): ItemRef[] {
+  const found: ItemRef[] = [];
+  const item = new Item();
+  const visit = (mayReap: boolean): void => {
+    if (mayReap) found.push({ hash: item.hash, version: item.version });
+  };
+  let cursor = 0;
+  do cursor = kv.sweepDue(cursor, nowMs, item, visit);
+  while (cursor !== 0 && found.length < countMax);
+  return found.slice(0, countMax);
+}
+
+/** Writes a `reap` for those items, unless there are none. Returns their number. */
+export function encodeDue(kv: Kv, nowMs: number, countMax: number, w: ByteWriter): number {
+  const items = dueForReap(kv, nowMs, countMax);
+  if (items.length > 0) encodeReap(w, items);
+  return items.length;
 }
 
 export function applyTo(kv: Kv, entry: Uint8Array, index: number): Shown[] {

@@ -56,6 +56,7 @@ import {
   loadedFrom,
   stampOf,
   toBytes,
+  dueForReap,
   type Shown,
 } from './kv-driver.js';
 import { liveBlocks } from './types/types-driver.js';
@@ -291,7 +292,7 @@ test.each([1, 6, 2, 5, 3, 4].slice(0, 2 * seedsToPlay(3)))(
         ownerOf(key).run(prng.below(20) === 0 ? failing() : command);
         target.nowMs = source.nowMs += prng.below(3);
         if (prng.below(10) === 0)
-          for (const d of pair.both) d.run(encode((w) => encodeReap(w, d.kv.dueForReap(d.nowMs, 9))));
+          for (const d of pair.both) d.run(encode((w) => encodeReap(w, dueForReap(d.kv, d.nowMs, 9))));
       }
     };
     write(150);
@@ -375,8 +376,8 @@ test('E224 orphaned keys are not counted, listed, reaped or evicted, and have no
   target.run(cmd.set('{b}', '2'));
   pair.begin().catchUp();
   target.nowMs += 10;
-  const hash = source.kv.dueForReap(target.nowMs, 1)[0]?.hash ?? 0;
-  expect(target.kv.dueForReap(target.nowMs, 10)).toEqual([]);
+  const hash = dueForReap(source.kv, target.nowMs, 1)[0]?.hash ?? 0;
+  expect(dueForReap(target.kv, target.nowMs, 10)).toEqual([]);
   expect(target.run(encode((w) => encodeEvict(w, [{ hash, version: 1 }])))).toBe(0n);
   fill(source, '{a}', 50);
   pair.catchUp();
@@ -506,7 +507,7 @@ test('two keys with the same hash and version are told apart in the same way by 
   pair.source.run(cmd.set(moving, 'v', { px: 100 }));
   const { target } = pair.begin().finish();
   const [first, second] = [target.kv, loadedFrom(chunksOf(target.kv))];
-  expect(second.dueForReap(target.nowMs + 100, 9)).toEqual(first.dueForReap(target.nowMs + 100, 9));
+  expect(dueForReap(second, target.nowMs + 100, 9)).toEqual(dueForReap(first, target.nowMs + 100, 9));
   expect(target.run(call('keys', '*'))).toEqual([`$${moving}`, `$${stays}`]);
   target.nowMs += 100;
   expect([target.reap(), target.run(call('keys', '*'))]).toEqual([1n, [`$${stays}`]]);
@@ -536,7 +537,7 @@ function mergeTwins(stays: Uint8Array, database: number, rule: Uint8Array): { pa
   for (const d of pair.both) d.run(cmd.set(d === pair.source ? '{a}' : '{b}', 'v'.repeat(9000)));
   pair.target.run(stays);
   pair.source.run(cmd.inDatabase(database, cmd.set('{a}2572', 'v', { px: 100_000 })));
-  const hash = pair.source.kv.dueForReap(pair.source.nowMs + 200_000, 1)[0]?.hash ?? 0;
+  const hash = dueForReap(pair.source.kv, pair.source.nowMs + 200_000, 1)[0]?.hash ?? 0;
   return { pair: pair.begin().finish(), hash };
 }
 
@@ -645,7 +646,7 @@ test.each([
   pair.begin().catchUp();
   target.nowMs += 5000;
   for (let tick = 0; tick < 20; tick++)
-    target.run(encode((w) => encodeReap(w, target.kv.dueForReap(target.nowMs, 256))));
+    target.run(encode((w) => encodeReap(w, dueForReap(target.kv, target.nowMs, 256))));
   expect(target.run(cmd.dbsize())).toBe(0n);
 });
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeReap, EXPIRY_MS_MAX } from '../../../../src/kv/index.js';
-import { applyTo, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, KvDriver, loadedFrom, dueForReap, encodeDue } from '../kv-driver.js';
 
 describe('setting an expiry', () => {
   test('a plain set clears it, KEEPTTL keeps it, mset clears it', () => {
@@ -146,7 +146,7 @@ describe('reaping', () => {
   test('E89: an item that was overwritten, persisted or extended after it was found is kept', () => {
     const d = new KvDriver();
     for (const key of ['again', 'persisted', 'prolonged', 'dead']) d.run(cmd.set(key, 'v', { px: 10 }));
-    const chosen = d.kv.dueForReap(d.nowMs + 10, 100);
+    const chosen = dueForReap(d.kv, d.nowMs + 10, 100);
     expect(chosen).toHaveLength(4);
     d.apply(cmd.set('again', 'w', { px: 10 }), cmd.persist('persisted'), cmd.expire('prolonged', { px: 50 }));
     d.nowMs += 10;
@@ -162,7 +162,7 @@ describe('reaping', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v', { px: 10 }));
     const w = new ByteWriter();
-    expect(d.kv.encodeReap(d.nowMs + 10, 10, w)).toBe(1);
+    expect(encodeDue(d.kv, d.nowMs + 10, 10, w)).toBe(1);
     expect(d.run(w.take())).toBe(0n);
     d.nowMs += 10;
     expect(d.reap()).toBe(1n);
@@ -173,7 +173,7 @@ describe('reaping', () => {
     const d = new KvDriver();
     for (let i = 0; i < 5000; i++) d.run(cmd.set(`k${i}`, 'v', i % 2 ? { px: 1 + (i % 100) } : {}));
     expect(d.kv.nextDueMs()).toBe(d.nowMs + 2);
-    expect(d.kv.dueForReap(d.nowMs + 1, 100)).toEqual([]);
+    expect(dueForReap(d.kv, d.nowMs + 1, 100)).toEqual([]);
     d.nowMs += 50;
     let dropped = 0n;
     for (let portion = d.reap(300); portion > 0n; portion = d.reap(300)) {
@@ -193,7 +193,7 @@ describe('reaping', () => {
     const d = new KvDriver();
     for (let i = 0; i < 1000; i++) d.run(cmd.set('k', 'v', { px: 10 + i }));
     d.run(cmd.set('k', 'v'));
-    expect(d.kv.dueForReap(d.nowMs + 10_000, 100)).toEqual([]);
+    expect(dueForReap(d.kv, d.nowMs + 10_000, 100)).toEqual([]);
     expect(d.kv.nextDueMs()).toBe(Infinity);
   });
 });
@@ -239,7 +239,7 @@ test('E90 replay after a checkpoint revives no key, loses none early, and change
 test('E89 a reap with an older version or another hash removes nothing', () => {
   const d = new KvDriver();
   d.run(cmd.set('k', 'v', { px: 10 }));
-  const [chosen] = d.kv.dueForReap(d.nowMs + 10, 1);
+  const [chosen] = dueForReap(d.kv, d.nowMs + 10, 1);
   expect(chosen).toBeDefined();
   d.nowMs += 10;
   const { hash, version } = chosen as { hash: number; version: number };

@@ -13,7 +13,7 @@ import {
   type Kv,
 } from '../../../../src/kv/index.js';
 import { Item } from '../../../../src/store/index.js';
-import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../kv-driver.js';
+import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom, encodeDue } from '../kv-driver.js';
 
 const KIND_NAMES = Object.fromEntries(Object.entries(EventKind).map(([name, kind]) => [kind, name]));
 const FEED: FeedLimits = { bytesMax: 64 * 1024, eventsMax: 1000 };
@@ -99,7 +99,7 @@ describe('events', () => {
     d.apply(cmd.set('dead', '1', { px: 10 }), cmd.set('again', '2', { px: 10 }));
     const w = new ByteWriter();
     d.nowMs += 20;
-    expect(d.kv.encodeReap(d.nowMs, 10, w)).toBe(2);
+    expect(encodeDue(d.kv, d.nowMs, 10, w)).toBe(2);
     const from = d.kv.feed.newest;
     // The key has expired and counts as absent. A write to it has an event, but its expiry doesn't.
     d.apply(cmd.many('del', ['dead']), cmd.set('again', '3'), w.take());

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeEvict } from '../../../../src/kv/index.js';
-import { chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
+import { chunksOf, cmd, KvDriver, loadedFrom, dueForReap, type Shown } from '../kv-driver.js';
 import { ignoreReusedMemory } from '../../../support/table-memory.js';
 
 ignoreReusedMemory();
@@ -92,7 +92,7 @@ test('items of all databases expire, and can be evicted', () => {
   d.nowMs += 100;
   expect(d.reap()).toBe(25n + 26n + 29n);
   const w = new ByteWriter();
-  const [item] = filled().kv.dueForReap(Infinity, 1000).slice(-1);
+  const [item] = dueForReap(filled().kv, Infinity, 1000).slice(-1);
   encodeEvict(w, [item as { hash: number; version: number }]);
   const other = filled();
   expect(other.run(w.take())).toBe(1n);

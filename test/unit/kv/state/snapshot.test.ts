@@ -8,7 +8,17 @@ import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/sna
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import { freeClosedTables } from '../../../support/table-memory.js';
 import { expectEqual } from '../../../support/expect-equal.js';
-import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom, restOf } from '../kv-driver.js';
+import {
+  applyTo,
+  chunksOf,
+  cmd,
+  DEFAULTS,
+  encodeEntry,
+  KvDriver,
+  loadedFrom,
+  restOf,
+  dueForReap,
+} from '../kv-driver.js';
 import { ignoreReusedMemory } from '../../../support/table-memory.js';
 
 ignoreReusedMemory();
@@ -42,8 +52,8 @@ test('the loaded state equals the written one, including versions, time, seed an
     16382,
   ]);
   expect(kv.nextDueMs()).toBe(d.kv.nextDueMs());
-  expect(new Set(kv.dueForReap(d.nowMs + 5000, 9999).map((item) => item.version))).toEqual(
-    new Set(d.kv.dueForReap(d.nowMs + 5000, 9999).map((item) => item.version)),
+  expect(new Set(dueForReap(kv, d.nowMs + 5000, 9999).map((item) => item.version))).toEqual(
+    new Set(dueForReap(d.kv, d.nowMs + 5000, 9999).map((item) => item.version)),
   );
 });
 

@@ -13,7 +13,16 @@ import {
 import { PartFlag } from '../../../../src/protocol/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encoded, setRules } from '../rules/rule-driver.js';
-import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
+import {
+  call,
+  chunksOf,
+  cmd,
+  encodeEntry,
+  KvDriver,
+  loadedFrom,
+  encodeDue,
+  type Shown,
+} from '../kv-driver.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { asBatch, step } from './part-requests.js';
 
@@ -108,7 +117,7 @@ test("the second run uses the first run's time and random numbers, and is exempt
   const [popped, persisted, id] = shard.run(step.prepare(1, part)) as string[];
   expect(persisted).toBe(1n);
   shard.nowMs += 60_000;
-  expect(shard.kv.encodeReap(shard.nowMs, 10, new ByteWriter())).toBe(0);
+  expect(encodeDue(shard.kv, shard.nowMs, 10, new ByteWriter())).toBe(0);
   shard.apply(
     cmd.set('other', 'write'),
     encoded((w) => encodeEvict(w, [{ hash: shard.kv.hash(Buffer.from('set'), 0, 3), version: 1 }])),

@@ -80,9 +80,9 @@ test('a scan for rules that has reached a locked key is not repeated at once', (
   const rule = must(shard.kv.rules.list[0], 'rule');
   const mayGoOn = (): boolean => {
     const w = new ByteWriter();
-    const result = shard.kv.encodeRuleCommand(rule, w);
+    const { mustPause } = shard.kv.encodeRuleCommand(rule, w);
     shard.run(w.view());
-    return result;
+    return !mustPause;
   };
   expect(Array.from({ length: 5 }, mayGoOn).at(-1)).toBe(false);
   shard.run(step.finish(1));

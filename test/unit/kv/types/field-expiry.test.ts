@@ -5,7 +5,7 @@ import { beginReadPart } from '../../../../src/protocol/transaction-encoding.js'
 import { KeyObservers } from '../../../../src/kv/index.js';
 import { readStamp } from '../../../../src/kv/transactions/parts.js';
 import { SLICE_STEPS } from '../../../../src/compute/work-budget.js';
-import { chunksOf, cmd, loadedFrom, stampOf, type Shown } from '../kv-driver.js';
+import { chunksOf, cmd, loadedFrom, stampOf, encodeDue, type Shown } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';
 import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
 
@@ -29,7 +29,7 @@ const fields = (from: number, to: number): string[] => [
   `${to - from}`,
   ...range(to - from, (i) => `m${from + i}`),
 ];
-const nextReap = (): Uint8Array => encoded((w) => d.kv.encodeReap(d.nowMs, 256, w));
+const nextReap = (): Uint8Array => encoded((w) => encodeDue(d.kv, d.nowMs, 256, w));
 /** A packed hash, a numbered tree, and a plain tree. */
 const SIZES = [30, 200, 600];
 

@@ -51,7 +51,7 @@ import {
   VALUE_REJECTION,
 } from '../../../../src/membership/node-identity.js';
 import { LeaderHints } from '../../../../src/topology/index.js';
-import { cmd, encodeEntry } from '../../kv/kv-driver.js';
+import { cmd, encodeEntry, dueForReap } from '../../kv/kv-driver.js';
 
 export type Sample = string | string[];
 
@@ -145,7 +145,7 @@ function kvEntries(): [Uint8Array, Uint8Array] {
   ]);
   const kv = makeKv();
   kv.apply(1, 1, first, null);
-  const reap = written((w) => encodeReap(w, kv.dueForReap(LATER_MS, 10)));
+  const reap = written((w) => encodeReap(w, dueForReap(kv, LATER_MS, 10)));
   return [first, encodeEntry(LATER_MS, [reap])];
 }
 
