@@ -16,7 +16,7 @@ import {
 } from '../coordinator/index.js';
 import type { Dispatcher } from '../gateway/index.js';
 import { TRANSFER_PAUSE_MS_MAX, type Host } from '../host/index.js';
-import { isPlanFinished, membersOf, MetaMachine, type MetaState } from '../meta/index.js';
+import { isPlanFinished, membersOf, MetaMachine, type MetaState, type MetaShard } from '../meta/index.js';
 import type { EventRecorder, NodePorts, OrderRequest, ReportedMembers, ShardUsage } from '../ports/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
 import type { LogStore } from '../storage/index.js';
@@ -62,6 +62,7 @@ export interface CoordinationDeps {
   /** The shards that this node leads. */
   readonly shardUsage: () => readonly ShardUsage[];
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
+  readonly mayBecomeFull: (shard: MetaShard) => boolean;
   readonly dispatcher: Pick<Dispatcher, 'askShard'>;
   readonly copyMemory: CopyMemory;
   readonly placer: KeyPlacer;
@@ -101,6 +102,7 @@ export class Coordination {
       events: deps.events,
       placer: deps.placer,
       whyCopyDoesNotFit: deps.whyCopyDoesNotFit,
+      mayBecomeFull: deps.mayBecomeFull,
       facts: (nowMs) => this.coordinator.planningFactsAt(nowMs),
       askUsage: (node, done) => {
         if (node === deps.nodeId) done({ node, shards: deps.shardUsage() });

@@ -77,6 +77,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
 
   const coordination: Coordination = new Coordination({
     ...all,
+    mayBecomeFull: (shard) => allocator.mayBecomeFull(shard),
     shardUsage: () => deps.monitor().shards.usage(),
     copyMemory: allocator.slotMigration,
     succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),

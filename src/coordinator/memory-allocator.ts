@@ -4,9 +4,11 @@
  */
 import { hasSlots, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import type { MemoryReport } from '../codec/index.js';
-import { isRetired, type MetaState, type NewShare } from '../meta/index.js';
+import { isRetired, type MetaShard, type MetaState, type NewShare } from '../meta/index.js';
+import { SHARD_BYTES_MAX } from '../store/index.js';
 import { SlotMigrationMemory, type SlotMigrationMemoryDeps } from './copy-memory.js';
 import {
+  chargeBytesMax,
   nextShares,
   shardsByMachine,
   type NodeLimits,
@@ -59,6 +61,16 @@ export class MemoryAllocator {
   /** The memory used by a shard's items, as reported by its leader, or 0 if there is no report. */
   chargeOf(group: GroupId): number {
     return this.uses.get(group)?.charge ?? 0;
+  }
+
+  /** False if one of the shard's nodes is known to run out of memory before the shard reaches `SHARD_BYTES_MAX`. */
+  mayBecomeFull({ replicas }: MetaShard): boolean {
+    return replicas.every(({ node }) => {
+      const limits = this.limits.get(node);
+      return (
+        limits === undefined || (chargeBytesMax(this.deps.effective(limits)) || Infinity) >= SHARD_BYTES_MAX
+      );
+    });
   }
 
   onMap(state: MetaState): void {

@@ -11,6 +11,7 @@ import {
   encodeSetting,
   LEADERS_BY_LOAD_ENTRY,
   type MetaState,
+  type MetaShard,
 } from '../../meta/index.js';
 import type { EventRecorder } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
@@ -24,6 +25,7 @@ export interface BalancerDeps extends Pick<CoordinatorPorts, 'state' | 'propose'
   /** `done` gets null if the node doesn't respond. */
   readonly askUsage: (node: NodeId, done: (report: LeaderReport | null) => void) => void;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
+  readonly mayBecomeFull: (shard: MetaShard) => boolean;
   readonly placer: KeyPlacer;
   readonly events: EventRecorder;
   readonly metrics: MetricsRegistry;
@@ -66,6 +68,7 @@ export class Balancer {
     if (this.policy === null) {
       this.policy = new BalancePolicy(
         this.deps.whyCopyDoesNotFit,
+        this.deps.mayBecomeFull,
         (link) => this.deps.placer.whyNot(link) === null,
       );
       this.askedAtMs = nowMs;

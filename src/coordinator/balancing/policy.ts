@@ -24,6 +24,7 @@ import {
   placementsOf,
   SHARDS_MAX,
   wantedReplicas,
+  type MetaShard,
   type MetaState,
   type NewSlotMigration,
   type NewPlan,
@@ -130,6 +131,8 @@ interface Round {
   /** The nodes that have been overloaded long enough to split one of their shards. */
   readonly overloaded: ReadonlySet<NodeId>;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
+  /** Whether the shard's nodes have enough memory for it to reach `SHARD_BYTES_MAX`. */
+  readonly mayBecomeFull: (shard: MetaShard) => boolean;
   readonly canPlace: (link: LinkedKeys) => boolean;
   readonly nowMs: MonoMs;
 }
@@ -148,6 +151,7 @@ export class BalancePolicy {
 
   constructor(
     private readonly whyCopyDoesNotFit: WhyCopyDoesNotFit,
+    private readonly mayBecomeFull: Round['mayBecomeFull'],
     private readonly canPlace: Round['canPlace'],
   ) {}
 
@@ -190,6 +194,7 @@ export class BalancePolicy {
       overloaded: this.levels.nodesAbove(1 + (isInProgress ? SPLIT_UNTIL_RATIO : UNEVEN_RATIO)),
       nowMs,
       whyCopyDoesNotFit: this.whyCopyDoesNotFit,
+      mayBecomeFull: this.mayBecomeFull,
       canPlace: this.canPlace,
     };
     const replied = new Set(reports.map(({ node }) => node));
@@ -359,8 +364,12 @@ function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {
   }));
 }
 
-function isFullSoon({ settings }: Round, { usage, growthBytesPerMs }: ShardHistory): boolean {
-  return usage.bytes + growthBytesPerMs * FULL_SOON_WINDOWS * settings.loadWindowMs >= SHARD_BYTES_MAX;
+function isFullSoon(
+  { settings, mayBecomeFull }: Round,
+  { shard, usage, growthBytesPerMs }: ShardHistory,
+): boolean {
+  const bytes = usage.bytes + growthBytesPerMs * FULL_SOON_WINDOWS * settings.loadWindowMs;
+  return bytes >= SHARD_BYTES_MAX && mayBecomeFull(shard);
 }
 
 function splitByGrowth(round: Round): BalanceDecision | null {

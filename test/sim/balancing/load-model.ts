@@ -2,6 +2,7 @@
  * Models a cluster of any size for the real balancer, planner and meta group, without Raft or data. A test gives each
  * slot a load and a size. Load reports include the key sampler's sampling error, and each plan takes a minute.
  */
+import { MemoryAllocator } from '../../../src/coordinator/memory-allocator.js';
 import {
   hasSlots,
   MetricsRegistry,
@@ -87,6 +88,8 @@ export class LoadModel {
   plannerChanges = 0;
   links: LinkedKeys[] = [];
   memoryProblem: string | null = null;
+  /** Every node's `memory.max`. */
+  memoryBytesMax = 0;
   readonly down = new Set<NodeId>();
   /** Shards whose leader isn't the preferred node. */
   readonly displaced = new Map<GroupId, NodeId>();
@@ -199,6 +202,19 @@ export class LoadModel {
         done(null, 0);
       },
       whyCopyDoesNotFit: () => this.memoryProblem,
+      mayBecomeFull: (shard) => {
+        const allocator = new MemoryAllocator({
+          state: () => this.state,
+          askUsage: () => undefined,
+          leadsMeta: () => true,
+          nodes: () => this.state.nodes,
+          effective: (limits) => limits,
+          proposeShares: () => undefined,
+        });
+        for (const { id } of this.state.nodes)
+          allocator.onLimits(id, { bytesMax: this.memoryBytesMax, itemsMax: 0 });
+        return allocator.mayBecomeFull(shard);
+      },
       events: { record: (_kind, text) => void this.decisions.push(text) },
       logger: quietLogger,
       metrics: new MetricsRegistry(),

@@ -132,12 +132,15 @@ test('a large shard splits at the median of its data, but only if automatic spli
 });
 
 test.each([
-  [20, [expect.stringMatching(/it holds [5-9]\d\d MiB, and grows by \d+ MiB per second$/)]],
-  [5, []],
+  [20, 0, [expect.stringMatching(/it holds [5-9]\d\d MiB, and grows by \d+ MiB per second$/)]],
+  [20, 8192, [expect.stringMatching(/grows by/)]],
+  [20, 2048, []],
+  [5, 0, []],
 ])(
-  'a shard that grows by %i MiB per second is split early only if it would soon be full',
-  (rate, decisions) => {
+  'a shard that grows by %i MiB per second, with a memory.max of %i MiB, is split early only if it would soon be full',
+  (rate, memoryMebibytes, decisions) => {
     const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
+    model.memoryBytesMax = memoryMebibytes * MIB;
     for (let mebibytes = 0; mebibytes < 1000; mebibytes += 10 * rate) {
       model.setBytes(() => (mebibytes * MIB) / SLOT_COUNT);
       model.run(1 / 6);

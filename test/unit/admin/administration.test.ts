@@ -99,6 +99,7 @@ class World {
         copyMemory: AMPLE_MEMORY,
         events: { record: () => undefined },
         shardUsage: () => [],
+        mayBecomeFull: () => true,
         whyCopyDoesNotFit: () => null,
       }),
       bytesOf: (group) => (group === 0 ? 0 : SHARD_BYTES),
