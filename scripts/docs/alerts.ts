@@ -51,6 +51,14 @@ export const ALERTS: readonly Alert[] = [
     todo: 'run `quorate doctor` to see whether you need more memory or a different eviction policy',
   },
   {
+    name: 'QuorateLowMemory',
+    expr: 'quorate_memory_pressure > 0',
+    holds: '15s',
+    severity: 'page',
+    means: "the node is near its container's memory limit, so its shards reject writes or evict keys",
+    todo: "delete keys, raise the container's memory limit, or lower `memory.max`",
+  },
+  {
     name: 'QuoratePrefixFull',
     expr: 'quorate_rule_full_shards > 0',
     holds: '1m',

@@ -66,6 +66,11 @@ export class ScriptStore extends ScriptCache<StoredScript> implements BusListene
     return this.deps.functions;
   }
 
+  /** The memory of the compiled scripts and functions. */
+  get compiledBytes(): number {
+    return this.deps.compiled.bytes;
+  }
+
   /** Like `find`, but takes a `Script.digest`, and also finds function libraries. */
   findByDigest(digest: string): Script | undefined {
     return (
@@ -172,6 +177,7 @@ export class ScriptStore extends ScriptCache<StoredScript> implements BusListene
 
   override clear(): void {
     super.clear();
+    this.deps.compiled.clear();
     this.flushedMs = this.deps.clock.monoMs();
   }
 }

@@ -34,3 +34,4 @@ export { isSystemFile } from './system-files.js';
 export * from './trend.js';
 export * from './work-limits.js';
 export * from './listener-limits.js';
+export { MemoryPressure } from './memory-pressure.js';

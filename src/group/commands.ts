@@ -102,7 +102,10 @@ export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSou
 export interface CommandSink {
   /** `bytes[start, end)` is the command's result, or an error that reports an unknown outcome. */
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
-  /** The command definitely didn't run. `command[start, end)` contains the command, so that it can be resubmitted. */
+  /**
+   * The command definitely didn't run. `command[start, end)` contains the command, so that it can be resubmitted. With
+   * `LOW_MEMORY`, `leaderNode` is instead the node that is low on memory.
+   */
   onRejected(
     token: number,
     reason: ErrorReason,

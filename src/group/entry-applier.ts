@@ -124,8 +124,8 @@ export class EntryApplier implements EntryResults {
     let stepCount = 0;
     let hasYielded = false;
     /**
-     * Applying waits for the disk if the cold tier's writes are backed up, or if the next entry is a configuration
-     * change whose record isn't durable yet. In both cases the replica is woken once it can continue.
+     * Applying waits for the disk if the cold tier's writes are backed up, if a checkpoint pins too much memory, or if
+     * the next entry is a configuration change whose record isn't durable yet. The replica is woken once it can continue.
      */
     let waitsForDisk =
       this.hasEntries &&
@@ -145,7 +145,9 @@ export class EntryApplier implements EntryResults {
         const entry = this.queue[this.head] as Entry;
         const batch = proposals.peek(entry.index, entry.term);
         if (batch !== null && !this.replyToReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
-        waitsForDisk = entry.kind === EntryKind.configuration && !membership.isDurable(entry);
+        waitsForDisk =
+          checkpoints.holdsBackEntries ||
+          (entry.kind === EntryKind.configuration && !membership.isDurable(entry));
         if (waitsForDisk) break;
         this.head++;
         this.apply(entry, batch);

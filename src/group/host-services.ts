@@ -1,5 +1,14 @@
 /** The services that a replica and its components need from the node that hosts them. */
-import type { Fatal, GroupId, LargeBuffers, MonoMs, NodeId, ReplicaId, WallMs } from '../base/index.js';
+import type {
+  Fatal,
+  GroupId,
+  LargeBuffers,
+  MemoryPressure,
+  MonoMs,
+  NodeId,
+  ReplicaId,
+  WallMs,
+} from '../base/index.js';
 import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
@@ -45,6 +54,8 @@ export interface HostServices {
    * node, and is woken when the node comes back.
    */
   isNodeDown(node: NodeId): boolean;
+  /** The nodes that are near their memory limits according to their last frames, and possibly this node. */
+  readonly memoryPressures: ReadonlyMap<NodeId, MemoryPressure>;
   /**
    * In a read round, a leader confirms that it still leads before it answers reads. This is the node that acknowledges
    * such rounds fastest, or 0 if rounds should go to all voters.

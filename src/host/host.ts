@@ -6,6 +6,7 @@
 import {
   assert,
   LargeBuffers,
+  MemoryPressure,
   type Fatal,
   type GroupId,
   type MetricsRegistry,
@@ -113,6 +114,7 @@ export class Host implements ReplicaHost {
   readonly largeBuffers = new LargeBuffers((run) => this.options.timers.soon(run));
   readonly leaderTransfers: LeaderTransfers;
   readonly loading: LocalLoading;
+  readonly memoryPressures = new Map<NodeId, MemoryPressure>();
   private readonly replicas = new Map<GroupId, Replica>();
   private readonly turns: TurnLoop;
   private readonly inbox: MessageInbox;
@@ -296,7 +298,13 @@ export class Host implements ReplicaHost {
     this.sessionClock.observe(header.wallMs + header.sessionAheadMs);
     if (this.quiescence.liveness.noteFrame(from, header, nowMs)) this.restartWatch.onBack(nowMs);
     this.diskStatus.note(from, header.isLowOnDisk);
+    this.setMemoryPressure(from, header.memoryPressure);
     if (header.mapVersion > this.options.mapVersion()) this.options.onMapVersion(from, header.mapVersion);
+  }
+
+  setMemoryPressure(node: NodeId, pressure: MemoryPressure): void {
+    if (pressure !== MemoryPressure.none) this.memoryPressures.set(node, pressure);
+    else if (this.memoryPressures.size > 0) this.memoryPressures.delete(node);
   }
 
   onBulkFrame(from: NodeId, frame: Uint8Array): void {
@@ -501,6 +509,7 @@ export class Host implements ReplicaHost {
       mapVersion: this.options.mapVersion(),
       endings: this.quiescence.endedLeaderships.forHeader(this.clock.monoMs()),
       isLowOnDisk: this.isLowOnDisk,
+      memoryPressure: this.memoryPressures.get(this.nodeId) ?? MemoryPressure.none,
     };
   }
 }

@@ -11,6 +11,7 @@ export {
   encodeReap,
   encodeRecovered,
   encodeSetBudget,
+  encodeSetCeiling,
   encodeSkipVersions,
   REAPED_FIELD_STEPS_MAX,
 } from './requests/internal-commands.js';

@@ -223,6 +223,7 @@ class ShardKv implements Kv, LocalState {
     const { state, writes } = this;
     this.cancelRead();
     writes.context.index = index;
+    writes.context.ceilingBytes = Infinity;
     if (term !== this.feed.term) state.idleTimes.restart();
     this.feed.advance(index, term);
     const isReadable = data.length > 0 && this.readFrame(data);

@@ -182,6 +182,7 @@ export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateNotReady: alert('ready', 120, "the node isn't ready for clients", (ready) => ready === 0),
   QuorateShardsUnserved: alert('shard_unserved', 30, 'some shards have no reachable leader'),
   QuorateOutOfMemory: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
+  QuorateLowMemory: alert('memory_pressure', 15, "the node is near its container's memory limit, so its shards can't grow"),
   QuoratePrefixFull: alert('rule_full_shards', 60, 'writes to a prefix are rejected because it is full'),
   QuorateShardTooLarge: alert('shards_too_large', 300, "a shard is approaching the size limit and hasn't been split"),
   QuorateSlotFilling: alert('slot_seconds_left', 300, "a slot or placement, which can't be split, will be full within a day", (left) => left < SLOT_HORIZON_SECONDS),

@@ -43,6 +43,7 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'nothing was written; run `quorate doctor` for advice on memory',
   SHARD_FULL: 'nothing was written; `quorate doctor` shows why the shard has not been split',
   MEMORY_SHARE_EXCEEDED: 'nothing was written; retry in a few seconds, or raise memory.max',
+  LOW_MEMORY: 'nothing was written; run `quorate doctor` for advice on memory',
   PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
   READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
   TOO_LARGE: 'nothing was written; see docs/reference/settings.md for the limits',

@@ -61,6 +61,7 @@ const CLOCK_MARGIN_MS = 60_000;
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'give the nodes more memory, or add nodes; then ',
   MEMORY_SHARE_EXCEEDED: 'give the nodes more memory; then ',
+  LOW_MEMORY: "raise the memory limit of the nodes' containers; then ",
   SHARD_FULL: 'split the shard with `quorate shard split`; then ',
   TOO_LARGE: 'give the nodes more memory; then ',
   PREFIX_FULL: 'raise the limit that `quorate rules list` shows; then ',

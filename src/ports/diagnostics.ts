@@ -23,6 +23,15 @@ export interface ProcessStats {
 
 export type ReadProcess = () => ProcessStats;
 
+/** The memory of a server, which is all of its processes together. */
+export interface ProcessMemory {
+  /** The container's limit, or the server's part of the machine's memory. */
+  limitBytes(): number;
+  residentBytes(): number;
+  /** Starts a full garbage collection in this process, which runs in small steps. */
+  collectGarbage(): void;
+}
+
 /** Controls a running node's log. An embedded node has neither `LogControl` nor `Diagnostics`. */
 export interface LogControl {
   /** Overrides a component's log level for `forMs`. A null level restores the node's configured level immediately. */

@@ -3,7 +3,7 @@ import type { ClientMemory, Fatal, InputBudget, MetricsRegistry } from '../base/
 import type { Compressor, Crc32, CreateSha1, Encryption, PasswordHasher } from './bytes-tools.js';
 import type { Clock, Entropy, Timers } from './clock.js';
 import type { ControlClient, NodeCallServer, RpcServer } from './control-calls.js';
-import type { Diagnostics, ReadProcess } from './diagnostics.js';
+import type { Diagnostics, ProcessMemory, ReadProcess } from './diagnostics.js';
 import type {
   AuditFiles,
   Files,
@@ -60,6 +60,8 @@ export interface NodePorts {
 
   /** With `--processes`, whether any of the server's other processes isn't ready yet. */
   readonly isServerStarting?: () => boolean;
+  /** Absent in an embedded node, whose process's memory belongs to the application. */
+  readonly processMemory?: ProcessMemory | undefined;
   /** Absent in an embedded node. */
   readonly diagnostics?: Diagnostics | undefined;
   /** Absent in an embedded node without `tracing.endpoint`. */

@@ -116,6 +116,8 @@ export const KvError = {
   shardFull: 32,
   /** Like `outOfMemory`, but the nodes may have memory for a larger budget. Not applied. */
   shareExceeded: 33,
+  /** The request would grow the shard beyond its entry's ceiling (`Op.setCeiling`). Not applied. */
+  lowMemory: 34,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
   /** Applying the request threw an exception, and an operator skipped it (`quorate shard skip`). Not applied. */
@@ -161,6 +163,7 @@ export class Rejection {
 
 export const WRONG_TYPE = new Rejection(KvError.wrongType);
 export const PREFIX_FULL = new Rejection(KvError.prefixFull);
+export const LOW_MEMORY = new Rejection(KvError.lowMemory);
 export const REPLY_TOO_LARGE = new Rejection(KvError.tooLarge);
 
 /** A command's outcome: it succeeded, returned an error, definitely wasn't applied, or may have been applied. */

@@ -10,11 +10,13 @@ import {
   type NodeService,
 } from '../membership/index.js';
 import type { createRaft } from '../raft/index.js';
+import { residentBytesBound } from '../settings/index.js';
 import type { CheckpointStore } from '../storage/index.js';
 import { ClusterLoss, type ClusterLossDeps } from './cluster-loss.js';
 import { HaltedReplicas } from './halted-replicas.js';
 import { Lifecycle, type LifecycleDeps } from './lifecycle.js';
 import { Memory, memoryLimits, type MemoryDeps } from './memory.js';
+import { MemoryGuard } from './memory-guard.js';
 import { FirstElections, MetaBootstrap } from './new-cluster.js';
 import { PowerLoss } from './power-loss.js';
 import { ReplicaChecks } from './replica-checks.js';
@@ -26,6 +28,9 @@ import { ShardVerifier } from './shard-verify.js';
 
 /** A checkpoint is due once a group's newest one is this old, if anything has been applied since. */
 const CHECKPOINT_INTERVAL_MS = 300_000;
+/** Smaller deletions leave less on disk than the log takes anyway. */
+const SHRUNK_BYTES_MIN = 32 * 1024 * 1024;
+const MARK_MS = 3000;
 
 /** What replicas are built from. */
 export interface ReplicaOptions {
@@ -106,7 +111,18 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
   const verifier = new ShardVerifier(context);
   const checks = new ReplicaChecks({ ...context, verifier });
   const halted = new HaltedReplicas({ ...context, lifecycle, checks });
-  const checkpoints = new ShardCheckpoints({ ...context, intervalMs: CHECKPOINT_INTERVAL_MS });
+  const checkpoints = new ShardCheckpoints({
+    ...context,
+    intervalMs: CHECKPOINT_INTERVAL_MS,
+    shrunkBytesMin: SHRUNK_BYTES_MIN,
+    mark: ({ group, serves }, done) => {
+      if (serves) return verifier.mark(group, done);
+      context.calls.askLeader(
+        { group, method: 'mark', request: { group }, deadlineMs: MARK_MS, here: null },
+        done,
+      );
+    },
+  });
 
   const handlers = {
     verify: (request, reply) => verifier.verify(request, reply),
@@ -148,6 +164,23 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     loader,
     { poll: reclaimFreedMemory },
   ];
+  if (ports.processMemory !== undefined) {
+    const processes = settings.processes === 'auto' ? 1 : settings.processes;
+    services.push(
+      new MemoryGuard({
+        ...context,
+        memory: ports.processMemory,
+        boundBytes: (withScripts) =>
+          residentBytesBound(settings.storage, memory.ownLimits.bytesMax, processes, withScripts),
+        scriptBytes: () => {
+          let sum = scripts.compiled.bytes;
+          for (const { machine } of host.all()) sum += machine.requestMemoryBytes ?? 0;
+          return sum;
+        },
+        onPressure: (pressure) => host.setMemoryPressure(host.nodeId, pressure),
+      }),
+    );
+  }
   return {
     handlers,
     services,

@@ -6,6 +6,8 @@
  *   - By age: when a replica's newest checkpoint is old and the replica has applied entries since.
  *   - By gain: when a checkpoint would save much more time at the next restart than it takes to write. The replica
  *     with the highest ratio of time saved to write time goes first.
+ *   - After large deletions: a shard that has shrunk to less than half replaces both of its checkpoints, which also
+ *     truncates its log. This needs no further writes.
  *
  * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
  */
@@ -43,6 +45,12 @@ const GAIN_MIN = 2;
 const REST_PER_COST = 100;
 const GAIN_CHECK_MS = 1000;
 
+/** Shards that have shrunk are rewritten once they have stayed small for this long, so a queue that refills is left alone. */
+const SHRUNK_MS = 10_000;
+/** A shard's deletions count if they are at least this part of the node's threshold. */
+const SHRUNK_SHARD_RATIO = 1 / 256;
+const SHRINK_CHECK_MS = 1000;
+
 type Reply<T> = (failure: ControlFailure | null, response: T | null) => void;
 
 export interface ShardCheckpointsDeps {
@@ -53,12 +61,21 @@ export interface ShardCheckpointsDeps {
   readonly calls: NodeCalls;
   /** The age at which a checkpoint is due. 0 disables checkpoints by age and by gain. */
   readonly intervalMs: number;
+  /** How much the node's shards must have shrunk together before they are rewritten. */
+  readonly shrunkBytesMin: number;
+  /** Asks the shard's leader to append an entry that changes nothing. */
+  readonly mark: (replica: Replica, done: () => void) => void;
 }
 
 export class ShardCheckpoints {
   private nextCheckMs: MonoMs = 0;
   private pausedUntilMs: MonoMs = 0;
   private wasPostponing = false;
+  private nextShrinkCheckMs: MonoMs = 0;
+  private readonly shrunkSinceMs = new WeakMap<Replica, MonoMs>();
+  /** The shrunken replicas whose files are being replaced. */
+  private readonly rewritten = new WeakSet<Replica>();
+  private readonly marking = new WeakSet<Replica>();
 
   constructor(private readonly deps: ShardCheckpointsDeps) {}
 
@@ -71,9 +88,41 @@ export class ShardCheckpoints {
     if (wasPostponing) for (const { checkpoints } of host.all()) checkpoints.maybeStart();
     if (intervalMs === 0) return;
     if (nowMs >= this.pausedUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
+    if (nowMs >= this.nextShrinkCheckMs) this.rewriteShrunken(nowMs);
     if (nowMs < this.nextCheckMs) return;
     this.nextCheckMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
     for (const replica of host.all()) replica.checkpoints.startIfOlder(intervalMs, nowMs);
+  }
+
+  private rewriteShrunken(nowMs: MonoMs): void {
+    const { host, shrunkBytesMin } = this.deps;
+    const { shrunkSinceMs, rewritten } = this;
+    this.nextShrinkCheckMs = nowMs + SHRINK_CHECK_MS;
+    const shrunken: Replica[] = [];
+    let sum = 0;
+    for (const replica of host.all()) {
+      const bytes = replica.group === META_GROUP ? 0 : replica.checkpoints.measureShrinkage();
+      if (bytes <= shrunkBytesMin * SHRUNK_SHARD_RATIO || !replica.servesAnyReads) {
+        shrunkSinceMs.delete(replica);
+        rewritten.delete(replica);
+      } else if (!shrunkSinceMs.has(replica)) shrunkSinceMs.set(replica, nowMs);
+      else if (nowMs - (shrunkSinceMs.get(replica) as MonoMs) >= SHRUNK_MS) {
+        shrunken.push(replica);
+        sum += bytes;
+      }
+    }
+    for (const replica of shrunken) {
+      if (sum >= shrunkBytesMin) rewritten.add(replica);
+      if (rewritten.has(replica) && !replica.checkpoints.isWriting) this.replaceOlder(replica);
+    }
+  }
+
+  /** Two checkpoints can't have the same index, so an idle shard first needs a new entry. */
+  private replaceOlder(replica: Replica): void {
+    if (replica.checkpoints.hasNewEntries) return replica.checkpoints.start(true);
+    if (this.marking.has(replica)) return;
+    this.marking.add(replica);
+    this.deps.mark(replica, () => this.marking.delete(replica));
   }
 
   private writeMostBeneficial(nowMs: MonoMs): void {

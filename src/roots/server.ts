@@ -9,6 +9,7 @@ import {
   createNodeControlClient,
   createNodeTls,
   createPinoLogger,
+  createProcessMemory,
   createPromRenderer,
   createSystemEntropy,
   describeStartFailure,
@@ -246,7 +247,11 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     tls,
   });
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
-  const node = createNode({ ...ports, diagnostics, isServerStarting }, settings, {
+  const processMemory = createProcessMemory(
+    () => settings.internal.memoryLimitBytes || machineMemoryBytes() / nodesHere(),
+    (ownBytes) => supervised?.channel.shareResidentBytes(ownBytes) ?? ownBytes,
+  );
+  const node = createNode({ ...ports, diagnostics, isServerStarting, processMemory }, settings, {
     onClusterLost,
     isLeaving: supervised?.order.isLeaving ?? false,
   });

@@ -31,6 +31,7 @@ export {
   defaultMemoryMax,
   feedBytesMax,
   memoryPlan,
+  residentBytesBound,
   tailBytesMax,
   type MemoryPlan,
 } from './memory.js';

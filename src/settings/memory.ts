@@ -183,6 +183,20 @@ function fittingBytes(storage: Storage, availableBytes: number): number {
   return (availableBytes - PROCESS_BYTES) / BY_STORAGE[storage].factor;
 }
 
+/**
+ * The documented bound on the resident memory of a server with this many processes. `memoryMax` is their total, and 0
+ * means no limit.
+ */
+export function residentBytesBound(
+  storage: Storage,
+  memoryMax: number,
+  processes: number,
+  withScripts: boolean,
+): number {
+  const processBytes = PROCESS_BYTES + (withScripts ? SCRIPTS_BYTES : 0);
+  return Math.floor((memoryMax || Infinity) * BY_STORAGE[storage].factor + processes * processBytes);
+}
+
 export interface MemoryCheck {
   /** Why the server must not start, or null if it can. */
   readonly problem: string | null;

@@ -276,6 +276,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'internal.feedEventsMax': tuning('integer', 'COUNT', 'changes in a change feed'),
   'internal.inflightBytesMax': tuning('integer', 'BYTES', 'memory for unanswered commands'),
   'internal.ballastBytes': tuning('integer', 'BYTES', 'size of the ballast file'),
+  'internal.memoryLimitBytes': tuning('integer', 'BYTES', "stand-in for the container's memory limit"),
   'internal.waitForQuorum': tuning(
     'boolean',
     'true|false',

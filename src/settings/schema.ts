@@ -335,6 +335,8 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(0)
         .default(16 * MIB),
+      /** Replaces the container's memory limit for the node's memory pressure, unless it is 0. */
+      memoryLimitBytes: z.int().min(0).default(0),
       waitForQuorum: z.boolean().default(true),
     })
     .prefault({}),

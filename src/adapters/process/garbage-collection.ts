@@ -87,7 +87,7 @@ export function limitDeadBuffers(growthBytesMax: number): void {
 }
 
 /** Makes V8 start marking. This doesn't use `new ArrayBuffer`, which the bundler would remove as dead code. */
-function triggerMarking(): void {
+export function triggerMarking(): void {
   Buffer.allocUnsafeSlow(PRESSURE_BYTES);
 }
 

@@ -28,12 +28,21 @@ export type ProcessState = 'starting' | 'listening' | 'ready';
 export type ToProcess =
   | { readonly order: ProcessOrder }
   | { readonly connectionFor: string }
-  | { readonly isServerReady: true };
+  | { readonly isServerReady: true }
+  | { readonly othersResidentBytes: number };
+
+/** The messages to the supervisor: the process's state, or its resident memory in bytes. */
+export type ToSupervisor = ProcessState | number;
+
+/** A process reports its resident memory after it has changed by this much. */
+const REPORTED_CHANGE_BYTES = 2 * 1024 * 1024;
 
 export class SupervisorChannel {
   /** True until every one of the server's processes has become ready at least once. */
   isServerStarting = true;
   private reportedState: ProcessState | null = null;
+  private reportedBytes = 0;
+  private othersResidentBytes = 0;
 
   /** Returns null in a process that wasn't started by a supervisor. */
   static open(): SupervisorChannel | null {
@@ -50,6 +59,7 @@ export class SupervisorChannel {
       process.on('message', (message: ToProcess, socket) => {
         if ('order' in message) resolve(message.order);
         else if ('isServerReady' in message) this.isServerStarting = false;
+        else if ('othersResidentBytes' in message) this.othersResidentBytes = message.othersResidentBytes;
         // The client may have disconnected while the connection was being passed.
         else if (socket !== undefined) adoptConnection(message.connectionFor, socket as Socket);
       });
@@ -61,6 +71,15 @@ export class SupervisorChannel {
   report(state: ProcessState): void {
     if (state !== this.reportedState && process.connected) process.send?.(state, () => undefined);
     this.reportedState = state;
+  }
+
+  /** Reports this process's resident memory, and returns the total for all of the server's processes. */
+  shareResidentBytes(ownBytes: number): number {
+    if (Math.abs(ownBytes - this.reportedBytes) >= REPORTED_CHANGE_BYTES && process.connected) {
+      this.reportedBytes = ownBytes;
+      process.send?.(ownBytes satisfies ToSupervisor, () => undefined);
+    }
+    return ownBytes + this.othersResidentBytes;
   }
 
   /** Call this when the process is about to exit because its node was removed. */

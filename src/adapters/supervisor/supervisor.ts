@@ -19,6 +19,7 @@ import {
   type ProcessOrder,
   type ProcessState,
   type ToProcess,
+  type ToSupervisor,
 } from './channel.js';
 
 const RESTART_MS_MIN = 250;
@@ -128,8 +129,10 @@ export class Supervisor {
         slot.wasReady ||= order.isLeaving || slot.running?.state === 'ready';
         this.advance();
       },
+      onResidentBytes: () => this.shareResidentBytes(),
       onEnd: (code, why) => {
         slot.running = null;
+        this.shareResidentBytes();
         if (clock.monoMs() - startedAtMs >= STEADY_MS) slot.waitMs = RESTART_MS_MIN;
         if (code === REMOVED_EXIT_CODE) this.onRemoved(slot, order);
         else if (this.phase !== 'stopping') this.onFailed(slot, code, why);
@@ -139,6 +142,13 @@ export class Supervisor {
     const { isLeaving, settings } = order;
     const facts = { process: slot.number, processPid: slot.running.pid, grpc: settings.grpc, isLeaving };
     logger.info('process started', facts);
+  }
+
+  /** The processes share one memory limit, so each needs to know what the others use. */
+  private shareResidentBytes(): void {
+    const all = this.slots.flatMap(({ running }) => running ?? []);
+    const sum = all.reduce((bytes, one) => bytes + one.residentBytes, 0);
+    for (const one of all) one.notifyOthersResidentBytes(sum - one.residentBytes);
   }
 
   private onRemoved(slot: Slot, { isLeaving, settings }: ProcessOrder): void {
@@ -203,6 +213,7 @@ const PASSING_MAX = 1024;
 
 export interface ProcessEvents {
   onState(): void;
+  onResidentBytes(): void;
   /** `code` is null if a signal killed the process, or if it couldn't be started. */
   onEnd(code: number | null, why: string): void;
 }
@@ -213,16 +224,20 @@ export interface SupervisedProcess {
   readonly state: ProcessState;
   /** Connections that were passed to the process but that it hasn't picked up yet. */
   readonly backlog: number;
+  /** As the process last reported it, or 0. */
+  readonly residentBytes: number;
   /** `listener` is an index into `clientAddresses`. */
   pass(socket: Socket, listener: number): void;
   /** Notifies the process that every one of the server's processes has become ready at least once. */
   notifyServerReady(): void;
+  notifyOthersResidentBytes(bytes: number): void;
   signal(signal: NodeJS.Signals): void;
 }
 
 /** One run of one server process, as its supervisor sees it. */
 export class ForkedProcess implements SupervisedProcess {
   state: ProcessState = 'starting';
+  residentBytes = 0;
   private readonly child: ChildProcess;
   private readonly passing = new Set<Socket>();
 
@@ -237,9 +252,13 @@ export class ForkedProcess implements SupervisedProcess {
       ...SHARING_OUTPUT,
       env: { ...environment, [SUPERVISED_VARIABLE]: '1' },
     });
-    this.child.on('message', (state: ProcessState) => {
-      this.state = state;
-      if (state === 'starting') this.child.send({ order } satisfies ToProcess, () => undefined);
+    this.child.on('message', (message: ToSupervisor) => {
+      if (typeof message === 'number') {
+        this.residentBytes = message;
+        return events.onResidentBytes();
+      }
+      this.state = message;
+      if (message === 'starting') this.child.send({ order } satisfies ToProcess, () => undefined);
       else events.onState();
     });
     const end = (code: number | null, why: string): void => {
@@ -274,6 +293,11 @@ export class ForkedProcess implements SupervisedProcess {
 
   notifyServerReady(): void {
     this.child.send({ isServerReady: true } satisfies ToProcess, () => undefined);
+  }
+
+  notifyOthersResidentBytes(othersResidentBytes: number): void {
+    if (this.state !== 'starting')
+      this.child.send({ othersResidentBytes } satisfies ToProcess, () => undefined);
   }
 
   signal(signal: NodeJS.Signals): void {

@@ -11,6 +11,7 @@ const REJECTIONS: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'is out of memory',
   SHARD_FULL: 'has reached its size limit',
   MEMORY_SHARE_EXCEEDED: 'has too small a share of the memory',
+  LOW_MEMORY: 'has a node that is near its memory limit',
   TOO_LARGE: "doesn't have enough memory for these keys",
 };
 

@@ -57,6 +57,10 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     reason: 'MEMORY_SHARE_EXCEEDED',
     message: "the request needs more than is left of its shard's share of the memory; retry in a few seconds",
   },
+  [KvError.lowMemory]: {
+    reason: 'LOW_MEMORY',
+    message: "one of the shard's nodes is near its memory limit (see quorate doctor)",
+  },
   [KvError.prefixFull]: {
     reason: 'PREFIX_FULL',
     message: "the key's prefix has reached its memory limit (see quorate rules list)",
@@ -392,6 +396,7 @@ const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   PREFIX_FULL: 200,
   SHARD_FULL: 200,
   MEMORY_SHARE_EXCEEDED: 200,
+  LOW_MEMORY: 1000,
   DISK_FULL: 1000,
   RESTORING: 1000,
   LOADING: 1000,

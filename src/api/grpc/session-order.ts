@@ -19,6 +19,7 @@ const TEMPORARY: readonly number[] = [
   KvError.outOfMemory,
   KvError.shardFull,
   KvError.shareExceeded,
+  KvError.lowMemory,
   KvError.shardBusy,
   KvError.scriptMissing,
   KvError.transactionsFull,

@@ -32,6 +32,7 @@ const STATUSES: Partial<Record<ErrorReason, number>> = {
   PREFIX_FULL: 507,
   SHARD_FULL: 507,
   MEMORY_SHARE_EXCEEDED: 507,
+  LOW_MEMORY: 507,
 };
 
 export interface ApiFailure {

@@ -112,6 +112,8 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'OOM',
   },
+  /** One of the shard's nodes is near its container's memory limit, so the shard can't grow. */
+  LOW_MEMORY: { number: 43, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
   /** The client hasn't authenticated, or its password or token was rejected. */
   UNAUTHENTICATED: { number: 45, retry: 'never', definite: true, grpc: 'UNAUTHENTICATED', resp: 'NOAUTH' },
   PERMISSION_DENIED: {
@@ -256,5 +258,10 @@ recognizeInAllCopies(QuorateError, 'QuorateError');
 
 /** Whether a write was rejected because it didn't fit in its shard, whichever limit it hit. */
 export function isLackOfMemory(reason: unknown): boolean {
-  return reason === 'OUT_OF_MEMORY' || reason === 'SHARD_FULL' || reason === 'MEMORY_SHARE_EXCEEDED';
+  return (
+    reason === 'OUT_OF_MEMORY' ||
+    reason === 'SHARD_FULL' ||
+    reason === 'MEMORY_SHARE_EXCEEDED' ||
+    reason === 'LOW_MEMORY'
+  );
 }

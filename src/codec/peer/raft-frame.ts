@@ -7,6 +7,7 @@
  *   flag 1: endings (see `LeadershipEndings`) are present, as u64 number | u16 count | u32 group…
  *   flag 2: the sender is low on disk space and doesn't accept leadership
  *   flag 4: ahead is present, as u64 `sessionAheadMs`
+ *   flags 8 and 16: the sender's memory pressure is low or critical
  *
  * The message encoding is in the second half of this file. `RaftFrameWriter` is reused across turns, and `finish`
  * returns a view that is valid until the next `begin`.
@@ -18,6 +19,7 @@ import {
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
+  MemoryPressure,
   NO_ITEMS,
   type GroupId,
   type MapVersion,
@@ -44,8 +46,10 @@ const VERSION = 1;
 const FLAG_ENDINGS = 1;
 const FLAG_SHORT = 2;
 const FLAG_AHEAD = 4;
+const FLAG_LOW_MEMORY = 8;
+const FLAG_CRITICAL_MEMORY = 16;
 /** Other flags are invalid. Only a later protocol version could set them, and the handshake rejects such a version. */
-const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT | FLAG_AHEAD;
+const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT | FLAG_AHEAD | FLAG_LOW_MEMORY | FLAG_CRITICAL_MEMORY;
 const COUNT_AT = 30;
 export const RAFT_FRAME_HEADER_BYTES = 34;
 
@@ -61,6 +65,7 @@ export interface RaftFrameHeader {
   readonly endings: LeadershipEndings | null;
   /** The sender's disk is nearly full, so it doesn't accept leadership. */
   readonly isLowOnDisk: boolean;
+  readonly memoryPressure: MemoryPressure;
 }
 
 /**
@@ -109,6 +114,8 @@ export class RaftFrameWriter {
     this.w.u8(
       (endings === null ? 0 : FLAG_ENDINGS) |
         (header.isLowOnDisk ? FLAG_SHORT : 0) |
+        (header.memoryPressure === MemoryPressure.low ? FLAG_LOW_MEMORY : 0) |
+        (header.memoryPressure === MemoryPressure.critical ? FLAG_CRITICAL_MEMORY : 0) |
         (sessionAheadMs === 0 ? 0 : FLAG_AHEAD),
     );
     putId(this.w, header.node);
@@ -181,7 +188,19 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
     const sessionAheadMs = (flags & FLAG_AHEAD) === 0 ? 0 : reader.u64();
     const endings = (flags & FLAG_ENDINGS) === 0 ? null : readEndings(reader);
     const isLowOnDisk = (flags & FLAG_SHORT) !== 0;
-    visitor.onHeader({ node, bootNumber, wallMs, sessionAheadMs, mapVersion, endings, isLowOnDisk });
+    let memoryPressure: MemoryPressure = MemoryPressure.none;
+    if ((flags & FLAG_LOW_MEMORY) !== 0) memoryPressure = MemoryPressure.low;
+    if ((flags & FLAG_CRITICAL_MEMORY) !== 0) memoryPressure = MemoryPressure.critical;
+    visitor.onHeader({
+      node,
+      bootNumber,
+      wallMs,
+      sessionAheadMs,
+      mapVersion,
+      endings,
+      isLowOnDisk,
+      memoryPressure,
+    });
     for (let i = 0; i < count; i++) {
       const group = reader.u32();
       visitor.onMessage(group, readMessage(reader, visitor.slabOf?.(group)));

@@ -114,6 +114,7 @@ const SHARD_LIMITS = new Map<number | ErrorReason, string>([
   ['SHARD_FULL', 'shard_bytes'],
   ['MEMORY_SHARE_EXCEEDED', 'data_memory'],
   ['OUT_OF_MEMORY', 'data_memory'],
+  ['LOW_MEMORY', 'data_memory'],
 ]);
 
 export interface DispatcherDeps {
@@ -646,6 +647,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
     this.countLimitHit(pendingIndex, reason);
+    const cause = reason === 'LOW_MEMORY' ? `node ${leaderNode} is low on memory` : 'the command was not run';
+    if (reason === 'LOW_MEMORY') leaderNode = 0;
     const leavesSession = table.sessionOf(pendingIndex) !== null && !table.has(pendingIndex, Mark.inDoubt);
     if (leavesSession) {
       sessionWrites.keep(pendingIndex, command, start, end);
@@ -674,7 +677,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
         : sessionWrites.onResolveRejected(pendingIndex);
       if (!isStillResolving) this.replies.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
     } else if (!mayRepeat || !sessionWrites.mayRepeat(pendingIndex)) {
-      const message = isBusy ? SHARD_IS_BUSY : 'the command was not run';
+      const message = isBusy ? SHARD_IS_BUSY : cause;
       this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, message, leaderNode);
     } else if (table.stateOf(pendingIndex) === PendingState.local) {
       this.router.sendToLeader(pendingIndex, command, start, end);

@@ -19,6 +19,7 @@ import type { Logger } from '../../ports/index.js';
 import type { SnapshotMeta } from '../../raft/index.js';
 import type { CheckpointMeta, CheckpointPace, CheckpointPointer } from '../../storage/index.js';
 import type { HostServices } from '../host-services.js';
+import { pinsTooMuch } from '../pinned-memory.js';
 import type { ReplicaContext } from '../replica-context.js';
 import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
 
@@ -54,7 +55,12 @@ export class ReplicaCheckpoints implements CheckpointSource {
   private newestAtMs: MonoMs;
   /** Log bytes between the older checkpoint and the newest. */
   private bytesBetween = 0;
+  /** The largest size of the state from the older checkpoint to the newest, and since then. See `measureShrinkage`. */
+  private peakBytesBetween = 0;
+  private peakBytesSince = 0;
   private writing = false;
+  /** Whether the checkpoint in progress has left the queue, and has its view of the state. */
+  private hasView = false;
   /** Whether the checkpoint in progress is routine: nothing is waiting for it, and it may be throttled. */
   private isRoutine = false;
   private migratingUntilMs = -Infinity;
@@ -93,6 +99,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
     if (newest !== undefined)
       this.bytesBetween =
         store.logBytes(this.replica.group) - store.logBytes(this.replica.group, newest.index);
+    // The state's earlier sizes are unknown, but a state is rarely smaller than its checkpoint, or than half of a long log.
+    this.peakBytesSince = Math.max(bytes, store.logBytes(this.replica.group) / 2 - this.limits.bytes);
     // Remove files left over from earlier runs.
     this.prune();
   }
@@ -119,6 +127,29 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /** Writes a checkpoint if the newest is older than `ageMs` and entries were applied since. */
   startIfOlder(ageMs: number, nowMs: MonoMs): void {
     if (this.due.hasNewEntries && nowMs - this.newestAtMs >= ageMs) this.start(true);
+  }
+
+  /**
+   * Returns how much smaller the state is than at its peak since the older checkpoint, if it has shrunk to less than
+   * half, and otherwise 0. Two new checkpoints would free about that much disk space. Call it regularly.
+   */
+  measureShrinkage(): number {
+    const bytes = this.notePeak();
+    const peakBytes = Math.max(this.peakBytesBetween, this.peakBytesSince);
+    return peakBytes > 2 * bytes ? peakBytes - bytes : 0;
+  }
+
+  /** Returns the state's size, including its items' overhead, which a checkpoint has too. */
+  private notePeak(): number {
+    const { machine } = this.replica;
+    const bytes = (machine.memory?.charge ?? 0) + (machine.figures?.().coldBytes ?? 0);
+    this.peakBytesSince = Math.max(this.peakBytesSince, bytes);
+    return bytes;
+  }
+
+  /** Whether a checkpoint would have a new index. */
+  get hasNewEntries(): boolean {
+    return this.wouldBeNewest(this.replica.appliedIndex);
   }
 
   /** How much time a checkpoint would save on the next restart, divided by the time needed to write it. */
@@ -202,8 +233,14 @@ export class ReplicaCheckpoints implements CheckpointSource {
       return;
     }
     this.due.begin();
+    const stateBytes = this.notePeak();
+    const peakBytes = this.peakBytesSince;
+    this.peakBytesBetween = Math.max(this.peakBytesBetween, peakBytes);
+    this.peakBytesSince = stateBytes;
     this.newestAtMs = this.host.clock.monoMs();
+    this.hasView = true;
     const written = (error: Error | null, pointer: CheckpointPointer | null, bytes: number): void => {
+      this.hasView = false;
       finished();
       if (this.stopped) return;
       if (error !== null || pointer === null) {
@@ -213,6 +250,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
       // A newer snapshot may have been installed in the meantime. In that case this file is pruned later.
       if (!this.wouldBeNewest(pointer.index)) return this.requests.any ? this.start() : undefined;
       this.bytesBetween = this.due.end(bytes);
+      this.peakBytesBetween = peakBytes;
       this.written++;
       this.host.store.saveCheckpoint(replica.group, pointer);
       this.pointers = [pointer, ...this.pointers.filter((p) => p.index < pointer.index)].slice(0, 2);
@@ -317,6 +355,13 @@ export class ReplicaCheckpoints implements CheckpointSource {
     });
   }
 
+  /** Whether entries must wait for the checkpoint in progress. A leader holds back writes before the append instead. */
+  get holdsBackEntries(): boolean {
+    if (!this.hasView) return false;
+    const { raft, machine } = this.replica;
+    return raft.role !== 'leader' && machine.memory !== undefined && pinsTooMuch(machine.memory);
+  }
+
   get isWriting(): boolean {
     return this.writing;
   }
@@ -375,7 +420,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
       this.pointers = [received.pointer];
       this.due.clear(bytes);
       this.newestAtMs = this.host.clock.monoMs();
-      this.bytesBetween = 0;
+      this.bytesBetween = this.peakBytesBetween = this.peakBytesSince = 0;
       this.requests.onCheckpoint(received.pointer, bytes);
       done(received.pointer);
       this.prune();

@@ -11,6 +11,9 @@
  *                            `MEMORY_SHARE_EXCEEDED` if only the budget is, `SHARD_FULL` at `SHARD_BYTES_MAX`, or
  *                            `TOO_LARGE` if the budget can't grow enough for it
  *
+ * While one of the shard's nodes is near its container's memory limit, a write must also fit below the ceiling
+ * (memory-ceiling.ts), or it is rejected with `LOW_MEMORY`.
+ *
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
@@ -36,20 +39,23 @@ import {
   ByteWriter,
   ENTRY_HEADER_BYTES,
   isLackOfMemory,
+  MemoryPressure,
   NO_ITEMS,
   readU32,
   type ErrorReason,
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import { growth, growthOf, limitGrowth, mayMoveValues, type Kv } from '../../kv/index.js';
+import { encodeSetCeiling, growth, growthOf, limitGrowth, mayMoveValues, type Kv } from '../../kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../store/index.js';
 import { Tag } from '../../protocol/index.js';
-import type { CommandSink } from '../commands.js';
+import { NO_REPLY, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { Machine } from '../machine.js';
+import { pinnedBytesMax, shardBytesMax } from '../pinned-memory.js';
 import type { ReplicaContext } from '../replica-context.js';
 import { BATCHES_IN_FLIGHT_MAX } from './background-work.js';
+import { MemoryCeiling } from './memory-ceiling.js';
 import {
   pickBatch,
   withLeadingCommand,
@@ -84,8 +90,12 @@ const BARE_EVICTIONS_MAX = 4;
  * evictor would come around to the items that it has already chosen.
  */
 const EVICTING_SHARE_MAX = 1 / 8;
+/** How far scripts may exceed the ceiling. Evictions only make room for a script's keys and arguments. */
+const SCRIPT_OVERDRAFT_BYTES = 1024 * 1024;
 
 export type BudgetLimits = Omit<Budget, 'version'>;
+
+type Verdict = 'admitted' | 'waits' | ErrorReason;
 
 interface WaitingBatch {
   batch: WriteBatch;
@@ -113,6 +123,7 @@ export class WriteAdmission implements CommandSink {
   private waitingBytes = 0;
   private waitingCount = 0;
   private readonly reservations: MemoryReservations;
+  private readonly ceiling: MemoryCeiling;
   /**
    * Entries from earlier leaders, up to this index, may still change the shard's size. No write is admitted until they
    * are applied.
@@ -123,6 +134,8 @@ export class WriteAdmission implements CommandSink {
   private waitsForCheckpoint = false;
   /** The last admission attempt failed while a long-running entry was only partly applied. */
   private waitsForEntry = false;
+  /** The last admission attempt was blocked by the ceiling. */
+  private waitsForCeiling = false;
   /** The last admission attempt delayed a write to slow its client down. */
   private isSlowed = false;
   /** The last eviction was caused by the item limit rather than the byte limit. */
@@ -156,6 +169,7 @@ export class WriteAdmission implements CommandSink {
     private readonly host: HostServices,
   ) {
     this.reservations = new MemoryReservations(replica.machine);
+    this.ceiling = new MemoryCeiling(host);
   }
 
   private get memory(): Kv | undefined {
@@ -169,12 +183,13 @@ export class WriteAdmission implements CommandSink {
 
   /**
    * Whether this command needs no memory and may therefore overtake commands that are waiting for memory. Always false
-   * for a shard without a budget, because commands don't wait there.
+   * for a shard without a budget or a ceiling, because commands don't wait there.
    */
   needsNoMemory(command: Uint8Array, start: number, end: number): boolean {
     const { memory } = this;
-    if (memory === undefined || (memory.budget.bytesMax === 0 && memory.budget.itemsMax === 0)) return false;
-    return !growthOf(command, start, end);
+    if (memory === undefined) return false;
+    const isUnlimited = memory.budget.bytesMax === 0 && memory.budget.itemsMax === 0 && !this.hasCeiling;
+    return !isUnlimited && !growthOf(command, start, end);
   }
 
   /** Whether writes are waiting, or the shard is over budget and can evict items. */
@@ -182,22 +197,50 @@ export class WriteAdmission implements CommandSink {
     const { memory, reservations } = this;
     if (this.waiting.length > 0 || reservations.evictionsInFlight > 0) return true;
     if (memory === undefined || memory.evictor === null) return false;
-    return reservations.excessBytes(0) + reservations.excessItems(0) > 0;
+    return this.bytesToFree(0) + reservations.excessItems(0) > 0;
+  }
+
+  private get hasCeiling(): boolean {
+    return this.ceiling.pressure !== MemoryPressure.none;
+  }
+
+  private updateCeiling(): void {
+    if (!this.ceiling.mayChange || this.memory === undefined) return;
+    const shardBytes = this.isSettled ? this.reservations.bytesWith(0) : Infinity;
+    this.ceiling.update(this.replica.configuration, shardBytes);
+  }
+
+  private isBelowCeiling(more: number): boolean {
+    const { ceiling } = this;
+    if (!this.hasCeiling || more === 0) return true;
+    return !ceiling.isCritical && this.reservations.bytesWith(more) <= ceiling.bytes;
+  }
+
+  /** How many bytes to evict, so that `more` bytes fit into the budget and below the ceiling. */
+  private bytesToFree(more: number): number {
+    const { reservations, ceiling } = this;
+    const excessBytes = reservations.excessBytes(more);
+    if (!this.hasCeiling) return excessBytes;
+    // Nothing is evicted for a write that can't fit anyway.
+    const wanted = ceiling.isCritical || more > ceiling.bytes ? 0 : more;
+    return Math.max(excessBytes, reservations.bytesWith(wanted) - ceiling.bytes);
   }
 
   /** Called when this replica becomes leader. */
   restart(): void {
     this.reservations.restart();
+    this.ceiling.reset();
     this.due = false;
     this.settledIndex = this.replica.raft.lastIndex;
   }
 
   tick(): void {
+    this.updateCeiling();
     const first = this.waiting[0];
     const isLate = first !== undefined && this.host.clock.monoMs() - first.sinceMs >= ADMISSION_WAIT_MS;
     const mustEvict = first === undefined && this.reservations.evictionsInFlight === 0 && this.isBusy;
     // Nothing notifies this class when a checkpoint finishes, so retry on every tick.
-    if (isLate || mustEvict || this.waitsForCheckpoint || this.isSlowed) this.wake();
+    if (isLate || mustEvict || this.waitsForCheckpoint || this.waitsForCeiling || this.isSlowed) this.wake();
   }
 
   /**
@@ -205,12 +248,13 @@ export class WriteAdmission implements CommandSink {
    * entries.
    */
   admit(batches: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
-    this.due = this.waitsForCheckpoint = this.waitsForEntry = this.isSlowed = false;
+    this.due = this.waitsForCheckpoint = this.waitsForEntry = this.waitsForCeiling = this.isSlowed = false;
     const { memory } = this;
     if (memory === undefined) return batches;
     const { bytesMax, itemsMax } = memory.budget;
     const isUnchecked = bytesMax === 0 && itemsMax === 0 && memory.charge < UNCHECKED_BYTES_MAX;
-    if (isUnchecked && this.waiting.length === 0) return batches;
+    this.updateCeiling();
+    if (isUnchecked && !this.hasCeiling && this.waiting.length === 0) return batches;
     for (const batch of batches) this.addWaiting(batch);
     let admitted: readonly WriteBatch[] = NO_ITEMS;
     let bareEvictions = 0;
@@ -267,7 +311,7 @@ export class WriteAdmission implements CommandSink {
     const reservation = this.reservations.create();
     for (let at = ENTRY_HEADER_BYTES; at < taken.data.length; at += 4 + readU32(taken.data, at))
       this.reservations.noteCommand(reservation, taken.data, at + 4, at + 4 + readU32(taken.data, at));
-    admitted.push(withReservation(taken, stampMs, reservation));
+    admitted.push(withReservation(this.withCeiling(taken, stampMs, reservation), stampMs, reservation));
     if (others.length > 0) return true;
     this.waitingBytes -= ENTRY_HEADER_BYTES;
     return false;
@@ -287,7 +331,8 @@ export class WriteAdmission implements CommandSink {
     const left = this.waiting.map((item) => pickBatch(item.batch, item.next, item.offset));
     this.waiting = [];
     this.waitingBytes = this.waitingCount = 0;
-    this.due = this.waitsForCheckpoint = false;
+    this.ceiling.reset();
+    this.due = this.waitsForCheckpoint = this.waitsForCeiling = false;
     return left;
   }
 
@@ -387,11 +432,42 @@ export class WriteAdmission implements CommandSink {
   private fitsNow({ bytes, items }: Growth): boolean {
     const { reservations } = this;
     const fits = reservations.excessBytes(bytes) === 0 && reservations.excessItems(items) === 0;
-    return fits && this.isSettled && !reservations.isPinnedExcess(bytes);
+    return fits && this.isSettled && !reservations.isPinnedExcess(bytes) && this.isBelowCeiling(bytes);
   }
 
   /** Decides whether to admit the command last passed to `growthOf`, whose result is in the shared `growth` object. */
-  private decide({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
+  private decide(item: WaitingBatch): Verdict {
+    const verdict = this.decideByBudget(item);
+    return verdict === 'admitted' && !this.isBelowCeiling(growth.bytes)
+      ? this.decideByCeiling(item)
+      : verdict;
+  }
+
+  private decideByCeiling({ sinceMs }: WaitingBatch): Verdict {
+    const { ceiling, reservations } = this;
+    const { isCritical } = ceiling;
+    if (!isCritical && reservations.mayOverwrite(growth.bytes) && (this.memory as Kv).addsNothing())
+      return 'admitted';
+    // Nothing is evicted while an entry is paused.
+    const mayEvictSoon = this.replica.machine.isPaused === true && (this.memory as Kv).evictor !== null;
+    const isEvicting = !isCritical && (reservations.evictionsInFlight > 0 || mayEvictSoon);
+    if ((isEvicting || ceiling.mayEndSoon) && !this.isWaitOver(sinceMs)) {
+      this.waitsForCeiling = true;
+      return 'waits';
+    }
+    // Scripts are checked when they run, because only then is it known whether they drain a queue.
+    return growth.scriptItems === growth.items ? 'admitted' : 'LOW_MEMORY';
+  }
+
+  private get isQueueFull(): boolean {
+    return this.waitingBytes > WAITING_BYTES_MAX || this.waitingCount > WAITING_COUNT_MAX;
+  }
+
+  private isWaitOver(sinceMs: MonoMs): boolean {
+    return this.host.clock.monoMs() - sinceMs >= ADMISSION_WAIT_MS || this.isQueueFull;
+  }
+
+  private decideByBudget({ sinceMs }: WaitingBatch): Verdict {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as Kv;
     if (isTooLarge(budget)) {
@@ -405,8 +481,7 @@ export class WriteAdmission implements CommandSink {
     this.waitsForCheckpoint = fits && reservations.isPinnedExcess(growth.bytes);
     if (isSettled && fits && !this.waitsForCheckpoint) return 'admitted';
     const nowMs = this.host.clock.monoMs();
-    const isQueueFull = this.waitingBytes > WAITING_BYTES_MAX || this.waitingCount > WAITING_COUNT_MAX;
-    const isWaitOver = nowMs - sinceMs >= ADMISSION_WAIT_MS || isQueueFull;
+    const isWaitOver = this.isWaitOver(sinceMs);
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
     // A script runs even when memory is full, so it stops waiting once no eviction is in flight. Otherwise, with
@@ -421,7 +496,7 @@ export class WriteAdmission implements CommandSink {
     // Only a checkpoint or an earlier leader's entries are in the way.
     if (fits) return 'OVERLOADED';
     if (this.mayBudgetGrow) {
-      if (nowMs - sinceMs < BUDGET_WAIT_MS) return isQueueFull ? 'OVERLOADED' : 'waits';
+      if (nowMs - sinceMs < BUDGET_WAIT_MS) return this.isQueueFull ? 'OVERLOADED' : 'waits';
       this.finalBudgetVersion = budget.version;
     }
     if (isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0) return 'SHARD_FULL';
@@ -462,8 +537,17 @@ export class WriteAdmission implements CommandSink {
   }
 
   private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
-    if (isLackOfMemory(reason)) this.rejectedAtMs = this.host.clock.monoMs();
-    (batch.sinks[i] as CommandSink).onRejected(batch.tokens[i] as number, reason, 0, batch.data, start, end);
+    const node = reason === 'LOW_MEMORY' ? this.ceiling.node : 0;
+    // The node that is low on memory reports that itself.
+    if (isLackOfMemory(reason) && node === 0) this.rejectedAtMs = this.host.clock.monoMs();
+    (batch.sinks[i] as CommandSink).onRejected(
+      batch.tokens[i] as number,
+      reason,
+      node,
+      batch.data,
+      start,
+      end,
+    );
   }
 
   // ---- evictions -----------------------------------------------------------------------------------------------
@@ -480,7 +564,7 @@ export class WriteAdmission implements CommandSink {
     const { reservations, victims } = this;
     if (victims.length > 0) victims.length = 0;
     const { evictor } = this.memory as Kv;
-    const bytes = reservations.excessBytes(wanted.bytes);
+    const bytes = this.bytesToFree(wanted.bytes);
     const items = reservations.excessItems(wanted.items);
     if ((bytes === 0 && items === 0) || evictor === null || !this.isSettled) return;
     if (this.replica.machine.isPaused === true || this.postponesEviction) return;
@@ -492,11 +576,22 @@ export class WriteAdmission implements CommandSink {
   }
 
   /** Returns the final batch to propose, including its `evict` command if there is one. */
-  private complete(batch: WriteBatch, reservation: MemoryReservation, stampMs: number): WriteBatch {
+  private complete(admitted: WriteBatch, reservation: MemoryReservation, stampMs: number): WriteBatch {
+    const batch = this.withCeiling(admitted, stampMs, reservation);
     if (this.victims.length === 0) return withReservation(batch, stampMs, reservation);
     this.out.reset();
     (this.memory as Kv).encodeEviction(this.victims, this.out);
     return withLeadingCommand(batch, this.out, this, stampMs, reservation);
+  }
+
+  /** Tells the replicas the ceiling, if there is one, so that they all fail the same scripts. */
+  private withCeiling(batch: WriteBatch, stampMs: number, reservation: MemoryReservation): WriteBatch {
+    const { ceiling, out } = this;
+    if (!this.hasCeiling || batch.count === 0) return batch;
+    const isClosed = ceiling.isCritical || ceiling.bytes === Infinity;
+    out.reset();
+    encodeSetCeiling(out, isClosed ? 0 : Math.ceil(ceiling.bytes) + SCRIPT_OVERDRAFT_BYTES);
+    return withLeadingCommand(batch, out, NO_REPLY, stampMs, reservation);
   }
 }
 
@@ -541,14 +636,6 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: Kv): BatchGro
   return sum;
 }
 
-/**
- * A checkpoint in progress keeps overwritten items in memory. With those items, a shard may exceed its budget by
- * `PINNED_SHARE` of the budget plus `PINNED_BYTES_FREE`. Beyond that, writes wait for the checkpoint. The process may
- * exceed `memory.max` by 15%, and these items may use about half of that headroom. A node writes only one checkpoint at
- * a time.
- */
-const PINNED_SHARE = 1 / 16;
-const PINNED_BYTES_FREE = 4 * 1024 * 1024;
 /**
  * How far overwrites may exceed the budget, as a fraction of the budget. This limit applies while an in-flight command
  * might remove the values that they replace (see `mayOverwrite`).
@@ -639,15 +726,13 @@ class MemoryReservations {
   }
 
   /**
-   * Whether `more` additional bytes would put the shard too far over budget (see `PINNED_SHARE`), counting the old
+   * Whether `more` additional bytes would put the shard too far over budget (see `pinnedBytesMax`), counting the old
    * items that a checkpoint keeps in memory. Eviction can't free those items.
    */
   isPinnedExcess(more: number): boolean {
     const { pinnedBytes, budget } = this.memory;
     if (pinnedBytes === 0) return false;
-    return (
-      this.bytesWith(more) + pinnedBytes > shardBytesMax(budget) * (1 + PINNED_SHARE) + PINNED_BYTES_FREE
-    );
+    return this.bytesWith(more) + pinnedBytes > shardBytesMax(budget) + pinnedBytesMax(budget);
   }
 
   /**
@@ -665,16 +750,11 @@ class MemoryReservations {
     );
   }
 
-  private bytesWith(more: number): number {
+  bytesWith(more: number): number {
     return this.memory.charge + this.bytes - this.freedBytes + more;
   }
 
   private get memory(): Kv {
     return this.machine.memory as Kv;
   }
-}
-
-/** Returns the effective byte limit for a shard's items. */
-function shardBytesMax({ bytesMax }: BudgetLimits): number {
-  return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(bytesMax, SHARD_BYTES_MAX);
 }

@@ -54,7 +54,7 @@ export const ENTRY_COMMANDS_MAX = 256;
  * loop for too long.
  */
 const NOT_COPIED_BYTES_MIN = 1024 * 1024;
-/** The unused bytes before a large command's entry, for an `evict` command, and after it, for `withWallClock`. */
+/** The unused bytes before a large command's entry, for `evict` and `setCeiling`, and after it, for `withWallClock`. */
 const HEADROOM_BYTES = 16 * 1024;
 const TAILROOM_BYTES = 8;
 

@@ -187,6 +187,8 @@ export class CommandContext implements CollectionHost {
   aheadOfWallMs = 0;
   /** The index of the entry that is being applied. */
   index: LogIndex = 0;
+  /** Set by a `setCeiling` command for the rest of the entry. See `isAboveCeiling`. */
+  ceilingBytes = Infinity;
   /** The shard's last version when the request began. */
   versionBefore = 0;
   /** Set by a `mark` command: the state's hash after this entry has to be recorded. */
@@ -817,6 +819,15 @@ export class CommandContext implements CollectionHost {
    */
   hasMemoryFor(count: number): boolean {
     return this.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
+  }
+
+  /**
+   * Whether the shard would be too large for a node that is near its memory limit, with `count` more bytes. The leader
+   * checks most writes itself, but can't know what a script stores, or whether it drains a queue.
+   */
+  isAboveCeiling(count: number): boolean {
+    const { ceilingBytes, ignoresLimits, state } = this;
+    return ceilingBytes !== Infinity && !ignoresLimits && state.charge + count > ceilingBytes;
   }
 
   /**

@@ -74,6 +74,8 @@ export interface ValueLengths {
 export class GrowthEstimate implements Growth {
   bytes = 0;
   items = 0;
+  /** The part of `items` that is for scripts. */
+  scriptItems = 0;
   /** The part of `bytes` that is for the indexes of `ordered` rules. */
   indexBytes = 0;
   /**
@@ -90,7 +92,7 @@ export class GrowthEstimate implements Growth {
   private values: ValueLengths | null = null;
 
   reset(): this {
-    this.bytes = this.items = this.indexBytes = this.keyAt = 0;
+    this.bytes = this.items = this.scriptItems = this.indexBytes = this.keyAt = 0;
     this.isEstimate = false;
     return this;
   }

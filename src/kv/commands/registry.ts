@@ -365,7 +365,12 @@ function otherShardText({ script, state }: CommandContext, key: Uint8Array): str
 
 const MEMORY_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.shardFull, KvError.shareExceeded];
 /** Errors that depend on the state of the whole shard, not only on a command's keys. */
-const SHARD_ERRORS: readonly number[] = [...MEMORY_ERRORS, KvError.prefixFull, KvError.notServedYet];
+const SHARD_ERRORS: readonly number[] = [
+  ...MEMORY_ERRORS,
+  KvError.lowMemory,
+  KvError.prefixFull,
+  KvError.notServedYet,
+];
 /** The errors for size limits that Redis doesn't have. */
 const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong, KvError.tooLargeAcrossShards];
 

@@ -113,6 +113,7 @@ function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
   if (keys === 0) return;
   growth.bytes += end - keysAt + keys * ITEM_CHARGE_BYTES;
   growth.items += keys;
+  growth.scriptItems += keys;
   growth.isEstimate = true;
 }
 

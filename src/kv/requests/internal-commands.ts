@@ -14,6 +14,8 @@
  *   ones through `evict`.
  * - `setBudget` sets the shard's memory budget. The budget's version never decreases, so a late or repeated command
  *   changes nothing.
+ * - `setCeiling` begins an entry while a node is near its memory limit (docs/decisions/0165-memory-limit.md). It applies
+ *   only to that entry.
  * - `mark` changes nothing. It gives replicas a log index at which to compare their states.
  * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build
  *   that doesn't support that version stops before it applies the entry, and so never applies later entries.
@@ -95,6 +97,11 @@ export function encodeSetBudget(w: ByteWriter, budget: Budget): void {
   w.u64(budget.version);
   w.u64(budget.bytesMax);
   w.u64(budget.itemsMax);
+}
+
+export function encodeSetCeiling(w: ByteWriter, bytes: number): void {
+  beginCommand(w, Op.setCeiling);
+  w.u64(bytes);
 }
 
 export function encodeMark(w: ByteWriter): void {
@@ -221,6 +228,13 @@ export function runSetWorkLimits({ reader, out }: CommandContext, state: ShardSt
   expectEnd(reader);
   if (limits.version > state.workLimits.version) state.workLimits = limits;
   putInt(out, state.workLimits.version);
+}
+
+export function runSetCeiling(context: CommandContext): void {
+  const bytes = context.reader.u64();
+  expectEnd(context.reader);
+  context.ceilingBytes = bytes;
+  putOk(context.out);
 }
 
 export function runMark(context: CommandContext): void {

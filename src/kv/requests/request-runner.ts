@@ -76,6 +76,7 @@ import {
   runRecovered,
   runRemoveItems,
   runSetBudget,
+  runSetCeiling,
   runSetReadOnly,
   runSetWorkLimits,
   runSkipVersions,
@@ -323,6 +324,8 @@ export class RequestRunner {
         return runPromote(context);
       case Op.setBudget:
         return runSetBudget(context);
+      case Op.setCeiling:
+        return runSetCeiling(context);
       case Op.mark:
         return runMark(context);
       case Op.raiseVersion:

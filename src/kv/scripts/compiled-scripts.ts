@@ -28,7 +28,8 @@ export class CompiledScripts {
   missCount = 0;
   /** Keyed by digest, oldest first. */
   private readonly entries = new Map<string, Entry>();
-  private bytes = 0;
+  /** The memory of the cached scripts. */
+  bytes = 0;
 
   constructor(readonly createSha1: CreateSha1) {}
 
@@ -49,6 +50,11 @@ export class CompiledScripts {
     if (known === undefined && typeof compiled !== 'string')
       this.add(digest, { text: copyBytes(text), compiled, verified: new WeakSet(), isUsed: false });
     return compiled;
+  }
+
+  clear(): void {
+    this.entries.clear();
+    this.bytes = 0;
   }
 
   /** Evicts with the second-chance policy, so that one-off scripts don't displace frequently used scripts. */

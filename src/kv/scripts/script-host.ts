@@ -38,6 +38,7 @@ import { validateCommand, type CommandCaller } from '../commands/validation.js';
 import {
   GROWN_VALUE_BYTES_MAX,
   hasWord,
+  KvError,
   lengthOf,
   MESSAGE_BATCH_BYTES,
   PATTERN_BYTES_MAX,
@@ -141,6 +142,8 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
    * queue when memory is full.
    */
   private isDraining = false;
+  /** The shard's charge before the script. Measured only if the entry has a ceiling. */
+  private readonly firstCharge: number;
   /** The run's tick, or 0 until it needs one. */
   private tickUs = 0;
   /** The database in which the script was sent, before any SELECT. */
@@ -164,6 +167,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     private readonly node: NodeScripts,
   ) {
     this.database = this.firstDatabase = context.state.database;
+    this.firstCharge = context.ceilingBytes === Infinity ? 0 : context.state.charge;
     this.inputBytes = input.bytes;
     this.argumentsStart = input.argumentsStart;
     this.result = context.lastScript?.result ?? new ByteWriter();
@@ -343,9 +347,19 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     if (command.isWrite) this.writeCount++;
     this.isDraining ||= c.state.isDraining;
     if (this.exceedsMemory(command, args)) return putError(c.out, c.lackOfMemory().error);
+    // A script may store a little before it takes its first element, so its final check comes when it ends.
+    if (command.isWrite && this.hasOutgrownCeiling(DRAIN_OVERDRAFT_BYTES))
+      return putError(c.out, KvError.lowMemory);
     beginNested(c, this.database, command.isWrite);
     c.state.isDraining = this.isDraining;
     return runCommand(c, command, args);
+  }
+
+  /** Whether the script has added more than `allowedBytes` to a shard that must not grow, and drains no queue. */
+  hasOutgrownCeiling(allowedBytes: number): boolean {
+    const { context } = this;
+    if (!context.isAboveCeiling(0) || this.isDraining || context.state.isDraining) return false;
+    return context.state.charge - this.firstCharge > allowedBytes;
   }
 
   /**

@@ -11,6 +11,7 @@ import {
   beginReply,
   endReply,
   expectEnd,
+  LOW_MEMORY,
   malformed,
   putInt,
   readDigest,
@@ -199,6 +200,7 @@ export function* runEval(
   host.close();
   endReply(out, begunAt);
   if (out.length - begunAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
+  if (succeeded && !isRead && host.hasOutgrownCeiling(0)) throw LOW_MEMORY;
   // A script may probe for a command and do without it. If it fails instead, its transaction must not go on to write.
   if (host.hasCalledUnsupported && transaction !== null && state.canRollBack) {
     const error = errorOfReply(out, begunAt);

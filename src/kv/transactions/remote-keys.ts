@@ -14,6 +14,7 @@ import {
   KEY_BYTES_MAX,
   keyCountOfScriptAt,
   keyIdOf,
+  LOW_MEMORY,
   malformed,
   Op,
   putArray,
@@ -315,5 +316,6 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
     !c.hasMemoryFor(addedBytes - (state.isDraining ? DRAIN_OVERDRAFT_BYTES : 0))
   )
     throw c.lackOfMemory();
+  if (addedBytes > 0 && !state.isDraining && c.isAboveCeiling(addedBytes)) throw LOW_MEMORY;
   copyFound(inner, c, name, event);
 }

@@ -32,6 +32,7 @@ const ADD_MEMORY = 'give the cluster more memory (`quorate doctor`)';
 const REMEDIES: Readonly<Record<string, string>> = {
   OUT_OF_MEMORY: ADD_MEMORY,
   MEMORY_SHARE_EXCEEDED: ADD_MEMORY,
+  LOW_MEMORY: ADD_MEMORY,
   PREFIX_FULL: ADD_MEMORY,
   SHARD_FULL: 'split the shard that has reached its size limit (`quorate doctor`)',
 };

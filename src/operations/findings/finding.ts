@@ -61,6 +61,7 @@ export const FINDING_KINDS = [
   'loop_slow',
   'cores_idle',
   'memory_full',
+  'memory_low',
   'keys_evicted',
   'prefix_full',
   'index_incomplete',

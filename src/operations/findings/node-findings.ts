@@ -350,6 +350,15 @@ function* checkMemory(id: NodeId, metrics: MetricsPage, settings: Facts['setting
     resets.length > 0
       ? "raise or reset the cluster's memory limits"
       : 'restart the nodes with a higher --memory-max, or add nodes with --join';
+  if (metrics.sum('memory_pressure') > 0) {
+    const left = bytesText(Math.max(0, metrics.sum('memory_available_bytes')));
+    yield problem(
+      'memory_low',
+      `node ${id}: only ${left} of its container's memory is left, so its shards can't grow`,
+      "delete keys, raise the container's memory limit, or restart the node with a lower --memory-max",
+      'quorate top --keys',
+    );
+  }
   if (full > 0) {
     const what = `node ${id} is rejecting writes: memory is full in ${count(full, 'shard')} that it leads`;
     if (resets.length > 0) yield problem('memory_full', what, more, ...resets);

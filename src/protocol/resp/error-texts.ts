@@ -23,6 +23,8 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
     'OOM the shard has reached its size limit of 3.5 GiB and must be split (see quorate doctor); nothing was applied',
   MEMORY_SHARE_EXCEEDED:
     "OOM the request needs more than is left of its shard's share of the memory; nothing was applied. Retry in a few seconds, or raise memory.max",
+  LOW_MEMORY:
+    "OOM a node is near its container's memory limit; nothing was applied. Delete keys, or run quorate doctor for advice",
   DISK_FULL: 'MISCONF the disk is nearly full, writes are rejected; nothing was applied',
   DEADLINE_EXCEEDED: 'TRYAGAIN the command was not started in time; nothing was applied',
   TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no stable leader; nothing was applied',
@@ -120,6 +122,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
   [KvError.shardFull]: FAILURE_TEXTS.SHARD_FULL,
   [KvError.shareExceeded]: FAILURE_TEXTS.MEMORY_SHARE_EXCEEDED,
+  [KvError.lowMemory]: FAILURE_TEXTS.LOW_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
   [KvError.skipped]:

@@ -89,6 +89,7 @@ const CASES: Readonly<Record<string, Case>> = {
   QuorateNotReady: gauge('quorate_ready', 0, 1),
   QuorateShardsUnserved: gauge('quorate_shard_unserved{shard="5"}', 1, 0),
   QuorateOutOfMemory: gauge('quorate_shards_out_of_memory', 1, 0),
+  QuorateLowMemory: gauge('quorate_memory_pressure', 1, 0),
   QuorateFollowerBehind: gauge('quorate_follow_lag_seconds', 90, 2),
   QuoratePrefixFull: gauge('quorate_rule_full_shards', 1, 0),
   QuorateShardTooLarge: gauge('quorate_shards_too_large', 1, 0),

@@ -134,6 +134,7 @@ describe('frames of any content', () => {
         ...plain,
         endings,
         isLowOnDisk: prng.chance(0.5),
+        memoryPressure: prng.pick([0, 1, 2] as const),
         sessionAheadMs: prng.pick([0, 1, 2 ** 40]),
       };
       const said = Array.from({ length: prng.below(8) }, () => [prng.u32(), drawMessage(prng)] as const);

@@ -40,6 +40,7 @@ function raftFrame(world: PlainWorld, from: number, group: number, message: Mess
     mapVersion: 1,
     endings: null,
     isLowOnDisk: false,
+    memoryPressure: 0,
   });
   writer.add(group, message);
   return writer.finish().slice();

@@ -129,6 +129,8 @@ export interface Machine {
   readonly clock: NodeClock;
   readonly log: KeptLog;
   settings: NodeSettings;
+  /** Lets the node watch its memory, from its next start. */
+  processMemory?: NodePorts['processMemory'];
   /** The numbers of the master keys for the next start. After a successful start, only the first one is kept. */
   masterKeys: number[];
   /** The node's current life, or null while it is down. */
@@ -274,6 +276,7 @@ export class SimCluster {
         passwords: new FakeHasher(timers),
         auditFiles: this.auditFiles,
         readProcess: () => SIMULATED_PROCESS,
+        processMemory: machine.processMemory,
         fatal: (reason, message, cause) => this.onFatal(machine, owner, reason, message, cause),
         observer: this.observer,
       },

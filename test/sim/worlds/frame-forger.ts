@@ -113,6 +113,7 @@ export class FrameForger {
       endings: prng.chance(0.8) ? null : { number: Math.max(1, this.number()), groups: [this.id()] },
       sessionAheadMs: 0,
       isLowOnDisk: prng.chance(0.1),
+      memoryPressure: 0,
     });
     const group = prng.pick([0, 1, 2, 0, 1, 2, 9, LAST_ID]);
     writer.add(group, message.type === 'snapshot' ? { ...message, snapshot: this.snapshot() } : message);

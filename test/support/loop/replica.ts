@@ -2,7 +2,7 @@
  * One real replica (Raft core and state machine) on a manual host. The test runs each turn and decides when writes
  * become durable.
  */
-import { LargeBuffers, MetricsRegistry } from '../../../src/base/index.js';
+import { LargeBuffers, MetricsRegistry, type MemoryPressure } from '../../../src/base/index.js';
 import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
 import {
   createGroupMetrics,
@@ -132,6 +132,8 @@ export class ManualHost implements ReplicaHost {
   nextTransferId(): number {
     return ++this.transfers;
   }
+
+  readonly memoryPressures = new Map<number, MemoryPressure>();
 
   isNodeDown(): boolean {
     return false;

@@ -9,6 +9,7 @@ export function raftHeader(told: Partial<RaftFrameHeader> & { readonly node: num
     mapVersion: 1,
     endings: null,
     isLowOnDisk: false,
+    memoryPressure: 0,
     ...told,
   };
 }

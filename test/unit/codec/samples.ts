@@ -10,6 +10,7 @@ export const HEADER: RaftFrameHeader = {
   endings: null,
   sessionAheadMs: 0,
   isLowOnDisk: false,
+  memoryPressure: 0,
 };
 
 export const CONFIGURATION: Configuration = {

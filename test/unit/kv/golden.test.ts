@@ -18,6 +18,7 @@ import {
   encodeRaiseVersion,
   encodeRedeliver,
   encodeSetReadOnly,
+  encodeSetCeiling,
   encodeSetWorkLimits,
   encodeSkipVersions,
   type Kv,
@@ -316,6 +317,15 @@ function workLimits(): Uint8Array[] {
   return [encodeEntry(NOW_MS, [encoded((w) => encodeSetWorkLimits(w, limits)), cmd.set('a', '1'), script])];
 }
 
+/** The script would exceed the ceiling, which lasts only for its entry. */
+function ceiling(): Uint8Array[] {
+  const script = evalCommand("return redis.call('SET', 'a', '1')");
+  return [
+    encodeEntry(NOW_MS, [encoded((w) => encodeSetCeiling(w, 10)), script]),
+    encodeEntry(NOW_MS, [script]),
+  ];
+}
+
 /** A tag of the session 7, unless `fields` has another. */
 function tagOf(sequence: number, fields: Partial<ConnectionTag> = {}): ConnectionTag {
   const defaults = { session: 7, grantedMs: NOW_MS, owner: 9, attempt: 1, lowestPending: 1, shape: 5 };
@@ -383,6 +393,7 @@ const LOGS = {
   'across-shards': acrossShards,
   versions,
   'work-limits': workLimits,
+  ceiling,
   connections,
 };
 

@@ -42,6 +42,8 @@ class Scene {
       clock: node.clock,
       timers: world.timersOf(node.clock),
       intervalMs,
+      shrunkBytesMin: Infinity,
+      mark: () => undefined,
       calls: {
         ask: (
           id: number,

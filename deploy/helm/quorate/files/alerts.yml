@@ -38,6 +38,15 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: shards led by the node are rejecting writes because memory is full"
           description: "Next: run `quorate doctor` to see whether you need more memory or a different eviction policy."
+      - alert: QuorateLowMemory
+        expr: quorate_memory_pressure{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
+        for: 15s
+        labels:
+          severity: page
+          namespace: RELEASE_NAMESPACE
+        annotations:
+          summary: "{{ $labels.node }}: the node is near its container's memory limit, so its shards reject writes or evict keys"
+          description: "Next: delete keys, raise the container's memory limit, or lower `memory.max`."
       - alert: QuoratePrefixFull
         expr: quorate_rule_full_shards{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 1m

@@ -22,9 +22,13 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
   const world = new LoopWorld();
   /** The supervisor's actions since the last check. */
   const acts: string[] = [];
-  const running = new Map<number, { process: { state: ProcessState }; events: ProcessEvents }>();
+  const running = new Map<
+    number,
+    { process: { state: ProcessState; residentBytes: number }; events: ProcessEvents }
+  >();
   /** The processes that were notified that the whole server is ready. */
   const told = new Set<number>();
+  const othersBytes = new Map<number, number>();
   const supervisor = new Supervisor({
     numbers,
     count,
@@ -43,6 +47,8 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
         pass: () => note('pass'),
         signal: note,
         notifyServerReady: () => void told.add(order.number),
+        residentBytes: 0,
+        notifyOthersResidentBytes: (bytes: number) => void othersBytes.set(order.number, bytes),
       };
       running.set(order.number, { process, events });
       note('start');
@@ -60,6 +66,12 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
   return {
     supervisor,
     told,
+    othersBytes,
+    use(number: number, bytes: number): void {
+      const { process, events } = must(running.get(number), 'process');
+      process.residentBytes = bytes;
+      events.onResidentBytes();
+    },
     after(ms = 0): string {
       world.run(ms);
       return acts.splice(0).join(', ');
@@ -188,4 +200,13 @@ describe('the processes of a machine', () => {
       'use of ports 7630 to 7659',
     );
   });
+});
+
+it('tells each process how much memory the others use', () => {
+  const server = supervise([1, 2, 3]);
+  server.become('listening', 1);
+  server.use(1, 100);
+  server.use(2, 20);
+  server.use(3, 3);
+  expect(Object.fromEntries(server.othersBytes)).toEqual({ 1: 23, 2: 103, 3: 120 });
 });

@@ -122,7 +122,7 @@ function fill(shard: KvDriver): KvDriver {
 function propose(shard: KvDriver, request: Uint8Array): Shown {
   type Deps = ConstructorParameters<typeof WriteAdmission>;
   const replica = { machine: shard.kv, appliedIndex: 0 } as unknown as Deps[0];
-  const host = { clock: { monoMs: () => 0 } } as unknown as Deps[1];
+  const host = { clock: { monoMs: () => 0 }, memoryPressures: new Map() } as unknown as Deps[1];
   let rejection = '';
   const sink = {
     onResult: () => undefined,

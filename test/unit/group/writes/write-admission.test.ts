@@ -7,6 +7,7 @@ import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
 import { encodeSetBudget } from '../../../../src/kv/index.js';
 import { isCall, Op } from '../../../../src/protocol/index.js';
+import { EntryKind } from '../../../../src/raft/index.js';
 import type { EvictionPolicy } from '../../../../src/store/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/store/table/segment-store.js';
 import { ADMISSION_WAIT_MS, EVICT_COUNT_MAX } from '../../../../src/group/writes/write-admission.js';
@@ -539,6 +540,29 @@ describe('while a checkpoint retains overwritten values', () => {
       expect(shard.told()).toHaveLength(COUNT - early);
     },
   );
+
+  it('a follower stops applying entries at the same limit, until its checkpoint has progressed', () => {
+    const shard = new Shard(BUDGET, 'none', 0, [1, 2, 3]);
+    const { t } = shard;
+    const { raft, checkpoints } = t.replica;
+    const firstOverwrite = t.entries().length;
+    overwrite(shard, 0, COUNT);
+    const [prevIndex, prevTerm] = [raft.lastIndex, raft.term];
+    const term = prevTerm + 1;
+    const entries = t
+      .entries()
+      .slice(firstOverwrite)
+      .map((data, i) => ({ index: prevIndex + 1 + i, term, kind: EntryKind.normal, data }));
+    const commit = prevIndex + entries.length;
+    checkpoints.start();
+    t.step('append', { from: 2, term, prevIndex, prevTerm, commit, entries });
+    t.settle();
+    expect(t.replica.appliedIndex).toBeLessThan(commit);
+    expect(t.kv.pinnedBytes).toBeGreaterThan(4 * MIB);
+    expect(t.kv.charge + t.kv.pinnedBytes).toBeLessThanOrEqual(LIMIT + 11 * VALUE_BYTES);
+    shard.tickFor(100);
+    expect([checkpoints.written, t.replica.appliedIndex]).toEqual([1, commit]);
+  });
 
   it('writes that waited too long are rejected, but deletes continue', () => {
     const shard = started('lfu');

@@ -149,6 +149,7 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
   const { processStats: figures, memory } = facts;
   const { tableBytes, tableBytesMax, dataBytes } = memory;
   const scripts = c.server.scripts.figures;
+  const { compiledBytes } = c.server.scripts;
   const fragmentation = figures.residentBytes / Math.max(1, figures.allocatedBytes);
   return [
     ['used_memory', tableBytes],
@@ -169,10 +170,13 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['allocator_muzzy', 0],
     ['total_system_memory', figures.machineMemoryBytes],
     ['total_system_memory_human', describeBytes(figures.machineMemoryBytes)],
-    // Only a running script has a Lua heap.
-    ...zeros('used_memory_lua', 'used_memory_vm_eval', 'used_memory_vm_functions', 'used_memory_vm_total'),
-    ['used_memory_lua_human', '0B'],
-    ['used_memory_vm_total_human', '0B'],
+    // Between runs, Lua keeps only compiled code. Scripts and functions share one cache for it.
+    ['used_memory_lua', compiledBytes],
+    ['used_memory_vm_eval', compiledBytes],
+    ['used_memory_vm_functions', 0],
+    ['used_memory_vm_total', compiledBytes],
+    ['used_memory_lua_human', describeBytes(compiledBytes)],
+    ['used_memory_vm_total_human', describeBytes(compiledBytes)],
     ['used_memory_functions', 0],
     ['used_memory_scripts_eval', scripts.bytes],
     ['number_of_cached_scripts', scripts.count],

@@ -56,6 +56,14 @@ describe('INFO', () => {
     });
   });
 
+  it('counts compiled scripts, until SCRIPT FLUSH frees them', () => {
+    const harness = new RespHarness();
+    harness.ask(harness.connect(), 'SCRIPT LOAD return\r\n');
+    expect(Number(rowsOf(harness, 'memory')['used_memory_lua'])).toBeGreaterThan(1000);
+    harness.ask(harness.connect(), 'SCRIPT FLUSH\r\n');
+    expect(rowsOf(harness, 'memory')).toMatchObject({ used_memory_lua: '0', used_memory_scripts: '0' });
+  });
+
   it('separates sections by an empty line', () => {
     const harness = new RespHarness();
     expect(bulkText(harness.ask(harness.connect(), 'INFO modules cluster keyspace\r\n'))).toBe(
