@@ -135,6 +135,11 @@ export const GROUPS = {
       steps: [BUILD, tsx('test/libraries/queues/experiment/main.ts')],
       hasHelp: true,
     },
+    memory: {
+      about: "check the bound on the nodes' memory under random writes and deletions",
+      steps: [BUILD, tsx('test/memory/main.ts')],
+      hasHelp: true,
+    },
     failover: {
       about: 'count what Redis clients lose or repeat when their node fails',
       steps: [BUILD, tsx('test/failover/main.ts')],

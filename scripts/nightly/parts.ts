@@ -75,6 +75,7 @@ const EVERY_RUN: Parts = {
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
   growth: ['npm run growth -- --seed $seed'],
+  memory: ['npm run e2e -- memory --seed $seed'],
 };
 
 /** Keep the turns about equally long, so that every default run meets the timing goal. */

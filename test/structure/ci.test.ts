@@ -31,6 +31,7 @@ const HELP_FILES: Readonly<Record<string, string>> = {
   chaos: 'chaos/options.ts',
   'chaos long': 'chaos/nightly.ts',
   'e2e failover': 'test/failover/main.ts',
+  'e2e memory': 'test/memory/main.ts',
   'e2e queues': 'test/libraries/queues/experiment/main.ts',
   growth: 'test/growth/main.ts',
 };

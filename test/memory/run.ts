@@ -1,0 +1,236 @@
+/** One memory run on a cluster of three real nodes (docs/internals/testing.md#the-memory-run). */
+import { ReplyError, RespClient } from '../../chaos/clients/resp-client.js';
+import {
+  createNodes,
+  startCluster,
+  until,
+  type Sandbox,
+  type ServerNode,
+} from '../../chaos/processes/process-cluster.js';
+import { residentBytesMax } from '../../chaos/verdict/check-resources.js';
+import { Prng } from '../../src/base/index.js';
+import { chargeBytesMax } from '../../src/coordinator/memory-shares.js';
+import { ITEM_CHARGE_BYTES } from '../../src/store/index.js';
+import { figureOf, peakResidentBytes, residentBytes } from '../support/processes/live-node.js';
+import { Batch, poolOf, type Command } from './phases.js';
+
+const MIB = 1024 * 1024;
+const SHARDS = 4;
+/** The nodes' limit is this far above the bound, so their memory pressure rises as soon as they exceed it. */
+const LIMIT_ABOVE_BOUND_BYTES = 16 * MIB;
+/** Without eviction, the data grows to this part of the shards' budgets. Writes may be rejected from 90%. */
+const FULL_RATIO = 0.88;
+/** A generous estimate of what an argument costs beyond its bytes. It only decides how often the size is measured. */
+const ARGUMENT_OVERHEAD_BYTES = 48;
+const ROUND_BYTES_MAX = 2 * MIB;
+const ROUND_COMMANDS_MAX = 600;
+/** Tiny elements are slow to write, so a phase also ends after one argument for this many bytes of `memory.max`. */
+const BYTES_PER_ARGUMENT = 1000;
+const BATCHES_MAX = 24;
+
+export interface MemoryRunOptions {
+  readonly seed: number;
+  readonly memoryMaxBytes: number;
+  /** How much to write, as a multiple of `memory.max`. */
+  readonly times: number;
+  readonly eviction: 'none' | 'lru';
+  readonly note: (line: string) => void;
+}
+
+/** A failed check. */
+export class Violation extends Error {}
+
+const mib = (bytes: number): number => Math.round(bytes / MIB);
+
+export class MemoryRun {
+  private readonly prng: Prng;
+  private readonly pool: string;
+  private batches: Batch[] = [];
+  private batchCount = 0;
+  private writtenBytes = 0;
+  private retryCount = 0;
+  private clients: RespClient[] = [];
+  nodes: readonly ServerNode[] = [];
+
+  constructor(private readonly options: MemoryRunOptions) {
+    this.prng = new Prng(options.seed).stream(options.eviction);
+    this.pool = poolOf(this.prng);
+  }
+
+  /** Returns a summary. Throws a `Violation` at the first failed check. */
+  async run(sandbox: Sandbox): Promise<string> {
+    const { memoryMaxBytes, times, eviction, note } = this.options;
+    await this.start(sandbox);
+    const sizes = (read: (node: ServerNode) => number): string =>
+      this.nodes.map((node) => mib(read(node))).join(', ');
+    while (this.writtenBytes < times * memoryMaxBytes) {
+      const phase = await this.nextPhase();
+      const progress = (this.writtenBytes / memoryMaxBytes).toFixed(1);
+      note(
+        `${progress}x: ${phase}; data ${mib(await this.dataBytes())} MiB, resident ${sizes(residentBytes)} MiB`,
+      );
+      this.checkNodes();
+    }
+    const evictedCounts = await Promise.all(
+      this.nodes.map((node) => figureOf(node, 'quorate_cache_evicted_total')),
+    );
+    const evictedCount = evictedCounts.reduce((sum, count) => sum + count);
+    return (
+      `eviction ${eviction}: wrote ${mib(this.writtenBytes)} MiB, evicted ${evictedCount} keys, and repeated ${this.retryCount} commands after TRYAGAIN; ` +
+      `the nodes peaked at ${sizes(peakResidentBytes)} MiB, and the bound is ${mib(residentBytesMax(memoryMaxBytes))} MiB`
+    );
+  }
+
+  close(): void {
+    for (const client of this.clients) client.close();
+  }
+
+  private async start(sandbox: Sandbox): Promise<void> {
+    const { memoryMaxBytes, eviction } = this.options;
+    const limitBytes = Math.ceil(residentBytesMax(memoryMaxBytes)) + LIMIT_ABOVE_BOUND_BYTES;
+    const flags = {
+      '--memory-max': memoryMaxBytes,
+      '--internal-memory-limit-bytes': limitBytes,
+      '--limits-request-timeout-ms': 60_000,
+    };
+    const nodes = (this.nodes = await createNodes(sandbox, 3, Object.entries(flags).flat().map(String)));
+    await startCluster(sandbox, nodes, SHARDS);
+    const first = nodes[0] as ServerNode;
+    const { code, err } = await sandbox.run(
+      'config',
+      'set',
+      'eviction.policy',
+      eviction,
+      '--yes',
+      '--endpoint',
+      first.grpc,
+    );
+    if (code !== 0) throw new Error(`quorate config set exited with code ${code}: ${err}`);
+    const budgetBytes = (): Promise<number> => figureOf(first, 'quorate_cache_budget_bytes');
+    await until(async () => (await budgetBytes()) > 0.95 * this.usableBytes, 'the shards have budgets');
+    this.clients = await Promise.all(nodes.map((node) => RespClient.connect(node.resp)));
+  }
+
+  private get usableBytes(): number {
+    return chargeBytesMax({ bytesMax: this.options.memoryMaxBytes, itemsMax: 0 });
+  }
+
+  /** Runs a random phase, and returns what it did. */
+  private async nextPhase(): Promise<string> {
+    const { prng, options } = this;
+    this.batches = this.batches.filter(({ isEmpty }) => !isEmpty);
+    const isFull =
+      options.eviction === 'none' && (await this.dataBytes()) > 0.8 * FULL_RATIO * this.usableBytes;
+    const mayWrite = !isFull && this.batches.length < BATCHES_MAX;
+    if (mayWrite && (this.batches.length === 0 || prng.chance(0.7))) {
+      const batch = new Batch(++this.batchCount, prng, this.pool, options.memoryMaxBytes / 128);
+      this.batches.push(batch);
+      await this.write(batch.write(), (0.1 + prng.unit()) * options.memoryMaxBytes);
+      return `wrote ${batch.describe()}`;
+    }
+    if (this.batches.length === 0 || prng.chance(0.03)) {
+      this.batches = [];
+      await this.sendAll([['FLUSHALL']]);
+      return 'flushed';
+    }
+    const largest = this.batches.reduce((a, b) => (b.bytes > a.bytes ? b : a));
+    const batch = prng.chance(0.7) ? largest : prng.pick(this.batches);
+    const every = prng.pick([2, 4, 10, 50]);
+    if (batch.isString && mayWrite && prng.chance(0.4)) {
+      await this.write(batch.resize(), options.memoryMaxBytes);
+      return `resized ${batch.describe()}`;
+    }
+    if (!batch.isString && prng.chance(0.4)) {
+      await this.sendAll(batch.deleteElements(every));
+      return `kept one element in ${every} of ${batch.describe()}`;
+    }
+    const how = prng.pick(['DEL', 'UNLINK', 'PEXPIRE'] as const);
+    const isAll = prng.chance(0.3) || this.batches.length === BATCHES_MAX;
+    await this.sendAll(batch.deleteKeys(isAll ? Infinity : every, how));
+    return `${how} of ${isAll ? 'all keys' : `all but one key in ${every}`} of ${batch.describe()}`;
+  }
+
+  /** Sends writes until they have `bytesMax` bytes or, without eviction, until memory is nearly full. */
+  private async write(commands: Iterable<Command>, bytesMax: number): Promise<void> {
+    const { eviction, memoryMaxBytes } = this.options;
+    const endBytes = this.writtenBytes + bytesMax;
+    let argumentsLeft = memoryMaxBytes / BYTES_PER_ARGUMENT;
+    let roomBytes = eviction === 'none' ? 0 : Infinity;
+    for (const round of this.roundsOf(commands)) {
+      const words = round.flat();
+      const bytes = bytesOf(words);
+      const costBytes = 2 * bytes + ARGUMENT_OVERHEAD_BYTES * words.length;
+      if (roomBytes < costBytes) roomBytes = FULL_RATIO * this.usableBytes - (await this.dataBytes());
+      if (roomBytes < costBytes) return;
+      await this.send(round);
+      roomBytes -= costBytes;
+      this.writtenBytes += bytes;
+      argumentsLeft -= words.length;
+      if (this.writtenBytes >= endBytes || argumentsLeft <= 0) return;
+    }
+  }
+
+  private async sendAll(commands: Iterable<Command>): Promise<void> {
+    for (const round of this.roundsOf(commands)) await this.send(round);
+  }
+
+  private *roundsOf(commands: Iterable<Command>): Iterable<Command[]> {
+    const bytesMax = Math.min(ROUND_BYTES_MAX, this.options.memoryMaxBytes / 128);
+    let round: Command[] = [];
+    let bytes = 0;
+    for (const command of commands) {
+      round.push(command);
+      bytes += bytesOf(command) + ARGUMENT_OVERHEAD_BYTES * command.length;
+      if (bytes < bytesMax && round.length < ROUND_COMMANDS_MAX) continue;
+      yield round;
+      [round, bytes] = [[], 0];
+    }
+    if (round.length > 0) yield round;
+  }
+
+  /** Divides the commands among the nodes. TRYAGAIN is flow control, and any other error fails the run. */
+  private async send(round: readonly Command[]): Promise<void> {
+    const count = Math.ceil(round.length / this.clients.length);
+    const sendPart = async (client: RespClient, i: number): Promise<void> => {
+      let left = round.slice(i * count, (i + 1) * count);
+      await until(async () => {
+        const replies = await client.callAll(left);
+        left = left.filter(([name], at) => {
+          const reply = replies[at];
+          if (!(reply instanceof ReplyError)) return false;
+          if (!reply.text.startsWith('TRYAGAIN')) throw new Violation(`${name} failed: ${reply.text}`);
+          return true;
+        });
+        this.retryCount += left.length;
+        return left.length === 0;
+      }, 'the nodes accept the commands');
+    };
+    await Promise.all(this.clients.map(sendPart));
+  }
+
+  /** The shards' charge on the node that has the most. */
+  private async dataBytes(): Promise<number> {
+    const read = async (node: ServerNode): Promise<number> =>
+      (await figureOf(node, 'quorate_cache_bytes')) +
+      ITEM_CHARGE_BYTES * (await figureOf(node, 'quorate_cache_items'));
+    return Math.max(...(await Promise.all(this.nodes.map(read))));
+  }
+
+  /** The bound is the one without scripts, because the run's scripts are small. */
+  private checkNodes(): void {
+    const boundBytes = residentBytesMax(this.options.memoryMaxBytes);
+    for (const node of this.nodes) {
+      const peakBytes = peakResidentBytes(node);
+      if (peakBytes > boundBytes)
+        throw new Violation(
+          `node ${node.number} peaked at ${mib(peakBytes)} MiB; the bound is ${mib(boundBytes)} MiB`,
+        );
+      if (node.log().includes('memory is near its limit'))
+        throw new Violation(`node ${node.number} reported memory pressure`);
+    }
+  }
+}
+
+function bytesOf(words: Command): number {
+  return words.reduce<number>((sum, word) => sum + String(word).length, 0);
+}
