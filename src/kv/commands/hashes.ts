@@ -42,8 +42,8 @@ import { parseDecimal, SUM_TEXT_BYTES_MAX } from './decimal.js';
 import { putOrStream, type PutElement } from './streamed-result.js';
 import { addFloat, addInt64 } from './strings.js';
 
-export function putValue(c: ReplyContext, { bytes, valueStart, valueEnd }: Hash): void {
-  putElement(c, bytes, valueStart, valueEnd);
+export function putValue(c: ReplyContext, { valueBytes, valueStart, valueEnd }: Hash): void {
+  putElement(c, valueBytes, valueStart, valueEnd);
 }
 
 function putPair(c: ReplyContext, hash: Hash): void {
@@ -170,7 +170,7 @@ function runHincrby(c: CommandContext): void {
   const delta = int64At(c.args, 3);
   const hash = c.open(1, HASH);
   const rank = findArgument(c, hash, 2);
-  const present = rank === ABSENT ? 0 : parseInt64(hash.bytes, hash.valueStart, hash.valueEnd);
+  const present = rank === ABSENT ? 0 : parseInt64(hash.valueBytes, hash.valueStart, hash.valueEnd);
   if (present === null) return putErrorText(c.out, 'ERR hash value is not an integer');
   const sum = addInt64(present, delta);
   if (sum === null) return putError(c.out, KvError.overflow);
@@ -186,7 +186,11 @@ function runHincrbyfloat(c: CommandContext): void {
   if (amount === 'infinite') reject('ERR value is NaN or Infinity');
   const hash = c.open(1, HASH);
   const rank = findArgument(c, hash, 2);
-  const text = addFloat(c, rank === ABSENT ? null : hash.bytes.subarray(hash.valueStart, hash.valueEnd), 3);
+  const text = addFloat(
+    c,
+    rank === ABSENT ? null : hash.valueBytes.subarray(hash.valueStart, hash.valueEnd),
+    3,
+  );
   if (text === KvError.notFloat) return putErrorText(out, 'ERR hash value is not a float');
   if (typeof text === 'number') return putError(out, text);
   setField(c, hash, rank, 2, text, 0, text.length, hash.fieldExpiryMs);

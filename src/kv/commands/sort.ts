@@ -364,7 +364,8 @@ class Sort implements RecordView {
     const hash = c.openFound(0, HASH);
     this.hasOpenHash = true;
     return (
-      hash.find(bytes, keyEnd + 2, end) !== ABSENT && this.show(hash.bytes, hash.valueStart, hash.valueEnd)
+      hash.find(bytes, keyEnd + 2, end) !== ABSENT &&
+      this.show(hash.valueBytes, hash.valueStart, hash.valueEnd)
     );
   }
 

@@ -11,7 +11,14 @@ import {
   textOf,
   type Arguments,
 } from '../../protocol/index.js';
-import { ID_TEXT_BYTES_MAX, PAGE_BYTES, STREAM, StreamId, type Stream } from '../../store/index.js';
+import {
+  chargeOfTrees,
+  ID_TEXT_BYTES_MAX,
+  STREAM,
+  StreamId,
+  Summary,
+  type Stream,
+} from '../../store/index.js';
 import type { Pausable } from '../../compute/index.js';
 import { putElement } from './collections.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
@@ -21,7 +28,7 @@ import { key, type Growth, type KeySpec, type Wait } from './command.js';
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 
 /** An upper bound on the memory counted for a stream without entries or groups. */
-export const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
+export const EMPTY_STREAM_BYTES = chargeOfTrees(STREAM.trees.map((isSorted) => new Summary(isSorted))) + 128;
 
 /**
  * Declares how many bytes a command adds to a stream. If the stream may not exist yet, `EMPTY_STREAM_BYTES` is added
@@ -231,13 +238,11 @@ export function putEntry(c: ReplyContext, stream: Stream, index: number): void {
 }
 
 export function putIdAndFields(c: ReplyContext, stream: Stream, index: number): void {
-  putId(c, stream.at(index));
+  putId(c, stream.readEntry(index));
   const begunAt = beginCounted(c);
   let count = 0;
-  for (const { shown } = stream; shown.at < shown.end; count++) {
-    const length = shown.number();
-    putElement(c, shown.bytes, shown.at, (shown.at += length));
-  }
+  const { string } = stream.entries;
+  for (; stream.entries.next(); count++) putElement(c, string.bytes, string.start, string.end);
   c.work.spend(STRING_STEPS * count);
   setCount(c, begunAt, count);
 }

@@ -705,7 +705,7 @@ export class SnapshotReader extends KvSnapshotLoader {
 
   protected override addRecord(tree: Tree, bytes: Uint8Array, start: number, end: number): void {
     if (this.buildsTrees) super.addRecord(tree, bytes, start, end);
-    else tree.append(1, end - start, 0, 0);
+    else tree.append(1, end - start, 0, 0, 0);
   }
 
   protected override addItem(state: ShardState, item: Item): void {

@@ -5,7 +5,6 @@
 import { ByteWriter, hex32, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
 import {
-  chargeOfRecord,
   Digest,
   DIGEST_BLOCK_BYTES,
   emptyRecordView,
@@ -294,7 +293,7 @@ class ForestRehash {
     while (bytes < STEP_BYTES_MAX && !(this.isDone = !walk.next(record))) {
       const summary = this.summaries[walk.treeIndex] as Summary;
       digest.ofRecord(record.bytes, record.start, record.end);
-      summary.append(1, chargeOfRecord(record.end - record.start, summary.isSorted), digest.a, digest.b);
+      summary.appendRecord(record.end - record.start, digest);
       bytes += RECORD_COST_BYTES + record.end - record.start;
     }
     return bytes;

@@ -1,10 +1,17 @@
-/** Checks the types and sizes of a sample of a Redis server's keys. It reads no values. */
-import { isCollectionType, type CollectionType } from '../../base/index.js';
-import { chargeOf, ITEM_CHARGE_BYTES, SHARD_BYTES_MAX } from '../../store/index.js';
+/** Checks the types and sizes of a sample of a Redis server's keys. */
+import { isCollectionType, type CollectionType, type Element } from '../../base/index.js';
+import { chargeOf, estimateValueCharge, SHARD_BYTES_MAX } from '../../store/index.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX, RESULT_BYTES_MAX } from '../../protocol/index.js';
 import { REPLY_ELEMENTS_MAX } from '../../kv/index.js';
 import { lineOf } from '../bytes-text.js';
-import { listOf, textOf, type RedisConnection } from '../copies/redis/redis-connection.js';
+import {
+  ErrorReply,
+  listOf,
+  textOf,
+  type RedisCommand,
+  type RedisConnection,
+  type Reply,
+} from '../copies/redis/redis-connection.js';
 import { databaseSizesOf, inDatabase } from '../copies/redis/redis-servers.js';
 import { DATABASES } from '../copies/target.js';
 import { DEFAULT_LIMITS, type Concerns } from './concerns.js';
@@ -14,6 +21,11 @@ const PAGE_KEYS = 100;
 /** A sparse table returns short pages, so a scan gets this many more calls than full pages would need. */
 const EXTRA_PAGES = 100;
 const NAME_BYTES_SHOWN_MAX = 60;
+/** About this much of each collection is read, by its size in Redis. It covers any collection that would be packed. */
+const ELEMENT_SAMPLE_BYTES = 16 * 1024;
+const ELEMENT_SAMPLE_COUNT_MAX = 512;
+/** What MEMORY USAGE counts for each key, and `used_memory_dataset` doesn't. */
+const REDIS_KEY_BYTES = 32;
 const LENGTH_COMMANDS: Readonly<Record<CollectionType | 'string', string>> = {
   string: 'STRLEN',
   list: 'LLEN',
@@ -29,7 +41,7 @@ export interface SampledKey {
   readonly type: string;
   /** A string's bytes or a collection's elements. This and `bytes` are NaN if the server doesn't show them. */
   readonly length: number;
-  /** The memory for the key. For a collection, it is what Redis uses. */
+  /** What the key would count toward `memory.max`. */
   readonly bytes: number;
 }
 
@@ -55,7 +67,7 @@ export async function assessKeys(
   if ([...sizes.values()].includes(NaN))
     concerns.add('unchecked', 'the number of keys, because DBSIZE is rejected', address);
   const keys = [...sizes.values()].reduce((sum, size) => sum + (size || 0), 0);
-  let [sampled, bytes] = [0, 0];
+  let [sampled, bytes, redisBytes] = [0, 0, 0];
   for (const [database, size] of sizes) {
     if (size > 0 && database >= DATABASES.length)
       concerns.add('blocker', `keys in databases above ${DATABASES.length - 1}`, `database ${database}`, {
@@ -65,19 +77,21 @@ export async function assessKeys(
     for await (const key of sampleOf(connection, database, Math.ceil(keysMax * share), concerns)) {
       sampled++;
       bytes += key.bytes;
+      redisBytes += key.redisBytes;
       census.types.set(key.type, (census.types.get(key.type) ?? 0) + 1);
       checkKey(key, concerns);
     }
   }
   if (Number.isNaN(bytes))
     concerns.add('unchecked', 'the sizes of keys, because MEMORY USAGE or STRLEN is rejected', address);
-  // A sample would miss the few large keys that often hold most of the data, so the server's own total is preferred.
   if (sampled < keys || Number.isNaN(bytes)) {
-    const used = Number((await connection.info('memory')).get('used_memory_dataset'));
-    bytes =
-      used > 0 && Number.isSafeInteger(used)
-        ? used + keys * ITEM_CHARGE_BYTES
-        : (bytes * keys) / sampled || 0;
+    const dataset = Number((await connection.info('memory')).get('used_memory_dataset'));
+    const usedBytes = dataset > 0 && Number.isSafeInteger(dataset) ? dataset + keys * REDIS_KEY_BYTES : NaN;
+    // A sample would miss the few large keys that often hold most of the data. So the memory that it doesn't explain
+    // counts with its size in Redis.
+    const explainedBytes = Math.min(usedBytes, (redisBytes * keys) / sampled);
+    const estimate = (explainedBytes * bytes) / redisBytes + usedBytes - explainedBytes;
+    bytes = estimate || usedBytes || (bytes * keys) / sampled || 0;
   }
   census.keys += keys;
   census.sampledKeys += sampled;
@@ -90,7 +104,7 @@ async function* sampleOf(
   database: number,
   keysMax: number,
   concerns: Concerns,
-): AsyncGenerator<SampledKey> {
+): AsyncGenerator<SampledKey & { readonly redisBytes: number }> {
   let [cursor, left] = ['0', keysMax];
   for (let pages = keysMax / PAGE_KEYS + EXTRA_PAGES; pages > 0 && left > 0; pages--) {
     const [reply] =
@@ -120,12 +134,60 @@ async function* sampleOf(
     const numbers = ((await inDatabase(connection, database, commands)) ?? []).map((each) =>
       typeof each === 'number' ? each : each === null ? 0 : NaN,
     );
-    for (const [i, { key, type }] of found.entries()) {
-      const [length = NaN, used = NaN] = numbers.slice(2 * i, 2 * i + 2);
-      yield { database, key, type, length, bytes: type === 'string' ? chargeOf(key.length, length) : used };
+    const sized = found.map(({ key, type }, i) => {
+      const [length = NaN, redisBytes = NaN] = numbers.slice(2 * i, 2 * i + 2);
+      const count = Math.min(
+        ELEMENT_SAMPLE_COUNT_MAX,
+        Math.floor((ELEMENT_SAMPLE_BYTES * (length || 1)) / redisBytes),
+      );
+      const read = isCollectionType(type) && count > 0 ? readCommandOf(type, key, count) : null;
+      return { key, type, length, redisBytes, read };
+    });
+    const replies =
+      (await inDatabase(
+        connection,
+        database,
+        sized.flatMap(({ read }) => (read ? [read] : [])),
+      )) ?? [];
+    for (const { key, type, length, redisBytes, read } of sized) {
+      // Long elements aren't read, because they take about as much memory as in Redis.
+      let bytes = type === 'string' ? chargeOf(key.length, length) : redisBytes;
+      if (read !== null && isCollectionType(type)) {
+        const elements = replies.shift();
+        if (elements instanceof ErrorReply && !elements.text.startsWith('WRONGTYPE'))
+          concerns.add(
+            'unchecked',
+            `the elements of keys, because ${String(read[0])} is rejected`,
+            connection.address,
+          );
+        bytes = chargeOf(key.length, estimateValueCharge(type, elementsOf(type, elements), length)) || bytes;
+      }
+      yield { database, key, type, length, bytes, redisBytes };
     }
     left = cursor === '0' || cursor === '' ? 0 : left - keys.length;
   }
+}
+
+/** The command that reads about `count` elements. A scan returns a small collection whole. */
+function readCommandOf(type: CollectionType, key: Uint8Array, count: number): RedisCommand {
+  if (type === 'list') return ['LRANGE', key, '0', `${count - 1}`];
+  if (type === 'stream') return ['XRANGE', key, '-', '+', 'COUNT', `${count}`];
+  return [{ hash: 'HSCAN', set: 'SSCAN', zset: 'ZSCAN' }[type], key, '0', 'COUNT', `${count}`];
+}
+
+/** Converts the reply to `readCommandOf`. */
+function elementsOf(type: CollectionType, reply: Reply | undefined): Element[] {
+  const stringsOf = (list: Reply | undefined): Buffer[] =>
+    listOf(list).filter((each) => Buffer.isBuffer(each));
+  if (type === 'stream')
+    return listOf(reply).map((entry) => [
+      Buffer.from('entry'),
+      ...stringsOf(entry),
+      ...stringsOf(listOf(entry)[1]),
+    ]);
+  const strings = stringsOf(type === 'list' ? reply : listOf(reply)[1]);
+  const width = type === 'hash' || type === 'zset' ? 2 : 1;
+  return Array.from({ length: strings.length / width }, (_, i) => strings.slice(width * i, width * (i + 1)));
 }
 
 function isSupported(type: string): type is keyof typeof LENGTH_COMMANDS {

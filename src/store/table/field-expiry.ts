@@ -4,6 +4,7 @@
  */
 import { ByteWriter, EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { NO_BLOCK } from './blocks.js';
+import { StringReader } from './compact-strings.js';
 import type { StoredItem } from './item.js';
 import { emptyRecordView } from './pages.js';
 import { TreeReader, type Tree } from './tree.js';
@@ -19,6 +20,7 @@ const VERSION_STRIDE = 5_566_755_282_872_655n;
 
 const reader = new TreeReader();
 const record = emptyRecordView();
+const field = new StringReader();
 const sought = new ByteWriter(EXPIRY_BYTES);
 /** The result of `seek`. `nextMs` is 0 if no other field has an expiry. */
 const position = { expiredCount: 0, nextMs: 0 };
@@ -84,21 +86,22 @@ export function visitExpiredFields(
   count: number,
   visit: (bytes: Uint8Array, start: number, end: number) => boolean,
 ): void {
-  const visitAt = (bytes: Uint8Array, at: number): boolean => {
-    const length = bytes[at] as number;
-    return length < 255
-      ? visit(bytes, at + 1, at + 1 + length)
-      : visit(bytes, at + 5, at + 5 + readU32(bytes, at + 1));
-  };
   if (forest === null) {
-    for (let i = 0, at = valueStart; i < count; i++, at = packedEndOf(valueBytes, at))
-      if (!visitAt(valueBytes, at + ((valueBytes[at] as number) < 128 ? 1 : 2))) break;
+    for (let i = 0, at = valueStart; i < count; i++, at = packedEndOf(valueBytes, at)) {
+      field.read(valueBytes, at + ((valueBytes[at] as number) < 128 ? 1 : 2));
+      if (!visit(field.bytes, field.start, field.end)) break;
+    }
+    field.bytes = EMPTY_BYTES;
     return;
   }
   reader.reset(forest.trees[FieldTree.byTime] as Tree);
   for (let rank = 0; rank < count; rank++) {
     reader.read(rank, record);
-    if (!visitAt(record.bytes, record.start + EXPIRY_BYTES + 4)) break;
+    const { bytes } = record;
+    const at = record.start + EXPIRY_BYTES + 4;
+    const length = bytes[at] as number;
+    const start = at + (length < 255 ? 1 : 5);
+    if (!visit(bytes, start, start + (length < 255 ? length : readU32(bytes, at + 1)))) break;
   }
   record.bytes = EMPTY_BYTES;
 }

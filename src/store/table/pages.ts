@@ -6,7 +6,7 @@
  *   leaf:    page | u16 start of the cells | u16 used bytes | u16 blobs | u16 offset of each cell… | free space | cell…
  *   cell:    u8 length | record      or, for a long record:  u8 255 | u32 blob | u32 length | u32 digest a | u32 digest b
  *   blob:    u32 block | u16 kind | record
- *   branch:  page | padding | one array of 63 words for each `Column`
+ *   branch:  page | padding | one array of 56 words for each `Column`
  *
  * A page or blob may have several parents, in several trees. Such a shared page is copied before it is changed.
  */
@@ -20,7 +20,7 @@ export const BLOB_MARK = 255;
 export const BLOB_CELL_BYTES = 17;
 export const BLOB_HEAD_BYTES = 6;
 export const OFFSET_BYTES = 2;
-export const CHILDREN_MAX = 63;
+export const CHILDREN_MAX = 56;
 export const Kind = { leaf: 0, branch: 1, blob: 2 } as const;
 
 export const KIND_AT = 4;
@@ -36,7 +36,15 @@ export const LEAF_CAPACITY = PAGE_BYTES - OFFSETS_AT;
  * The columns that a branch stores for each child, as the offsets of their arrays. In a sorted tree, three columns
  * starting at `prefix` hold the first 12 bytes of each child's first record.
  */
-export const Column = { child: 32, count: 284, charge: 536, sumA: 788, sumB: 1040, prefix: 1292 } as const;
+export const Column = {
+  child: 32,
+  count: 256,
+  charge: 480,
+  sumA: 704,
+  sumB: 928,
+  cellBytes: 1152,
+  prefix: 1376,
+} as const;
 export const COLUMN_BYTES = 4 * CHILDREN_MAX;
 export const PREFIX_WORDS = 3;
 
@@ -106,13 +114,6 @@ export class Page extends Block {
     return this.field(COUNT_AT);
   }
 
-  /** How full the page is, in percent. */
-  get fillPercent(): number {
-    return (
-      (this.isLeaf ? (100 * this.field(USED_AT)) / LEAF_CAPACITY : (100 * this.count) / CHILDREN_MAX) | 0
-    );
-  }
-
   /** Acquires (1) or releases (-1) a reference to each child or blob in `[from, to)`. */
   addReferences(from: number, to: number, change: 1 | -1): void {
     const { isLeaf } = this;
@@ -133,10 +134,10 @@ export class Page extends Block {
     }
   }
 
-  /** Appends `source`'s cells or children, starting at `from`. They must fit. Reference counts aren't changed. */
-  append(source: Page, from: number): void {
+  /** Appends `source`'s cells or children in `[from, to)`. They must fit. Reference counts aren't changed. */
+  append(source: Page, from: number, to = source.count): void {
     const { count } = this;
-    const added = source.count - from;
+    const added = to - from;
     if (this.isLeaf) {
       for (let i = 0; i < added; i++) {
         const start = source.cellAt(from + i);
@@ -215,7 +216,8 @@ export class Page extends Block {
     }
   }
 
-  private sizeOfCell(cell: number): number {
+  /** `cell` is a position in `bytes`. */
+  sizeOfCell(cell: number): number {
     const length = this.bytes[cell] as number;
     return length === BLOB_MARK ? BLOB_CELL_BYTES : 1 + length;
   }
@@ -274,6 +276,11 @@ export class Page extends Block {
   private addToField(offset: number, change: number): void {
     this.view.setUint16(this.at + offset, this.field(offset) + change, true);
   }
+}
+
+/** The space that a record takes in its leaf, with the cell's offset. */
+export function cellBytesOf(length: number): number {
+  return OFFSET_BYTES + (length > INLINE_BYTES_MAX ? BLOB_CELL_BYTES : 1 + length);
 }
 
 const blob = new Block();

@@ -7,6 +7,9 @@
  * Each branch stores totals for each subtree: the number of records, their charge against the memory limit, and the
  * sums of their digests (hashes). Whole subtrees can therefore be removed without reading their records. These totals
  * depend only on the records, never on how they are divided into pages.
+ *
+ * Whatever the edits were, a branch's leaves have a minimum average fill, so a tree takes at most 9/8 of its charge
+ * (docs/decisions/0164-compact-collections.md).
  */
 import { copyInto, EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { addReferences, NO_BLOCK } from './blocks.js';
@@ -14,6 +17,7 @@ import { Digest, STRIPED_BYTES_MIN } from './hashing.js';
 import {
   BLOB_CELL_BYTES,
   BLOB_MARK,
+  cellBytesOf,
   CHILDREN_MAX,
   Column,
   COLUMN_BYTES,
@@ -21,6 +25,8 @@ import {
   emptyRecordView,
   INLINE_BYTES_MAX,
   Kind,
+  LEAF_CAPACITY,
+  OFFSET_BYTES,
   OFFSETS_AT,
   Page,
   PAGE_BYTES,
@@ -32,8 +38,14 @@ import { copyWords } from './word-copy.js';
 
 /** A branch has one word for the charge of each subtree. */
 export const TREE_CHARGE_MAX = 2 ** 32 - 1;
-/** Two neighbors are merged if they fill at most this much of one page. */
-const MERGED_PERCENT_MAX = 90;
+/** Two neighboring branches are merged if they have at most this many children. */
+const MERGED_CHILDREN_MAX = 50;
+/** A branch has at most one leaf more than its cells would need if each leaf held this many bytes. */
+const FILL_BYTES_MIN = { sorted: ((2 * LEAF_CAPACITY) / 3) | 0, unsorted: ((5 * LEAF_CAPACITY) / 6) | 0 };
+/** A leaf with fewer bytes has room for any cell. Repacking stops there, which leaves some room for insertions. */
+const REPACKED_BYTES = LEAF_CAPACITY - cellBytesOf(INLINE_BYTES_MAX);
+/** The JavaScript objects of one large collection. */
+const FOREST_OBJECT_BYTES = 768;
 /** A range of up to this many records is removed one by one, which avoids rehashing the rest of their page. */
 const FEW_RECORDS = 8;
 /** In a larger tree, a leaf in the middle is rarely in the CPU cache. */
@@ -45,13 +57,29 @@ const CHILD_BITS = 6;
 const PATH_BITS_MAX = 30;
 
 /**
- * A record's charge against the memory limit. It covers the record's cell (its bytes in a leaf page). In a sorted tree,
- * whose pages are only about two-thirds full, it also covers a share of the free space. The charge affects command
- * results, so changing it requires a new cluster version.
+ * A record's charge against the memory limit. It covers the record's cell (its bytes in a leaf page), and a share of the
+ * free space that `FILL_BYTES_MIN` allows. The charge affects command results, so changing it requires a new cluster
+ * version.
  */
 export function chargeOfRecord(length: number, isSorted: boolean): number {
   if (length > INLINE_BYTES_MAX) return length + (length >>> 4) + 48;
-  return isSorted ? length + (length >>> 1) + 5 : length + 3;
+  // The cell times 3/2 or 19/16, rounded up.
+  return isSorted ? (3 * (length + 3) + 1) >>> 1 : (19 * (length + 3) + 15) >>> 4;
+}
+
+/** The charge of a large collection with these trees, or with `scale` times as many such records. */
+export function chargeOfTrees(trees: readonly Summary[], scale = 1): number {
+  let sum = FOREST_OBJECT_BYTES;
+  for (let i = 0; i < trees.length; i++) {
+    const { charge, cellBytes, isSorted } = trees[i] as Summary;
+    // One leaf may be almost empty, and a tree that may have two leaves needs a branch.
+    sum += scale * charge + (scale * cellBytes < fillBytesMinOf(isSorted) ? PAGE_BYTES : 2 * PAGE_BYTES);
+  }
+  return sum;
+}
+
+function fillBytesMinOf(isSorted: boolean): number {
+  return isSorted ? FILL_BYTES_MIN.sorted : FILL_BYTES_MIN.unsorted;
 }
 
 /**
@@ -64,25 +92,33 @@ export class Summary {
   charge = 0;
   sumA = 0;
   sumB = 0;
+  /** The space that the records take in leaves. */
+  cellBytes = 0;
 
   constructor(public isSorted: boolean) {}
 
   reset(isSorted: boolean): this {
     this.isSorted = isSorted;
-    this.count = this.charge = this.sumA = this.sumB = 0;
+    this.count = this.charge = this.sumA = this.sumB = this.cellBytes = 0;
     return this;
   }
 
   /** Adds the totals of the records that follow in the sequence. */
-  append(count: number, charge: number, sumA: number, sumB: number): void {
+  append(count: number, charge: number, sumA: number, sumB: number, cellBytes: number): void {
     this.sumB = (this.sumB + sumB + (this.isSorted ? 0 : Math.imul(this.count, sumA))) | 0;
     this.sumA = (this.sumA + sumA) | 0;
     this.count += count;
     this.charge += charge;
+    this.cellBytes += cellBytes;
+  }
+
+  /** Adds the next record, which has this length and digest. */
+  appendRecord(length: number, { a, b }: Digest): void {
+    this.append(1, chargeOfRecord(length, this.isSorted), a, b, cellBytesOf(length));
   }
 
   copy(other: Summary): void {
-    this.reset(other.isSorted).append(other.count, other.charge, other.sumA, other.sumB);
+    this.reset(other.isSorted).append(other.count, other.charge, other.sumA, other.sumB, other.cellBytes);
   }
 }
 
@@ -93,12 +129,12 @@ const indexes: number[] = [];
 const left = new Page();
 const right = new Page();
 const probed = new Page();
+const repacked = new Page();
 const total = new Summary(false);
 const shown = emptyRecordView();
-/** The digest and charge of the record that is being inserted (`added`), and of a record in a page (`stored`). */
+/** The digest of the record that is being inserted (`added`), and of a record in a page (`stored`). */
 const added = new Digest();
 const stored = new Digest();
-let storedCharge = 0;
 /** Set by `childAt` to the number of records in all children before the child that it returns. */
 let skipped = 0;
 
@@ -169,12 +205,13 @@ export class Tree extends Summary {
       leaf.view.setInt32(at + 13, added.b, true);
     } else writeRecord(leaf, at + 1, bytes, start, end);
     if (this.isSorted || rank === 0 || rank === this.count) {
-      this.addOnPath(depth, 1, chargeOfRecord(length, this.isSorted), added.a, added.b, rank === 0);
+      this.addOnPath(depth, 1, length, added.a, added.b, rank === 0);
     } else {
       for (let level = depth; level > 0; level--)
         this.describe(pageAt(level - 1), indexes[level - 1] as number, pageAt(level));
       this.copy(this.summarize(pageAt(0)));
     }
+    this.rebalance(depth);
   }
 
   /** Like `remove` and `insert` at this rank. In a sorted tree, a short record of the same length is overwritten. */
@@ -191,7 +228,7 @@ export class Tree extends Summary {
       // The observer may have cloned the tree, whose pages are then shared.
       this.descend(rank);
     }
-    this.digestCell(leaf, index);
+    digestCell(leaf, index);
     writeRecord(leaf, leaf.cellAt(index) + 1, bytes, start, end);
     added.ofRecord(bytes, start, end);
     this.addOnPath(depth, 0, 0, (added.a - stored.a) | 0, (added.b - stored.b) | 0, false);
@@ -223,15 +260,11 @@ export class Tree extends Summary {
     const leaf = pageAt(depth);
     const index = indexes[depth] as number;
     if (leaf.count === 1) return false;
-    this.digestCell(leaf, index);
+    const length = digestCell(leaf, index);
     leaf.addReferences(index, index + 1, -1);
     leaf.remove(index, index + 1);
-    this.addOnPath(depth, -1, -storedCharge, -stored.a | 0, -stored.b | 0, rank === 0);
-    if (leaf.fillPercent < 50) {
-      let level = depth - 1;
-      while (level >= 0 && this.mergeAround(pageAt(level), indexes[level] as number)) level--;
-      if (level < 0) this.shorten();
-    }
+    this.addOnPath(depth, -1, length, -stored.a | 0, -stored.b | 0, rank === 0);
+    this.rebalance(depth);
     return true;
   }
 
@@ -258,8 +291,8 @@ export class Tree extends Summary {
         this.describe(page, index++, child);
       }
     }
-    if (first + 1 < page.count) this.mergeAround(page, first + 1);
-    this.mergeAround(page, Math.min(first, page.count - 1));
+    if (hasLeaves(page)) this.repack(page);
+    else this.mergeAroundPair(page, first);
   }
 
   /** Opens `path` down to the leaf with this rank, and copies the pages that are shared. Returns the leaf's level. */
@@ -297,18 +330,20 @@ export class Tree extends Summary {
   }
 
   /**
-   * Adds to the totals along `path`, for one record that was added (`count` is 1), removed (-1) or replaced (0). In an
-   * unsorted tree, the record must be first or last.
+   * Adds to the totals along `path`, for one record of this length that was added (`count` is 1), removed (-1) or
+   * replaced (0). In an unsorted tree, the record must be first or last.
    */
   private addOnPath(
     depth: number,
     count: number,
-    charge: number,
+    length: number,
     a: number,
     b: number,
     isFirst: boolean,
   ): void {
     const { isSorted } = this;
+    const charge = Math.imul(count, chargeOfRecord(length, isSorted));
+    const cellBytes = Math.imul(count, cellBytesOf(length));
     let isNewFirst = isSorted && indexes[depth] === 0;
     for (let level = depth - 1; level >= 0; level--) {
       const page = path[level] as Page;
@@ -320,6 +355,11 @@ export class Tree extends Summary {
       const shift = isSorted ? 0 : shiftOf(oldCount, oldSumA, count, a, isFirst);
       view.setInt32(at + Column.count, oldCount + count, true);
       view.setInt32(at + Column.charge, (view.getInt32(at + Column.charge, true) + charge) | 0, true);
+      view.setInt32(
+        at + Column.cellBytes,
+        (view.getInt32(at + Column.cellBytes, true) + cellBytes) | 0,
+        true,
+      );
       view.setInt32(at + Column.sumA, (oldSumA + a) | 0, true);
       view.setInt32(at + Column.sumB, (view.getInt32(at + Column.sumB, true) + b + shift) | 0, true);
       if (isNewFirst) setPrefix(page, index, pageAt(level + 1));
@@ -328,6 +368,7 @@ export class Tree extends Summary {
     const shift = isSorted ? 0 : shiftOf(this.count, this.sumA, count, a, isFirst);
     this.count += count;
     this.charge += charge;
+    this.cellBytes += cellBytes;
     this.sumA = (this.sumA + a) | 0;
     this.sumB = (this.sumB + b + shift) | 0;
   }
@@ -357,31 +398,102 @@ export class Tree extends Summary {
     parent.insertChild(index + 1, right.number);
     this.describe(parent, index + 1, right);
     // Subtracting the moved records saves hashing the others.
-    parent.add(Column.count, index, -total.count);
-    parent.add(Column.charge, index, -total.charge | 0);
-    parent.add(Column.sumA, index, -total.sumA | 0);
-    const shift = this.isSorted ? 0 : Math.imul(parent.get(Column.count, index), total.sumA);
-    parent.add(Column.sumB, index, -(total.sumB + shift) | 0);
+    addFigures(parent, index, total, -1);
+    if (!this.isSorted)
+      parent.add(Column.sumB, index, Math.imul(-parent.get(Column.count, index), total.sumA));
+    if (page.isLeaf) return;
+    // One half may have got all the sparse leaves.
+    this.repackChild(parent, index);
+    this.repackChild(parent, index + 1);
+    this.mergeAroundPair(parent, index);
   }
 
-  /** Merges a child with one of its neighbors, if they fit into one page. */
-  private mergeAround(parent: Page, index: number): boolean {
-    return (
-      (index > 0 && this.merge(parent, index - 1)) || (index + 1 < parent.count && this.merge(parent, index))
-    );
+  /** Restores the minimum fill after an edit of the leaf `path[depth]`. */
+  private rebalance(depth: number): void {
+    if (depth === 0) return;
+    let level = depth - 2;
+    const parent = path[depth - 1] as Page;
+    const cellBytes =
+      level < 0 ? this.cellBytes : (path[level] as Page).get(Column.cellBytes, indexes[level] as number);
+    if (!this.isSparse(parent, cellBytes)) return;
+    this.repack(parent);
+    while (level >= 0 && this.mergeAround(pageAt(level), indexes[level] as number)) level--;
+    this.shorten();
   }
 
-  private merge(parent: Page, index: number): boolean {
-    left.open(parent.get(Column.child, index));
+  /** Whether a branch has too many leaves for this many bytes of cells. */
+  private isSparse(branch: Page, cellBytes: number): boolean {
+    return cellBytes < (branch.count - 1) * fillBytesMinOf(this.isSorted);
+  }
+
+  /** Frees leaves of a branch that is open for editing, until it isn't sparse. Its totals stay the same. */
+  private repack(branch: Page): void {
+    const { cellBytes } = sumOfChildren(branch, 0, branch.count, this.isSorted);
+    while (this.isSparse(branch, cellBytes))
+      for (let index = startOfShortestRun(branch); this.fillLeaf(branch, index);) index++;
+  }
+
+  private repackChild(parent: Page, index: number): void {
+    const number = parent.get(Column.child, index);
+    if (!hasLeaves(repacked.open(number)) || !this.isSparse(repacked, parent.get(Column.cellBytes, index)))
+      return;
+    parent.set(Column.child, index, this.openToEdit(repacked, number));
+    this.repack(repacked);
+  }
+
+  /** Fills a leaf to `REPACKED_BYTES` from the next one. Returns false if that leaf was emptied, and is gone. */
+  private fillLeaf(parent: Page, index: number): boolean {
     right.open(parent.get(Column.child, index + 1));
-    if (left.fillPercent + right.fillPercent > MERGED_PERCENT_MAX) return false;
-    parent.set(Column.child, index, this.openToEdit(left, left.number));
+    let count = 0;
+    for (let bytes = parent.get(Column.cellBytes, index); bytes < REPACKED_BYTES && count < right.count;)
+      bytes += OFFSET_BYTES + right.sizeOfCell(right.cellAt(count++));
+    if (count === right.count) {
+      this.merge(parent, index);
+      return false;
+    }
+    parent.set(Column.child, index, this.openToEdit(left, parent.get(Column.child, index)));
+    parent.set(Column.child, index + 1, this.openToEdit(right, right.number));
+    const moved = this.summarize(right, count);
+    if (!this.isSorted) parent.add(Column.sumB, index, Math.imul(left.count, moved.sumA));
+    addFigures(parent, index, moved, 1);
+    addFigures(parent, index + 1, moved, -1);
+    left.append(right, 0, count);
+    right.remove(0, count);
+    if (this.isSorted) setPrefix(parent, index + 1, right);
+    else parent.add(Column.sumB, index + 1, Math.imul(-count, parent.get(Column.sumA, index + 1)));
+    return true;
+  }
+
+  private mergeAroundPair(parent: Page, index: number): void {
+    if (index + 1 < parent.count) this.mergeAround(parent, index + 1);
+    this.mergeAround(parent, Math.min(index, parent.count - 1));
+  }
+
+  /** Merges a branch with the neighbors that fit. Returns whether there were any. */
+  private mergeAround(parent: Page, index: number): boolean {
+    const { count } = parent;
+    while (index > 0 && this.mergeBranches(parent, index - 1)) index--;
+    while (index + 1 < parent.count && this.mergeBranches(parent, index));
+    return parent.count < count;
+  }
+
+  private mergeBranches(parent: Page, index: number): boolean {
+    const { count } = left.open(parent.get(Column.child, index));
+    if (count + right.open(parent.get(Column.child, index + 1)).count > MERGED_CHILDREN_MAX) return false;
+    this.merge(parent, index);
+    if (hasLeaves(left)) this.repackChild(parent, index);
+    else this.mergeAroundPair(new Page().open(left.number), count - 1);
+    return true;
+  }
+
+  /** Appends `right`, which must be the next child, to the child at `index`. */
+  private merge(parent: Page, index: number): void {
+    parent.set(Column.child, index, this.openToEdit(left, parent.get(Column.child, index)));
     left.append(right, 0);
     right.addReferences(0, right.count, 1);
     release(right.number);
     setFigures(parent, index, sumOfChildren(parent, index, index + 2, this.isSorted));
     parent.remove(index + 1, index + 2);
-    return true;
   }
 
   /** Drops roots that have only one child. */
@@ -399,31 +511,46 @@ export class Tree extends Summary {
     if (this.isSorted) setPrefix(parent, index, child);
   }
 
-  private summarize(page: Page): Summary {
-    if (!page.isLeaf) return sumOfChildren(page, 0, page.count, this.isSorted);
+  /** The totals of the page's first `count` cells or children. */
+  private summarize(page: Page, count = page.count): Summary {
+    if (!page.isLeaf) return sumOfChildren(page, 0, count, this.isSorted);
     total.reset(this.isSorted);
-    for (let i = 0, { count } = page; i < count; i++) {
-      this.digestCell(page, i);
-      total.append(1, storedCharge, stored.a, stored.b);
-    }
+    for (let i = 0; i < count; i++) total.appendRecord(digestCell(page, i), stored);
     return total;
   }
+}
 
-  /** Computes a cell's digest into `stored`, and its charge into `storedCharge`. */
-  private digestCell(leaf: Page, index: number): void {
-    const { bytes, view } = leaf;
-    const at = leaf.cellAt(index);
-    let length = bytes[at] as number;
-    if (length === BLOB_MARK) {
-      length = view.getInt32(at + 5, true);
-      stored.a = view.getInt32(at + 9, true);
-      stored.b = view.getInt32(at + 13, true);
-    } else {
-      stored.use(bytes, view);
-      stored.ofRecord(bytes, at + 1, at + 1 + length);
-    }
-    storedCharge = chargeOfRecord(length, this.isSorted);
+/** Computes a cell's digest into `stored`, and returns the length of its record. */
+function digestCell(leaf: Page, index: number): number {
+  const { bytes, view } = leaf;
+  const at = leaf.cellAt(index);
+  const length = bytes[at] as number;
+  if (length === BLOB_MARK) {
+    stored.a = view.getInt32(at + 9, true);
+    stored.b = view.getInt32(at + 13, true);
+    return view.getInt32(at + 5, true);
   }
+  stored.use(bytes, view);
+  stored.ofRecord(bytes, at + 1, at + 1 + length);
+  return length;
+}
+
+function hasLeaves(branch: Page): boolean {
+  return probed.open(branch.get(Column.child, 0)).isLeaf;
+}
+
+/** Finds the fewest neighboring leaves whose cells fit into one leaf less. In a sparse branch, all its leaves do. */
+function startOfShortestRun(branch: Page): number {
+  const { count } = branch;
+  for (let length = 2; length < count; length++) {
+    for (let end = 0, bytes = 0; end < count; end++) {
+      bytes += branch.get(Column.cellBytes, end);
+      if (end < length - 1) continue;
+      if (bytes <= (length - 1) * REPACKED_BYTES) return end + 1 - length;
+      bytes -= branch.get(Column.cellBytes, end + 1 - length);
+    }
+  }
+  return 0;
 }
 
 /** A long record is copied through the view that its digest needs anyway. */
@@ -465,13 +592,28 @@ function childAt(branch: Page, rank: number, count = -1): number {
 function sumOfChildren(branch: Page, from: number, to: number, isSorted: boolean): Summary {
   total.reset(isSorted);
   for (let i = from; i < to; i++) {
-    const charge = branch.get(Column.charge, i) >>> 0;
-    total.append(branch.get(Column.count, i), charge, branch.get(Column.sumA, i), branch.get(Column.sumB, i));
+    total.append(
+      branch.get(Column.count, i),
+      branch.get(Column.charge, i) >>> 0,
+      branch.get(Column.sumA, i),
+      branch.get(Column.sumB, i),
+      branch.get(Column.cellBytes, i) >>> 0,
+    );
   }
   return total;
 }
 
-function setFigures(branch: Page, index: number, { count, charge, sumA, sumB }: Summary): void {
+/** Adds (1) or subtracts (-1) totals. The caller accounts for the ranks that change. */
+function addFigures(branch: Page, index: number, summary: Summary, sign: 1 | -1): void {
+  branch.add(Column.count, index, sign * summary.count);
+  branch.add(Column.charge, index, Math.imul(sign, summary.charge));
+  branch.add(Column.sumA, index, Math.imul(sign, summary.sumA));
+  branch.add(Column.sumB, index, Math.imul(sign, summary.sumB));
+  branch.add(Column.cellBytes, index, Math.imul(sign, summary.cellBytes));
+}
+
+function setFigures(branch: Page, index: number, { count, charge, sumA, sumB, cellBytes }: Summary): void {
+  branch.set(Column.cellBytes, index, cellBytes | 0);
   branch.set(Column.count, index, count);
   branch.set(Column.charge, index, charge | 0);
   branch.set(Column.sumA, index, sumA);
@@ -658,7 +800,7 @@ const NO_TREE = new Tree(false);
  * unused arena or log entry in memory.
  */
 export function forgetPages(): void {
-  for (const page of [...path, left, right, probed]) page.close();
+  for (const page of [...path, left, right, probed, repacked]) page.close();
   shown.bytes = EMPTY_BYTES;
   added.forget();
   stored.forget();
@@ -668,11 +810,9 @@ export function forgetPages(): void {
 export class Forest {
   constructor(readonly trees: Tree[]) {}
 
-  /** The collection's charge against the memory limit. Each tree takes at least one page. */
+  /** The collection's charge against the memory limit. */
   get charge(): number {
-    let charge = 0;
-    for (let i = 0; i < this.trees.length; i++) charge += PAGE_BYTES + (this.trees[i] as Tree).charge;
-    return charge;
+    return chargeOfTrees(this.trees);
   }
 
   /** The number of records in the largest tree. */

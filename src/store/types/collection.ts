@@ -9,7 +9,7 @@ import { ByteWriter, type CollectionType, type Element } from '../../base/index.
 import type { StoredItem } from '../table/item.js';
 import { Forest, Tree } from '../table/tree.js';
 import { stepsForBytes, stepsForKey, WorkBudget, type Pausable } from '../../compute/index.js';
-import { Records, type RecordsOwner } from './records.js';
+import { Records, SHORT_PACKED_COUNT_MAX, type RecordsOwner } from './records.js';
 
 export interface ValueType<C extends Collection = Collection> {
   /** Identifies the type in items and checkpoints, so it must never change or be reused. From 1 to 255. */
@@ -213,9 +213,13 @@ export abstract class Collection implements RecordsOwner {
    * Call this before inserting a record of the given length, or replacing the one at `replacedRank` with it. Converts a
    * packed collection to trees if the record doesn't fit.
    */
-  protected makeRoom(length: number, replacedRank = -1): void {
+  protected makeRoom(length: number, replacedRank = -1, countMax = SHORT_PACKED_COUNT_MAX): void {
+    if (this.isPacked && !this.records.fitsPacked(length, replacedRank, countMax)) this.unpack();
+  }
+
+  /** Converts a packed collection to trees. */
+  unpack(): void {
     const { records } = this;
-    if (!this.isPacked || records.fitsPacked(length, replacedRank)) return;
     const { count } = records;
     this.beforeEdit();
     this.createForest();

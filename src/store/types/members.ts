@@ -3,7 +3,7 @@
  * have a value. In a set, the value is empty. A small collection is packed into one byte string, and a large one is
  * stored in a tree (records.ts). Each member is one record:
  *
- *   packed:   length | member | value               in the order in which they were added
+ *   packed:   member | value                        in the order in which they were added (table/compact-strings.ts)
  *   tree:     u32 hash | length | member | value    sorted by the member's hash code, so that code can serve as a scan
  *                                                   cursor on every replica
  *   length:   u8 below 255, else u8 255 | u32
@@ -16,7 +16,7 @@
  * A hash gets another form when a field first gets an expiry (docs/decisions/0147-hash-field-expiry.md). Its fields are
  * then ordered by expiry, so that the expired ones come first, and the ones without an expiry last. It isn't numbered.
  *
- *   packed:      length | field | value | u64 expiry, or 0
+ *   packed:      field | value | u64 expiry, or 0
  *   persistent:  u32 hash | length | field | value                 the tree of the fields without an expiry
  *   byField:     u32 hash | length | field | u64 expiry            the two trees of the other fields
  *   byTime:      u64 expiry | u32 hash | length | field | value
@@ -29,7 +29,13 @@ import {
   type ByteWriter,
   type Element,
 } from '../../base/index.js';
-import { INT64_TEXT_BYTES_MAX, parseInt64 } from '../../protocol/index.js';
+import {
+  stringBytesMax,
+  StringReader,
+  TEXT_HEAD_MIN,
+  writeLastString,
+  writeString,
+} from '../table/compact-strings.js';
 import type { StoredItem } from '../table/item.js';
 import type { RecordView } from '../table/pages.js';
 import {
@@ -41,7 +47,7 @@ import {
 } from '../table/field-expiry.js';
 import { stepsForBytes } from '../../compute/index.js';
 import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
-import { PACKED_BYTES_MAX, type Records } from './records.js';
+import { PACKED_COUNT_MAX, SHORT_PACKED_BYTES_MAX, SHORT_PACKED_COUNT_MAX, type Records } from './records.js';
 
 const HASH_BYTES = 4;
 const LONG_LENGTH = 255;
@@ -57,15 +63,20 @@ const SEQUENCE_END = 4 * NUMBERED_COUNT_MAX;
 /** The highest hash and an impossible length, so it sorts after all members. */
 const TRAILER = new Uint8Array(9).fill(255);
 
+/** Unpacking has its own readers, because the caller may still need the current member or value. */
+const unpackedMember = new StringReader();
+const unpackedValue = new StringReader();
+
 /** A collection of distinct members. A member's rank is its position in storage. */
 export abstract class Members extends Collection {
   /**
-   * The current member and its value, as set by the last `read` or `find`. Valid until the collection changes or the
-   * command pauses.
+   * The current member and its value, as set by the last `read` or `find`. Valid until the next one, or until the
+   * collection changes or the command pauses.
    */
   bytes: Uint8Array = EMPTY_BYTES;
   memberStart = 0;
   memberEnd = 0;
+  valueBytes: Uint8Array = EMPTY_BYTES;
   valueStart = 0;
   valueEnd = 0;
   /** The current member's hash. Not set if the collection is packed. */
@@ -129,7 +140,7 @@ export abstract class Members extends Collection {
   }
 
   override close(): void {
-    this.bytes = EMPTY_BYTES;
+    this.bytes = this.valueBytes = EMPTY_BYTES;
     super.close();
   }
 
@@ -141,7 +152,11 @@ export abstract class Members extends Collection {
   /** Starts a record for the member that `find` has just looked for, and writes everything that precedes the value. */
   protected beginEntry(bytes: Uint8Array, start: number, end: number, w = beginRecord()): ByteWriter {
     this.work.spend(stepsForBytes(end - start));
-    if (!this.isPacked) w.u32(this.soughtHash);
+    if (this.isPacked) {
+      writeString(w, bytes, start, end);
+      return w;
+    }
+    w.u32(this.soughtHash);
     w.u8(Math.min(end - start, LONG_LENGTH));
     if (end - start >= LONG_LENGTH) w.u32(end - start);
     w.bytes(bytes, start, end);
@@ -153,21 +168,19 @@ export abstract class Members extends Collection {
     return this.absentRank;
   }
 
-  protected showEntry({ bytes, start, end }: RecordView, hasHash = !this.isPacked, offset = 0): void {
-    let at = start + offset;
-    if (hasHash) {
-      this.memberHash = readU32(bytes, at);
-      at += HASH_BYTES;
-    }
+  /** Makes a record's member the current one. In a tree, the member's hash is at `offset`. */
+  protected showEntry({ bytes, start, end }: RecordView, offset = 0): void {
+    this.memberHash = readU32(bytes, start + offset);
+    let at = start + offset + HASH_BYTES;
     let length = bytes[at++] as number;
     if (length === LONG_LENGTH) {
       length = readU32(bytes, at);
       at += 4;
     }
-    this.bytes = bytes;
+    this.bytes = this.valueBytes = bytes;
     this.memberStart = at;
     this.memberEnd = this.valueStart = at + length;
-    this.valueEnd = hasHash && this.isNumbered ? end - SEQUENCE_BYTES : end;
+    this.valueEnd = this.isNumbered ? end - SEQUENCE_BYTES : end;
   }
 }
 
@@ -226,12 +239,14 @@ export class Hash extends Members {
   private nextSequence = 0;
   /** Starts with the ranks of a numbered tree's fields, in insertion order. Computed on demand. */
   private order: Int16Array | null = null;
+  private readonly packedMember = new StringReader();
+  private readonly packedValue = new StringReader();
 
   override get encoding(): string {
     if (this.hasExpiries) return this.isPacked ? 'listpackex' : 'hashtable';
     if (this.type === HASH) return this.isOrdered ? 'listpack' : 'hashtable';
     if (!this.isPacked) return 'hashtable';
-    return this.integerAt(this.size - 1) === null ? 'listpack' : 'intset';
+    return this.hasOnlyIntegers() ? 'intset' : 'listpack';
   }
 
   override get size(): number {
@@ -292,7 +307,7 @@ export class Hash extends Members {
       const element =
         this.type === SET
           ? [this.member]
-          : [this.member, this.bytes.subarray(this.valueStart, this.valueEnd)];
+          : [this.member, this.valueBytes.subarray(this.valueStart, this.valueEnd)];
       if (this.fieldExpiryMs !== 0) element.push(printScore(this.fieldExpiryMs));
       yield element;
     }
@@ -331,8 +346,9 @@ export class Hash extends Members {
       return this.setWithExpiry(bytes, start, end, value, valueStart, valueEnd, expiryMs);
     const isShort = Math.max(end - start, valueEnd - valueStart) <= NUMBERED_STRING_BYTES_MAX;
     if (this.isPacked) {
-      this.isNumbered = isShort && this.type === HASH;
-      this.makeRoom((end - start < LONG_LENGTH ? 1 : 5) + end - start + valueEnd - valueStart, rank);
+      const countMax = this.packedCountMaxWith(bytes, start, end, isShort);
+      this.isNumbered = isShort && this.type === HASH && (rank !== ABSENT || this.size < NUMBERED_COUNT_MAX);
+      this.makeRoom(packedBytesMax(end - start, valueEnd - valueStart), rank, countMax);
       if (this.isPacked) this.isNumbered = false;
       else rank = this.find(bytes, start, end);
     } else if (this.isNumbered) {
@@ -340,9 +356,8 @@ export class Hash extends Members {
       if (!staysNumbered || this.nextSequence === SEQUENCE_END) this.renumber(staysNumbered);
     }
     const w = this.beginEntry(bytes, start, end);
-    w.bytes(value, valueStart, valueEnd);
-    if (rank === ABSENT)
-      return this.insert(this.isPacked ? this.packedRankOf(bytes, start, end) : this.rankToInsert, w);
+    this.writeValue(w, value, valueStart, valueEnd);
+    if (rank === ABSENT) return this.insert(this.isPacked ? this.packedRankOf(w) : this.rankToInsert, w);
     if (this.isNumbered) w.u16(sequenceOf(this.records.peek(rank)));
     this.records.replace(rank, w.buffer, 0, w.length);
   }
@@ -365,44 +380,66 @@ export class Hash extends Members {
     this.records.remove(0, this.size);
   }
 
-  /** Where a new member goes in the packed form. */
-  private packedRankOf(bytes: Uint8Array, start: number, end: number): number {
-    const mayBeInteger = this.type === SET && end - start <= INT64_TEXT_BYTES_MAX;
-    const added = mayBeInteger ? parseInt64(bytes, start, end) : null;
-    if (added === null) return this.size;
-    let low = 0;
-    for (let high = this.size; low < high;) {
-      const middle = (low + high) >>> 1;
-      if ((this.integerAt(middle) ?? Infinity) < added) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+  /** A packed collection may have as many members as it could in Redis' compact encodings, once it has this one. */
+  private packedCountMaxWith(bytes: Uint8Array, start: number, end: number, isShort: boolean): number {
+    if (!isShort || this.size < SHORT_PACKED_COUNT_MAX) return SHORT_PACKED_COUNT_MAX;
+    const isAllowed =
+      this.type === HASH ||
+      (this.hasOnlyIntegers() && startsWithInteger(this.beginEntry(bytes, start, end).buffer, 0));
+    return isAllowed ? PACKED_COUNT_MAX : SHORT_PACKED_COUNT_MAX;
   }
 
-  private integerAt(rank: number): number | bigint | null {
-    this.read(rank);
-    return parseInt64(this.bytes, this.memberStart, this.memberEnd);
+  /** Where a new record goes in the packed form. */
+  private packedRankOf({ buffer, length }: ByteWriter): number {
+    return this.type === SET && startsWithInteger(buffer, 0)
+      ? this.records.rankOf(buffer, 0, length)
+      : this.size;
+  }
+
+  /** For a packed set that isn't empty. */
+  private hasOnlyIntegers(): boolean {
+    const { bytes, start } = this.records.peek(this.size - 1);
+    return startsWithInteger(bytes, start);
+  }
+
+  private writeValue(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+    if (this.isPacked) writeLastString(w, bytes, start, end);
+    else w.bytes(bytes, start, end);
+  }
+
+  protected override showEntry(record: RecordView, offset = 0): void {
+    if (!this.isPacked) return super.showEntry(record, offset);
+    const { packedMember: member, packedValue: value } = this;
+    const { bytes, start, end } = record;
+    value.readLast(bytes, member.read(bytes, start), this.hasExpiries ? end - EXPIRY_BYTES : end);
+    this.bytes = member.bytes;
+    this.memberStart = member.start;
+    this.memberEnd = member.end;
+    this.valueBytes = value.bytes;
+    this.valueStart = value.start;
+    this.valueEnd = value.end;
   }
 
   protected override addUnpacked(bytes: Uint8Array, start: number, end: number): void {
-    this.showEntry({ bytes, start, end }, false);
-    const { memberStart, memberEnd } = this;
-    super.find(bytes, memberStart, memberEnd);
+    const [member, value] = [unpackedMember, unpackedValue];
+    const valueEnd = this.hasExpiries ? end - EXPIRY_BYTES : end;
+    value.readLast(bytes, member.read(bytes, start), valueEnd);
+    super.find(member.bytes, member.start, member.end);
     if (this.hasExpiries) {
-      const valueEnd = end - EXPIRY_BYTES;
+      const expiryMs = readExpiry(bytes, valueEnd);
       this.foundIndex = ABSENT;
       return this.setWithExpiry(
-        bytes,
-        memberStart,
-        memberEnd,
-        bytes,
-        memberEnd,
-        valueEnd,
-        readExpiry(bytes, valueEnd),
+        member.bytes,
+        member.start,
+        member.end,
+        value.bytes,
+        value.start,
+        value.end,
+        expiryMs,
       );
     }
-    const w = this.beginEntry(bytes, memberStart, memberEnd);
-    w.bytes(bytes, memberEnd, end);
+    const w = this.beginEntry(member.bytes, member.start, member.end);
+    w.bytes(value.bytes, value.start, value.end);
     this.insert(this.rankToInsert, w);
   }
 
@@ -459,7 +496,7 @@ export class Hash extends Members {
     // This still counts as a change. But a command that repeats a field must not copy its value each time.
     if (expiryMs === this.fieldExpiryMs) return this.beforeEdit();
     this.allowExpiries(bytes, start, end);
-    this.setWithExpiry(bytes, start, end, this.bytes, this.valueStart, this.valueEnd, expiryMs);
+    this.setWithExpiry(bytes, start, end, this.valueBytes, this.valueStart, this.valueEnd, expiryMs);
   }
 
   /** Removes the field that expired first. `expiredCount` must not be 0. */
@@ -498,10 +535,9 @@ export class Hash extends Members {
     const { records, byTime } = this;
     if (this.isPacked) {
       this.showEntry(records.read(index));
-      this.valueEnd -= EXPIRY_BYTES;
-      this.fieldExpiryMs = readExpiry(this.bytes, this.valueEnd);
+      this.fieldExpiryMs = readExpiry(records.bytes, records.end - EXPIRY_BYTES);
     } else if (index < byTime.count) {
-      this.showEntry(byTime.read(index), true, EXPIRY_BYTES);
+      this.showEntry(byTime.read(index), EXPIRY_BYTES);
       this.fieldExpiryMs = readExpiry(this.bytes, byTime.start);
     } else {
       this.showEntry(records.read(index - byTime.count));
@@ -542,8 +578,9 @@ export class Hash extends Members {
     if (this.hasExpiries) return;
     const { records } = this;
     // A record's length may need another byte too.
-    if (records.packedBytes + (EXPIRY_BYTES + 1) * records.count > PACKED_BYTES_MAX)
-      this.makeRoom(PACKED_BYTES_MAX);
+    const bytesMax = records.packedBytes + (EXPIRY_BYTES + 1) * records.count;
+    if (this.isPacked && (records.count > SHORT_PACKED_COUNT_MAX || bytesMax > SHORT_PACKED_BYTES_MAX))
+      this.unpack();
     this.extendTo(EXPIRING_HASH);
     if (this.isNumbered) this.renumber(false);
     for (let rank = 0; this.isPacked && rank < records.count; rank++) {
@@ -568,14 +605,13 @@ export class Hash extends Members {
   ): void {
     this.allowExpiries(bytes, start, end);
     if (this.isPacked) {
-      const length = (end - start < LONG_LENGTH ? 1 : 5) + end - start + valueEnd - valueStart;
-      this.makeRoom(length + EXPIRY_BYTES, this.foundIndex);
+      this.makeRoom(packedBytesMax(end - start, valueEnd - valueStart) + EXPIRY_BYTES, this.foundIndex);
       if (!this.isPacked) this.find(bytes, start, end);
     }
     const w = beginRecord();
     if (!this.isPacked) w.u64(expiryMs);
     const fieldEnd = this.beginEntry(bytes, start, end, w).length;
-    w.bytes(value, valueStart, valueEnd);
+    this.writeValue(w, value, valueStart, valueEnd);
     if (this.isPacked) return this.putPacked(w, expiryMs);
     if (this.foundIndex !== ABSENT) this.removeIndex(this.foundIndex);
     if (expiryMs === 0) return insertSorted(this.records, w, EXPIRY_BYTES, fieldEnd);
@@ -598,6 +634,15 @@ export class Hash extends Members {
     }
     records.insert(index, w.buffer, 0, w.length);
   }
+}
+
+/** The most bytes that a packed record needs for a member and a value of these lengths. */
+function packedBytesMax(memberBytes: number, valueBytes: number): number {
+  return stringBytesMax(memberBytes) + 1 + valueBytes;
+}
+
+function startsWithInteger(bytes: Uint8Array, start: number): boolean {
+  return (bytes[start] as number) < TEXT_HEAD_MIN;
 }
 
 /**

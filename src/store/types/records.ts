@@ -15,8 +15,12 @@ import { compareRecord, TreeReader, type Tree } from '../table/tree.js';
 import type { ViewedBytes } from '../table/word-copy.js';
 import { stepsForBytes, type WorkBudget } from '../../compute/index.js';
 
-export const PACKED_COUNT_MAX = 128;
-export const PACKED_BYTES_MAX = 4096;
+/** The limits of an ordinary packed value. */
+export const SHORT_PACKED_COUNT_MAX = 128;
+export const SHORT_PACKED_BYTES_MAX = 4096;
+/** The limits of a packed value with more records than that. Its type must allow it. */
+export const PACKED_COUNT_MAX = 512;
+export const PACKED_BYTES_MAX = 8192;
 
 /**
  * In a tree, the cost of reading a neighbor of the record that was read last. Reading a more distant record costs
@@ -107,14 +111,16 @@ export class Records implements RecordView {
 
   /**
    * Whether a record of this length leaves a packed value within its limits. It replaces the record at `replacedRank`,
-   * unless that is negative.
+   * unless that is negative. `countMax` is one of the two limits on the number of records.
    */
-  fitsPacked(length: number, replacedRank: number): boolean {
+  fitsPacked(length: number, replacedRank: number, countMax: number): boolean {
     const { offsets } = this;
-    if (replacedRank < 0 && this.packedCount >= PACKED_COUNT_MAX) return false;
+    const count = this.packedCount + (replacedRank < 0 ? 1 : 0);
+    if (count > countMax) return false;
+    const bytesMax = count > SHORT_PACKED_COUNT_MAX ? PACKED_BYTES_MAX : SHORT_PACKED_BYTES_MAX;
     const freedBytes =
       replacedRank < 0 ? 0 : (offsets[replacedRank + 1] as number) - (offsets[replacedRank] as number);
-    return this.packedBytes - freedBytes + 2 + length <= PACKED_BYTES_MAX;
+    return this.packedBytes - freedBytes + 2 + length <= bytesMax;
   }
 
   /**
@@ -162,6 +168,13 @@ export class Records implements RecordView {
       this.lastRank = rank;
       this.reader.read(rank, this);
     }
+    return this;
+  }
+
+  /** Like `peek`, for a record in a tree that is close to the one that was read last. It costs as much as a neighbor. */
+  peekNearby(rank: number): this {
+    this.owner.work.spend(NEXT_STEPS);
+    this.reader.read(rank, this);
     return this;
   }
 

@@ -3,11 +3,12 @@
  * (docs/decisions/0109-streams.md). Quorate stores no blocks. It computes their sizes from the entries alone, so the
  * result doesn't depend on a replica's pages.
  */
-import { copyInto } from '../../base/index.js';
+import { ByteWriter, equalBytes } from '../../base/index.js';
 import type { WorkBudget } from '../../compute/index.js';
 import { parseInt64 } from '../../protocol/index.js';
-import type { Records } from './records.js';
-import { RecordCursor, StreamId } from './stream-id.js';
+import type { RecordView } from '../table/pages.js';
+import type { StreamEntries } from './stream-entries.js';
+import { StreamId } from './stream-id.js';
 
 /** Redis' defaults for `stream-node-max-entries` and `stream-node-max-bytes`. */
 export const BLOCK_ENTRIES_MAX = 100;
@@ -21,44 +22,43 @@ const INTEGER_DIGITS_MAX = 20;
 const STRING_STEPS = 3;
 
 // The shared objects are never in use across a pause.
-const cursor = new RecordCursor();
-const firstCursor = new RecordCursor();
 const firstId = new StreamId();
 const id = new StreamId();
-const first = { bytes: new Uint8Array(RECORD_BYTES_MAX), start: 0, end: 0 };
+/** The field names of the block's first entry, each after its u16 length. */
+const firstNames = new ByteWriter();
 
 /** The number of entries in the block that starts at the index `from`, which must be less than `entries.count`. */
-export function blockLengthAt(entries: Records, from: number, work: WorkBudget): number {
-  const { bytes, start, end } = entries.peek(from);
-  if (end - start > RECORD_BYTES_MAX) return 1;
-  copyInto(first.bytes, 0, bytes, start, end);
-  first.end = end - start;
-  firstCursor.reset(first).id(firstId);
-  const firstFieldsAt = firstCursor.at;
+export function blockLengthAt(entries: StreamEntries, from: number, work: WorkBudget): number {
+  const { string } = entries;
   const lengthMax = Math.min(BLOCK_ENTRIES_MAX, entries.count - from);
   let blockBytes = EMPTY_BLOCK_BYTES;
+  firstNames.reset();
   for (let length = 0; length < lengthMax; length++) {
-    cursor.reset(entries.peek(from + length));
-    if (cursor.end - cursor.at > RECORD_BYTES_MAX) return length;
-    cursor.id(id);
-    firstCursor.at = firstFieldsAt;
+    if (entries.open(from + length, id) > RECORD_BYTES_MAX) return Math.max(1, length);
+    if (length === 0) firstId.copy(id);
     let fields = 0;
     let textBytes = 0;
     let nameBytes = 0;
     let valueBytes = 0;
+    let firstNameAt = 0;
     // An entry omits its field names if they are those of the block's first entry.
     let sharesNames = true;
-    for (; cursor.at < cursor.end; fields++) {
-      const nameLength = cursor.number();
-      sharesNames &&= skipSameField(nameLength);
-      nameBytes += skipString(nameLength);
-      const valueLength = cursor.number();
-      valueBytes += skipString(valueLength);
-      textBytes += nameLength + valueLength;
+    for (; entries.next(); fields++) {
+      if (length === 0) {
+        firstNames.u16(string.end - string.start);
+        firstNames.bytes(string.bytes, string.start, string.end);
+      }
+      sharesNames &&= isFirstName(string, firstNameAt);
+      firstNameAt += 2 + string.end - string.start;
+      nameBytes += bytesOfString(string);
+      textBytes += string.end - string.start;
+      entries.next();
+      valueBytes += bytesOfString(string);
+      textBytes += string.end - string.start;
     }
     work.spend(2 * STRING_STEPS * fields + (textBytes >>> 3));
     if (length > 0 && blockBytes + textBytes >= BLOCK_BYTES_MAX) return length;
-    sharesNames &&= firstCursor.at === firstCursor.end;
+    sharesNames &&= firstNameAt === firstNames.length;
     if (length === 0 || !sharesNames) blockBytes += bytesOfInteger(fields) + nameBytes;
     blockBytes +=
       FLAGS_BYTES +
@@ -70,21 +70,18 @@ export function blockLengthAt(entries: Records, from: number, work: WorkBudget):
   return lengthMax;
 }
 
-/** Moves past the first entry's next field and value, and returns whether that field has the name at `cursor`. */
-function skipSameField(nameLength: number): boolean {
-  if (firstCursor.at === firstCursor.end || firstCursor.number() !== nameLength) return false;
-  for (let i = 0; i < nameLength; i++)
-    if (firstCursor.bytes[firstCursor.at++] !== cursor.bytes[cursor.at + i]) return false;
-  const valueLength = firstCursor.number();
-  firstCursor.at += valueLength;
-  return true;
+/** Whether `firstNames` has this name at `at`. */
+function isFirstName({ bytes, start, end }: RecordView, at: number): boolean {
+  const { buffer, length } = firstNames;
+  if (at === length) return false;
+  const nameEnd = at + 2 + (((buffer[at] as number) << 8) | (buffer[at + 1] as number));
+  return equalBytes(buffer, bytes, at + 2, nameEnd, start, end);
 }
 
-/** Moves `cursor` past a string, and returns the string's size in a block. Redis stores digits as an integer. */
-function skipString(length: number): number {
-  const start = cursor.at;
-  cursor.at += length;
-  const integer = length <= INTEGER_DIGITS_MAX ? parseInt64(cursor.bytes, start, cursor.at) : null;
+/** A string's size in a block. Redis stores digits as an integer. */
+function bytesOfString({ bytes, start, end }: RecordView): number {
+  const length = end - start;
+  const integer = length <= INTEGER_DIGITS_MAX ? parseInt64(bytes, start, end) : null;
   if (integer !== null) return bytesOfInteger(Number(integer));
   return length + (length < 64 ? 2 : length < 126 ? 3 : 4);
 }

@@ -214,6 +214,16 @@ export function writeNumber(w: ByteWriter, value: number, isWide = false): void 
   number.write(w, isWide);
 }
 
+/** The position after the ID at `at`. */
+export function endOfId(bytes: Uint8Array, at: number): number {
+  return endOfNumber(bytes, endOfNumber(bytes, at));
+}
+
+function endOfNumber(bytes: Uint8Array, at: number): number {
+  const first = bytes[at] as number;
+  return at + (first === WIDE_MARK ? NUMBER_BYTES_MAX : 1 + Math.clz32(~(first << 24)));
+}
+
 /** Reads the parts of a record in order. */
 export class RecordCursor {
   bytes: Uint8Array = EMPTY_BYTES;

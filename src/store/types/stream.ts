@@ -1,10 +1,9 @@
 /**
- * Streams (docs/decisions/0109-streams.md). A stream is stored in two trees. The first holds the entries in ID order.
- * The second is a sorted tree that holds a metadata record called the head, followed by the consumer groups
+ * Streams (docs/decisions/0109-streams.md). A stream is stored in two trees. The first holds the entries in ID order
+ * (stream-entries.ts). The second is a sorted tree that holds a metadata record called the head, followed by the consumer groups
  * (stream-groups.ts) and the idempotent producers (stream-producers.ts). See stream-id.ts for
  * how numbers and IDs are encoded.
  *
- *   entry:  ID | (length | field | length | value)…
  *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next group or consumer number
  *              | u8 entries that the first block has at least
  *
@@ -24,6 +23,7 @@ import type { StoredItem } from '../table/item.js';
 import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
 import type { Records } from './records.js';
 import { blockLengthAt } from './stream-blocks.js';
+import { StreamEntries, writeEntryString } from './stream-entries.js';
 import { isReleased, NAME_BYTES_MAX, StreamGroups, type Group, type Ranks } from './stream-groups.js';
 import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream-id.js';
 import { PRODUCER_LIMITS, StreamProducers } from './stream-producers.js';
@@ -52,10 +52,8 @@ export class Stream extends Collection {
   readonly maxDeletedId = new StreamId();
   /** The current entry's ID. */
   readonly shownId = new StreamId();
-  /**
-   * The current entry's length-prefixed fields and values. Valid until the stream is used again or the command pauses.
-   */
-  readonly shown = new RecordCursor();
+  readonly entries = new StreamEntries(this.records, this);
+  private readonly shown = new RecordCursor();
   private readonly tagged = this.parts[1] as Records;
   readonly groups = new StreamGroups(this.tagged, this.shown, this);
   readonly producers = new StreamProducers(this.tagged, this.shown);
@@ -104,6 +102,7 @@ export class Stream extends Collection {
 
   override close(): void {
     this.shown.bytes = EMPTY_BYTES;
+    this.entries.close();
     super.close();
   }
 
@@ -114,14 +113,18 @@ export class Stream extends Collection {
     return this.shown.reset(this.records.read(index)).id(this.shownId);
   }
 
+  /** Like `at`, and lets `entries.next` read the entry's fields and values. */
+  readEntry(index: number): StreamId {
+    this.work.onVisited(1, this.entries.open(index, this.shownId));
+    return this.shownId;
+  }
+
   /** A copy of the entry at an index below `size`. `strings` are its fields and values, alternating. */
   entryAt(index: number): { id: StreamId; strings: Uint8Array[] } {
-    const id = this.at(index).clone();
+    const id = this.readEntry(index).clone();
     const strings: Uint8Array[] = [];
-    for (const { shown } = this; shown.at < shown.end;) {
-      const length = shown.number();
-      strings.push(copyBytes(shown.bytes, shown.at, (shown.at += length)));
-    }
+    const { string } = this.entries;
+    while (this.entries.next()) strings.push(copyBytes(string.bytes, string.start, string.end));
     return { id, strings };
   }
 
@@ -160,7 +163,8 @@ export class Stream extends Collection {
   appendArguments(id: StreamId, args: Arguments, firstAt: number): void {
     const w = beginRecord();
     id.write(w);
-    for (let at = firstAt; at < args.count; at++) writeString(w, args.bytes, args.start(at), args.end(at));
+    for (let at = firstAt; at < args.count; at++)
+      writeEntryString(w, at - firstAt, args.bytes, args.start(at), args.end(at));
     this.appendRecord(id, w);
   }
 
@@ -168,7 +172,7 @@ export class Stream extends Collection {
   append(id: StreamId, strings: readonly Uint8Array[]): void {
     const w = beginRecord();
     id.write(w);
-    for (const string of strings) writeString(w, string, 0, string.length);
+    for (const [i, string] of strings.entries()) writeEntryString(w, i, string, 0, string.length);
     this.appendRecord(id, w);
   }
 
@@ -184,11 +188,11 @@ export class Stream extends Collection {
   countInWholeBlocks(count: number): number {
     if (count === this.size) return count;
     if (count === 0 || count < this.firstBlockLengthMin) return 0;
-    const { records, work } = this;
+    const { entries, work } = this;
     const stepsLeftMin = work.stepsLeft - BLOCKS_STEPS_MAX;
     let whole = 0;
     let length = 0;
-    while (whole < count && whole + (length = blockLengthAt(records, whole, work)) <= count) {
+    while (whole < count && whole + (length = blockLengthAt(entries, whole, work)) <= count) {
       if (work.stepsLeft < stepsLeftMin) return count;
       whole += length;
     }
@@ -374,12 +378,12 @@ export class Stream extends Collection {
 
   private appendRecord(id: StreamId, w: ByteWriter): void {
     this.lastId.copy(id);
-    this.records.insert(this.size, w.buffer, 0, w.length);
+    this.entries.append(w);
     if (!this.isLastIdImplied) this.writeHead();
   }
 
   private remove(from: number, to: number): void {
-    this.records.remove(from, to);
+    this.entries.remove(from, to, this.shownId);
     this.removedCount += to - from;
     this.firstBlockLengthMin = 0;
     this.writeHead();
@@ -415,9 +419,4 @@ function idOf(string: Uint8Array = EMPTY_BYTES): StreamId | null {
 function numberOf(string: Uint8Array | undefined): number {
   const text = wordOf(string);
   return /^\d{1,20}$/.test(text) ? Math.min(Number(text), Number.MAX_SAFE_INTEGER) : -1;
-}
-
-function writeString(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
-  writeNumber(w, end - start);
-  w.bytes(bytes, start, end);
 }

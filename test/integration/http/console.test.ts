@@ -175,9 +175,9 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const numbers = Array.from({ length: 130 }, (_, i) => String(i));
     const types = {
       list: [['RPUSH', ...numbers.map((n) => `${SCRIPT}${n}`)]],
-      // With short values, the hash would be returned in one page.
+      // A hash with short values, or a set of integers, would be returned in one page.
       hash: [['HSET', ...numbers.flatMap((n) => [`field ${n}`, n.padEnd(65, '.')])]],
-      set: [['SADD', ...numbers]],
+      set: [['SADD', ...numbers.map((n) => `member ${n}`)]],
       zset: [['ZADD', ...numbers.flatMap((n) => [n, `member ${n}`])]],
       stream: numbers.map((n) => ['XADD', '*', 'number', n]),
     };

@@ -7,7 +7,7 @@ import { Prng } from '../../../src/base/index.js';
 import { blockCounts } from '../../../src/store/table/blocks.js';
 import { Digest } from '../../../src/store/table/hashing.js';
 import { emptyRecordView, PAGE_BYTES, reclaimPages } from '../../../src/store/table/pages.js';
-import { chargeOfRecord, Summary, Tree, TreeReader } from '../../../src/store/table/tree.js';
+import { chargeOfTrees, Summary, Tree, TreeReader } from '../../../src/store/table/tree.js';
 import { liveBlocks } from '../kv/types/types-driver.js';
 
 function check(tree: Tree, model: readonly Buffer[]): void {
@@ -19,7 +19,7 @@ function check(tree: Tree, model: readonly Buffer[]): void {
     reader.read(rank, view);
     if (!record.equals(view.bytes.subarray(view.start, view.end))) expect.fail(`record ${rank} differs`);
     digest.ofRecord(record, 0, record.length);
-    expected.append(1, chargeOfRecord(record.length, tree.isSorted), digest.a, digest.b);
+    expected.appendRecord(record.length, digest);
   });
   expect(tree).toMatchObject({ ...expected });
 }
@@ -116,21 +116,64 @@ test('a queue keeps its pages full, at whichever end it grows', () => {
     const tree = new Tree(false);
     const record = new Uint8Array(16);
     for (let i = 0; i < 50_000; i++) tree.insert(isAtStart ? 0 : i, record, 0, 16);
-    expect((liveBlocks() - before) * PAGE_BYTES).toBeLessThan(1.06 * tree.charge);
+    expect((liveBlocks() - before) * PAGE_BYTES).toBeLessThan(1.06 * tree.cellBytes);
     tree.release();
   }
 });
 
-test('pages are merged when most of their records are removed', () => {
-  const before = liveBlocks();
-  const tree = new Tree(true);
-  const record = Buffer.alloc(20);
-  for (let i = 0; i < 50_000; i++) {
-    record.writeUInt32BE(i);
-    tree.insert(i, record, 0, 20);
+type History = (
+  edit: { add(rank: number): void; remove(from: number, to?: number): void },
+  tree: Tree,
+  random: Prng,
+) => void;
+
+const HISTORIES: Record<string, History> = {
+  'random insertions and removals'({ add, remove }, tree, random) {
+    for (let left = tree.count; left > 0; left--) add(random.below(tree.count + 1));
+    while (tree.count > 0) remove(random.below(tree.count));
+  },
+  'sweeps that thin it out evenly'({ remove }, tree) {
+    while (tree.count > 8) for (let rank = 1; rank < tree.count; rank += 7) remove(rank);
+  },
+  'insertions that leave half-full pages behind'({ add }, tree) {
+    for (let left = tree.count; left > 0; left--) add(tree.count - 1);
+  },
+  'holes between full pages and full branches'({ remove }, tree) {
+    for (const pages of [56, 1, 3]) {
+      const count = Math.floor((pages * PAGE_BYTES * tree.count) / tree.cellBytes);
+      for (let rank = 1; rank + count < tree.count; rank += count) remove(rank, rank + count - 2);
+    }
+    remove(1, tree.count - 1);
+  },
+};
+
+test.each(Object.keys(HISTORIES))('pages never take more than 9/8 of the charge, despite %s', (name) => {
+  for (const isSorted of [false, true]) {
+    for (const length of [20, 130, 254]) {
+      const before = liveBlocks();
+      const tree = new Tree(isSorted);
+      // Equal records are in order at any rank.
+      const record = new Uint8Array(length);
+      let worst = 0;
+      const measure = (): void => {
+        worst = Math.max(worst, ((liveBlocks() - before) * PAGE_BYTES) / chargeOfTrees([tree]));
+      };
+      const add = (rank: number): void => (tree.insert(rank, record, 0, length), measure());
+      const remove = (from: number, to = from + 1): void => (tree.remove(from, to), measure());
+      while (tree.cellBytes < 150 * PAGE_BYTES) add(tree.count);
+      HISTORIES[name]?.({ add, remove }, tree, new Prng(length));
+      expect(worst, `sorted: ${isSorted}, ${length} bytes`).toBeLessThanOrEqual(9 / 8);
+      tree.release();
+    }
   }
-  for (let kept = 0; kept < 1000; kept++) for (let i = 0; i < 49; i++) tree.remove(kept + 1, kept + 2);
-  expect((liveBlocks() - before) * PAGE_BYTES).toBeLessThan(2 * tree.charge);
+});
+
+test('the two ends of a deep tree share a page once everything between them is removed', () => {
+  const before = liveBlocks();
+  const tree = new Tree(false);
+  for (let i = 0; i < 30_000; i++) tree.insert(i, new Uint8Array(250), 0, 250);
+  tree.remove(1, tree.count - 1);
+  expect(liveBlocks() - before).toBe(1);
   tree.release();
 });
 

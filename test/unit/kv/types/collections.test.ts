@@ -25,7 +25,7 @@ import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './t
 const TYPES = ['list', 'hash', 'set', 'zset'] as const;
 const FORMS = [
   ['packed', 3],
-  ['large', 300],
+  ['large', 600],
 ] as const;
 
 describe.each(FORMS)('a %s collection', (_form, count) => {
@@ -108,8 +108,11 @@ test('a hash gives up its order beyond 512 fields, or with a long value beyond 4
 
 test('E349 a hash keeps its order when its sequence numbers run out', () => {
   const d = new TypesDriver();
-  d.fill('hash', 'h', 200);
-  const fields = range(200, (i) => `m${i}`);
+  const fields = range(200, (i) => `m${i}`.padEnd(40, '.'));
+  d.do(
+    'hset h',
+    fields.flatMap((field) => [field, field.slice(1)]),
+  );
   for (let round = 0; round < 50; round++) {
     const moved = fields.splice(round, 90).reverse();
     fields.push(...moved);
@@ -408,7 +411,7 @@ test('E193 a full prefix rejects pushes without changing the list, and lets elem
     )
   )
     length = result as bigint;
-  expect([length > 300n, d.do('llen q:wait')]).toEqual([true, length]);
+  expect([length > 200n, d.do('llen q:wait')]).toEqual([true, length]);
   for (let i = 0n; i < length; i++) d.do('rpoplpush q:wait q:active');
   expect([d.do('exists q:wait'), d.do('llen q:active')]).toEqual([0n, length]);
   checkRuleUsage(d.kv);
@@ -489,6 +492,7 @@ test('the bytes of collections match test/golden/kv-types-v1.json', () => {
     command('rpush list a b'),
     command('hset hash f v'),
     command('sadd set x 2 1'),
+    command('hset integers -5 1024 007 9223372036854775807 0', ['\n']),
     command('zadd zset -1.5 a 2 b'),
   );
   d.apply(

@@ -42,8 +42,8 @@ test('a hash without field expiry stores only its fields and values', () => {
     d.do('hexpire h 10 xx fields 2 f1000 absent');
     return d.kv.bytes - 'h'.length;
   };
-  // A tree is charged one page, and 1.5 times each record's size plus 5 bytes.
-  expect(SIZES.map(valueBytesOf)).toEqual([30 * 12, 2048 + 200 * 30 + 21, 2048 + 600 * 27]);
+  // A tree is charged two pages, its objects, and 1.5 times each record's cell.
+  expect(SIZES.map(valueBytesOf)).toEqual([30 * 12, 200 * 12, 4096 + 768 + 600 * 27]);
 });
 
 test.each([8, 140, 600])(
