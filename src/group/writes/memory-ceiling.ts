@@ -43,6 +43,11 @@ export class MemoryCeiling {
     this.bytes = Infinity;
   }
 
+  /** Keys that arrive in a slot migration have left another shard, so they must not count as growth. */
+  raiseTo(shardBytes: number): void {
+    this.bytes = Math.max(this.bytes, shardBytes);
+  }
+
   /** `shardBytes` is the shard's charge including the writes in flight, or Infinity while that is unknown. */
   update({ homes }: Configuration, shardBytes: number): void {
     const { host } = this;

@@ -208,6 +208,7 @@ export class WriteAdmission implements CommandSink {
     if (!this.ceiling.mayChange || this.memory === undefined) return;
     const shardBytes = this.isSettled ? this.reservations.bytesWith(0) : Infinity;
     this.ceiling.update(this.replica.configuration, shardBytes);
+    if (this.memory.ownership.next !== null) this.ceiling.raiseTo(this.memory.charge);
   }
 
   private isBelowCeiling(more: number): boolean {

@@ -115,6 +115,17 @@ test('a cache keeps its size by evicting, and shrinks if the pressure is critica
   expect(world.number('DBSIZE')).toBeLessThanOrEqual(71);
 });
 
+test('a shard keeps the keys that a split moves into it', async () => {
+  const { world, process } = await createWorld('follower', 2048 * MIB);
+  world.set('eviction.policy', 'lru');
+  world.run(7000);
+  world.fill('a', 80, 1000);
+  process.reach(900);
+  await world.json('shard split 1');
+  world.run(10_000);
+  expect(world.number('DBSIZE')).toBe(80);
+});
+
 test('there is no pressure within the bound for a memory.max that fits', async () => {
   // The bound is 1,003.5 MiB.
   const { process, ask } = await createWorld('leader', 650 * MIB);
