@@ -38,6 +38,8 @@ export const NO_LEASE: ControlFailure = {
 
 export interface FunctionStoreDeps extends FunctionLeaseDeps {
   readonly createSha1: CreateSha1;
+  /** If the meta group has no leader because a node is loading its data, describes that node's progress. */
+  readonly whyLoading: () => string | null;
 }
 
 export interface LibraryChange {
@@ -121,6 +123,12 @@ export class FunctionStore {
     this.lease = new FunctionLease(deps);
   }
 
+  /** The failure for a request that needs the libraries while the lease is lost. */
+  whyNoLease(): ControlFailure {
+    const message = this.deps.whyLoading();
+    return message === null ? NO_LEASE : { code: 'LOADING', message };
+  }
+
   get libraries(): readonly Library[] {
     return this.catalog.libraries;
   }
@@ -199,10 +207,10 @@ export class FunctionStore {
     const { meta, view, timers } = this.deps;
     const { catalog, lease } = this;
     const retry = (): void => {
-      if (lease.isLost) done(NO_LEASE);
+      if (lease.isLost) done(this.whyNoLease());
       else lease.wait(() => this.store(change, added, attemptsLeft - 1, done));
     };
-    if (lease.isLost) return done(NO_LEASE);
+    if (lease.isLost) return done(this.whyNoLease());
     const { readOnly } = clusterSettingsOf(view.state);
     const { writer = 0 } = change;
     if (writer === 0 ? readOnly !== null : readOnly?.writer !== writer) {

@@ -19,7 +19,6 @@ import { isCompileLimit, SCRIPT_BYTES_MAX } from '../lua/index.js';
 import { KEY_TOO_LONG, type Command } from '../kv/index.js';
 import type { ScriptStore } from './script-store.js';
 import type { StoredScript } from './stored-script.js';
-import { NO_LEASE } from './function-store.js';
 
 const FIRST_KEY = 3;
 
@@ -44,8 +43,10 @@ export function scriptOfCall(
   const keyCount = keyCountOf(args);
   let script: StoredScript | undefined;
   if (callsFunction(command)) {
-    if (scripts.functions.lease.isLost)
-      return new ScriptError(failureText(NO_LEASE.code, NO_LEASE.message), true);
+    if (scripts.functions.lease.isLost) {
+      const { code, message } = scripts.functions.whyNoLease();
+      return new ScriptError(failureText(code, message), true);
+    }
     script = scripts.functions.findAt(args, 1);
     if (script === undefined) return new ScriptError('ERR Function not found');
     if (Number.isNaN(keyCount)) return new ScriptError('ERR Bad number of keys provided');

@@ -6,6 +6,7 @@
  */
 import {
   knowsVersion,
+  META_GROUP,
   UnknownVersionError,
   type ErrorReason,
   type GroupId,
@@ -279,6 +280,7 @@ export class ClusterNode {
       ...context,
       bus,
       createSha1: options.compiledScripts.createSha1,
+      whyLoading: () => loadingNodes.whyWaiting(META_GROUP),
     });
     /** Dependencies shared by the Redis and gRPC servers. */
     const frontEnd = {

@@ -266,7 +266,10 @@ export class CommandCall implements CallCounts, CommandCaller {
     if (callsFunction(command) || command.name === DUMP) {
       const { lease } = deps.scripts.functions;
       if (!this.hasWaited && lease.mustWait()) return NEEDS_LEASE;
-      if (lease.isLost) return { reason: NO_LEASE.code, message: NO_LEASE.message };
+      if (lease.isLost) {
+        const { code, message } = deps.scripts.functions.whyNoLease();
+        return { reason: code, message };
+      }
     }
     if (!isScript(command)) return null;
     const script = scriptOfCall(deps.scripts, command, args);

@@ -17,6 +17,7 @@ export function createScriptStore(
   view = emptyView(),
 ): ScriptStore {
   const functions = new FunctionStore({
+    whyLoading: () => null,
     nodeId: 1,
     view,
     bus,

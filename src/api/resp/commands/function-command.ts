@@ -29,7 +29,7 @@ import {
 } from '../../../protocol/index.js';
 import { FUNCTION_TABLE_BYTES_MAX } from '../../../meta/index.js';
 import { LIBRARIES_TOO_LARGE, POLICIES, type Library, type LibraryEdit } from '../../function-libraries.js';
-import { NO_LEASE, type FunctionStore, type LibraryChange } from '../../function-store.js';
+import type { FunctionStore, LibraryChange } from '../../function-store.js';
 import { helpSubcommand, type CommandContext, type NodeCommand } from '../command-context.js';
 
 const ENGINE = 'LUA';
@@ -113,7 +113,9 @@ function checkCount(args: Arguments, countMax: number): void {
 
 function currentFunctions({ server }: CommandContext): FunctionStore {
   const { functions } = server.scripts;
-  return functions.lease.isLost ? reject(failureText(NO_LEASE.code, NO_LEASE.message)) : functions;
+  if (!functions.lease.isLost) return functions;
+  const { code, message } = functions.whyNoLease();
+  return reject(failureText(code, message));
 }
 
 function runList(c: CommandContext): void {
