@@ -65,6 +65,7 @@ const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
   'REPLICA_REMOVED',
   'NODE_REMOVED',
   'UNAVAILABLE',
+  'LOADING',
   'NOT_APPLIED',
 ]);
 

@@ -106,7 +106,7 @@ async function expectAll(node: ServerNode, written: ReadonlyMap<string, string>)
 }
 
 function isTryAgain(reply: Reply): boolean {
-  return reply instanceof ReplyError && /^(TRYAGAIN|CLUSTERDOWN) /.test(reply.text);
+  return reply instanceof ReplyError && /^(TRYAGAIN|CLUSTERDOWN|LOADING) /.test(reply.text);
 }
 
 /** How long until a key of every shard can be written through this node. */

@@ -10,7 +10,7 @@ import type { Call, Rules } from './rules.js';
 import { isShared, SCRIPTS, step, type Step } from './workload.js';
 
 export const PASSWORD = 'a-long-password';
-const FAILURE = /^(TRYAGAIN|CLUSTERDOWN|OUTCOMEUNKNOWN|EXECABORT)/;
+const FAILURE = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OUTCOMEUNKNOWN|EXECABORT)/;
 const SHOWN_MAX = 120;
 
 /** The direct clients or the proxied ones. Each side has its own database, so both use the same keys and shards. */

@@ -76,6 +76,10 @@ describe.each(PHASES)('while nodes are %s', (phase) => {
     ];
     for (const command of commands) expect(askRedis(world, machine, command)).toMatch(LOADING);
     for (const reply of sendRedis(world, machine, [...commands].reverse())()) expect(reply).toMatch(LOADING);
+    if (phase === 'reading') {
+      for (const command of ['FCALL f 0', 'FUNCTION LIST', 'FUNCTION FLUSH'])
+        expect(askRedis(world, machine, command.split(' '))).toMatch(LOADING);
+    }
     expect(loadingFields(world, machine)).toMatch(/^loading:1 async_loading:0 .*loading_eta_seconds:[1-9]/);
     const status = statusOf(world, machine);
     expect(status.missing.join()).toMatch(/^this node is loading its data \(\d+%/);
@@ -127,15 +131,17 @@ describe.each(PHASES)('while nodes are %s', (phase) => {
     });
   });
 
-  test('a client of the proxy gets LOADING when all nodes restart', () => {
+  test('a client of the proxy sees only a pause when all nodes restart', () => {
     const world = new ProxyWorld();
     const client = world.connect();
     fill(world);
     expect(client.ask('GET a')).toEqual(['2']);
     const finish = restartSlowly(world, world.cluster.machines, phase);
-    expect(client.ask('INCR a')[0]).toMatch(LOADING);
+    client.send('INCR a', 'GET a');
+    world.run(15_000);
+    expect([client.replies, client.isClosed]).toEqual([[], false]);
     finish();
-    expect(client.ask('INCR a')).toEqual(['3']);
+    expect(client.take(2)).toEqual(['3', '3']);
   });
 
   test('the other replicas serve, until a failure makes the shards wait for the load', () => {
