@@ -40,7 +40,8 @@ test('field expiries survive a split, a rename across shards, a crash and a rest
       'DBSIZE, HLEN {a}large, HLEN {b}large, HLEN {b}small, HPEXPIRETIME {b}small FIELDS 2 f1 f2',
     );
   expect(stateOf(world)).toEqual([3, 2, 2, 2, -1, 4_000_000_000_001]);
-  expect(world.number('MEMORY', 'USAGE', '{a}large')).toBeLessThan(7000);
+  // Three trees of one page each, and less than another page for the rest.
+  expect(world.number('MEMORY', 'USAGE', '{a}large')).toBeLessThan(4 * 2048);
   for (const shard of [1, 2]) expect((await world.quorate(`shard verify ${shard}`)).code).toBe(0);
 
   const restore = 'restore backups --prefix {a} --into';
