@@ -722,6 +722,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (memory === undefined) return null;
     return new BackgroundWork(backgroundTasksOf(this, memory, this.host), {
       mayPropose: () => this.serves && !this.writes.isStopped,
+      isApplyBehind: () => this.applier.hasEntries,
+      feedCapacity: () => (this.feed.readerCount === 0 ? null : memory.feed.capacity),
       takeWriteSteps: () => memory.takeWriteSteps(),
       submit: (command, sink) =>
         this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),

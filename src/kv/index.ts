@@ -77,6 +77,7 @@ export {
   type ChangeFeed,
   type FeedResult,
   type FeedLimits,
+  type FeedCapacity,
   type FeedPosition,
 } from './feed/feed.js';
 export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';

@@ -19,14 +19,19 @@ import { encodeDropOrphans } from '../../protocol/index.js';
 import { endMsOf, expiredFieldCount, Item, type ItemRef } from '../../store/index.js';
 import type { HostServices } from '../host-services.js';
 import type { ReplicaContext } from '../replica-context.js';
-import { BATCH_STEPS, type BackgroundCommand, type BackgroundTask } from './background-work.js';
+import {
+  BATCH_KEY_BYTES,
+  BATCH_STEPS,
+  type BackgroundCommand,
+  type BackgroundTask,
+} from './background-work.js';
 
 /**
  * Rough costs, in steps. A batch has room for 64 cold items, or for 64 KiB of keys, which is what the change feed's
  * readers take at once.
  */
 const ITEM_STEPS = 75;
-const KEY_BYTE_STEPS = 5 / 8;
+const KEY_BYTE_STEPS = BATCH_STEPS / BATCH_KEY_BYTES;
 const COLD_ITEM_STEPS = BATCH_STEPS / 64;
 const FIELD_STEPS = 150;
 const DROP_STEPS = BATCH_STEPS / 4;

@@ -7,11 +7,15 @@
  * repeat, so a new leader simply starts over.
  */
 import { ByteReader, ByteWriter } from '../../base/index.js';
+import type { FeedCapacity } from '../../kv/index.js';
 import { Tag } from '../../protocol/index.js';
 import type { CommandSink } from '../commands.js';
 
 /** The work in one batch, which removes about 500 keys. */
 export const BATCH_STEPS = 40_000;
+/** A batch adds about this many events to the change feed, or fewer events with this many bytes of keys. */
+const BATCH_EVENTS = 512;
+export const BATCH_KEY_BYTES = 64 * 1024;
 /** The limit on the batches in flight that clients' writes haven't paid for. */
 export const BATCHES_IN_FLIGHT_MAX = 64;
 /** The most work that clients' writes can pay for at once. It is about what one turn of the host's loop applies. */
@@ -34,6 +38,10 @@ export interface BackgroundTask {
 
 export interface BackgroundLog {
   mayPropose(): boolean;
+  /** Whether committed entries are waiting to be applied. */
+  isApplyBehind(): boolean;
+  /** Null if the change feed has no readers. */
+  feedCapacity(): FeedCapacity | null;
   /** See `Kv.takeWriteSteps`. */
   takeWriteSteps(): number;
   /** Copies the command. */
@@ -83,7 +91,7 @@ export class BackgroundWork {
   poll(): void {
     const { log } = this;
     if (this.isPaused || !log.mayPropose()) return;
-    if (this.isBatchDue && this.unpaidStepsInFlight < BATCHES_IN_FLIGHT_MAX * BATCH_STEPS)
+    if (this.isBatchDue && this.unpaidStepsInFlight < this.unpaidBatchesMax * BATCH_STEPS)
       this.isBatchDue = this.submitBatch(false) === 0;
     this.creditSteps = Math.min(CREDIT_STEPS_MAX, this.creditSteps + log.takeWriteSteps());
     while (this.creditSteps >= BATCH_STEPS) {
@@ -91,6 +99,18 @@ export class BackgroundWork {
       // Unused credit isn't saved up, because spending it all at once would delay clients.
       this.creditSteps = steps < BATCH_STEPS ? 0 : this.creditSteps - steps;
     }
+  }
+
+  /**
+   * The batches in flight all commit at once after the followers have stalled. They mustn't then push unread events out of
+   * the change feed, and while they wait to be applied, further ones would only delay the clients' writes.
+   */
+  private get unpaidBatchesMax(): number {
+    if (this.unpaidStepsInFlight < BATCH_STEPS || this.log.isApplyBehind()) return 1;
+    const feed = this.log.feedCapacity();
+    if (feed === null) return BATCHES_IN_FLIGHT_MAX;
+    const feedBatches = Math.min(feed.events / BATCH_EVENTS, feed.keyBytes / BATCH_KEY_BYTES);
+    return Math.min(BATCHES_IN_FLIGHT_MAX, feedBatches / 2);
   }
 
   /** Takes commands from the tasks in turn, until the batch is full or no task has one. Returns their steps. */

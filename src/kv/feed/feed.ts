@@ -251,6 +251,11 @@ export class ChangeFeed {
     return this.window.count;
   }
 
+  /** How many events the feed can retain, and how many bytes of their keys. */
+  get capacity(): FeedCapacity {
+    return { events: this.window.slotsMax, keyBytes: this.window.keyBytesMax };
+  }
+
   get memoryBytes(): number {
     return this.window.memoryBytes;
   }
@@ -330,6 +335,11 @@ export class ChangeFeed {
   }
 }
 
+export interface FeedCapacity {
+  readonly events: number;
+  readonly keyBytes: number;
+}
+
 export interface FeedLimits {
   /** The memory limit for the window's two ring buffers together. */
   readonly bytesMax: number;
@@ -397,8 +407,8 @@ class FeedWindow {
   /** The position of the oldest key, and the total length of all keys. */
   private keysAt = 0;
   private keyBytes = 0;
-  private slotsMax = 0;
-  private keyBytesMax = 0;
+  slotsMax = 0;
+  keyBytesMax = 0;
 
   constructor(limits: FeedLimits) {
     this.resize(limits);

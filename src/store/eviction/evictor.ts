@@ -63,7 +63,8 @@ const PAGE_ITEMS_MAX = 512;
 const STALE_EVENTS = 4096;
 
 /**
- * The capacity of `RecentVictims`. It exceeds the number of items that can be chosen but not yet evicted at any time.
+ * The capacity of `RecentVictims`. With more evictions in flight, an item may be chosen twice. The second eviction frees
+ * nothing, so the leader then chooses more.
  */
 const RECENT_VICTIMS = 2048;
 

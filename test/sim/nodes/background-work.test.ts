@@ -153,6 +153,23 @@ test('a new leader finishes a mass expiry, and a subscriber hears of each key on
   expect([heard.length, new Set(heard).size, kvOf(other).itemCount]).toEqual([20_001, 20_001, 0]);
 });
 
+test('a subscriber hears of every expired key, although the batches in flight commit at once', () => {
+  const world = new World();
+  world.set('notify.keyspaceEvents', 'Ex');
+  const leader = world.leaderOf(1);
+  const followers = world.cluster.machines.filter((machine) => machine !== leader);
+  const heard = new Set<string>();
+  // These keys are twice as large as the feed.
+  world.writeKeys('k'.repeat(100), 10_000, 'PXAT', world.timeIn(5000));
+  world.connect(leader, (reply) => heard.add(reply))('SUBSCRIBE', '__keyevent@0__:expired');
+  world.stepUntil('the first removal', 10_000, () => kvOf(leader).itemCount < 10_000);
+  for (const machine of followers) world.cluster.pause(machine);
+  world.run(150);
+  for (const machine of followers) world.cluster.resume(machine);
+  world.run(2000);
+  expect([kvOf(leader).itemCount, heard.size]).toEqual([0, 10_001]);
+});
+
 test('a shard shrinks to a smaller budget in a few round trips', () => {
   const world = new World();
   world.writeKeys('k', 50_000);
