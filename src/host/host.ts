@@ -7,6 +7,7 @@ import {
   assert,
   LargeBuffers,
   MemoryPressure,
+  META_GROUP,
   type Fatal,
   type GroupId,
   type MetricsRegistry,
@@ -173,7 +174,9 @@ export class Host implements ReplicaHost {
       ...options,
       replicas,
       touch: (node) => this.outbox.touch(node),
-      morePeers: () => (this.sessionClock.isFarAhead ? (options.nodes?.() ?? []) : []),
+      // A node whose wall clock is slow has to hear of the session clock too.
+      morePeers: () =>
+        replicas.has(META_GROUP) || this.sessionClock.isFarAhead ? (options.nodes?.() ?? []) : [],
       quiesces: hostMetrics.quiesces,
     });
     this.inbox = new MessageInbox({

@@ -33,6 +33,7 @@ const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
   renewed: 'E418 nothing runs in a new session before the client has its token',
   expired: "E418 an expired session can't be resumed, and is dropped",
   clocksStep: 'E418 sessions work and can be resumed after the clocks step forward, or back with a restart',
+  slowNodeWithoutReplicas: 'E418 a node without replicas can write although its clock is an hour slow',
   closed: "E418 closed sessions don't count toward the limit, and their late writes are rejected",
   recovered: "E418 a session can't be resumed after a shard was recovered",
   users: "E418 a user's sessions are limited, and useless to other users",

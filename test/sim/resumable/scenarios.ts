@@ -472,6 +472,28 @@ function clocksStep(seed: number): void {
   }
 }
 
+/** A node without replicas exchanges no Raft messages, and starts with a clock that is below the shard's floor. */
+function slowNodeWithoutReplicas(seed: number): void {
+  const world = new CacheWorld({ shards: 1, seed, nodes: 9 });
+  const { cluster } = world;
+  world.set('rebalance', 'manual');
+  world.settle(({ shards }) => shards[0]?.replicas.length === 5);
+  const used = [0, 1].flatMap((group) => world.shard(group).replicas.map(({ node }) => node));
+  const slow = must(
+    cluster.machines.find(({ nodeId }) => !used.includes(nodeId)),
+    'unused node',
+  );
+  cluster.crash(slow, 'kill');
+  slow.clock.wallOffsetMs = -3_600_000;
+  const w = new ByteWriter();
+  encodeRecovered(w, Math.floor(cluster.usualWallMs()) - 2 * SESSION_LIFETIME_MS);
+  submitTo(world, 1, w.view());
+  restart(world, slow);
+  world.run(1000);
+  assert.deepEqual(connect(world, slow).exchange('INCR n'), ['1']);
+  assert.deepEqual(connect(world, slow).begin().run('INCR n'), ['2']);
+}
+
 /** The shard has room for four sessions of a user, and remembers two closed ones. */
 function closed(seed: number): void {
   for (const isEnded of [false, true]) closeMany(seed, isEnded);
@@ -777,6 +799,7 @@ export const RESUMABLE_SCENARIOS = {
   renewed,
   expired,
   clocksStep,
+  slowNodeWithoutReplicas,
   closed,
   keyIsPlaced,
   recovered,
