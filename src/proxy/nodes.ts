@@ -12,6 +12,7 @@ export const CONNECT_MS_MAX = 5_000;
 const LIST_EVERY_MS = 10_000;
 const NOT_QUORATE = "it doesn't know the SESSION command, so it isn't a Quorate node's standalone Redis port";
 
+export const NODE_IS_FULL = 'ERR max number of clients';
 export const HEALTH = ['SESSION', 'HEALTH'];
 
 export class KnownNode implements LinkListener {
@@ -64,7 +65,7 @@ export class KnownNode implements LinkListener {
     if (reply[0] === ERROR) {
       const text = contentOf(reply);
       // A full node still serves the connections that it has.
-      if (text.startsWith('ERR max number of clients')) return;
+      if (text.startsWith(NODE_IS_FULL)) return;
       return /^(ERR unknown command|NOAUTH)/.test(text) ? this.fail(NOT_QUORATE) : this.fail(text, true);
     }
     if (this.status === 'failing')

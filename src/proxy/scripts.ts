@@ -8,10 +8,16 @@ import { textOf, type Arguments } from '../protocol/index.js';
 import { isSameLogin, optionAt, type Script } from './commands.js';
 import { bytesOf, contentOf, elementsOf, ERROR, hasText, type Words } from './frames.js';
 import { Link } from './link.js';
-import { CONNECT_MS_MAX, SILENT_MS_MAX, type KnownNode } from './nodes.js';
+import { CONNECT_MS_MAX, NODE_IS_FULL, SILENT_MS_MAX, type KnownNode } from './nodes.js';
 import type { ProxyPorts } from './options.js';
 
 const DID_NOT_LOAD = ['-NOSCRIPT', '-NOPERM', '-NOAUTH'];
+
+/** A connection that waits for its node to get the scripts. */
+interface Waiter {
+  advance(): void;
+  onLost(problem: string): void;
+}
 
 export class Scripts {
   /** How often the nodes may have lost scripts. */
@@ -19,7 +25,7 @@ export class Scripts {
   /** The number of scripts that were needed, and couldn't be restored. */
   losses = 0;
   private readonly cache = new ScriptCache<Script>();
-  private readonly waiting = new Set<{ advance(): void }>();
+  private readonly waiting = new Map<Waiter, KnownNode>();
   /** The link of the one restoration in progress. After a failure, it stays until the next tick. */
   private link: Link | null = null;
   private node: KnownNode | null = null;
@@ -61,11 +67,11 @@ export class Scripts {
   }
 
   /** Whether the node's scripts were restored since `doubts` had this value. If not, `waiter` is called when it should check again. */
-  areRestored(node: KnownNode, doubts: number, login: Words, waiter: { advance(): void }): boolean {
+  areRestored(node: KnownNode, doubts: number, login: Words, waiter: Waiter): boolean {
     if (node.restoredDoubts < doubts && this.link === null)
       this.restore(node, this.doubts, this.cache.list(), login);
     if (node.restoredDoubts >= doubts) return true;
-    this.waiting.add(waiter);
+    this.waiting.set(waiter, node);
     return false;
   }
 
@@ -77,7 +83,7 @@ export class Scripts {
 
   /** Ends the restoration in progress. A connection that still needs one begins the next. */
   close(): void {
-    const waiting = [...this.waiting];
+    const waiting = [...this.waiting.keys()];
     this.link?.destroy();
     this.link = null;
     this.waiting.clear();
@@ -105,7 +111,11 @@ export class Scripts {
         if (bytes[start] === ERROR) {
           if (node.status === 'healthy' && /^(WRONGPASS|NOAUTH|ERR AUTH)/.test(reply))
             for (const each of own) this.disown(each, fallback);
-          return link.destroy();
+          link.destroy();
+          // The node has no room for this link, so its waiters try another node.
+          if (reply.startsWith(NODE_IS_FULL))
+            for (const [waiter, used] of [...this.waiting]) if (used === node) waiter.onLost(reply);
+          return;
         }
         if (script !== undefined && reply !== '1' && this.cache.delete(script))
           this.losses += Number(reply === '0' && script.isNeeded);

@@ -38,6 +38,19 @@ export const PROXY_SCENARIOS = {
     assert.deepEqual(queued.take(5), ['2', 'OK', 'QUEUED', 'QUEUED', '[3 4]']);
   },
 
+  /** The connection has got a node's last free place, so the scripts can't be loaded there. */
+  scriptsAvoidFullNode(seed: number): void {
+    const world = new ProxyWorld({}, seed);
+    const client = world.connect();
+    client.ask(`EVAL ${FIRST.text} 1 n`);
+    world.run(2000);
+    world.full = {};
+    world.links.at(-1)?.stream.destroy();
+    client.send(`EVALSHA ${FIRST.digest} 1 n`);
+    world.run(1000);
+    assert.deepEqual([client.replies, world.full.address === undefined], [['2'], false]);
+  },
+
   /** The nodes share only their latest scripts with a node that connects. */
   scriptsSurviveRollingRestart(seed: number): void {
     const world = new ProxyWorld({}, seed);

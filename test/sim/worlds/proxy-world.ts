@@ -1,4 +1,5 @@
 /** A three-node cluster behind a proxy, with scripted clients and control over the proxy's connections. */
+import { TOO_MANY_CLIENTS } from '../../../src/api/resp/server.js';
 import { must } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
 import type { ProxyOptions } from '../../../src/proxy/index.js';
@@ -14,6 +15,8 @@ export class ProxyWorld extends PlainWorld {
   readonly sidecar: SimProxy;
   /** How many more bytes reach the proxy on its clients' links. The rest is lost. */
   replyBytesLeft = Infinity;
+  /** If set, the next node that gets the scripts is at its connection limit for them from then on. */
+  full: { address?: string } | null = null;
   /** The links on which the proxy has begun a resumable connection. */
   readonly links: { readonly address: string; readonly stream: ByteStream }[] = [];
 
@@ -51,7 +54,11 @@ export class ProxyWorld extends PlainWorld {
             isResumable = true;
             this.links.push({ address, stream });
           }
-          return write(bytes);
+          if (this.full === null || isResumable || !Buffer.from(bytes).includes('SCRIPT'))
+            return write(bytes);
+          if ((this.full.address ??= address) !== address) return write(bytes);
+          this.loop.schedule(this.loop.owner(), 1, () => handler.onData(TOO_MANY_CLIENTS));
+          return true;
         };
         return stream;
       },
