@@ -48,6 +48,8 @@ const LATER_STEPS_MS = 5000;
 const POPS_MS_MAX = 2000;
 /** How long before the timeout the remaining clients are disconnected. It is at most a quarter of the timeout. */
 const DISCONNECT_MS = LATER_STEPS_MS / 2;
+/** They are disconnected earlier by the time that it takes to requeue their pops at this rate, which is 10 MiB per second. */
+const REQUEUE_BYTES_PER_MS = (10 * 1024 * 1024) / 1000;
 
 export interface GracefulShutdownDeps {
   readonly nodeId: NodeId;
@@ -57,7 +59,10 @@ export interface GracefulShutdownDeps {
   readonly resp: RespServer;
   readonly cache: CacheServer;
   readonly forwardServer: ForwardServer;
-  readonly dispatcher: Pick<Dispatcher, 'hasUnacknowledgedPops' | 'requeueAdvancedMs'>;
+  readonly dispatcher: Pick<
+    Dispatcher,
+    'hasUnacknowledgedPops' | 'undeliveredPopBytes' | 'requeueAdvancedMs'
+  >;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly peers: PeerNetwork;
@@ -175,7 +180,8 @@ export class GracefulShutdown {
     // this node.
     this.advance(this.transfers.poll(), nowMs);
     const leftMs = this.begunMs + timeoutMs - nowMs;
-    if (leftMs <= Math.min(DISCONNECT_MS, timeoutMs / 4)) this.disconnectClients();
+    const requeueMs = this.deps.dispatcher.undeliveredPopBytes / REQUEUE_BYTES_PER_MS;
+    if (leftMs - requeueMs <= Math.min(DISCONNECT_MS, timeoutMs / 4)) this.disconnectClients();
     const isLate = leftMs <= 0;
     if (this.step !== 'nothing' && !isLate && !this.isAlone(nowMs)) {
       timers.after(POLL_MS, () => this.poll(done));

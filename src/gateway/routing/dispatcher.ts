@@ -366,6 +366,11 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     return this.pops.isBusy || this.sessions.hasPopsToAcknowledge;
   }
 
+  /** The size of the pops that would be requeued if their clients were disconnected. */
+  get undeliveredPopBytes(): number {
+    return this.pops.undeliveredBytes;
+  }
+
   /** When the requeueing of a long pop last advanced. */
   get requeueAdvancedMs(): MonoMs {
     return this.pops.advancedMs;

@@ -81,12 +81,12 @@ class TakenPop implements Pop {
   }
 
   acknowledge(): void {
-    this.pops.undeliveredCount--;
+    this.pops.undeliveredBytes -= this.bytes;
     if (this.result === null) this.session.onPopEnded(this.sequence);
   }
 
   requeue(): void {
-    this.pops.undeliveredCount--;
+    this.pops.undeliveredBytes -= this.bytes;
     this.pops.requeue(this);
   }
 }
@@ -100,7 +100,7 @@ export class Pops {
   };
   /** When the requeueing of a long pop last advanced. */
   advancedMs: MonoMs = -Infinity;
-  undeliveredCount = 0;
+  undeliveredBytes = 0;
   private readonly queues = new Map<GroupId, RequeueBacklog>();
   private readonly slab = new Slab();
 
@@ -109,7 +109,7 @@ export class Pops {
   /** Whether any elements are being requeued, or may have to be. */
   get isBusy(): boolean {
     return (
-      this.undeliveredCount + this.abandoned.queue.total > 0 ||
+      this.undeliveredBytes + this.abandoned.queue.total > 0 ||
       [...this.queues.values()].some(({ isBusy }) => isBusy)
     );
   }
@@ -122,7 +122,7 @@ export class Pops {
     if (!isUnacknowledged && (window?.addPop === undefined || !hasElements(bytes, start))) return;
     const result = isUnacknowledged ? null : this.keep(bytes, start, end);
     const pop = new TakenPop(this, table, pendingIndex, end - start, result);
-    this.undeliveredCount++;
+    this.undeliveredBytes += pop.bytes;
     if (isUnacknowledged) pop.session.onPopBegun();
     if (window?.addPop === undefined) pop.acknowledge();
     else window.addPop(table.tokenOf(pendingIndex), pop);

@@ -116,3 +116,17 @@ test.each(['BLMPOP 0 1 q LEFT COUNT 2000', 'LPOP q 2000'])(
     expect(Number(sendRedis(world, world.leaderOf(1), [['LLEN', 'q']])()[0])).toBe(2000);
   },
 );
+
+test('E388 a node that shuts down leaves time to requeue a long pop before its timeout', () => {
+  const world = new TinyWorld(1, 1, 1024 * 1024, 16 * 1024 * 1024);
+  const via = world.leaderOf(1);
+  for (let i = 0; i < 16; i++) sendRedis(world, via, [['RPUSH', 'q', '.'.repeat(512 * 1024)]])();
+  void world.pipeline(via, [['LPOP', 'q', '16']], 600_000);
+  world.run(500);
+  expect(world.number('LLEN', 'q')).toBe(0);
+  Object.assign(via.settings.shutdown, { timeoutMs: 2000 });
+  world.cluster.stop(via, () => undefined);
+  // Without the pop, its client would be disconnected only after 1,500 ms.
+  world.run(1400);
+  expect(Number(sendRedis(world, world.leaderOf(1), [['LLEN', 'q']])()[0])).toBe(16);
+});
