@@ -96,6 +96,8 @@ export class ClientQueue {
    * with the same number behind it. Clients may share a number. It is 0 until the first command is sent.
    */
   id = 0;
+  /** See `SHARED_QUEUE`. It must be set before the first command is sent. */
+  isShared = false;
   blocking: BlockingRequest | null = null;
   /** When the last blocking command stopped waiting, or null if it didn't wait. That time isn't part of its duration. */
   wokenMs: MonoMs | null = null;

@@ -38,6 +38,12 @@ export const CommandFlag = {
 } as const;
 export type CommandFlag = (typeof CommandFlag)[keyof typeof CommandFlag];
 
+/**
+ * This bit of a queue ID marks a connection that unrelated callers share, and whose client retries a command for a locked
+ * key apart from the others. So its commands give up on a lock early (lock-queue.ts).
+ */
+export const SHARED_QUEUE = 0x8000;
+
 const CONSISTENCY_MASK = 0x07;
 const STALENESS_UNIT = 0x100;
 

@@ -37,7 +37,7 @@ import {
   type LockSet,
   type ShardTransactions,
 } from '../kv/index.js';
-import { CommandFlag, withFlag, type CommandSink } from './commands.js';
+import { CommandFlag, SHARED_QUEUE, withFlag, type CommandSink } from './commands.js';
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
@@ -46,8 +46,8 @@ import type { ReplicaContext } from './replica-context.js';
  * shorter than a request's default deadline.
  */
 export const LOCK_WAIT_MS_MAX = 4000;
-/** A batch of transactions gives up sooner, because most of its requests may not need the locked key. */
-const BATCH_WAIT_MS_MAX = 250;
+/** A batch of transactions or a `SHARED_QUEUE` gives up sooner, because most of its requests may not need the locked key. */
+const SHARED_WAIT_MS_MAX = 250;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
@@ -275,7 +275,7 @@ export class LockQueue {
       this.send(queued);
       return true;
     }
-    if (isBlocked && queued.mayWait && !this.holdsUpBatch(queued)) {
+    if (isBlocked && queued.mayWait && !this.holdsUpOthers(queued)) {
       this.waiting.push(queued);
       if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
       // Ticks end the wait, and a quiesced group gets none.
@@ -292,9 +292,9 @@ export class LockQueue {
     return false;
   }
 
-  private holdsUpBatch({ isStepOfMixedBatch, needs, sinceMs }: QueuedCommand): boolean {
-    if (!isStepOfMixedBatch) return false;
-    return this.stuck.blocks(needs) || this.host.clock.monoMs() - sinceMs >= BATCH_WAIT_MS_MAX;
+  private holdsUpOthers({ isStepOfMixedBatch, queueId, needs, sinceMs }: QueuedCommand): boolean {
+    if (!isStepOfMixedBatch && (queueId & SHARED_QUEUE) === 0) return false;
+    return this.stuck.blocks(needs) || this.host.clock.monoMs() - sinceMs >= SHARED_WAIT_MS_MAX;
   }
 
   private want(needs: LockSet): void {

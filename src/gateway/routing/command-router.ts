@@ -12,13 +12,20 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../../group/index.js';
+import {
+  CommandFlag,
+  hasFlag,
+  isInLog,
+  SHARED_QUEUE,
+  type CommandSink,
+  type Replica,
+} from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { COMMAND_HEADER_BYTES } from '../../protocol/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints } from '../../topology/index.js';
 import type { BusyShards } from '../busy-shards.js';
-import { QUEUE_ID_COUNT, type ClientQueue } from '../client-queue.js';
+import type { ClientQueue } from '../client-queue.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
@@ -227,10 +234,11 @@ export class CommandRouter {
   /** Records that the command is in flight, and returns its queue's id. */
   private beginSending(route: ShardRoute, pendingIndex: number): number {
     const { table } = this.deps;
-    const queueId = (table.queueOf(pendingIndex).id ||= this.nextQueueId());
+    const queue = table.queueOf(pendingIndex);
+    queue.id ||= this.nextQueueId() + (queue.isShared ? SHARED_QUEUE : 0);
     table.setSent(pendingIndex, route.target);
     route.onSent();
-    return queueId;
+    return queue.id;
   }
 
   /** Sends `bytes` to the route's target. */
@@ -258,7 +266,7 @@ export class CommandRouter {
   }
 
   private nextQueueId(): number {
-    return (this.lastQueueId = (this.lastQueueId % (QUEUE_ID_COUNT - 1)) + 1);
+    return (this.lastQueueId = (this.lastQueueId % (SHARED_QUEUE - 1)) + 1);
   }
 
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
@@ -342,9 +350,10 @@ export class CommandRouter {
     this.waitsForCopy(route, pendingIndex, command);
   }
 
-  /** Lets the clients that have commands in flight wait for them, so that the others don't have to. */
+  /** Lets the clients that have commands in flight wait for them, so that the others don't have to, even on a new path. */
   private beginDraining(route: ShardRoute): void {
     const { table } = this.deps;
+    route.via = this.viaOf(route.target);
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
       if (!this.isInFlight(route, pendingIndex)) continue;
       const queue = table.queueOf(pendingIndex);
@@ -483,10 +492,11 @@ export class CommandRouter {
       next = this.nextStep(route, nowMs);
     }
     if (route.pending === 0 && this.deps.isGone(route.shard)) return this.close(route, nowMs);
-    if (next === 'wait') {
-      const target = this.leaderOf(route);
-      if (this.deps.busy.has(route.shard) || !route.mayResumeEarly(target, this.viaOf(target), nowMs)) return;
-    }
+    if (
+      next === 'wait' &&
+      (this.deps.busy.has(route.shard) || !route.mayResumeEarly(this.leaderOf(route), nowMs))
+    )
+      return;
     if (this.sendResolves(route, nowMs)) return;
     if (next === 'wait') this.beginDraining(route);
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));

@@ -6,7 +6,7 @@
  *   rerouting --all responses are in, and a leader is known---> steady
  *
  * Ordering rules (docs/decisions/0001-order-and-batching.md):
- * - Commands are sent in arrival order, to one target at a time, over one path.
+ * - Commands are sent in arrival order, to one target at a time. A connection's commands in flight take one path.
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
  *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
  *   is abandoned after `REROUTE_GRACE_MS`.
@@ -244,10 +244,10 @@ export class ShardRoute {
     return nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }
 
-  /** Whether the reroute may end although commands are in flight, because the others would take the same path. */
-  mayResumeEarly(target: NodeId, via: NodeId, nowMs: MonoMs): boolean {
+  /** Whether the reroute may end although commands are in flight, because the others would go to the same node. */
+  mayResumeEarly(target: NodeId, nowMs: MonoMs): boolean {
     const isDue = nowMs >= Math.max(this.drainingSinceMs + DRAIN_MS, this.resendAtMs);
-    return isDue && this.pending > 0 && this.waiting > 0 && target === this.target && via === this.via;
+    return isDue && this.pending > 0 && this.waiting > 0 && target === this.target;
   }
 
   /** Whether `leader` now leads the shard while commands are still in flight to another node. */

@@ -4,7 +4,10 @@
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
+import { sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
+import { A, INCREMENT, NEAR_A, PARTICIPANT, TransactionWorld } from '../transactions/transaction-world.js';
+import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 6;
 /** Covers losing a link with commands in flight, a second to route around it, and the nodes' periodic work. */
@@ -38,4 +41,26 @@ test('clients of two nodes without a link write to each shard, in order, while i
   }
   world.checkWriters();
   expect(Math.max(...world.writers.map(({ worstMs }) => worstMs))).toBeLessThan(PAUSE_MS_MAX);
+});
+
+test("a command that waits for a lock doesn't hold up other clients when the direct link is back", () => {
+  const world = new TransactionWorld(1, 5, 5_000);
+  const { participantOnly, primaryOnly: lost } = world.separate();
+  world.sendUntil(lost[0] as Machine, INCREMENT, 'decided');
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(3_000);
+  const leader = world.leaderOf(PARTICIPANT);
+  const via = participantOnly.find((machine) => machine !== leader) as Machine;
+  world.network.cut(via.nodeId, leader.nodeId);
+  world.run(15_000);
+  const waiting = sendRedis(world, via, [['INCR', A]]);
+  world.run(100);
+  world.network.heal();
+  for (let i = 1; i <= 15; i++) {
+    const sentMs = world.loop.now();
+    expect(sendRedis(world, via, [['INCR', NEAR_A]])()).toEqual([`${i}`]);
+    expect(world.loop.now() - sentMs).toBeLessThan(500);
+    world.run(200);
+  }
+  expect(waiting()[0]).toMatch(/^TRYAGAIN/);
 });
