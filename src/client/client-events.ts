@@ -37,6 +37,8 @@ export interface ClientEventMap {
   unreadable: KeyEvent & { readonly error: unknown };
   /** The key couldn't be prefetched, or the namespace's `prefetch` function failed for it. */
   notPrefetched: KeyEvent & { readonly error: unknown };
+  /** A waiting pop had ended without its result when its node failed, and what it may have taken couldn't be put back. */
+  notRequeued: { readonly key: Uint8Array; readonly error: unknown };
   /** A near cache can't watch its keys, so it keeps each value for at most `maxStale`. */
   notWatched: { readonly namespace: string; readonly error: QuorateError };
 }
@@ -73,6 +75,7 @@ const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => L
   notStored: ({ namespace, error }) => warning(namespace, 'a loaded value was not stored', error),
   unreadable: ({ namespace, error }) => warning(namespace, 'a stored value is unreadable', error),
   notPrefetched: ({ namespace, error }) => warning(namespace, 'a prefetch failed', error),
+  notRequeued: ({ error }) => warning('', 'an abandoned pop may have lost its elements', error),
   notWatched: ({ namespace, error }) => warning(namespace, 'the near cache cannot watch its keys', error),
 };
 

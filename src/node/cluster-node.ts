@@ -327,6 +327,7 @@ export class ClusterNode {
       ...frontEnd,
       sessions,
       slowLog: resp.statistics,
+      isCutOff: () => resp.health.isCutOff() && resp.health.isWorseThanOthers(),
       keyUsage: () => this.monitoring.monitor,
     }));
     const respListeners = settings.resp.map(({ address, routing: mode, auth }) => ({

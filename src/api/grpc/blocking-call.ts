@@ -129,15 +129,10 @@ export class BlockingCall implements GatewayClient {
    */
   readonly stop = (why: Rejection): void => {
     const { blocking } = this.queue;
-    if (blocking?.isTaking !== true) return this.abort(why);
+    if (blocking?.isTaking !== true) return this.cancel(why);
     this.abortAfter(this.all.limits.requestTimeoutMs, why);
     blocking.stop();
   };
-
-  /** Ends the call at once, with nil. */
-  cancel(): void {
-    this.abort(null);
-  }
 
   /** Ends the call without a result. If a pop is running in its shard, its elements are requeued. */
   close(): void {
@@ -145,10 +140,11 @@ export class BlockingCall implements GatewayClient {
   }
 
   private abortAfter(delayMs: number, why: Rejection): void {
-    this.cancelTimers.push(this.all.timers.after(Math.ceil(delayMs), () => this.abort(why)));
+    this.cancelTimers.push(this.all.timers.after(Math.ceil(delayMs), () => this.cancel(why)));
   }
 
-  private abort(why: Rejection | null): void {
+  /** Ends the call at once, with this error or with nil. */
+  cancel(why: Rejection | null = null): void {
     const { all, owner, token } = this;
     if (!all.calls.has(this)) return;
     const isUnknown = this.queue.blocking?.isTaking === true;

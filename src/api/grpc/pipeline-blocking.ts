@@ -87,6 +87,10 @@ export class PipelineBlocking {
     this.calls.get(id)?.call.cancel();
   }
 
+  cancelAll(why: Rejection): void {
+    for (const { call } of [...this.calls.values()]) call.cancel(why);
+  }
+
   close(): void {
     for (const { call } of this.calls.values()) call.close();
     this.calls.clear();

@@ -102,6 +102,10 @@ const POP_CANCELED: Rejection = {
   reason: 'OUTCOME_UNKNOWN',
   message: 'the call was canceled while its reply was being sent, and its elements are requeued',
 };
+const CUT_OFF: Rejection = {
+  reason: 'UNAVAILABLE',
+  message: 'the node is cut off from the majority: use another node',
+};
 const READ_NOT_APPLIED: Rejection = { reason: 'NOT_APPLIED', message: 'the command only reads' };
 const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 
@@ -110,6 +114,8 @@ export interface PipelineDeps extends CallDeps {
   readonly turns: StreamTurns;
   /** Grants a new session, which is sent to the client with the next response. */
   grantSession(): SessionMessage | null;
+  /** Whether this node hears no majority, and another node may. */
+  isCutOff(): boolean;
   onClosed(pipeline: Pipeline): void;
 }
 
@@ -370,12 +376,15 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       clusterRejection(header.clusterId, this.deps.directory) ??
       rejectionOfHeader(header, true, this.deps.sessions);
     this.readFlags = readFlagsOf(header);
+    this.queue.isShared ||= header.order === Order.strict;
     if (header.releaseBelow !== 0 && this.rejection === null) this.release(header);
     if (header.closeSession && header.session !== 0 && this.rejection === null) this.closeSession(header);
     if (header.confirmId !== 0 || header.cancelId !== 0) this.endDelivery(header);
     if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
     this.deps.turns.schedule(this);
+    // This is the SDK's probe.
+    if (header.confirmsPops && this.deps.isCutOff()) this.blocking.cancelAll(CUT_OFF);
   }
 
   private endDelivery({ confirmId, cancelId }: RequestHeader): void {
@@ -446,13 +455,12 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (isLookupOnly) this.encodeResolve();
     const rejection =
       (isLookupOnly ? null : unfit) ??
-      (call?.blocks === true
-        ? this.blocking.rejectionOf(reader.id, reader.header.confirmsPops, this.window.pops)
-        : null) ??
+      (call?.blocks === true ? this.blockingRejection() : null) ??
       this.shardRejection(ofShard);
     if (rejection !== null) {
       if (rejection === NEEDS_LEASE) return this.waitForLease();
-      const isRetried = ERROR_REASONS[rejection.reason].retry !== 'never';
+      const isRetried =
+        ERROR_REASONS[rejection.reason].retry !== 'never' || rejection.reason === 'SEVERAL_SHARDS';
       if (isRetried) this.order.link(reader);
       span?.endWithReply(rejection.reason);
       outcome.reject(rejection);
@@ -515,6 +523,13 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     }
     const client = order === Order.none ? this.separateClient() : this;
     this.window.submit(client, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard), shard);
+  }
+
+  /** A client that confirms its pops can safely continue on another node. */
+  private blockingRejection(): Rejection | null {
+    const { id, header } = this.reader;
+    if (header.confirmsPops && this.deps.isCutOff()) return CUT_OFF;
+    return this.blocking.rejectionOf(id, header.confirmsPops, this.window.pops);
   }
 
   /** Returns the record of the current operation. */

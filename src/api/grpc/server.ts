@@ -61,6 +61,7 @@ export interface CacheServerDeps {
   /** The `scripts.enabled` setting. */
   readonly scriptsEnabled: () => boolean;
   readonly clusterVersion: () => number;
+  readonly isCutOff: PipelineDeps['isCutOff'];
 }
 
 export interface CacheServer {
@@ -137,6 +138,10 @@ class Server implements CacheServer, PipelineDeps {
     this.largeCalls = new LargeCalls(this.turns, deps.clock);
     this.maps = new ShardMapCalls({ directory, timers, encoder: this.encoder });
     this.watches = new Watches(this, deps);
+  }
+
+  isCutOff(): boolean {
+    return this.deps.isCutOff();
   }
 
   get streamCount(): number {

@@ -109,6 +109,7 @@ export interface RespServer {
   disconnectAll(): void;
   readonly connectionCount: number;
   readonly sentinel: Pick<Sentinel, 'poll' | 'resign'>;
+  readonly health: Pick<NodeHealth, 'isCutOff' | 'isWorseThanOthers'>;
   clients(): Iterable<ClientConnection>;
   /** Includes the node's slow log, which the other front ends also add to. */
   readonly statistics: ServerStatistics;

@@ -1,13 +1,21 @@
 /**
  * Runs blocking commands (docs/decisions/0097-generic-call.md). A call waits for the client's earlier calls on its keys,
  * and is then sent to a node. If that node fails, the client looks up whether the call has taken anything, and
- * otherwise sends it to another node with the rest of its timeout.
+ * otherwise sends it to another node with the rest of its timeout. If a pop's caller has stopped waiting by then, the client
+ * puts the elements back.
  *
  * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
  * queues.
  */
 import { QuorateError, toHex, type ErrorReason, type MonoMs } from '../../base/index.js';
-import { decodeReply, errorOfReply, MalformedMessage, type DecodedReply } from '../../codec/cache/index.js';
+import {
+  decodeReply,
+  errorOfReply,
+  MalformedMessage,
+  OperationKind,
+  type DecodedReply,
+} from '../../codec/cache/index.js';
+import { Call } from '../calls/call.js';
 import { KeyedQueue, Polling } from '../calls/multi-step.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -22,6 +30,12 @@ import { BlockingStream, type CallSession, type Outcome } from './blocking-strea
 const CALLS_MAX = 4096;
 /** A call tries to reach a node for at least this long, however short its timeout is. */
 const ATTEMPTS_MS_MIN = 1000;
+/** How long after its deadline a pop waits for its node to say that it has ended. */
+const CANCEL_MS_MAX = 1000;
+/** How long a node gets to requeue a canceled pop, before the client checks that it has. */
+const REQUEUE_MS = 2000;
+/** How long the client tries to look up an abandoned pop, and then to put each part of it back. */
+const RECOVERY_MS_MAX = 5 * 60_000;
 /**
  * After these errors, the wait continues. UNAUTHENTICATED means that a login has ended, and the next stream logs in
  * again.
@@ -52,11 +66,15 @@ interface Wait {
   readonly endsAt: MonoMs;
   /** When the client stops waiting for a node's response, unless the node reports that the call is in progress. */
   readonly givesUpAt: MonoMs;
+  /** The addresses at which the call has failed. */
+  readonly avoided: Set<string>;
 }
 
 export class BlockingCalls {
   /** The number of calls in progress. */
   count = 0;
+  /** The number of abandoned pops that are being recovered. */
+  private abandonedCount = 0;
   private readonly streams = new Map<string, BlockingStream>();
   /** The calls that haven't been sent yet, by their first key. */
   private readonly unsent = new KeyedQueue();
@@ -77,18 +95,22 @@ export class BlockingCalls {
     const signal = readSignal(options?.signal);
     const deadlineMs = options?.deadline === undefined ? Infinity : runner.timeoutOf(options);
     if (signal?.aborted === true) throw signal.reason;
-    if (this.count >= CALLS_MAX)
+    if (this.count + this.abandonedCount >= CALLS_MAX)
       throw new QuorateError('OVERLOADED', `${CALLS_MAX} calls are already blocked`);
     const startMs = clock.monoMs();
     const attemptsMs = Math.max(command.timeoutMs, ATTEMPTS_MS_MIN);
     const givesUpAt = startMs + Math.min(deadlineMs, attemptsMs + runner.timeoutOf(undefined));
     const deadline = startMs + deadlineMs;
-    const wait = { command, signal, traceParent, deadline, endsAt: startMs + command.timeoutMs, givesUpAt };
+    const [endsAt, avoided] = [startMs + command.timeoutMs, new Set<string>()];
+    const wait = { command, signal, traceParent, deadline, endsAt, givesUpAt, avoided };
     const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
     const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
     const addressOf = (): string => {
       if (!haveEarlierCallsEnded()) return '';
-      const address = dispatcher.addressOf(dispatcher.routes.shardOfKey(command.keys[0] as Uint8Array));
+      const address = dispatcher.addressOf(
+        dispatcher.routes.shardOfKey(command.keys[0] as Uint8Array),
+        avoided,
+      );
       return command.effect !== 'read' && dispatcher.currentSession() === 'wait' ? '' : address;
     };
     this.count++;
@@ -170,26 +192,27 @@ export class BlockingCalls {
         ? Math.min(DEADLINE_MS_DEFAULT, wait.deadline - this.deps.clock.monoMs())
         : 0;
     };
+    const sessions = session === null ? [] : shards.map((shard) => ({ ...session, shard }));
+    const lookUp = async (limits: Partial<Wait>): Promise<DecodedReply | null> =>
+      this.lookUp({ ...wait, ...limits }, call, sessions, clusterId);
     let reply: DecodedReply | null = null;
     let outcome: Outcome | null;
     try {
       outcome = await this.outcomeOf(wait, sent, extraMs);
+      if (outcome !== null && 'reply' in outcome) reply = readReply(outcome.reply);
+      else wait.avoided.add(address);
       if (outcome === null) stream.cancel(id);
-      else if ('reply' in outcome) reply = readReply(outcome.reply);
-      else this.checkResumable(command, outcome);
+      else if (!('reply' in outcome)) this.checkResumable(command, outcome);
+      if (outcome === null && clock.monoMs() >= wait.deadline) {
+        if (command.effect === 'pop') await this.awaitCancellation(sent, address);
+        this.abandon(command, sent, lookUp);
+        return null;
+      }
+      if (isLost(outcome)) return await lookUp({}).then((found) => (found?.type === 'nil' ? null : found));
     } catch (error) {
       stream.cancel(id);
+      this.abandon(command, sent, lookUp);
       throw error;
-    }
-    const sessions =
-      session === null || routes.clusterId !== clusterId
-        ? []
-        : shards.map((shard) => ({ ...session, shard }));
-    if (isLost(outcome)) {
-      // The node requeues a pop whose caller has stopped waiting.
-      if (outcome === null && clock.monoMs() >= wait.deadline) return null;
-      const found = await this.lookUp(wait, call, sessions);
-      return found?.type === 'nil' ? null : found;
     }
     if (
       current !== null &&
@@ -198,17 +221,56 @@ export class BlockingCalls {
       outcome.error.code === 'SESSION_EXPIRED'
     )
       dispatcher.onSessionExpired(current);
-    const hasPopped =
-      command.effect === 'pop' && reply !== null && reply.type !== 'nil' && reply.type !== 'error';
+    const hasPopped = command.effect === 'pop' && hasElements(reply);
     if (session !== null && !hasPopped) void stream.confirm(id);
     if (reply?.type === 'error') throw errorOfReply(reply.text);
     if (reply?.type === 'nil' && endsAt < wait.endsAt) return null;
     // From here on, the call can't be aborted. If the confirmation gets no response, the node may have requeued the
     // elements. Unless their shard says so, they are returned, because running a job twice is better than losing it.
     if (!hasPopped || (await stream.confirm(id))) return reply;
-    const claim = { ...wait, signal: null, deadline: Infinity, givesUpAt: 0 };
-    const found = await this.lookUp(claim, call, sessions).catch(() => null);
+    const found = await lookUp({ signal: null, deadline: Infinity, givesUpAt: 0 }).catch(() => null);
     return found?.type === 'nil' ? null : reply;
+  }
+
+  /** Rejects unless the node responds. A pop that it has taken is then requeued. */
+  private async awaitCancellation(sent: Promise<Outcome>, address: string): Promise<void> {
+    const late = (): Error => notLookedUp(`${address} did not respond by the deadline`);
+    const outcome = await this.within(sent, CANCEL_MS_MAX, late, null);
+    if ('lost' in outcome && outcome.wasOpen) throw late();
+  }
+
+  /** Makes sure, in the background, that a canceled pop keeps nothing. Its node may have died with the elements. */
+  private abandon(
+    command: BlockingCommand,
+    sent: Promise<Outcome>,
+    lookUp: (limits: Partial<Wait>) => Promise<DecodedReply | null>,
+  ): void {
+    const { clock, dispatcher, events, waits } = this.deps;
+    if (command.effect !== 'pop' || waits.isClosed) return;
+    const recover = async (): Promise<void> => {
+      const outcome = await sent;
+      if ('reply' in outcome ? !hasElements(readReply(outcome.reply)) : !isLost(outcome)) return;
+      if (!('lost' in outcome)) await waits.sleep(REQUEUE_MS);
+      const givesUpAt = clock.monoMs() + RECOVERY_MS_MAX;
+      const found = await lookUp({ signal: null, deadline: Infinity, givesUpAt });
+      if (!hasElements(found)) return;
+      const { key, calls } = command.undo(found);
+      for (const value of calls) {
+        const push = new Call(OperationKind.call, key, ({ bytes, valueStart, valueEnd }) =>
+          readReply(bytes.subarray(valueStart, valueEnd)),
+        );
+        const pushed = push.promise();
+        dispatcher.submit(Object.assign(push, { value }), RECOVERY_MS_MAX);
+        const reply = await pushed;
+        if (reply.type === 'error') throw errorOfReply(reply.text);
+      }
+    };
+    this.abandonedCount++;
+    void recover()
+      .catch((error: unknown) => {
+        if (!waits.isClosed) events.emit('notRequeued', { key: command.keys[0] as Uint8Array, error });
+      })
+      .finally(() => this.abandonedCount--);
   }
 
   /** Resolves to an attempt's stored reply, which is nil if it was requeued, or to null once it can't take anything. */
@@ -216,9 +278,9 @@ export class BlockingCalls {
     wait: Wait,
     call: Uint8Array,
     sessions: readonly CallSession[],
+    clusterId: string,
   ): Promise<DecodedReply | null> {
     const { clock, dispatcher, runner } = this.deps;
-    const { clusterId } = dispatcher.routes;
     const nowMs = clock.monoMs();
     const endsAt = Math.min(wait.deadline, Math.max(wait.givesUpAt, nowMs + runner.timeoutOf(undefined)));
     const polling = new Polling(this.deps, endsAt - nowMs, wait.signal);
@@ -230,7 +292,7 @@ export class BlockingCalls {
       next !== undefined && dispatcher.routes.clusterId === clusterId;
       [next] = lookups
     ) {
-      const address = clock.monoMs() < endsAt ? dispatcher.addressOf(next.shard) : '';
+      const address = clock.monoMs() < endsAt ? dispatcher.addressOf(next.shard, wait.avoided) : '';
       let outcome: Outcome | null = null;
       if (address !== '') {
         const stream = this.streamTo(address);
@@ -242,6 +304,7 @@ export class BlockingCalls {
       if (outcome !== null && 'reply' in outcome) return readReply(outcome.reply);
       if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
       const error = outcome !== null && 'error' in outcome ? outcome.error : null;
+      if (error?.code !== 'NOT_APPLIED') wait.avoided.add(address);
       if (error?.code === 'NOT_APPLIED') lookups.shift();
       else if (error?.code === 'SESSION_EXPIRED') throw withoutSession(notLookedUp(error.message));
       else if (error !== null && isOutcome(error.code)) throw error;
@@ -301,6 +364,10 @@ export class BlockingCalls {
     }
     return stream;
   }
+}
+
+function hasElements(reply: DecodedReply | null): reply is DecodedReply & { readonly items: unknown } {
+  return reply !== null && 'items' in reply;
 }
 
 /** Whether the command may have run although no reply came. */

@@ -2,8 +2,8 @@
  * Recognizes the commands that block. They don't go through the dispatcher, so the client has to know them before it
  * sends anything (docs/decisions/0097-generic-call.md). A test compares this file with the server's registry.
  */
-import { copyBytes, decodeUtf8, encodeUtf8 } from '../../base/index.js';
-import { CALL_OPERATION } from '../../codec/cache/index.js';
+import { copyBytes, decodeUtf8, EMPTY_BYTES, encodeUtf8 } from '../../base/index.js';
+import { CALL_OPERATION, type DecodedReply } from '../../codec/cache/index.js';
 
 export interface BlockingCommand {
   /** A `pop` is undone unless the client confirms it. A `write` (a move or a consumer group read) is never undone. */
@@ -15,6 +15,8 @@ export interface BlockingCommand {
   readonly mayResume: boolean;
   /** Returns the encoded `CallOperation`, with this timeout. */
   encode(timeoutMs: number): Uint8Array;
+  /** For a pop's reply, returns the encoded calls that put its elements back, in order, and their key. */
+  undo(reply: DecodedReply): { readonly key: Uint8Array; readonly calls: readonly Uint8Array[] };
 }
 
 /** Positions in a command's arguments, which don't include its name. */
@@ -30,6 +32,8 @@ const SECONDS = /^(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/;
 const MILLISECONDS = /^\d+$/;
 /** No option or number is longer than this. */
 const WORD_BYTES_MAX = 64;
+/** The approximate size limit of a call that puts elements back. */
+const UNDO_BYTES_MAX = 256 * 1024;
 /** How many arguments each option of XREAD and XREADGROUP takes, including its name. */
 const OPTION_LENGTHS = new Map(Object.entries({ group: 3, count: 2, block: 2, claim: 2, noack: 1 }));
 
@@ -60,7 +64,35 @@ export function blockingCommandOf(command: string, given: readonly Uint8Array[])
         acceptsParts: true,
       });
     },
+    undo(reply) {
+      const isLeft = name === 'blpop' || (name === 'blmpop' && wordOf(args[keysEnd]) === 'left');
+      return undoOf(name.startsWith('bz') ? 'ZADD' : isLeft ? 'LPUSH' : 'RPUSH', reply);
+    },
   };
+}
+
+/** The reply has the key, and then each element or each member with its score. The last one goes back first. */
+function undoOf(command: string, reply: DecodedReply): ReturnType<BlockingCommand['undo']> {
+  const [key = EMPTY_BYTES, ...words] = wordsOf(reply);
+  const [head, wordsEach] = command === 'ZADD' ? [[key, encodeUtf8('NX')], 2] : [[key], 1];
+  const calls: Uint8Array[] = [];
+  while (words.length > 0) {
+    const args = [...head];
+    for (let bytes = 0; words.length > 0 && bytes < UNDO_BYTES_MAX;) {
+      for (const word of words.splice(-wordsEach).reverse()) {
+        args.push(word);
+        bytes += WORD_BYTES_MAX + word.length;
+      }
+    }
+    calls.push(CALL_OPERATION.encode({ command, args }));
+  }
+  return { key, calls };
+}
+
+function wordsOf(reply: DecodedReply): Uint8Array[] {
+  if ('items' in reply) return reply.items.flatMap(wordsOf);
+  if ('number' in reply) return [encodeUtf8(String(reply.number).replace('Infinity', 'inf'))];
+  return reply.type === 'string' ? [reply.bytes] : [];
 }
 
 function layoutOf(name: string, args: readonly Uint8Array[]): Layout | null {
@@ -97,6 +129,7 @@ function streamLayoutOf(effect: Layout['effect'], args: readonly Uint8Array[]): 
   return timeoutAt < 0 ? null : { effect, timeoutAt, keysAt: at + 1, keysEnd: (at + 1 + args.length) >> 1 };
 }
 
-function wordOf(argument: Uint8Array | undefined): string {
+/** An argument in lowercase, or '' if it is missing or too long for an option or a number. */
+export function wordOf(argument: Uint8Array | undefined): string {
   return argument === undefined || argument.length > WORD_BYTES_MAX ? '' : decodeUtf8(argument).toLowerCase();
 }

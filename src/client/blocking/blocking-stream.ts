@@ -112,10 +112,8 @@ export class BlockingStream implements ClientStreamHandler {
     return !this.isEnded && 'reply' in (await this.outcomeOf(id));
   }
 
-  /** Ends a call. If it has popped something, the node requeues it. */
+  /** Ends a call, which still gets an outcome. If it has popped something, the node requeues it. */
   cancel(id: number): void {
-    this.pending.delete(id);
-    this.waiting.delete(id);
     this.sendHeader({ cancelId: id });
   }
 
@@ -142,8 +140,8 @@ export class BlockingStream implements ClientStreamHandler {
       this.deps.dispatcher.avoid(this.address);
       return this.close('the node stopped responding');
     }
-    // A request for a session always gets a response, and involves no shard.
-    this.sendHeader({ wantSession: true });
+    // A request for a session always gets a response, and involves no shard. A node that is cut off also ends the calls.
+    this.sendHeader({ wantSession: true, confirmsPops: true });
     this.cancelProbe = this.deps.timers.after(PROBE_MS, () => this.probe());
   }
 

@@ -63,6 +63,16 @@ export class LinkPool {
     return leader?.state === 'open' ? leader : null;
   }
 
+  /** Like `choose`, but returns a stream to one of the `avoided` addresses only if no other is usable or about to open. */
+  chooseExcept(shard: GroupId, avoided: ReadonlySet<string>, now: MonoMs): NodeLink | null {
+    const best = this.choose(shard, null, now);
+    if (best === null || !avoided.has(best.address)) return best;
+    const other = [...this].find(({ isUsable, address }) => isUsable && !avoided.has(address));
+    if (other !== undefined) return other;
+    this.openAnother(now);
+    return [...this].some((link) => isWorthWaitingFor(link, now)) ? null : best;
+  }
+
   /**
    * Like `choose`, for reads that any replica can serve. It prefers a follower's node to the leader's node. `present`
    * is kept as long as it is usable and its node has a replica of the shard.

@@ -52,7 +52,7 @@ export interface ClientOperation {
    * dummy `key` that was chosen only because it hashes to the desired shard.
    */
   readonly database?: number;
-  /** A transaction's keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
+  /** Its keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
   /** The value to write. For a transaction, a scan or a `call` (any Redis command), this is the encoded message. */
   readonly value: Uint8Array;
@@ -108,6 +108,16 @@ export function isRead(operation: ClientOperation): boolean {
  */
 export function isReplicaRead(operation: ClientOperation): boolean {
   return isRead(operation) && isForAnyReplica(operation.consistency);
+}
+
+export function isOnAllKeys({ kind }: ClientOperation): boolean {
+  return kind === OperationKind.clear || kind === OperationKind.scan;
+}
+
+/** The keys on which the operation keeps its place in the call order. */
+export function orderedKeysOf(operation: ClientOperation): readonly Uint8Array[] {
+  const { key, otherKeys = NO_KEYS } = operation;
+  return isOnAllKeys(operation) || isReplicaRead(operation) ? NO_KEYS : [key, ...otherKeys];
 }
 
 /**

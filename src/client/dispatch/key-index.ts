@@ -1,148 +1,155 @@
 /**
- * Finds superseded writes. A write is superseded when a later operation on its key has completed or may have taken
- * effect. If a superseded write is rejected, it must not be retried, because it would then take effect after that later
- * operation.
+ * Lists each key's pending operations in call order. That shows which earlier operations a call has to wait for, and which
+ * writes are *superseded*, because a later operation on their key has completed or may have taken effect. If a superseded
+ * write is rejected, it must not be retried, because it would then take effect after that later operation.
  *
- * The index is a hash table of the pending operations. Each bucket is a linked list in call order. Keys are compared
- * byte by byte, so a hash collision never marks the wrong write. Completed operations aren't tracked.
- *
- * An operation is in the bucket of its first key. A transaction's other keys are in a separate map, which costs nothing
- * while it is empty.
- *
- * No lookup is needed while responses arrive in order, as they almost always do. So new operations are kept in a plain
- * list, and their keys are hashed only when a lookup needs them.
+ * No lookup is needed while all operations are in their shards' streams and are answered in order, as they almost always
+ * are. So new operations are kept in a plain list, and their keys are hashed only when a lookup needs them.
  */
 import { equalBytes } from '../../base/index.js';
 
 const NONE = -1;
-const BUCKET_BITS = 15;
-/** The bucket of the operations whose keys aren't hashed yet. */
-const UNHASHED = 1 << BUCKET_BITS;
-const Superseded = { no: 0, onFirstKey: 1, onOtherKey: 2 } as const;
 
 /** Accesses operations by their index in the table. */
 export interface IndexedOperations {
-  keyOf(pendingIndex: number): Uint8Array;
-  otherKeysOf(pendingIndex: number): readonly Uint8Array[];
+  /** The keys on which the operation is ordered. */
+  keysOf(pendingIndex: number): readonly Uint8Array[];
   isWrite(pendingIndex: number): boolean;
-  /** The operation's number. Operations are numbered in call order. */
-  numberOf(pendingIndex: number): number;
+}
+
+/** One key of one operation. Keys with the same 32-bit hash share a list. */
+class KeyUse {
+  after: KeyUse | null = null;
+  /** The closest write before this one, which may have been removed since. */
+  private write: KeyUse | null;
+  isRemoved = false;
+  isSuperseded = false;
+
+  constructor(
+    readonly pendingIndex: number,
+    readonly key: Uint8Array,
+    readonly hash: number,
+    readonly isWrite: boolean,
+    public before: KeyUse | null,
+  ) {
+    this.write = before?.isWrite === false ? before.earlierWrite() : before;
+    if (before !== null) before.after = this;
+  }
+
+  earlierWrite(): KeyUse | null {
+    while (this.write?.isRemoved === true) this.write = this.write.write;
+    return this.write;
+  }
+
+  remove(): void {
+    const { before, after } = this;
+    if (before !== null) before.after = after;
+    if (after !== null) after.before = before;
+    this.before = this.after = null;
+    this.isRemoved = true;
+    // Otherwise a busy key's removed writes would all stay reachable.
+    this.earlierWrite();
+  }
 }
 
 export class KeyIndex {
-  private readonly lastOfBucket = new Int32Array(UNHASHED + 1).fill(NONE);
-  /** For each bucket, the transactions that have one of their other keys in it. */
-  private readonly byOtherKey = new Map<number, Set<number>>();
-  private buckets: Int32Array;
+  /** By the key's hash. */
+  private readonly lastUses = new Map<number, KeyUse>();
+  /** By the operation's index. The other operations are in the list that ends with `lastNew`. */
+  private readonly uses = new Map<number, readonly KeyUse[]>();
+  private lastNew = NONE;
   private before: Int32Array;
   private after: Int32Array;
-  private superseded: Uint8Array;
 
   constructor(
     private readonly operations: IndexedOperations,
     capacity: number,
   ) {
-    this.buckets = new Int32Array(capacity);
     this.before = new Int32Array(capacity);
     this.after = new Int32Array(capacity);
-    this.superseded = new Uint8Array(capacity);
   }
 
   grow(capacity: number): void {
-    const { buckets, before, after, superseded } = this;
-    this.buckets = new Int32Array(capacity);
-    this.buckets.set(buckets);
+    const { before, after } = this;
     this.before = new Int32Array(capacity);
     this.before.set(before);
     this.after = new Int32Array(capacity);
     this.after.set(after);
-    this.superseded = new Uint8Array(capacity);
-    this.superseded.set(superseded);
   }
 
   /** Adds an operation that was called after all operations already in the index. */
   add(pendingIndex: number): void {
-    this.superseded[pendingIndex] = Superseded.no;
-    this.append(pendingIndex, UNHASHED);
-  }
-
-  private append(pendingIndex: number, bucket: number): void {
-    const last = this.lastOfBucket[bucket] as number;
-    this.buckets[pendingIndex] = bucket;
-    this.before[pendingIndex] = last;
+    this.before[pendingIndex] = this.lastNew;
     this.after[pendingIndex] = NONE;
-    if (last !== NONE) this.after[last] = pendingIndex;
-    this.lastOfBucket[bucket] = pendingIndex;
-  }
-
-  /** Moves the unhashed operations to their buckets, in call order. */
-  private hashNewKeys(): void {
-    let pendingIndex = this.lastOfBucket[UNHASHED] as number;
-    if (pendingIndex === NONE) return;
-    this.lastOfBucket[UNHASHED] = NONE;
-    while (this.before[pendingIndex] !== NONE) pendingIndex = this.before[pendingIndex] as number;
-    while (pendingIndex !== NONE) {
-      const next = this.after[pendingIndex] as number;
-      this.append(pendingIndex, bucketOf(this.operations.keyOf(pendingIndex)));
-      for (const key of this.operations.otherKeysOf(pendingIndex)) {
-        const indexes = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
-        this.byOtherKey.set(bucketOf(key), indexes.add(pendingIndex));
-      }
-      pendingIndex = next;
-    }
+    if (this.lastNew !== NONE) this.after[this.lastNew] = pendingIndex;
+    this.lastNew = pendingIndex;
   }
 
   remove(pendingIndex: number): void {
-    const before = this.before[pendingIndex] as number;
-    const after = this.after[pendingIndex] as number;
-    if (before !== NONE) this.after[before] = after;
-    if (after !== NONE) this.before[after] = before;
-    else this.lastOfBucket[this.buckets[pendingIndex] as number] = before;
-    if (this.byOtherKey.size === 0) return;
-    for (const key of this.operations.otherKeysOf(pendingIndex)) {
-      const indexes = this.byOtherKey.get(bucketOf(key));
-      if (indexes?.delete(pendingIndex) === true && indexes.size === 0) this.byOtherKey.delete(bucketOf(key));
+    const uses = this.uses.size === 0 ? undefined : this.uses.get(pendingIndex);
+    if (uses === undefined) {
+      const before = this.before[pendingIndex] as number;
+      const after = this.after[pendingIndex] as number;
+      if (before !== NONE) this.after[before] = after;
+      if (after !== NONE) this.before[after] = before;
+      else this.lastNew = before;
+      return;
     }
-  }
-
-  /** The operation completed or may have taken effect, so earlier writes to any of its keys are superseded. */
-  markEarlier(pendingIndex: number): void {
-    const { operations } = this;
-    this.hashNewKeys();
-    const number = operations.numberOf(pendingIndex);
-    this.markOnKey(operations.keyOf(pendingIndex), number, this.before[pendingIndex] as number);
-    for (const key of operations.otherKeysOf(pendingIndex)) {
-      this.markOnKey(key, number, this.lastOfBucket[bucketOf(key)] as number);
+    this.uses.delete(pendingIndex);
+    for (const use of uses) {
+      if (use.after === null && use.before === null) this.lastUses.delete(use.hash);
+      else if (use.after === null) this.lastUses.set(use.hash, use.before as KeyUse);
+      use.remove();
     }
   }
 
   /**
-   * Marks the key's writes whose numbers are below `number`. It walks the key's bucket backward from the index `last`.
+   * Returns an earlier operation that shares a key with this one and that `matches`, or -1. Two reads don't count. On each
+   * key, it looks no further than the closest write.
    */
-  private markOnKey(key: Uint8Array, number: number, last: number): void {
-    const { operations, superseded, byOtherKey } = this;
-    for (let pendingIndex = last; pendingIndex !== NONE; pendingIndex = this.before[pendingIndex] as number) {
-      if (operations.numberOf(pendingIndex) >= number || !operations.isWrite(pendingIndex)) continue;
-      if (!equalBytes(operations.keyOf(pendingIndex), key)) continue;
-      if (superseded[pendingIndex] === Superseded.onFirstKey) break; // all earlier writes are already marked
-      superseded[pendingIndex] = Superseded.onFirstKey;
+  findEarlier(pendingIndex: number, matches: (earlier: number) => boolean): number {
+    for (const use of this.usesOf(pendingIndex)) {
+      let other = use.isWrite ? use.before : use.earlierWrite();
+      for (; other !== null; other = other.isWrite ? null : other.before)
+        if (other.pendingIndex !== pendingIndex && matches(other.pendingIndex)) return other.pendingIndex;
     }
-    if (byOtherKey.size === 0) return;
-    for (const pendingIndex of byOtherKey.get(bucketOf(key)) ?? []) {
-      if (operations.numberOf(pendingIndex) >= number) return;
-      if (this.isSuperseded(pendingIndex)) continue;
-      if (operations.otherKeysOf(pendingIndex).some((other) => equalBytes(other, key)))
-        superseded[pendingIndex] = Superseded.onOtherKey;
+    return NONE;
+  }
+
+  /** The operation completed or may have taken effect, so earlier writes to any of its keys are superseded. */
+  markEarlier(pendingIndex: number): void {
+    for (const use of this.usesOf(pendingIndex)) {
+      for (let write = use.earlierWrite(); write !== null; write = write.earlierWrite()) {
+        if (!equalBytes(write.key, use.key)) continue;
+        if (write.isSuperseded) break; // so are all earlier ones
+        write.isSuperseded = true;
+      }
     }
   }
 
   isSuperseded(pendingIndex: number): boolean {
-    return this.superseded[pendingIndex] !== Superseded.no;
+    return this.uses.get(pendingIndex)?.some(({ isSuperseded }) => isSuperseded) === true;
   }
-}
 
-function bucketOf(key: Uint8Array): number {
-  return hashOfKey(key) >>> (32 - BUCKET_BITS);
+  private usesOf(pendingIndex: number): readonly KeyUse[] {
+    let at = this.lastNew;
+    this.lastNew = NONE;
+    while (at !== NONE && this.before[at] !== NONE) at = this.before[at] as number;
+    for (; at !== NONE; at = this.after[at] as number) this.hashKeysOf(at);
+    return this.uses.get(pendingIndex) as readonly KeyUse[];
+  }
+
+  private hashKeysOf(pendingIndex: number): void {
+    const { operations, lastUses } = this;
+    const isWrite = operations.isWrite(pendingIndex);
+    const uses = operations.keysOf(pendingIndex).map((key) => {
+      const hash = hashOfKey(key) | 0;
+      const use = new KeyUse(pendingIndex, key, hash, isWrite, lastUses.get(hash) ?? null);
+      lastUses.set(hash, use);
+      return use;
+    });
+    this.uses.set(pendingIndex, uses);
+  }
 }
 
 /** Hashes with FNV-1a, and then applies the final mix of MurmurHash3, so that the high bits depend on the whole key. */

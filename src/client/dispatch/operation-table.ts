@@ -6,7 +6,7 @@
  * matches no operation's ID, and is dropped.
  */
 import { assert, QuorateError, type MonoMs } from '../../base/index.js';
-import { isRead, NO_KEYS, type ClientOperation } from '../connections/operation.js';
+import { isRead, orderedKeysOf, type ClientOperation } from '../connections/operation.js';
 import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations } from './key-index.js';
 
@@ -18,7 +18,7 @@ export const NO_INDEX = -1;
 
 /**
  * Which list an operation is in. `fresh` operations were never sent, `rejected` ones await a retry, `sent` ones are in
- * flight, and `held` ones wait for an operation on one of their keys that has stepped aside (shard-queues.ts).
+ * flight, and `held` ones wait for an earlier operation on one of their keys (shard-queues.ts).
  */
 export const Place = { free: 0, fresh: 1, rejected: 2, sent: 3, held: 4 } as const;
 export type Place = (typeof Place)[keyof typeof Place];
@@ -231,6 +231,11 @@ export class OperationTable {
     this.keys.markEarlier(pendingIndex);
   }
 
+  /** See `KeyIndex.findEarlier`. */
+  findEarlierOnKeys(pendingIndex: number, matches: (earlier: number) => boolean): number {
+    return this.keys.findEarlier(pendingIndex, matches);
+  }
+
   /** Whether a later operation on the same key has completed or may have taken effect. */
   isSuperseded(pendingIndex: number): boolean {
     return this.keys.isSuperseded(pendingIndex);
@@ -268,10 +273,10 @@ export class OperationTable {
     return this.next[pendingIndex] as number;
   }
 
-  /** Inserts the index in call order. It searches from the end, because the index is almost always last. */
+  /** Inserts the index in call order. It is almost always last, or else first. */
   insert(list: OperationList, pendingIndex: number): void {
     const number = this.numbers[pendingIndex] as number;
-    let before = list.last;
+    let before = list.count > 0 && (this.numbers[list.first] as number) > number ? NO_INDEX : list.last;
     while (before !== NO_INDEX && (this.numbers[before] as number) > number)
       before = this.previous[before] as number;
     const behind = before === NO_INDEX ? list.first : (this.next[before] as number);
@@ -366,10 +371,8 @@ export class OperationTable {
 
   private createIndex(capacity: number): KeyIndex {
     const operations: IndexedOperations = {
-      keyOf: (pendingIndex) => this.operation(pendingIndex).key,
-      otherKeysOf: (pendingIndex) => this.operation(pendingIndex).otherKeys ?? NO_KEYS,
+      keysOf: (pendingIndex) => orderedKeysOf(this.operation(pendingIndex)),
       isWrite: (pendingIndex) => !isRead(this.operation(pendingIndex)),
-      numberOf: (pendingIndex) => this.numberOf(pendingIndex),
     };
     return new KeyIndex(operations, capacity);
   }

@@ -231,15 +231,15 @@ export class RequestDispatcher {
 
   /**
    * Returns the address of the node that an operation on the shard would be sent to, or '' if none is reachable yet.
-   * Throws if the client is closed or its login is rejected.
+   * It prefers nodes that aren't `avoided`. Throws if the client is closed or its login is rejected.
    */
-  addressOf(shard: number): string {
+  addressOf(shard: number, avoided: ReadonlySet<string>): string {
     if (this.isClosed) throw clientIsClosed();
     if (this.loginRejection !== null) throw this.loginRejection;
     if (!this.routes.isKnown) return '';
     const now = this.ports.clock.monoMs();
     this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
-    return this.links.choose(shard, null, now)?.address ?? '';
+    return this.links.chooseExcept(shard, avoided, now)?.address ?? '';
   }
 
   /** See `ClientSessions.current`. Requests a session if one is due. */

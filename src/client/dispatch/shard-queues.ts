@@ -8,8 +8,10 @@
  * - After a failure, the queue waits until it has nothing in flight. It looks up the outcome of each write that is *in
  *   doubt*, because its response was lost. It then sends the operations that haven't run again, in order and with new
  *   sequence numbers. After they complete, it continues with the operations that were never sent.
- * - An operation that is rejected for a lock or for memory *steps aside*. It is retried in another queue, and holds back
- *   only the later operations on its keys.
+ * - An operation with keys in several shards goes in another queue. So does one that is rejected for a lock or for memory,
+ *   which *steps aside*.
+ * - An operation is *held* until the earlier operations on its keys have ended, or are ahead of it in the same stream. Two
+ *   reads don't wait for each other, and operations on other keys pass it.
  * - A write is *superseded*, and isn't retried, if a later operation on its key has completed or may have taken effect.
  *   That happens without a session, or after an error that the shard stores. A transaction counts as an operation on all
  *   of its keys, and a clear as an operation on every key.
@@ -38,11 +40,13 @@ import { DEADLINE_MS_DEFAULT } from '../client-options.js';
 import {
   clusterWasReplaced,
   dependsOnCluster,
+  isOnAllKeys,
   isOutcome,
   isRead,
   isReplicaRead,
   lostWithStream,
   mayRepeat,
+  NO_KEYS,
   notSentInTime,
   operationBytes,
   supersededError,
@@ -64,8 +68,8 @@ import {
 /**
  * A shard's queues. Only the main one is ordered.
  * - `replica` has the reads that any replica can serve.
- * - `aside` has the operations that have stepped aside. No two of them share a key.
- * - `across` has the writes with keys in several shards whose first key is in this one, which stores their replies.
+ * - `aside` has the operations that have stepped aside.
+ * - `across` has the operations with keys in several shards whose first key is in this one, which stores their replies.
  */
 export const Lane = { main: 0, replica: 1, aside: 2, across: 3 } as const;
 export type Lane = (typeof Lane)[keyof typeof Lane];
@@ -81,12 +85,8 @@ export class ShardQueue<Stream> {
   readonly rejected = createList(Place.rejected);
   readonly sent = createList(Place.sent);
   readonly held = createList(Place.held);
-  /** The hashes of the keys of the operations that are held or have stepped aside. */
-  readonly heldKeys = new Set<number>();
   /** The operations whose rejection in the current attempt concerns only them. */
   readonly mayStepAside = new Set<ClientOperation>();
-  /** An operation that had stepped aside has ended, so `heldKeys` is out of date. */
-  mayUnhold = false;
   /** What `sent` takes of the queue's send window. */
   readonly inFlight = new InFlight();
   /** The number of writes in `sent`, and their session. */
@@ -158,6 +158,10 @@ export class ShardQueues<Stream> {
   private barriers: number[] = [];
   /** The first barrier, or Infinity if there is none. Operations with a higher number must wait. */
   private sendableUpTo = Infinity;
+  /** The pending operations that have ever been held or unordered. While there are none, no key has to be looked up. */
+  private readonly outOfLine = new Set<number>();
+  /** The held operations, by the operation that they wait for. Some may have ended since. */
+  private readonly waiters = new Map<number, Set<number>>();
 
   constructor(usesSessions: boolean) {
     this.sessions = new ClientSessions(usesSessions);
@@ -176,15 +180,25 @@ export class ShardQueues<Stream> {
     const queue = this.queueFor(operation, isReplicaRead(operation) ? Lane.replica : Lane.main);
     const pendingIndex = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
     this.table.insert(queue.fresh, pendingIndex);
+    if (isUnordered(queue)) this.outOfLine.add(pendingIndex);
     this.markReady(queue);
     return pendingIndex;
   }
 
-  private queueFor({ key, database = 0 }: ClientOperation, lane: Lane): ShardQueue<Stream> {
-    const main = this.queues[
+  /** An operation for the main queue goes to `Lane.across` if it has keys in other shards. */
+  private queueFor(operation: ClientOperation, lane: Lane): ShardQueue<Stream> {
+    const { key, database = 0, otherKeys = NO_KEYS } = operation;
+    const main = this.mainQueueOf(database, key);
+    if (lane !== Lane.main) return this.laneOf(main, lane);
+    for (const other of otherKeys)
+      if (this.mainQueueOf(database, other) !== main) return this.laneOf(main, Lane.across);
+    return main;
+  }
+
+  private mainQueueOf(database: number, key: Uint8Array): ShardQueue<Stream> {
+    return this.queues[
       this.queueOfSlot[this.placements.slotOf(database, key)] as number
     ] as ShardQueue<Stream>;
-    return lane === Lane.main ? main : this.laneOf(main, lane);
   }
 
   private laneOf(main: ShardQueue<Stream>, lane: Lane): ShardQueue<Stream> {
@@ -239,10 +253,7 @@ export class ShardQueues<Stream> {
   takeReady(): readonly ShardQueue<Stream>[] {
     const { ready } = this;
     this.ready = [];
-    for (const queue of ready) {
-      if (queue.mayUnhold) this.unhold(queue);
-      queue.isReady = false;
-    }
+    for (const queue of ready) queue.isReady = false;
     return ready;
   }
 
@@ -293,69 +304,78 @@ export class ShardQueues<Stream> {
    */
   private beginAttempt(queue: ShardQueue<Stream>): void {
     const { table } = this;
-    const { rejected, heldKeys } = queue;
+    const { rejected } = queue;
     queue.firstMissed = Infinity;
     if (rejected.count === 0) queue.phase = 'fresh';
     else queue.phase = this.firstInDoubt(queue) === NO_INDEX ? 'repeating' : 'resolving';
     if (queue.phase === 'resolving' || rejected.count + queue.mayStepAside.size === 0) return;
-    const earlierKeys = new Set<number>();
     let mayStepAside = queue.mayStepAside.size > 0;
     for (const pendingIndex of this.indexesIn(rejected)) {
       const operation = table.operation(pendingIndex);
       this.leaveSession(pendingIndex, queue);
       mayStepAside &&= !isOnAllKeys(operation);
-      if (!mayStepAside) continue;
-      const keys = hashesOf(operation);
-      const isFirst = !keys.some((key) => earlierKeys.has(key) || heldKeys.has(key));
-      const stepsAside = isFirst && queue.mayStepAside.has(operation);
-      for (const key of keys) (stepsAside ? heldKeys : earlierKeys).add(key);
-      if (stepsAside) this.move(pendingIndex, this.laneOf(queue, Lane.aside), Place.fresh);
+      if (table.rejectionOf(pendingIndex)?.code === 'SEVERAL_SHARDS')
+        this.move(pendingIndex, this.laneOf(queue, Lane.across), Place.fresh);
+      else if (mayStepAside && queue.mayStepAside.has(operation) && this.isFirstOnKeys(pendingIndex))
+        this.move(pendingIndex, this.laneOf(queue, Lane.aside), Place.fresh);
     }
     queue.mayStepAside.clear();
   }
 
-  /** Puts the held operations back in line, where `next` holds those again that still have to wait. */
-  private unhold(main: ShardQueue<Stream>): void {
-    const { heldKeys } = main;
-    const { fresh, rejected, sent } = this.laneOf(main, Lane.aside);
-    main.mayUnhold = false;
-    heldKeys.clear();
-    for (const pendingIndex of this.indexesIn(fresh, rejected, sent))
-      for (const key of hashesOf(this.table.operation(pendingIndex))) heldKeys.add(key);
-    for (const pendingIndex of this.indexesIn(main.held)) this.move(pendingIndex, main, Place.rejected);
+  private isFirstOnKeys(pendingIndex: number): boolean {
+    return this.table.findEarlierOnKeys(pendingIndex, () => true) === NO_INDEX;
   }
 
   /** The operation to send next, or `NO_INDEX`. */
   next(queue: ShardQueue<Stream>): number {
     if (queue.isLosingKeys || queue.phase === 'resolving') return this.firstInDoubt(queue);
-    if (isUnordered(queue)) return queue.rejected.count > 0 ? queue.rejected.first : queue.fresh.first;
     const { table } = this;
-    const { heldKeys, scriptTrials } = queue;
+    const { scriptTrials } = queue;
     for (;;) {
       const pendingIndex = this.nextInOrder(queue);
-      if (pendingIndex === NO_INDEX || (this.isRemapDue && this.mayUseMovingKeys(pendingIndex)))
-        return NO_INDEX;
+      if (pendingIndex === NO_INDEX) return NO_INDEX;
       const operation = table.operation(pendingIndex);
+      // Earlier operations on keys that are moving here may still be in their old shard's queue.
+      if (this.isRemapDue && isOnAllKeys(operation)) return NO_INDEX;
       if (scriptTrials.size > 0 && scriptTrials.has(hashBytes(operation.key))) return NO_INDEX;
-      if (heldKeys.size > 0 && isOnAllKeys(operation)) return NO_INDEX;
-      if (heldKeys.size > 0 && hashesOf(operation).some((key) => heldKeys.has(key))) {
-        for (const key of hashesOf(operation)) heldKeys.add(key);
-        this.move(pendingIndex, queue, Place.held);
-      } else if ((operation.otherKeys?.length ?? 0) > 0 && this.isCrossShardWrite(operation, queue)) {
-        this.move(pendingIndex, this.laneOf(queue, Lane.across), Place.fresh);
-      } else {
-        const isBarrier = table.numberOf(pendingIndex) === this.sendableUpTo;
-        return isBarrier && this.queues.some(this.isBeforeBarrier) ? NO_INDEX : pendingIndex;
-      }
+      if (this.outOfLine.size > 0 && this.holds(pendingIndex, queue)) continue;
+      const isBarrier = table.numberOf(pendingIndex) === this.sendableUpTo;
+      return isBarrier && this.queues.some(this.isBeforeBarrier) ? NO_INDEX : pendingIndex;
     }
   }
 
-  private isCrossShardWrite(operation: ClientOperation, { index }: ShardQueue<Stream>): boolean {
-    const { otherKeys = [], database = 0 } = operation;
-    return (
-      !isRead(operation) &&
-      otherKeys.some((key) => this.queueOfSlot[this.placements.slotOf(database, key)] !== index)
-    );
+  /** Holds the operation if it would otherwise overtake an earlier one. */
+  private holds(pendingIndex: number, queue: ShardQueue<Stream>): boolean {
+    const { table, waiters } = this;
+    const isAhead = (other: number): boolean =>
+      !isUnordered(queue) && table.queueOf(other) === queue.index && table.placeOf(other) === Place.sent;
+    const earlier = isOnAllKeys(table.operation(pendingIndex))
+      ? this.findPassed(queue, table.numberOf(pendingIndex))
+      : table.findEarlierOnKeys(pendingIndex, (other) => !isAhead(other));
+    if (earlier === NO_INDEX) return false;
+    waiters.set(earlier, (waiters.get(earlier) ?? new Set<number>()).add(pendingIndex));
+    this.move(pendingIndex, queue, Place.held);
+    return true;
+  }
+
+  /** Returns an operation below this number that is held or has stepped aside, or `NO_INDEX`. */
+  private findPassed({ held, others }: ShardQueue<Stream>, number: number): number {
+    const aside = others[Lane.aside];
+    const lists = aside === undefined ? [held] : [held, aside.fresh, aside.rejected, aside.sent];
+    return lists.find((list) => hasEarlier(this.table, list, number))?.first ?? NO_INDEX;
+  }
+
+  /** Puts the operations that wait for this one back in line, where `next` holds those again that still have to wait. */
+  private wakeWaitersOf(pendingIndex: number): void {
+    const waiters = this.waiters.get(pendingIndex) ?? [];
+    this.waiters.delete(pendingIndex);
+    // In this order, each one is inserted at the front.
+    for (const waiter of [...waiters].reverse()) {
+      if (this.table.placeOf(waiter) !== Place.held) continue;
+      const queue = this.queueOf(waiter);
+      this.move(waiter, queue, Place.fresh);
+      this.markReady(queue);
+    }
   }
 
   /** Whether the queue has an operation that was called before the first barrier, and must run before it. */
@@ -363,30 +383,18 @@ export class ShardQueues<Stream> {
     lane !== Lane.replica &&
     [sent, rejected, fresh, held].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
 
-  /**
-   * Whether the operation may use keys that are moving to another shard. Earlier operations on those keys may still be
-   * in the old shard's queue.
-   */
-  private mayUseMovingKeys(pendingIndex: number): boolean {
-    const operation = this.table.operation(pendingIndex);
-    if (isOnAllKeys(operation)) return true;
-    return (
-      operation.otherKeys?.some((key) => this.queueFor({ ...operation, key }, Lane.main).isLosingKeys) ===
-      true
-    );
-  }
-
   private nextInOrder(queue: ShardQueue<Stream>): number {
+    if (isUnordered(queue) && queue.rejected.count > 0) return queue.rejected.first;
     if (queue.phase === 'repeating') {
       if (queue.rejected.count > 0 || queue.sent.count > 0) return queue.rejected.first;
       queue.phase = 'fresh';
     }
     const pendingIndex = queue.fresh.first;
-    const isHeld =
+    const isBehindBarrier =
       pendingIndex !== NO_INDEX &&
-      queue.lane === Lane.main &&
+      queue.lane !== Lane.replica &&
       this.table.numberOf(pendingIndex) > this.sendableUpTo;
-    return isHeld ? NO_INDEX : pendingIndex;
+    return isBehindBarrier ? NO_INDEX : pendingIndex;
   }
 
   private firstInDoubt({ rejected }: ShardQueue<Stream>): number {
@@ -472,6 +480,7 @@ export class ShardQueues<Stream> {
     if (!isRead(operation)) queue.sentWrites++;
     if (operation.isScriptTrial === true && queue.lane === Lane.main)
       queue.scriptTrials.add(hashBytes(operation.key));
+    if (this.waiters.size > 0) this.wakeWaitersOf(pendingIndex);
   }
 
   // Responses
@@ -497,10 +506,8 @@ export class ShardQueues<Stream> {
       this.markSuperseded(pendingIndex, queue);
     if (place === Place.sent) this.removeSent(pendingIndex, queue, operation);
     else table.remove(listOf(queue, place), pendingIndex);
-    if (queue.lane === Lane.aside) {
-      queue.main.mayUnhold = true;
-      this.markReady(queue.main);
-    }
+    if (this.outOfLine.size > 0) this.outOfLine.delete(pendingIndex);
+    if (this.waiters.size > 0) this.wakeWaitersOf(pendingIndex);
     if (queue.isLosingKeys) this.markReady(queue);
     if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();
     this.leaveSession(pendingIndex, queue);
@@ -533,16 +540,11 @@ export class ShardQueues<Stream> {
     const isForSession = session !== null && (reason === 'SESSION_EXPIRED' || reason === 'SEVERAL_SHARDS');
     if (!isUnknown && !isForSession && !mayRepeat(table.operation(pendingIndex), reason)) return error;
     table.setRejection(pendingIndex, doubt ?? error);
-    if (!isUnknown && (isUnordered(queue) || reason === 'SEVERAL_SHARDS'))
-      this.leaveSession(pendingIndex, queue);
-    if (reason === 'SEVERAL_SHARDS') {
-      const across = this.laneOf(queue.main, Lane.across);
-      this.moveBack(pendingIndex, queue, across, across.fresh);
-      return null;
-    }
+    if (!isUnknown && isUnordered(queue)) this.leaveSession(pendingIndex, queue);
     if (queue.lane === Lane.main) {
       if (!isUnknown && concernsOperation(reason)) queue.mayStepAside.add(table.operation(pendingIndex));
-      else if (session !== null)
+      // Reads don't wait for memory. If one has passed the write, that write is superseded.
+      if (session !== null && !isLackOfMemory(reason))
         queue.firstMissed = Math.min(queue.firstMissed, table.numberOf(pendingIndex));
     }
     // A read that the replica is too old for goes to the leader as a new operation. As a retry it would stop the leader's
@@ -635,6 +637,7 @@ export class ShardQueues<Stream> {
     table.remove(listOf(from, table.placeOf(pendingIndex)), pendingIndex);
     table.setQueue(pendingIndex, to.index);
     table.insert(listOf(to, place), pendingIndex);
+    if (place === Place.held || isUnordered(to)) this.outOfLine.add(pendingIndex);
     if (to !== from) this.markReady(to);
   }
 
@@ -711,19 +714,15 @@ export class ShardQueues<Stream> {
     }
     // Operations that have stepped aside get back in line, because their keys may have gone different ways.
     for (const queue of losing) {
-      queue.heldKeys.clear();
       const lane = queue.lane === Lane.aside ? Lane.main : queue.lane;
       for (const pendingIndex of this.indexesIn(queue.rejected, queue.held, queue.fresh)) {
         const target = this.queueFor(this.table.operation(pendingIndex), lane);
         const from = this.table.placeOf(pendingIndex);
-        const to = from === Place.fresh && lane === queue.lane ? from : Place.rejected;
+        const to = lane === queue.lane ? from : Place.rejected;
         if (target !== queue || to !== from) this.move(pendingIndex, target, to);
       }
     }
-    for (const queue of losing) {
-      queue.mayUnhold = false;
-      if (queue.index !== 0 && !owners.has(queue.main)) this.freeIndexes.push(queue.index);
-    }
+    for (const { index, main } of losing) if (index !== 0 && !owners.has(main)) this.freeIndexes.push(index);
     this.wakeAll();
   }
 
@@ -765,14 +764,6 @@ export class ShardQueues<Stream> {
 
 function listOf<Stream>(queue: ShardQueue<Stream>, place: Place): OperationList {
   return place === Place.fresh ? queue.fresh : place === Place.held ? queue.held : queue.rejected;
-}
-
-function isOnAllKeys({ kind }: ClientOperation): boolean {
-  return kind === OperationKind.clear || kind === OperationKind.scan;
-}
-
-function hashesOf({ key, otherKeys = [] }: ClientOperation): number[] {
-  return [key, ...otherKeys].map((each) => hashBytes(each));
 }
 
 /** Whether the shard may well accept other operations while it rejects this one, as it does if a key is locked. */

@@ -1,10 +1,9 @@
 /**
- * `cache.call`: runs any data command by name. The client has no table of commands, so it doesn't know which arguments
- * are keys (docs/decisions/0097-generic-call.md).
+ * `cache.call`: runs any data command by name (docs/decisions/0097-generic-call.md).
  *
- * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. The client guesses
- * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
- * client sends the call again. Blocking commands take another path (blocking/).
+ * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. Unless command-keys.ts
+ * lists the command, the client guesses that the first argument is that key. If it isn't, the server runs nothing and
+ * returns the key's position, and the client sends the call again. Blocking commands take another path (blocking/).
  */
 import { copyBytes, EMPTY_BYTES, equalBytes, hashBytes, isBytes, QuorateError } from '../../base/index.js';
 import {
@@ -32,6 +31,7 @@ import {
   KEY_BYTES_MAX,
   type Key,
 } from '../keys-and-values.js';
+import { keyIndexesOf } from './command-keys.js';
 import { READ_COMMANDS } from './read-commands.js';
 
 /** A string is sent as UTF-8, and a number as decimal text. */
@@ -76,7 +76,7 @@ const SCRIPT_TRIALS = 16;
 const TRIAL_COUNTERS = 4096;
 
 export class CommandCalls {
-  /** For commands whose first key isn't their first argument, the key's last known position (starting at 1). */
+  /** For unknown commands whose first key isn't their first argument, the key's last known position (starting at 1). */
   private readonly keyPositions = new Map<string, number>();
   /** By a hash of the script's length and first key. */
   private readonly trialCounts = new Uint8Array(TRIAL_COUNTERS);
@@ -103,20 +103,23 @@ export class CommandCalls {
     const whole = sharedDeadline(this.deps, options);
     const name = command.toLowerCase();
     const isRead = READ_COMMANDS.has(name);
-    const send = (keyAt: number): Promise<DecodedReply | number> =>
-      this.deps.runner.run('call', whole, () => commandCall(args[keyAt - 1] ?? EMPTY_BYTES, body, isRead));
+    const send = (indexes: readonly number[]): Promise<DecodedReply | number> =>
+      this.deps.runner.run('call', whole, () => {
+        const [key = EMPTY_BYTES, ...otherKeys] = indexes.map((at) => args[at] ?? EMPTY_BYTES);
+        return Object.assign(commandCall(key, body, isRead), { otherKeys });
+      });
 
     const blocking = blockingCommandOf(command, args);
     if (!isRead) this.onWrite(args, false);
     try {
       let reply = await (blocking === null
-        ? send(this.keyPositions.get(name) ?? 1)
+        ? send(keyIndexesOf(name, args) ?? [(this.keyPositions.get(name) ?? 1) - 1])
         : this.deps.runner.runApart('call', (traceParent) =>
             this.blocking.run(blocking, options, traceParent),
           ));
       if (typeof reply === 'number') {
         if (reply > 0) this.keyPositions.set(name, reply);
-        reply = await send(reply);
+        reply = await send([reply - 1]);
       }
       if (typeof reply === 'number')
         throw new QuorateError(
@@ -130,7 +133,6 @@ export class CommandCalls {
     }
   }
 
-  /** Unlike `call`, this knows the script's keys, so it is ordered with the other calls on all of them. */
   eval(script: string, options: EvalOptions | undefined): Promise<Reply<string | Uint8Array>> {
     let written: readonly Uint8Array[] = [];
     const result = this.deps.runner.run('eval', options, () => {

@@ -137,7 +137,8 @@ async function nodeOfWorkers(): Promise<ServerNode> {
   const { dispatcher } = ConnectedClient.depsOf(cache);
   const find = (): ServerNode | undefined =>
     nodes.find(
-      ({ grpc }) => grpc === dispatcher.addressOf(dispatcher.routes.shardOfKey(Buffer.from('jobs'))),
+      ({ grpc }) =>
+        grpc === dispatcher.addressOf(dispatcher.routes.shardOfKey(Buffer.from('jobs')), new Set()),
     );
   let node: ServerNode | undefined;
   await until(async () => (node = find()) !== undefined, 'the SDK has a node for the queue', STEP_MS_MAX);

@@ -45,6 +45,14 @@ export const SDK_MUTANTS: readonly Mutant[] = [
     replace: '',
   },
   {
+    name: 'cross-shard-write-unordered',
+    rule: 'a cross-shard write waits for the earlier calls on its keys, and holds back the later ones',
+    arena: { kind: 'sdk', scenario: 'ordered' },
+    file: 'src/client/dispatch/shard-queues.ts',
+    find: 'if (isUnordered(queue)) this.outOfLine.add(pendingIndex);',
+    replace: '',
+  },
+  {
     name: 'lock-waiter-stays-in-line',
     rule: 'a call that is retried for a lock holds back only the calls on its keys',
     arena: { kind: 'sdk', scenario: 'lockHoldsUpOnlyItsKey' },

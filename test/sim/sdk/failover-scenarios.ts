@@ -74,11 +74,24 @@ export const WORK = {
         return count;
       }),
       // These share a batch.
-      Promise.all([1, 2, 3].map(() => cache.eval<number[]>(INCREMENT_BOTH, { keys: ['{b}n', '{a}n'] }))).then(
-        (pairs) => pairs.map(([first = 0, second]) => (first === second ? 3 * round - first : -1)).sort(),
-      ),
+      ...[1, 2, 3].map((i) => cache.eval(INCREMENT_BOTH, { keys: [`{b}n${i}`, `{a}n${i}`] })),
     ]);
-    assert.deepEqual(results, [1, 'set', [round, round, 'x'.repeat(20_000)], round, [0, 1, 2]]);
+    const pairs = [1, 2, 3].map(() => [round, round]);
+    assert.deepEqual(results, [1, 'set', [round, round, 'x'.repeat(20_000)], round, ...pairs]);
+  },
+  'calls on keys that cross-shard writes share': async (cache, round) => {
+    const n = 4 * (round - 1);
+    const results = await Promise.all([
+      cache.increment('b'),
+      cache.increment('a'),
+      cache.eval(INCREMENT_BOTH, { keys: ['b', 'a'] }),
+      cache.increment('a'),
+      cache.call('MGET', 'b', 'a'),
+      cache.increment('b'),
+      cache.call('EVAL', INCREMENT_BOTH, 2, 'a', 'b'),
+    ]);
+    const read = [`${n + 2}`, `${n + 3}`];
+    assert.deepEqual(results, [n + 1, n + 1, [n + 2, n + 2], n + 3, read, n + 3, [n + 4, n + 4]]);
   },
   'pipelined calls on one key': async (cache, round) => {
     const codeOf = (call: Promise<unknown>): Promise<unknown> =>
@@ -177,13 +190,79 @@ export function lockHoldsUpOnlyItsKey(seed: number): Promise<void> {
   return world.play(async () => {
     const cache = await world.connect(OPTIONS);
     const waiting = [cache.increment(A), cache.increment(A), cache.get(A, { as: 'json' })];
-    await world.sleep(9_000);
     for (let i = 1; i <= 1100; i += 100) {
+      if (i === 101) await world.sleep(9_000);
       const calls = Array.from({ length: 100 }, () => cache.increment(NEAR_A, 1, { deadline: '500ms' }));
       assert.equal(await Promise.all(calls).then(([first]) => first, String), i);
     }
     for (const machine of lost) world.cluster.start(machine);
     assert.deepEqual(await Promise.all(waiting), [2, 3, 3]);
+  });
+}
+
+/** The node of a waiting pop takes elements and dies silently. The caller stops waiting before the client notices. */
+function abandonedPops(seed: number, end: 'deadline' | 'abort'): Promise<void> {
+  const world = new CacheWorld({ seed, shards: 1 });
+  return world.play(async () => {
+    const [worker, producer] = [await world.connect(OPTIONS), await world.connect(OPTIONS)];
+    await Promise.all([worker.set('warm', 1), producer.set('warm', 1)]);
+    const pops = [
+      ['BLMPOP', 0, 1, 'list', 'LEFT', 'COUNT', 2],
+      ['BRPOP', 'list', 0],
+      ['BZMPOP', 0, 1, 'set', 'MIN', 'COUNT', 2],
+    ] as const;
+    for (const [command, ...args] of pops) {
+      const abort = new AbortController();
+      const options = end === 'abort' ? { signal: abort.signal } : { deadline: 2000 };
+      const isList = command !== 'BZMPOP';
+      const popped = worker.call(command, ...args, options).catch((error: { code: unknown }) => error.code);
+      await world.sleep(500);
+      // The node takes the elements, but the worker hears nothing more of it.
+      const leader = world.leaderOf(1);
+      world.network.hideClient(world.ownerOf(worker));
+      await (isList
+        ? producer.call('RPUSH', 'list', 'x', 'y', 'z')
+        : producer.call('ZADD', 'set', 1, 'x', 2.5, 'y'));
+      await world.sleep(200);
+      const read = (): Promise<unknown> =>
+        isList ? producer.call('LRANGE', 'list', 0, -1) : producer.call('ZRANGE', 'set', 0, -1, 'WITHSCORES');
+      const all = isList ? 'x,y,z' : 'x,1,y,2.5';
+      assert.notEqual(String(await read()), all);
+      world.cluster.crash(leader, 'power');
+      abort.abort({ code: 'aborted' });
+      assert.equal(await popped, end === 'abort' ? 'aborted' : 'OUTCOME_UNKNOWN');
+      world.network.showClient(world.ownerOf(worker), 1);
+      await world.sleep(15_000);
+      assert.equal(String(await read()), all);
+      await producer.call('DEL', 'list', 'set');
+      world.cluster.start(leader);
+      while (!world.cluster.ready) await world.sleep(100);
+    }
+  });
+}
+
+/** The client still reaches the node on which its calls wait, but the other nodes don't. */
+function nodeIsCutOff(seed: number): Promise<void> {
+  const world = new CacheWorld({ seed, shards: 1 });
+  return world.play(async () => {
+    const cache = await world.connect(OPTIONS);
+    const waiting = [
+      cache.list('jobs').popLeft({ wait: '10s' }),
+      cache.list('from').move('to', { wait: '10s' }),
+    ];
+    await world.sleep(500);
+    const leader = world.leaderOf(1);
+    const others = world.cluster.machines.filter((machine) => machine !== leader);
+    for (const { nodeId } of others) world.network.cut(leader.nodeId, nodeId);
+    await world.sleep(3000);
+    const transport = world.network.cacheTransport(
+      world.loop.owner(),
+      () => (others[0] as Machine).settings.grpc,
+    );
+    const producer = await world.connect(OPTIONS, { transport });
+    for (const key of ['jobs', 'from', 'later']) await producer.call('RPUSH', key, key);
+    assert.deepEqual(await Promise.all(waiting), ['jobs', 'from']);
+    assert.equal(await cache.list('later').popLeft({ wait: '1s' }), 'later');
   });
 }
 
@@ -194,4 +273,9 @@ export const SDK_SCENARIOS = {
   popsAfterPause: (seed: number) => interrupt(seed, 'blocking pops and moves', 'a long pause of their node'),
   forwardedWritesStayInOrder,
   lockHoldsUpOnlyItsKey,
+  ordered: (seed: number) =>
+    interrupt(seed, 'calls on keys that cross-shard writes share', 'a broken connection'),
+  popAfterDeadline: (seed: number) => abandonedPops(seed, 'deadline'),
+  popAfterAbort: (seed: number) => abandonedPops(seed, 'abort'),
+  nodeIsCutOff,
 };

@@ -12,3 +12,10 @@ test('a write does not overtake one that its node lost on the way to the leader'
 
 test("a call that is retried for a lock doesn't hold up its shard's other keys", () =>
   SDK_SCENARIOS.lockHoldsUpOnlyItsKey(1));
+
+test('BL9 a pop whose deadline passes after its node has died has an unknown outcome, and loses nothing', () =>
+  SDK_SCENARIOS.popAfterDeadline(1));
+
+test('BL9 a pop that is aborted after its node has died loses nothing', () => SDK_SCENARIOS.popAfterAbort(1));
+
+test('BL9 waiting calls leave a node that is cut off from the others', () => SDK_SCENARIOS.nodeIsCutOff(1));

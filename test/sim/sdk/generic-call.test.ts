@@ -27,9 +27,8 @@ test(
 );
 
 test(
-  'is ordered with other calls on its first key, once the client knows which argument is the key',
+  'is ordered with other calls on its keys, whichever arguments they are',
   playing(async (cache) => {
-    await cache.call('BITOP', 'OR', '{t}a', '{t}b');
     const [, , value] = await Promise.all([
       cache.set('{t}b', 'x'),
       cache.call('BITOP', 'OR', '{t}a', '{t}b'),

@@ -8,6 +8,7 @@ import { STREAM_BLOCKING_CALLS_MAX } from '../../../../src/api/grpc/limits.js';
 import { ByteWriter, decodeUtf8, EMPTY_BYTES } from '../../../../src/base/index.js';
 import { WireReader } from '../../../../src/base/protobuf/index.js';
 import { blockingCommandOf } from '../../../../src/client/blocking/blocking-commands.js';
+import { keyIndexesOf } from '../../../../src/client/keys/command-keys.js';
 import { READ_COMMANDS } from '../../../../src/client/keys/read-commands.js';
 import {
   CALL_OPERATION,
@@ -169,6 +170,32 @@ it('the SDK knows the keys, timeout and effect of every blocking command', () =>
   });
   const all = kv.DATA_COMMAND_LIST.filter(({ flags }) => flags.includes('blocking')).map(({ name }) => name);
   expect(known.sort()).toEqual(all.sort());
+});
+
+it('the SDK finds the keys of every command', () => {
+  const examples: Record<string, string[]> = {
+    sort: ['k BY p STORE d'],
+    georadius: ['k 1 2 3 m STORE d', 'k 1 2 3 m STOREDIST d'],
+    georadiusbymember: ['k a 3 m STORE d', 'k a 3 m STOREDIST d'],
+    xread: ['COUNT 1 STREAMS a b 0 0'],
+    xreadgroup: ['GROUP streams c STREAMS a b 0 0'],
+  };
+  const all = kv.COMMANDS.flatMap((command) => [command, ...command.subcommands]);
+  for (const { name, keys, id, flags } of all) {
+    if (keys.length === 0 || flags.includes('blocking') || (id === 0 && !/^(eval|fcall)(_ro)?$/.test(name)))
+      continue;
+    for (const example of examples[name] ?? ['2 2 2 2 2 2 2 2']) {
+      const words = `${name.replace('|', ' ')} ${example}`.split(' ');
+      const w = new ByteWriter();
+      for (const word of words) protocol.putValue(w, utf8(word));
+      const args = protocol.argumentsFrom(new protocol.EncodedArguments().read(w.buffer, 0, w.length), 1);
+      const expected: number[] = [];
+      for (const spec of keys)
+        for (let at = kv.firstKeyAt(spec, args); at <= kv.lastKeyAt(spec, args); at += spec.step)
+          expected.push(at - 1);
+      expect.soft(keyIndexesOf(words[0] as string, words.slice(1).map(utf8)) ?? [0], name).toEqual(expected);
+    }
+  }
 });
 
 it('the SDK knows which commands only read', () => {

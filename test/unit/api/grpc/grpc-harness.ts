@@ -181,6 +181,7 @@ export class GrpcHarness {
     this.server = createCacheServer({
       scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
+      isCutOff: () => false,
       keyUsage: () => ({
         hotKeys: (_prefix, done) => void this.hotKeyQueries.push(done),
         onNearHits: (_prefix, keys) => void (this.nearHits += keys.length),

@@ -10,13 +10,10 @@ interface Operation {
 
 /** Adds the first `count` operations. */
 function indexOf(operations: readonly Operation[], count = operations.length): KeyIndex {
-  const keyOf = (slot: number): Uint8Array => encodeUtf8(operations[slot]?.key ?? '');
   const index = new KeyIndex(
     {
-      keyOf,
-      otherKeysOf: () => [],
+      keysOf: (slot) => [encodeUtf8(operations[slot]?.key ?? '')],
       isWrite: (slot) => operations[slot]?.isWrite === true,
-      numberOf: (slot) => slot,
     },
     1,
   );
@@ -28,10 +25,8 @@ function indexOf(operations: readonly Operation[], count = operations.length): K
 it('no key is read while operations are answered in order', () => {
   const index = new KeyIndex(
     {
-      keyOf: () => expect.unreachable(),
-      otherKeysOf: () => expect.unreachable(),
+      keysOf: () => expect.unreachable(),
       isWrite: () => true,
-      numberOf: (slot) => slot,
     },
     3,
   );

@@ -294,7 +294,7 @@ describe('an operation that waits for a lock', () => {
     client.call('scan', 'x');
     expect(client.send('one')).toEqual(['set a']);
     queues.release(locked);
-    expect(client.send('one').sort()).toEqual(['get b', 'set a', 'transaction b']);
+    expect(client.send('one').sort()).toEqual(['get b', 'scan x', 'set a', 'transaction b']);
   });
 
   it('stays behind an earlier operation on its key', () => {
@@ -305,6 +305,51 @@ describe('an operation that waits for a lock', () => {
     client.reject(second, 'OVERLOADED');
     expect(client.send('one')).toEqual(['set a', 'transaction a']);
     expect(client.queues.queueOf(second).lane).toBe(Lane.main);
+  });
+});
+
+describe('an operation with keys in several shards', () => {
+  const onBoth = { otherKeys: [encodeUtf8('b')] };
+
+  it('runs after the earlier operations on its keys, and holds back only the later ones on them', () => {
+    const client = new Client(true);
+    client.splitAt(8192);
+    const earlier = [client.call('set', 'a'), client.call('get', 'b')];
+    const across = client.call('transaction', 'a', onBoth);
+    for (const key of ['a', 'b', 'b', 'c']) client.call('set', key);
+    expect(client.send('one').sort()).toEqual(['get b', 'set a', 'set c']);
+    const sentAfter = (pendingIndex: number): string[] => (
+      client.queues.release(pendingIndex),
+      client.send('one')
+    );
+    expect(earlier.map(sentAfter)).toEqual([[], ['transaction a']]);
+    expect(sentAfter(across).sort()).toEqual(['set a', 'set b', 'set b']);
+  });
+
+  it("doesn't wait for other reads if it only reads", () => {
+    const client = new Client(true);
+    client.splitAt(8192);
+    const reads = [client.call('get', 'a', onBoth), client.call('get', 'a', onBoth), client.call('get', 'b')];
+    client.call('set', 'b');
+    expect(client.send('one').sort()).toEqual(['get a', 'get a', 'get b']);
+    const sent = reads.reverse().map((read) => (client.queues.release(read), client.send('one')));
+    expect(sent).toEqual([[], [], ['set b']]);
+  });
+
+  it.each(['a split', 'its node'])('keeps its place if %s shows that late', (cause) => {
+    const client = new Client(true);
+    client.splitAt(16_384);
+    const [across, later] = [client.call('transaction', 'a', onBoth), client.call('set', 'b')];
+    client.send('one');
+    client.reject(across, cause === 'a split' ? 'STALE_MAP' : 'SEVERAL_SHARDS');
+    client.reject(later, 'NOT_APPLIED');
+    if (cause === 'a split') client.splitAt(8192);
+    expect([client.send('one'), client.queues.queueOf(across).lane]).toEqual([
+      ['transaction a'],
+      Lane.across,
+    ]);
+    client.queues.release(across);
+    expect(client.send('one')).toEqual(['set b']);
   });
 });
 
@@ -425,24 +470,39 @@ describe('slots that move', () => {
   });
 });
 
-it.each([
-  ['clear', {}],
-  ['scan', {}],
-  ['transaction', { otherKeys: [encodeUtf8('a')] }],
-] as const)('a %s does not overtake writes that are about to join its queue', (kind, fields) => {
+it.each(['clear', 'scan'] as const)(
+  'a %s does not overtake writes that are about to join its queue',
+  (kind) => {
+    const client = new Client();
+    client.splitAt(8192);
+    const first = client.call('set', 'a');
+    expect(client.send('one')).toEqual(['set a']);
+    // A merge moves key a into the shard of key b.
+    client.splitAt(16_384);
+    client.call('set', 'a');
+    client.call('transaction', 'b', { otherKeys: [encodeUtf8('c')] });
+    client.call(kind, 'b');
+    expect(client.send('one')).toEqual(['transaction b']);
+    client.queues.release(first);
+    client.remap();
+    expect(client.send('one')).toEqual(['set a', `${kind} b`]);
+  },
+);
+
+it('a transaction does not overtake writes that are about to join its queue', () => {
   const client = new Client();
   client.splitAt(8192);
   const first = client.call('set', 'a');
-  expect(client.send('one')).toEqual(['set a']);
-  // A merge moves key a into the shard of key b.
+  client.send('one');
   client.splitAt(16_384);
-  client.call('set', 'a');
-  client.call('transaction', 'b', { otherKeys: [encodeUtf8('c')] });
-  client.call(kind, 'b', fields);
-  expect(client.send('one')).toEqual(['transaction b']);
+  const second = client.call('set', 'a');
+  client.call('transaction', 'b', { otherKeys: [encodeUtf8('a')] });
+  expect(client.send('one')).toEqual([]);
   client.queues.release(first);
   client.remap();
-  expect(client.send('one')).toEqual(['set a', `${kind} b`]);
+  expect(client.send('one')).toEqual(['set a']);
+  client.queues.release(second);
+  expect(client.send('one')).toEqual(['transaction b']);
 });
 
 it('a barrier holds back later operations, and waits for the replies to earlier ones in all queues', () => {
