@@ -15,6 +15,7 @@ export { createHttpListeners } from './http/http-listener.js';
 export {
   collectOldGenerationRarely,
   collectWhenIdle,
+  DroppedArenas,
   keepYoungGenerationSmall,
   scavengeOnMainThread,
   limitDeadBuffers,

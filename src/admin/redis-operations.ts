@@ -24,6 +24,7 @@ import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import type { Clock, ControlMethods, ReadProcess, Timers } from '../ports/index.js';
 import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../settings/index.js';
+import { SHARED_ARENAS } from '../store/index.js';
 import type {
   ClusterView,
   ElectionWaits,
@@ -254,6 +255,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       tableBytesMax: this.tableBytesMax,
       peakAtMs: this.peakAtMs,
       dataBytes: replicas.reduce((sum, { machine }) => sum + (machine.memory?.bytes ?? 0), 0),
+      arenas: SHARED_ARENAS.figures,
       policy: REDIS_POLICIES[memory.clusterSettings.evictionPolicy],
     };
   }

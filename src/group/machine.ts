@@ -41,7 +41,6 @@ type OptionalMember =
   | 'rehash'
   | 'maintain'
   | 'close'
-  | 'isCompacting'
   | 'aheadOfWallMs'
   | 'clusterVersion'
   | 'feed'

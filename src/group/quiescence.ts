@@ -12,17 +12,9 @@ import type { ReplicaContext } from './replica-context.js';
 /** A leader stays awake if an item will expire within this time. */
 const DUE_SOON_MS = 1000;
 
-/**
- * A leader stays awake while one of its shard's in-memory hash tables is being compacted, but for at most this many
- * ticks (one minute). Compaction then continues with the next writes.
- */
-const COMPACTING_TICKS_MAX = 1200;
-
 export class ReplicaQuiescence {
   /** Whether the host is ticking this replica. */
   ticking = false;
-  /** The number of consecutive ticks during which a hash table was being compacted. */
-  private compactingTicks = 0;
 
   constructor(
     private readonly replica: ReplicaContext,
@@ -33,8 +25,7 @@ export class ReplicaQuiescence {
 
   /** Called on every tick of a leader. Returns true if the group is now quiesced. */
   tick(): boolean {
-    const { machine, raft } = this.replica;
-    this.compactingTicks = machine.isCompacting === true ? this.compactingTicks + 1 : 0;
+    const { raft } = this.replica;
     if (this.isIdle) raft.quiesce(this.isOnDownNode);
     return raft.quiesced;
   }
@@ -59,11 +50,7 @@ export class ReplicaQuiescence {
 
   private get isIdle(): boolean {
     const { machine } = this.replica;
-    return (
-      !this.hasWork() &&
-      (this.compactingTicks === 0 || this.compactingTicks > COMPACTING_TICKS_MAX) &&
-      machine.nextDueMs() > this.replica.logTimeMs() + DUE_SOON_MS
-    );
+    return !this.hasWork() && machine.nextDueMs() > this.replica.logTimeMs() + DUE_SOON_MS;
   }
 
   private readonly isOnDownNode = (id: ReplicaId): boolean => {

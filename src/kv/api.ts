@@ -280,6 +280,4 @@ export interface Kv extends StateMachine, ValueLengths {
    * A snapshot that is being loaded is discarded.
    */
   close(): void;
-  /** Whether `maintain` has started compacting the table and hasn't finished. */
-  readonly isCompacting: boolean;
 }

@@ -33,7 +33,7 @@ import {
   Digest,
   endMsOf,
   PIECE_BYTES,
-  zeroFreedBuffers,
+  reclaimAfterWork,
   type Budget,
   type ColdTier,
   type EvictionPolicy,
@@ -259,8 +259,8 @@ class ShardKv implements Kv, LocalState {
     const { databases } = this.state;
     if (entry === null) {
       databases.tableWithBacklog?.finishPiece();
-      if (!this.reads.isPaused) databases.releaseHolds();
-      zeroFreedBuffers(2 * PIECE_BYTES);
+      if (!this.reads.isPaused) databases.holds.end();
+      reclaimAfterWork(PIECE_BYTES);
     } else {
       let isDone = this.runRequests(entry);
       while (!isDone && !this.mayPause) isDone = this.runRequests(entry);
@@ -441,7 +441,9 @@ class ShardKv implements Kv, LocalState {
   }
 
   cancelRead(): void {
-    if (this.entry === null) this.reads.reset(this.state);
+    if (this.entry !== null) return;
+    this.reads.reset(this.state);
+    this.state.databases.holds.end();
   }
 
   sweepDue(cursor: number, nowMs: number, into: Item, visit: (mayReap: boolean) => void): number {
@@ -753,10 +755,6 @@ class ShardKv implements Kv, LocalState {
     state.observers = this.state.observers;
     this.changeCount++;
     this.state = state;
-  }
-
-  get isCompacting(): boolean {
-    return this.state.databases.isCompacting;
   }
 
   timestampMs(): number {

@@ -10,8 +10,8 @@ import { PIECE_BYTES } from '../store/index.js';
 import { stepsForBytes, type Pausable, type WorkBudget } from '../compute/index.js';
 
 /**
- * A value above this size is long. A long stored value has its own buffer. So a view of it stays valid during a pause,
- * and after its key is replaced or removed, until the request ends.
+ * A value above this size is long. A request pins the long stored values that it finds. So a view of one stays valid
+ * during a pause, and after its key is replaced or removed, until the request ends.
  */
 export const LONG_VALUE_BYTES = 1024 * 1024;
 /** A result up to this size is copied in one piece when its buffer is full. */

@@ -15,8 +15,6 @@ export interface ProcessStats {
   /** The current and peak resident set size (RSS). */
   readonly residentBytes: number;
   readonly residentBytesMax: number;
-  /** Memory allocated by the engine, including its heap and off-heap buffers. */
-  readonly allocatedBytes: number;
   /** The memory available to the process, which is the machine's total or the container's limit. */
   readonly machineMemoryBytes: number;
 }

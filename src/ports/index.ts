@@ -2,6 +2,7 @@
  * Interfaces to the outside world. This directory contains only types, constants and tables. The implementations are in
  * adapters/ and test/sim/.
  */
+export type * from './arena-recycler.js';
 export * from './bytes-tools.js';
 export * from './cache-calls.js';
 export * from './client-transport.js';

@@ -29,7 +29,7 @@ import {
 import { NO_REPLY, CommandFlag, type Replica, type Machine } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeSetBudget, type Rule, type Kv } from '../kv/index.js';
-import type { EvictionPolicy } from '../store/index.js';
+import { SHARED_ARENAS, type EvictionPolicy } from '../store/index.js';
 import {
   isRetired,
   openSlotMigration,
@@ -151,6 +151,19 @@ export class Memory {
         let sum = 0;
         for (const { machine } of host.all()) sum += machine.memory?.pinnedBytes ?? 0;
         return sum;
+      },
+    );
+    metrics.gaugeValue(
+      'cache_allocated_bytes',
+      "Memory that this node's key tables have allocated (allocator_allocated in INFO)",
+      () => SHARED_ARENAS.figures.allocatedBytes,
+    );
+    metrics.gaugeValue(
+      'cache_fragmentation_bytes',
+      "Memory that this node's key tables have freed, but that isn't reused or returned to the operating system yet",
+      () => {
+        const { residentBytes, allocatedBytes } = SHARED_ARENAS.figures;
+        return residentBytes - allocatedBytes;
       },
     );
     metrics.gauge('cache_budget_bytes', 'Memory budget of each shard on this node (0 means no limit)', () =>

@@ -20,6 +20,7 @@ import {
   loadNodeCertificates,
   collectOldGenerationRarely,
   collectWhenIdle,
+  DroppedArenas,
   keepYoungGenerationSmall,
   levelLog,
   lz4Compressor,
@@ -57,6 +58,7 @@ import {
   type LoadedSettings,
   type NodeSettings,
 } from '../settings/index.js';
+import { SHARED_ARENAS } from '../store/index.js';
 import {
   createAuthenticator,
   createNodePorts,
@@ -139,6 +141,7 @@ function runNode(
   scavengeOnMainThread();
   inlineSmallFunctions();
   collectWhenIdle(!plan.keepsYoungGenerationSmall);
+  SHARED_ARENAS.recycler = new DroppedArenas();
   const logger = createPinoLogger({
     level: settings.logLevel,
     format: settings.logFormat,

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CompactTable } from '../../../dist/src/store/table/compact-table.js';
 import { Item } from '../../../dist/src/store/table/item.js';
 import { KeyHasher } from '../../../dist/src/store/table/hashing.js';
+import { reclaimFreedMemory } from '../../../dist/src/store/table/reclaim.js';
 
 // Copied from cases.ts, which this process must not load.
 const KEY_BYTES = 16;
@@ -21,6 +22,8 @@ const WARM_UP_KEYS = 30_000;
 /** Shorter steps aren't reported. */
 const LONG_MS = 0.5;
 const TURN_WRITES = 4096;
+/** A node keeps more free memory until this many polls have passed without a write. */
+const QUIET_POLLS = 20;
 const ROUNDS_MAX = 30;
 const NOISE_BYTES = 128 * 1024;
 const NOW_MS = 1_800_000_000_000;
@@ -243,6 +246,7 @@ class Tables {
   tidy() {
     this.found.release();
     for (const table of this.tables) while (table.maintain(200));
+    for (let poll = 0; poll <= QUIET_POLLS; poll++) while (reclaimFreedMemory());
   }
 
   maintain() {

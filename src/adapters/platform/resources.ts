@@ -105,7 +105,7 @@ const BYTES_A_KIB = 1024;
 
 /** Reads the process statistics that INFO shows: CPU time and memory. */
 export function readProcessStats(): ProcessStats {
-  const { rss, heapUsed, external } = process.memoryUsage();
+  const rss = process.memoryUsage.rss();
   const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage();
   return {
     processId: process.pid,
@@ -114,7 +114,6 @@ export function readProcessStats(): ProcessStats {
     systemCpuSeconds: systemCPUTime / MICROSECONDS_A_SECOND,
     residentBytes: rss,
     residentBytesMax: Math.max(rss, maxRSS * BYTES_A_KIB),
-    allocatedBytes: heapUsed + external,
     executable: process.execPath,
     machineMemoryBytes: machineMemoryBytes(),
   };

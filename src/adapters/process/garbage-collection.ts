@@ -2,6 +2,8 @@
 import v8 from 'node:v8';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
 
+import type { ArenaRecycler, DroppedArena } from '../../ports/index.js';
+
 // The next two functions set how much garbage V8 leaves uncollected: little on a node with little memory, and more on
 // other nodes. Both must be called before anything is allocated, and apply for the life of the process
 // (docs/decisions/0011-budgets.md).
@@ -155,4 +157,63 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
     }
     last = now;
   });
+}
+
+/** The times between the markings that follow a dropped arena. One that was already running doesn't free the arena. */
+const ARENA_MARKING_DELAYS_MS = [1000, 2000, 4000, 8000, 16_000];
+
+interface WeakArena {
+  readonly buffer: WeakRef<ArrayBuffer>;
+  readonly touchedBytes: number;
+}
+
+/**
+ * Frees the arenas that the tables have dropped. Only a full collection does that, and V8 starts none because memory
+ * was released. Until then the tables may take an arena back, so a late collection or a forgotten reference doesn't make
+ * the process grow.
+ */
+export class DroppedArenas implements ArenaRecycler {
+  private readonly arenas = new Set<WeakArena>();
+  /** Polling the `WeakRef`s instead would keep the buffers alive during a marking. */
+  private readonly registry = new FinalizationRegistry<WeakArena>((arena) => this.arenas.delete(arena));
+  private markings = 0;
+  private timer: NodeJS.Timeout | null = null;
+
+  constructor(private readonly startMarking = triggerMarking) {}
+
+  get residentBytes(): number {
+    let bytes = 0;
+    for (const { touchedBytes } of this.arenas) bytes += touchedBytes;
+    return bytes;
+  }
+
+  put(buffer: ArrayBuffer, touchedBytes: number): void {
+    const arena = { buffer: new WeakRef(buffer), touchedBytes };
+    this.arenas.add(arena);
+    this.registry.register(buffer, arena, arena);
+    if (this.timer !== null && this.markings === 0) return;
+    clearTimeout(this.timer ?? undefined);
+    this.markings = 0;
+    this.markLater();
+  }
+
+  take(isWanted: (touchedBytes: number) => boolean): DroppedArena | null {
+    for (const arena of this.arenas) {
+      const buffer = isWanted(arena.touchedBytes) ? arena.buffer.deref() : undefined;
+      if (buffer === undefined) continue;
+      this.arenas.delete(arena);
+      this.registry.unregister(arena);
+      return { buffer, touchedBytes: arena.touchedBytes };
+    }
+    return null;
+  }
+
+  private markLater(): void {
+    this.timer = setTimeout(() => {
+      this.timer = null;
+      if (this.arenas.size === 0) return;
+      this.startMarking();
+      if (++this.markings < ARENA_MARKING_DELAYS_MS.length) this.markLater();
+    }, ARENA_MARKING_DELAYS_MS[this.markings]).unref();
+  }
 }

@@ -5,6 +5,7 @@
 import type { Permissions, UserChange } from '../../access/index.js';
 import type { ErrorReason, LoadProgress, QuorateError, WallMs } from '../../base/index.js';
 import type { Advice, ProcessStats, SlowCommandInfo } from '../../ports/index.js';
+import type { ArenaFigures } from '../../store/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
 export interface InfoSection {
@@ -24,6 +25,8 @@ export interface MemoryFacts {
   readonly peakAtMs: WallMs;
   /** The part of `tableBytes` that holds keys and values. */
   readonly dataBytes: number;
+  /** The allocator from which all tables in the process get their memory. */
+  readonly arenas: ArenaFigures;
   /** The Redis name of the eviction policy. */
   readonly policy: string;
 }

@@ -51,7 +51,7 @@ import { ClientMemoryFullError, type ResultStreamer } from '../result-streamer.j
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { Session } from '../sessions/session.js';
 import type { ShardState } from '../state/shard-state.js';
-import { reclaimPages, zeroFreedBuffers } from '../../store/index.js';
+import { reclaimAfterWork } from '../../store/index.js';
 import {
   BudgetExceededError,
   stepsForBytes,
@@ -100,16 +100,8 @@ import { PartRunner } from '../transactions/parts.js';
 import { makeRoom, needsRoom } from '../long-values.js';
 import { runCloseSessions, runConnectionOp, runExpireSessions } from './connection-commands.js';
 
-/**
- * Deleted collections are freed gradually. Each slice frees `RECLAIMED_BLOCKS` of their memory blocks, plus one for
- * every `STEPS_PER_RECLAIMED_BLOCK` steps that the slice has used. For comparison, storing 2 KiB costs 256 steps.
- */
-const RECLAIMED_BLOCKS = 16;
-const STEPS_PER_RECLAIMED_BLOCK = 256;
-const RECLAIMED_BLOCKS_MAX = 8192;
-/** A slice also zeroes freed buffers, twice as fast as it could have filled new ones, so that they can't pile up. */
-const ZEROED_BYTES_PER_STEP = 16;
-const ZEROED_BYTES_MAX = 4 * 1024 * 1024;
+/** Storing this many bytes costs one step. */
+const STORED_BYTES_PER_STEP = 8;
 
 /** A shorter command doesn't need the steps that its arguments would earn. */
 const SHORT_COMMAND_BYTES_MAX = 4096;
@@ -228,6 +220,7 @@ export class RequestRunner {
     this.pop = null;
     this.versionedKeyAt = 0;
     this.clockBeforeUs = state.clock.lastUs;
+    state.databases.holds.begin();
     context.beginRequest(out);
     context.usedKeys.clear();
     this.resetBudget(bytes[start] ?? 0);
@@ -651,7 +644,7 @@ export class RequestRunner {
     this.debt?.onRequest(work.usedSteps, this.allowedSteps, state.workLimits);
     state.isReading = false;
     this.context.closeCollections();
-    state.databases.releaseHolds();
+    state.databases.holds.end();
     this.reclaim();
     this.sliceSteps = work.sliceStepsLeft;
   }
@@ -667,9 +660,6 @@ export class RequestRunner {
 
   private reclaim(): void {
     const usedSteps = this.sliceSteps - this.state.work.sliceStepsLeft;
-    reclaimPages(
-      Math.min(RECLAIMED_BLOCKS_MAX, RECLAIMED_BLOCKS + usedSteps / STEPS_PER_RECLAIMED_BLOCK) | 0,
-    );
-    zeroFreedBuffers(Math.min(ZEROED_BYTES_MAX, ZEROED_BYTES_PER_STEP * usedSteps) | 0);
+    reclaimAfterWork(STORED_BYTES_PER_STEP * usedSteps);
   }
 }

@@ -10,7 +10,7 @@ import {
   CompactTable,
   Digest,
   TieredTable,
-  type BufferHold,
+  RequestHolds,
   type ColdItems,
   type ColdTier,
   type FrozenItems,
@@ -65,12 +65,11 @@ export class Databases {
   tier: ColdTier | null = null;
   /** The database of the items that `sweep` or `sweepDue` is visiting. */
   sweptDatabase = 0;
-  /** Holds on the large strings that the tables no longer use, but that the running request may still read. */
-  private readonly holds: BufferHold[] = [];
-  private readonly releaseLater = (hold: BufferHold): void => void this.holds.push(hold);
+  /** Protects the large items that the running request has read or removed. */
+  readonly holds = new RequestHolds();
 
   constructor(private readonly hasher: KeyHasher) {
-    const first = new CompactTable(hasher, this.releaseLater);
+    const first = new CompactTable(hasher, this.holds);
     this.tables[0] = first;
     this.existing = [first];
   }
@@ -87,7 +86,7 @@ export class Databases {
   }
 
   private createTable(database: number): Table {
-    const hot = new CompactTable(this.hasher, this.releaseLater);
+    const hot = new CompactTable(this.hasher, this.holds);
     const created = this.tier === null ? hot : new TieredTable(hot, this.tier);
     this.replace(database, created);
     return created;
@@ -155,16 +154,11 @@ export class Databases {
     for (const table of this.existing) table.endLoad();
   }
 
-  /** Allows the removed large strings to be zeroed. No request may be running or paused. */
-  releaseHolds(): void {
-    while (this.holds.length > 0) this.holds.pop()?.release();
-  }
-
   /** Removes all items of all databases. Frozen views still show them. No request may be running or paused. */
   clear(): void {
     for (const table of this.existing) table.clear();
     this.releaseDetached();
-    this.releaseHolds();
+    this.holds.end();
   }
 
   /**
@@ -249,10 +243,6 @@ export class Databases {
   get borrowingTable(): Table | null {
     for (const table of this.existing) if (table.isBorrowing) return table;
     return null;
-  }
-
-  get isCompacting(): boolean {
-    return this.existing.some((table) => table.isCompacting);
   }
 
   get nextDueMs(): number {
@@ -366,7 +356,7 @@ export class Databases {
   /** Frees all memory. Frozen views that are still being read end early (`isCutOff`). */
   close(): void {
     for (const table of [...this.existing, ...this.detached, ...this.retired]) table.close();
-    this.releaseHolds();
+    this.holds.end();
   }
 
   private dropIfEmpty(database: number): void {

@@ -66,14 +66,13 @@ import {
   emptyRecordView,
   Forest,
   ForestWalk,
-  freeBuffer,
   Item,
+  LargeBuffer,
   PACKED_BYTES_MAX,
-  reclaimPages,
+  reclaimAfterWork,
   STRING_TYPE,
   Tree,
   valueTypeWithCode,
-  zeroFreedBuffers,
   type ColdTierDeps,
   type RecordView,
 } from '../../store/index.js';
@@ -246,9 +245,14 @@ export class KvSnapshotLoader implements SnapshotLoader {
    */
   private partial: { readonly forest: Forest; readonly counts: number[]; readonly database: number } | null =
     null;
-  /** The key and value of the long string that is being read into `item`. It is complete when the writer is full. */
-  private longString: { readonly w: ByteWriter; readonly database: number; readonly isCold: boolean } | null =
-    null;
+  /** The long string that is being read into `item`. It is complete when `length` bytes of the buffer are used. */
+  private longString: {
+    readonly buffer: LargeBuffer;
+    readonly keyLength: number;
+    readonly length: number;
+    readonly database: number;
+    readonly isCold: boolean;
+  } | null = null;
 
   constructor(
     private readonly known: VersionRange,
@@ -279,7 +283,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   drop(): void {
     this.partial?.forest.release();
-    if (this.longString !== null) freeBuffer(this.longString.w.view());
+    this.longString?.buffer.free();
     this.partial = this.longString = null;
     this.state?.databases.clear(); // frees the shared memory of what was built so far
     this.state?.rules.releaseIndexes();
@@ -343,8 +347,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.readRecords(reader, this.state);
       this.readLongString(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
-      reclaimPages(0);
-      zeroFreedBuffers(2 * chunk.length);
+      reclaimAfterWork(chunk.length);
     }
   }
 
@@ -454,11 +457,10 @@ export class KvSnapshotLoader implements SnapshotLoader {
     if (item.version === 0 || (item.version > state.lastVersion && !state.slotMigration.mayHaveOrphans))
       rejectIf(true, `item of version ${item.version}`);
     if (valueLength > LONG_VALUE_BYTES) {
-      const w = new ByteWriter(keyLength + valueLength);
-      w.bytes(reader.buffer, start, reader.position);
-      item.setKey(w.buffer, 0, keyLength);
-      item.setValue(w.buffer, keyLength, w.buffer.length);
-      this.longString = { w, database: state.database, isCold: item.isCold };
+      const length = keyLength + valueLength;
+      const buffer = new LargeBuffer(length);
+      buffer.write(0, reader.buffer, start, reader.position);
+      this.longString = { buffer, keyLength, length, database: state.database, isCold: item.isCold };
       return this.readLongString(reader, state);
     }
     reader.skip(valueLength);
@@ -482,15 +484,21 @@ export class KvSnapshotLoader implements SnapshotLoader {
   /** Reads as much of the long string as the chunk has, and adds it once it is complete. */
   private readLongString(reader: ByteReader, state: ShardState): void {
     if (this.longString === null) return;
-    const { w, database, isCold } = this.longString;
+    const { buffer, keyLength, length, database, isCold } = this.longString;
     rejectIf(
       database !== state.database || isCold !== this.item.isCold,
       'a string continues in another table',
     );
-    w.bytes(reader.view(Math.min(reader.remaining, w.buffer.length - w.length)));
-    if (w.length < w.buffer.length) return;
+    const piece = reader.view(Math.min(reader.remaining, length - buffer.used));
+    buffer.write(buffer.used, piece, 0, piece.length);
+    if (buffer.used < length) return;
+    const { bytes, start } = buffer;
+    this.item.setKey(bytes, start, start + keyLength);
+    this.item.setValue(bytes, start + keyLength, start + length);
+    this.addItem(state, this.item, buffer);
+    this.item.release();
     this.longString = null;
-    this.addItem(state, this.item, w.buffer);
+    buffer.free();
   }
 
   /** Reads as many records of the partial collection as the chunk has, and adds it once it is complete. */
@@ -521,7 +529,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
    * Every item in a snapshot must pass through this method, because a subclass (`SnapshotReader`) overrides it to read
    * backups. The rule usage in the header doesn't say which items are cold, so cold items are counted here.
    */
-  protected addItem(state: ShardState, item: Item, buffer?: Uint8Array): void {
+  protected addItem(state: ShardState, item: Item, buffer?: LargeBuffer): void {
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
     state.rules.onLoaded(state.database, item);
     state.table.load(item, buffer);

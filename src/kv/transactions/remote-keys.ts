@@ -132,6 +132,7 @@ export function* runWithRemoteKeys(
   );
   const inner = new CommandContext(scratch, null, c.valueBytesMax);
   const keys = new ScratchKeys(inner);
+  scratch.databases.holds.begin();
   scratch.feed = keys;
   scratch.observers = state.observers;
   scratch.hasCaller = state.hasCaller && !c.ignoresLimits;

@@ -7,6 +7,7 @@
  */
 import { Item } from '../table/item.js';
 import { ANY_VERSION, type FrozenItems, type ItemRef, type Table } from '../table/table.js';
+import type { LargeBuffer } from '../table/large-buffers.js';
 import type { Forest } from '../table/tree.js';
 import { ColdItems } from './cold-items.js';
 import type { ColdTier } from './cold-tier.js';
@@ -71,10 +72,6 @@ export class TieredTable implements Table {
     return this.hot.pinnedBytes;
   }
 
-  get isCompacting(): boolean {
-    return this.hot.isCompacting;
-  }
-
   get nextDueMs(): number {
     return Math.min(this.hot.nextDueMs, this.cold.nextDueMs);
   }
@@ -128,7 +125,7 @@ export class TieredTable implements Table {
     this.hot.beginLoad(itemCount);
   }
 
-  load(item: Item, buffer?: Uint8Array): void {
+  load(item: Item, buffer?: LargeBuffer): void {
     if (item.isCold) this.cold.put(item);
     else this.hot.load(item, buffer);
   }

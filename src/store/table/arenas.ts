@@ -1,93 +1,98 @@
 /**
- * The memory shared by all tables in a process. It consists of large buffers (arenas), which are divided into 64 KiB
- * slots, unrelated to the cluster's hash slots. A slot holds either a segment of items, or 4 KiB frames for the tables'
- * indexes. Bytes that no slot uses are zeros (docs/decisions/0154-zeroed-memory.md).
+ * The memory shared by all tables in a process (docs/decisions/0163-one-allocator.md). It consists of large buffers
+ * (arenas), from which extents of any size are allocated (extents.ts). An extent of 64 KiB is a slot, unrelated to the
+ * cluster's hash slots, and holds a segment of items, blocks of trees, or 4 KiB frames for the tables' indexes. Other
+ * extents hold one large item or record each. Bytes that no holder uses are zeros (docs/decisions/0154-zeroed-memory.md).
  */
 import { assert, EMPTY_BYTES, must } from '../../base/index.js';
+import type { ArenaRecycler } from '../../ports/index.js';
+import { Arena, extentSizeFor, Gaps, type Extent, type Holder } from './extents.js';
 
 export const SEGMENT_BITS = 16;
 /** Don't write `2 ** SEGMENT_BITS`. V8 would represent it as a double, along with every offset computed from it. */
 export const SEGMENT_BYTES = 1 << SEGMENT_BITS;
-/** The number of slots in an arena, which makes it 33 MiB. See `SegmentArenas` for the reason. */
-const ARENA_SLOTS = 528;
-/** The number of dropped tables' slots that one `reclaimRetired` call frees. Zeroing them takes about 0.1 ms. */
-const RECLAIMED_SLOTS = 16;
-/**
- * To evacuate an arena is to move its used slots to other arenas and then drop it. An arena's waste is the physical
- * memory that it holds but doesn't use. An arena is worth evacuating if its waste is more than this share of its
- * physical memory, and at least `WASTE_BYTES_MIN`.
- */
-const WASTE_SHARE = 1 / 256;
-const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
-/**
- * While tables are being written to, free slots will soon be needed again. So this many are kept, plus one for every 16
- * used slots. Evacuating an arena to release only a few slots wouldn't pay off, because the evacuation occupies an
- * extra arena until the old one is garbage collected.
- */
-const BUSY_FREE_SLOTS = ARENA_SLOTS / 2;
-const BUSY_FREE_SHARE = 1 / 16;
-/** Tables count as idle after this many `reclaim` calls without an allocation, which takes a few seconds. */
-const QUIET_CALLS = 256;
+const MIB = 1024 * 1024;
+/** See `Arenas` for the reason. A larger extent gets an arena of its own size. */
+const ARENA_BYTES = 33 * MIB;
+/** Zeroing this much takes about 0.1 ms. */
+const ZEROED_BYTES = MIB;
+/** What visiting an extent costs, in bytes that could have been zeroed instead. */
+const VISIT_BYTES = 1024;
 
-/** The owner of a slot. The slot may move between any two calls, in which case `SegmentArenas` updates these fields. */
-export interface SlotHolder {
-  bytes: Uint8Array;
-  view: DataView;
-  /** The slot's offset in both the byte array and the view. */
-  start: number;
-  /** The number of bytes in use, starting at `start`. Only these are copied when the slot moves. */
-  readonly used: number;
-  /** Called after the fields above were set. */
-  onPlaced?(): void;
-}
+/**
+ * Arenas are evacuated while all gaps together exceed this share of the allocated bytes, plus the slack. While tables
+ * are being written to, gaps are likely to be filled again, so more of them are kept.
+ */
+const BUSY_GAPS = { share: 1 / 16, slackBytes: 16 * MIB };
+const QUIET_GAPS = { share: 1 / 64, slackBytes: 2 * MIB };
+/** Tables count as quiet after this many polls without an allocation, which take five seconds. */
+const QUIET_POLLS = 20;
+/** An arena with a smaller share of gaps isn't worth evacuating. */
+const ARENA_GAPS_MIN = 1 / 32;
+/**
+ * The work that each byte of new memory pays for while there are too many gaps. The worst arena then has gaps of at
+ * least 1/16 of its extents, so copying and zeroing 16 bytes each wins back at least one.
+ */
+export const DEFRAG_WORK_RATIO = 32;
 
-interface Arena {
-  readonly bytes: Uint8Array;
-  readonly view: DataView;
-  readonly holders: (SlotHolder | null)[];
-  /** For each slot, the number of leading bytes that may have been written to. */
-  readonly dirtyBytes: number[];
-  /** Free slots that were written to. */
-  readonly free: number[];
-  /** The first slot that has never been used. All later slots are unused too. */
-  fresh: number;
-  heldCount: number;
+export interface ArenaFigures {
+  /** The size of all extents. */
+  readonly allocatedBytes: number;
+  /** The extents and the gaps between them. */
+  readonly activeBytes: number;
+  /** `activeBytes`, plus the dropped arenas that the garbage collector hasn't freed yet. */
+  readonly residentBytes: number;
+  readonly isDefragmenting: boolean;
+  /** The extents that were moved since the process started. */
+  readonly movedCount: number;
 }
 
 /**
- * Allocates 64 KiB slots for segments and for the index, from 33 MiB arenas that all tables in the process share.
+ * Allocates extents from 33 MiB arenas that all tables in the process share.
  *
  * Arenas are this large because the C library maps blocks above 32 MiB directly from the operating system, and returns
- * them when they are freed. Smaller blocks come from its heap, which fragments. A slot that was never written to uses
- * no physical memory. A free slot that was written to is reused for the next segment. When there are many such slots,
- * an arena is evacuated: its slots are copied one by one to other arenas, and the arena is dropped.
+ * them when they are freed. Smaller blocks come from its heap, which fragments. A new extent goes into the smallest gap
+ * that fits, whatever was there before. When there are too many gaps, the arena with the most is *evacuated*: its
+ * extents are moved to other arenas a few at a time, and the arena is dropped.
  *
- * A resizable `ArrayBuffer` could return pages in place, but each access to it takes two to ten times as long.
+ * Only `defragment` and `defragmentForWrites` move extents.
  */
-export class SegmentArenas {
+export class Arenas {
+  /** Receives the dropped arenas. Without it, they wait for whichever garbage collection comes next. */
+  recycler: ArenaRecycler | null = null;
+  /** The size of all extents. Only this class changes it. */
+  allocatedBytes = 0;
   private readonly arenas: Arena[] = [];
-  /** The arena whose slots are being moved to other arenas. No new slots are allocated from it. */
-  private evacuating: Arena | null = null;
-  /** The slot of `evacuating` that is moved next. */
-  private evacuatingSlot = 0;
-  /** Calls of `reclaim` since the last allocation. */
-  private quietCalls = 0;
+  private readonly gaps = new Gaps();
+  /** Freed extents that still have to be zeroed. */
+  private readonly unzeroed: Extent[] = [];
   /** Slots of dropped tables that are not freed yet. */
-  private readonly retired: (SlotHolder | null)[][] = [];
-  /**
-   * The state of the search for an arena to evacuate: how many arenas are left to check, and the arena with the most
-   * waste so far.
-   */
-  private search: { left: number; most: Arena | null; share: number } | null = null;
-  /**
-   * False if the last search found no waste, and no slot has been allocated, freed or shrunk since that search began.
-   */
-  private mayHaveWaste = false;
+  private readonly retired: (Holder | null)[][] = [];
+  /** In the arena that is being evacuated, the extent before the one that is moved next. */
+  private cursor: Extent | null = null;
+  /** Where that next extent is being copied to. Its `dirtyBytes` have been copied. */
+  private target: Extent | null = null;
+  /** The work that `defragmentForWrites` has to do, in bytes. */
+  private debtBytes = 0;
+  private quietPolls = 0;
+  private touchedBytes = 0;
+  private movedCount = 0;
   /**
    * Buffers for the next arenas, or null unless `growInBulk` is on. They were never written to, so they take no
    * physical memory.
    */
   private reserve: ArrayBuffer[] | null = null;
+
+  get figures(): ArenaFigures {
+    const { allocatedBytes, touchedBytes, movedCount } = this;
+    return {
+      allocatedBytes,
+      activeBytes: touchedBytes,
+      residentBytes: touchedBytes + (this.recycler?.residentBytes ?? 0),
+      isDefragmenting: this.cursor !== null,
+      movedCount,
+    };
+  }
 
   /**
    * Turns bulk allocation of arenas on or off. It is used during node startup. V8's garbage collector marks the whole
@@ -99,215 +104,273 @@ export class SegmentArenas {
     this.reserve = isOn ? [] : null;
   }
 
-  /** Gives the holder a slot. */
-  allocate(holder: SlotHolder): void {
-    this.quietCalls = 0;
-    this.allocateSlot(holder);
+  /** Gives the holder an extent of zeros. It first reclaims some freed memory, so that this can't pile up. */
+  allocate(holder: Holder, byteCount = SEGMENT_BYTES): void {
+    const size = extentSizeFor(byteCount);
+    this.quietPolls = 0;
+    this.reclaimFreed(2 * Math.min(size, ZEROED_BYTES));
+    const { touchedBytes } = this;
+    const hadTooManyGaps = this.hasTooManyGaps;
+    place(holder, this.takeExtent(size, true));
+    if (hadTooManyGaps && this.touchedBytes > touchedBytes) this.debtBytes += DEFRAG_WORK_RATIO * size;
   }
 
-  private allocateSlot(holder: SlotHolder): void {
-    const arena = this.arenaWithRoom();
-    const slot = arena.free.pop() ?? arena.fresh++;
-    arena.holders[slot] = holder;
-    arena.heldCount++;
-    this.mayHaveWaste = true;
-    place(holder, arena, slot);
+  /** Zeroes and frees the holder's extent. */
+  free(holder: Holder): void {
+    const extent = this.detach(holder);
+    extent.arena.bytes.fill(0, extent.start, extent.start + extent.dirtyBytes);
+    this.remove(extent);
   }
 
-  free(holder: SlotHolder): void {
-    const arena = this.arenaOf(holder);
-    const slot = holder.start / SEGMENT_BYTES;
-    assert(arena.holders[slot] === holder, `slot ${slot} is another's`);
-    arena.dirtyBytes[slot] = dirtyBytesOf(arena, slot, holder);
-    arena.bytes.fill(0, holder.start, holder.start + holder.used);
-    arena.holders[slot] = null;
-    arena.free.push(slot);
-    arena.heldCount--;
-    this.mayHaveWaste = true;
-    // Keep one empty arena, so that repeatedly allocating and freeing a slot doesn't create an arena each time.
-    if (arena.heldCount === 0 && (arena === this.evacuating || this.hasOtherEmpty(arena))) this.drop(arena);
+  /** Like `free`, in constant time. `reclaimFreed` does the work. */
+  freeLater(holder: Holder): void {
+    this.unzeroed.push(this.detach(holder));
   }
 
-  /** A holder must call this when its `used` decreases, and must zero the bytes that it gives up. */
-  noteShrunkSlot(): void {
-    this.mayHaveWaste = true;
-  }
-
-  /** Physical memory of the holder's slot, in bytes. */
-  residentBytesOf(holder: SlotHolder): number {
-    const arena = this.arenaOf(holder);
-    return dirtyBytesOf(arena, holder.start / SEGMENT_BYTES, holder);
-  }
-
-  /** Queues these slots to be freed incrementally (`reclaimRetired`). */
-  retire(holders: (SlotHolder | null)[]): void {
+  /** Like `freeLater` for each holder, in constant time. The array is emptied meanwhile. */
+  retire(holders: (Holder | null)[]): void {
     if (holders.length > 0) this.retired.push(holders);
   }
 
-  /** Frees some slots of dropped tables. Returns false when there are none. */
-  reclaimRetired(): boolean {
-    const list = this.retired.at(-1);
-    if (list === undefined) return false;
-    for (let left = RECLAIMED_SLOTS; left > 0; left--) {
-      const holder = list.pop();
-      if (holder === undefined) {
-        this.retired.pop();
-        break;
-      }
-      if (holder !== null) this.free(holder);
-    }
+  /** Gives up the part of the holder's extent after `byteCount`, which must be at least `used`. */
+  shrink(holder: Holder, byteCount: number): void {
+    const extent = must(holder.extent, 'the extent of a holder');
+    const freedBytes = Math.max(0, extent.size - extentSizeFor(byteCount));
+    if (extent === this.cursor?.next) this.cancelMove();
+    extent.size -= freedBytes;
+    extent.arena.allocatedBytes -= freedBytes;
+    this.allocatedBytes -= freedBytes;
+    this.gaps.update(extent);
+  }
+
+  /** An extent larger than a slot is moved in pieces, so its holder must report each range that it has changed. */
+  onWritten(holder: Holder, from: number, to: number): void {
+    const { target } = this;
+    if (target !== null && holder.extent === this.cursor?.next)
+      copy(holder, target, from, Math.min(to, target.dirtyBytes));
+  }
+
+  /** The holder of the extent that `bytes` is part of, or null if they are in no arena. They must be 256 KiB or more. */
+  holderOf({ buffer, byteOffset }: Uint8Array): Holder | null {
+    const arena = this.arenas.find((each) => each.buffer === buffer);
+    if (arena === undefined) return null;
+    return must(
+      arena.extentAround(byteOffset)?.holder,
+      'the holder of bytes that are used after they were freed',
+    );
+  }
+
+  /** Zeroes about `bytesMax` of freed memory, and makes it available. Returns false if there was nothing to do. */
+  reclaimFreed(bytesMax = ZEROED_BYTES): boolean {
+    if (this.unzeroed.length === 0 && this.retired.length === 0) return false;
+    this.zeroFreed(bytesMax);
     return true;
   }
 
+  /** Returns the part of `bytesMax` that is left, which is positive only if all freed memory is available. */
+  private zeroFreed(bytesMax: number): number {
+    const { unzeroed, retired } = this;
+    let left = bytesMax;
+    for (; left > 0 && unzeroed.length > 0; left -= VISIT_BYTES) {
+      const extent = unzeroed[unzeroed.length - 1] as Extent;
+      const count = Math.min(extent.dirtyBytes, left);
+      const end = extent.start + extent.dirtyBytes;
+      extent.arena.bytes.fill(0, end - count, end);
+      left -= count;
+      if ((extent.dirtyBytes -= count) === 0) this.remove(unzeroed.pop() as Extent);
+    }
+    for (; left > 0 && retired.length > 0; left -= VISIT_BYTES) {
+      const holder = retired.at(-1)?.pop();
+      if (holder === undefined) retired.pop();
+      else if (holder !== null) {
+        left -= holder.used;
+        this.free(holder);
+      }
+    }
+    return left;
+  }
+
+  /** Call four times a second. */
+  onPoll(): void {
+    if (this.quietPolls < QUIET_POLLS) this.quietPolls++;
+  }
+
   /**
-   * Called periodically while tables are being written to. Frees dropped tables' slots, and evacuates an arena when
-   * many slots are free.
+   * Copies and zeroes about `bytesMax` in order to return memory to the system. Returns false if there was nothing to
+   * do.
    */
-  reclaimWhileBusy(): void {
-    if (this.reclaimRetired()) return;
-    let held = 0;
-    let free = 0;
+  defragment(bytesMax: number): boolean {
+    // A recycled arena would add gaps again, so this could go on forever.
+    return this.evacuate(bytesMax, false);
+  }
+
+  /** Like `defragment`, but only as far as recent allocations have taken new memory because no gap was large enough. */
+  defragmentForWrites(bytesMax: number): void {
+    if (this.debtBytes === 0) return;
+    const paidBytes = Math.min(this.debtBytes, bytesMax);
+    this.debtBytes = this.evacuate(paidBytes, true) ? this.debtBytes - paidBytes : 0;
+  }
+
+  private evacuate(bytesMax: number, mayRecycle: boolean): boolean {
+    let left = bytesMax;
+    // Zeroing comes first, so every extent that the cursor reaches has a holder.
+    while ((left = this.zeroFreed(left)) > 0) {
+      const cursor = this.cursor ?? this.chooseArena();
+      if (cursor === null) break;
+      if (cursor.next === null) this.endEvacuation(cursor.arena);
+      else left -= this.movePiece(cursor.next, left, mayRecycle);
+      left -= VISIT_BYTES;
+    }
+    return left < bytesMax;
+  }
+
+  private get hasTooManyGaps(): boolean {
+    const { share, slackBytes } = this.quietPolls < QUIET_POLLS ? BUSY_GAPS : QUIET_GAPS;
+    return this.touchedBytes - this.allocatedBytes > this.allocatedBytes * share + slackBytes;
+  }
+
+  /** Starts to evacuate the arena with the largest share of gaps, if that is needed. Returns the cursor. */
+  private chooseArena(): Extent | null {
+    if (!this.hasTooManyGaps) return null;
+    let worst: Arena | null = null;
+    let worstShare = ARENA_GAPS_MIN;
     for (const arena of this.arenas) {
-      held += arena.heldCount;
-      free += arena.free.length;
+      const share = 1 - arena.allocatedBytes / arena.touchedBytes;
+      if (share <= worstShare || arena.blocker?.isPinned === true) continue;
+      worst = arena;
+      worstShare = share;
     }
-    const isMuch = free > held * BUSY_FREE_SHARE + BUSY_FREE_SLOTS;
-    if (this.evacuating !== null || (isMuch && this.choose() === 'chosen')) this.move();
+    return worst && this.beginEvacuation(worst);
   }
 
-  /**
-   * Does one step of releasing memory for an idle table, copying at most one slot. Returns false if there was nothing
-   * to do.
-   */
-  reclaim(): boolean {
-    if (this.reclaimRetired()) return true;
-    this.quietCalls++;
-    if (this.evacuating === null) {
-      const choice = this.choose();
-      if (choice !== 'chosen') return choice === 'looking';
-      // The calling table is idle, but other tables may be busy. Evacuating while they are busy would make dropped
-      // arenas pile up until the garbage collector runs, so wait until all tables are idle.
-      if (this.quietCalls < QUIET_CALLS) {
-        this.evacuating = null;
-        return true;
-      }
+  private beginEvacuation(arena: Arena): Extent {
+    arena.isOpen = false;
+    arena.blocker = null;
+    return (this.cursor = arena.head);
+  }
+
+  /** Drops the arena. If pinned extents are left, it opens the arena again instead, so that its gaps are used. */
+  private endEvacuation(arena: Arena): void {
+    this.cursor = null;
+    if (arena.allocatedBytes === 0) return this.drop(arena);
+    arena.isOpen = true;
+    for (let extent: Extent | null = arena.head; extent !== null; extent = extent.next)
+      this.gaps.update(extent);
+  }
+
+  /** Copies the next piece of the extent, or all of a slot. Returns the number of bytes. */
+  private movePiece(source: Extent, bytesMax: number, mayRecycle: boolean): number {
+    const holder = must(source.holder, 'the holder of an extent');
+    const from = this.target?.dirtyBytes ?? 0;
+    const to = Math.min(holder.used, from + Math.max(bytesMax, SEGMENT_BYTES));
+    // A pin that comes and goes while the middle pieces are copied does no harm.
+    if (holder.isPinned === true && (this.target === null || to === holder.used)) {
+      this.cancelMove();
+      source.arena.blocker = holder;
+      this.cursor = source;
+      return 0;
     }
-    this.move();
-    return true;
-  }
-
-  private move(): void {
-    const arena = must(this.evacuating, 'an arena to be moved');
-    while (arena.holders[this.evacuatingSlot] === null) this.evacuatingSlot++;
-    const holder = arena.holders[this.evacuatingSlot] as SlotHolder;
-    const { bytes, start, used } = holder;
-    arena.holders[this.evacuatingSlot++] = null;
-    arena.heldCount--;
-    this.allocateSlot(holder);
-    holder.bytes.set(bytes.subarray(start, start + used), holder.start);
-    bytes.fill(0, start, start + used);
-    if (arena.heldCount === 0) this.drop(arena);
-  }
-
-  private arenaWithRoom(): Arena {
-    // Start with the last arena, which is the most likely to have a free slot.
-    for (let i = this.arenas.length - 1; i >= 0; i--) {
-      const arena = this.arenas[i] as Arena;
-      if (arena !== this.evacuating && arena.free.length > 0) return arena;
+    const target = (this.target ??= this.takeExtent(source.size, mayRecycle));
+    copy(holder, target, from, to);
+    target.dirtyBytes = Math.max(from, to);
+    if (to === holder.used) {
+      this.target = null;
+      this.freeLater(holder);
+      place(holder, target);
+      this.movedCount++;
     }
-    for (const arena of this.arenas) if (arena !== this.evacuating && arena.fresh < ARENA_SLOTS) return arena;
-    const buffer = this.takeBuffer();
-    const arena: Arena = {
-      bytes: new Uint8Array(buffer),
-      view: new DataView(buffer),
-      holders: new Array<SlotHolder | null>(ARENA_SLOTS).fill(null),
-      dirtyBytes: new Array<number>(ARENA_SLOTS).fill(0),
-      free: [],
-      fresh: 0,
-      heldCount: 0,
-    };
-    this.arenas.push(arena);
-    return arena;
+    return Math.max(0, to - from);
   }
 
-  private takeBuffer(): ArrayBuffer {
-    const create = (): ArrayBuffer => new ArrayBuffer(ARENA_SLOTS * SEGMENT_BYTES);
-    if (this.reserve?.length === 0) this.reserve = Array.from({ length: this.arenas.length }, create);
-    return this.reserve?.pop() ?? create();
+  private cancelMove(): void {
+    if (this.target !== null) this.unzeroed.push(this.target);
+    this.target = null;
   }
 
-  private arenaOf(holder: SlotHolder): Arena {
-    const arena = this.arenas.find((each) => each.bytes === holder.bytes);
-    assert(arena, 'a slot of no arena');
-    return arena;
+  private detach(holder: Holder): Extent {
+    const extent = must(holder.extent, 'the extent of a holder that is freed');
+    if (extent === this.cursor?.next) this.cancelMove();
+    extent.dirtyBytes = holder.used;
+    extent.holder = holder.extent = null;
+    return extent;
   }
 
-  private hasOtherEmpty(than: Arena): boolean {
-    return this.arenas.some((arena) => arena !== than && arena.heldCount === 0);
+  /** Turns a zeroed extent into a gap. */
+  private remove(extent: Extent): void {
+    const { arena } = extent;
+    this.gaps.remove(extent);
+    const previous = arena.remove(extent);
+    this.gaps.update(previous);
+    this.allocatedBytes -= extent.size;
+    if (extent === this.cursor) this.cursor = previous;
+    // Smaller extents must not settle in an oversized arena.
+    if (arena.allocatedBytes === 0 && arena.isOpen && arena.bytes.length > ARENA_BYTES) this.drop(arena);
   }
 
   private drop(arena: Arena): void {
+    this.gaps.remove(arena.head);
     this.arenas.splice(this.arenas.indexOf(arena), 1);
-    if (this.evacuating === arena) this.evacuating = null;
-    if (this.search?.most === arena) this.search = null;
+    this.touchedBytes -= arena.touchedBytes;
+    this.recycler?.put(arena.buffer, arena.touchedBytes);
   }
 
-  /**
-   * Checks one more arena. After checking them all, chooses the arena with the largest share of waste, if it is worth
-   * evacuating.
-   */
-  private choose(): 'looking' | 'chosen' | 'none' {
-    if (this.search === null) {
-      if (!this.mayHaveWaste) return 'none';
-      this.mayHaveWaste = false;
-      this.search = { left: this.arenas.length, most: null, share: WASTE_SHARE };
+  private takeExtent(size: number, mayRecycle: boolean): Extent {
+    const previous = this.gaps.find(size) ?? this.arenaWithRoom(size, mayRecycle).last;
+    const { arena } = previous;
+    const { touchedBytes } = arena;
+    const extent = arena.insertAfter(previous, size);
+    this.gaps.remove(previous);
+    this.gaps.update(extent);
+    this.allocatedBytes += size;
+    this.touchedBytes += arena.touchedBytes - touchedBytes;
+    return extent;
+  }
+
+  /** An arena with this many bytes after its last extent. */
+  private arenaWithRoom(size: number, mayRecycle: boolean): Arena {
+    for (let i = this.arenas.length - 1; i >= 0; i--) {
+      const arena = this.arenas[i] as Arena;
+      if (arena.isOpen && arena.last.end + size <= arena.bytes.length) return arena;
     }
-    const { search } = this;
-    const arena = this.arenas[--search.left];
-    if (arena !== undefined) {
-      const share = wasteShareOf(arena);
-      if (share > search.share) Object.assign(search, { most: arena, share });
-    }
-    if (search.left > 0) return 'looking';
-    this.search = null;
-    const { most } = search;
-    if (most === null) return 'none';
-    this.mayHaveWaste = true;
-    if (most.heldCount === 0) {
-      this.drop(most);
-      return 'looking';
-    }
-    this.evacuating = most;
-    this.evacuatingSlot = 0;
-    return 'chosen';
+    const arena = (mayRecycle ? this.recycle(size) : null) ?? new Arena(this.takeBuffer(size), 0);
+    this.arenas.push(arena);
+    this.touchedBytes += arena.touchedBytes;
+    return arena;
+  }
+
+  /** Takes back a dropped arena, unless extents of this size would leave much of its physical memory unused. */
+  private recycle(size: number): Arena | null {
+    if (size > ARENA_BYTES) return null;
+    const recycled = this.recycler?.take(
+      (touchedBytes) =>
+        touchedBytes <= size || (touchedBytes <= ARENA_BYTES && touchedBytes % size <= ARENA_BYTES / 16),
+    );
+    return recycled ? new Arena(recycled.buffer, recycled.touchedBytes) : null;
+  }
+
+  private takeBuffer(size: number): ArrayBuffer {
+    if (size > ARENA_BYTES) return new ArrayBuffer(size);
+    const create = (): ArrayBuffer => new ArrayBuffer(ARENA_BYTES);
+    if (this.reserve?.length === 0) this.reserve = Array.from({ length: this.arenas.length }, create);
+    return this.reserve?.pop() ?? create();
   }
 }
 
-/** The share of the arena's physical memory that is unused; 0 when it is less than `WASTE_BYTES_MIN`. */
-function wasteShareOf(arena: Arena): number {
-  let touched = 0;
-  let used = 0;
-  for (let slot = 0; slot < arena.fresh; slot++) {
-    const holder = arena.holders[slot] ?? null;
-    touched += holder === null ? (arena.dirtyBytes[slot] as number) : dirtyBytesOf(arena, slot, holder);
-    if (holder !== null) used += holder.used;
-  }
-  return touched - used < WASTE_BYTES_MIN ? 0 : (touched - used) / touched;
-}
-
-function place(holder: SlotHolder, arena: Arena, slot: number): void {
-  holder.bytes = arena.bytes;
-  holder.view = arena.view;
-  holder.start = slot * SEGMENT_BYTES;
+function place(holder: Holder, extent: Extent): void {
+  extent.holder = holder;
+  holder.extent = extent;
+  holder.bytes = extent.arena.bytes;
+  holder.view = extent.arena.view;
+  holder.start = extent.start;
   holder.onPlaced?.();
 }
 
-function dirtyBytesOf(arena: Arena, slot: number, holder: SlotHolder): number {
-  return Math.max(arena.dirtyBytes[slot] as number, holder.used);
+function copy({ bytes, start }: Holder, target: Extent, from: number, to: number): void {
+  if (from < to) target.arena.bytes.set(bytes.subarray(start + from, start + to), target.start + from);
 }
 
 /** Shared by all tables of the process. It holds no state that affects results. */
-export const SHARED_ARENAS = new SegmentArenas();
+export const SHARED_ARENAS = new Arenas();
 
 export const FRAME_WORDS = 1024;
 export const FRAME_BYTES = FRAME_WORDS * 4;
@@ -334,10 +397,11 @@ export interface FrameOwner {
 /**
  * A slot that is divided into frames. It may move between two calls to a table, so don't keep a reference to `words`.
  */
-export class FrameSlot implements SlotHolder {
+export class FrameSlot implements Holder {
   bytes = EMPTY_BYTES as Uint8Array;
   view: DataView = NO_VIEW;
   start = 0;
+  extent: Extent | null = null;
   readonly used = SEGMENT_BYTES;
   words: Int32Array = NO_WORDS;
   /** Bit mask of the free frames. */
@@ -367,7 +431,7 @@ export class FramePool {
   /** Frames of dropped tables that are not freed yet. */
   private readonly retired: number[][] = [];
 
-  constructor(private readonly segmentArenas: SegmentArenas) {}
+  constructor(private readonly arenas: Arenas) {}
 
   wordsOf(frame: number): Int32Array {
     return this.at(Math.floor(frame / SLOT_FRAMES)).words;
@@ -465,7 +529,7 @@ export class FramePool {
     const number = this.dropped.pop() ?? this.slots.length;
     assert(number < SLOTS_MAX, 'the index is full');
     const slot = new FrameSlot();
-    this.segmentArenas.allocate(slot);
+    this.arenas.allocate(slot);
     this.slots[number] = slot;
     this.open.push(number);
     return number;
@@ -477,7 +541,7 @@ export class FramePool {
   }
 
   private drop(number: number): void {
-    this.segmentArenas.free(this.at(number));
+    this.arenas.free(this.at(number));
     this.slots[number] = null;
     this.dropped.push(number);
     if (this.evacuating === number) this.evacuating = -1;

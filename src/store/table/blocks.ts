@@ -4,28 +4,30 @@
  * maps each block's number to its slot and offset.
  *
  * Blocks of the same size fill their slots without gaps. When a block is freed, the last block of that size moves into
- * its place. So memory never fragments, and a block's address is valid only until the next `freeBlock`.
+ * its place. So slots never fragment, and a block's address is valid only until the next `freeBlock`, or until the
+ * arenas are defragmented.
  */
 import { EMPTY_BYTES, must } from '../../base/index.js';
-import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from './arenas.js';
-import { allocateBuffer, freeBuffer } from './freed-buffers.js';
+import { SEGMENT_BYTES, SHARED_ARENAS } from './arenas.js';
+import type { Extent, Holder } from './extents.js';
 
 /** A block starts with its own number, which is used to update the directory when the block moves. */
 export const BLOCK_HEAD_BYTES = 4;
 export const NO_BLOCK = 0;
-/** A larger block gets a buffer of its own. */
-const SHARED_BYTES_MAX = SEGMENT_BYTES / 4;
+/** A larger block gets an extent of its own, because the sizes that fill a slot would be too far apart. */
+const SHARED_BYTES_MAX = SEGMENT_BYTES / 8;
 const SIZE_STEP_BYTES = 16;
 const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
 
-class Slot implements SlotHolder {
+class Slot implements Holder {
   bytes: Uint8Array = EMPTY_BYTES;
   view = NO_VIEW;
   start = 0;
   used = 0;
+  extent: Extent | null = null;
   readonly number = freeSlotNumbers.pop() ?? slots.length;
 
-  /** `size` is null for the buffer of a single large block. */
+  /** `size` is null for the extent of a single large block. */
   constructor(readonly size: BlockSize | null) {
     slots[this.number] = this;
   }
@@ -33,7 +35,7 @@ class Slot implements SlotHolder {
   drop(): void {
     slots[this.number] = null;
     freeSlotNumbers.push(this.number);
-    if (this.size === null) freeBuffer(this.bytes);
+    if (this.size === null) SHARED_ARENAS.freeLater(this);
     else SHARED_ARENAS.free(this);
   }
 }
@@ -96,10 +98,10 @@ export class Block {
   /** Allocates a block with one reference, and points this view at it. `byteCount` includes `BLOCK_HEAD_BYTES`. */
   allocate(byteCount: number): this {
     const size = SIZES[Math.ceil(byteCount / SIZE_STEP_BYTES)];
-    const slot = size === undefined ? createBuffer(byteCount) : slotWithRoom(size);
+    const slot = size === undefined ? createExtent(byteCount) : slotWithRoom(size);
     const number = takeNumber();
     place(number, slot, slot.used);
-    slot.used += size?.bytes ?? 0;
+    slot.used += size?.bytes ?? byteCount;
     addReferences(number, 1);
     this.open(number).view.setInt32(this.at, number, true);
     blockCounts.live++;
@@ -121,8 +123,8 @@ export function addReferences(number: number, change: number): number {
   return (part[at] = (part[at] as number) + change);
 }
 
-/** Frees an unreferenced block. This may move another block. */
-export function freeBlock(number: number): void {
+/** Frees an unreferenced block, and returns its size in bytes. This may move another block. */
+export function freeBlock(number: number): number {
   const part = directory[number >>> PART_BITS] as Int32Array;
   const entry = 3 * (number & PART_MASK);
   const slot = slots[part[entry] as number] as Slot;
@@ -131,10 +133,12 @@ export function freeBlock(number: number): void {
   part[entry] = firstFreeNumber;
   firstFreeNumber = number;
   blockCounts.live--;
-  if (size === null) return slot.drop();
+  if (size === null) {
+    slot.drop();
+    return slot.used;
+  }
   const last = size.slots[size.slots.length - 1] as Slot;
   last.used -= size.bytes;
-  SHARED_ARENAS.noteShrunkSlot();
   const from = last.start + last.used;
   if (last !== slot || last.used !== offset) {
     place(last.view.getInt32(from, true), slot, offset);
@@ -142,6 +146,7 @@ export function freeBlock(number: number): void {
   }
   last.bytes.fill(0, from, from + size.bytes);
   if (last.used === 0) must(size.slots.pop(), 'a slot').drop();
+  return size.bytes;
 }
 
 /** Copies a long range from one arena to the same or another one. */
@@ -182,9 +187,8 @@ function slotWithRoom(size: BlockSize): Slot {
   return slot;
 }
 
-function createBuffer(byteCount: number): Slot {
+function createExtent(byteCount: number): Slot {
   const slot = new Slot(null);
-  slot.bytes = allocateBuffer(byteCount);
-  slot.view = new DataView(slot.bytes.buffer);
+  SHARED_ARENAS.allocate(slot, byteCount);
   return slot;
 }

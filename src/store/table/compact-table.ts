@@ -24,9 +24,10 @@ import {
 } from './large-items.js';
 import { compareRecord, forgetPages, type Forest } from './tree.js';
 import { dueMsOf } from './field-expiry.js';
-import { zeroFreedBuffers, type DeferredRelease } from './freed-buffers.js';
+import type { LargeBuffer, RequestHolds } from './large-buffers.js';
 import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
+import { UNTIDY_TABLES, type UntidyTable } from './reclaim.js';
 import {
   ItemLayout,
   LARGE_FROM,
@@ -46,12 +47,8 @@ const HASH_COUNT = 2 ** 32;
  * of equal hashes can hold any number of items.
  */
 const DUE_ITEMS_MAX = 256;
-/** Memory is released once per this many writes. Each such step copies at most one segment. */
+/** Once per this many writes, a table frees some frames of dropped indexes, and checks how much garbage it has. */
 const RECLAIM_WRITES = 64;
-/** The work of one background step on large buffers, or on tree pages. Each takes about 0.1 ms. */
-const ZEROED_BYTES = 1024 * 1024;
-const RECLAIMED_BLOCKS = 256;
-const BACKGROUND_STEPS = 16;
 
 /**
  * Versions come from one counter for the whole shard. If the counter grew by n between an item's last two writes, it
@@ -72,7 +69,7 @@ export interface KeyHash {
   hash32(bytes: Uint8Array, start: number, end: number): number;
 }
 
-export class CompactTable implements Table {
+export class CompactTable implements Table, UntidyTable {
   itemCount = 0;
   contentBytes = 0;
   expiringCount = 0;
@@ -94,6 +91,8 @@ export class CompactTable implements Table {
   private duePages = new DuePages();
   private unindexed: UnindexedItems;
   private writes = 0;
+  private writesAtPoll = 0;
+  private hasReapedSincePoll = false;
   /** The key's slot in the index page that the last `find` opened, or -1 if the key is absent. */
   private lookupSlot = NO_LOOKUP;
   private readonly views = new Set<FrozenTable>();
@@ -108,9 +107,9 @@ export class CompactTable implements Table {
 
   constructor(
     private readonly hasher: KeyHash,
-    private readonly releaseLater?: DeferredRelease,
+    private readonly holds: RequestHolds | null = null,
   ) {
-    this.store = new SegmentStore(SHARED_ARENAS, undefined, releaseLater);
+    this.store = new SegmentStore(SHARED_ARENAS, undefined, holds);
     this.index = this.createIndex();
     this.unindexed = new UnindexedItems(this.index);
     this.compaction = this.createCompaction();
@@ -261,7 +260,7 @@ export class CompactTable implements Table {
   private copyPiece(position: number): void {
     const large = this.store.large.at(position - LARGE_FROM);
     const value = must(large.borrowed, 'a borrowed value');
-    if (!value.copyPiece(large.bytes, large.keyLength)) return;
+    if (!value.copyPiece(large.buffer)) return;
     this.store.large.releaseBorrowed(large);
     large.borrowed = null;
     this.borrowing.delete(position);
@@ -332,7 +331,7 @@ export class CompactTable implements Table {
     this.unindexed.expect(itemCount);
   }
 
-  load(item: Item, buffer?: Uint8Array): void {
+  load(item: Item, buffer?: LargeBuffer): void {
     const { digest, index, unindexed } = this;
     const { expiryMs } = item;
     const hash = item.hash | 0;
@@ -346,7 +345,7 @@ export class CompactTable implements Table {
     const position =
       buffer === undefined
         ? this.store.add(item, digest, 0)
-        : LARGE_FROM + this.store.large.adopt(item, buffer, digest);
+        : LARGE_FROM + this.store.large.adopt(item, buffer.keep(), digest);
     unindexed.add(hash, position | 0);
     if (index.wantsSplit) this.split();
     this.afterWrite();
@@ -382,9 +381,10 @@ export class CompactTable implements Table {
     if (this.views.size > 0) this.cleared.push(this.store);
     const { large } = this.store;
     for (const position of this.borrowing) large.releaseBorrowed(large.at(position - LARGE_FROM));
+    UNTIDY_TABLES.delete(this);
     this.store.retire();
     this.index.retire();
-    this.store = new SegmentStore(SHARED_ARENAS, undefined, this.releaseLater);
+    this.store = new SegmentStore(SHARED_ARENAS, undefined, this.holds);
     this.index = this.createIndex();
     this.compaction = this.createCompaction();
     this.duePages = new DuePages();
@@ -440,6 +440,7 @@ export class CompactTable implements Table {
     const view = new FrozenTable(this.store.freeze(), this.store.large.freeze(), (over) => {
       this.views.delete(over);
       if (this.views.size === 0) this.cleared = [];
+      this.listIfUntidy();
     });
     this.views.add(view);
     return view;
@@ -475,9 +476,8 @@ export class CompactTable implements Table {
     return (
       this.compact(itemsMax) ||
       reclaimPages(itemsMax) ||
-      zeroFreedBuffers(ZEROED_BYTES) ||
-      SHARED_FRAMES.reclaim() ||
-      SHARED_ARENAS.reclaim()
+      SHARED_ARENAS.reclaimFreed() ||
+      SHARED_FRAMES.reclaim()
     );
   }
 
@@ -489,8 +489,30 @@ export class CompactTable implements Table {
     return this.compaction.idleStep(itemsMax);
   }
 
-  get isCompacting(): boolean {
-    return this.compaction.isRunning;
+  get isOverdue(): boolean {
+    return this.compaction.exceedsBusyLimit(UNTIDY_BYTES_MIN);
+  }
+
+  takeIsDueAtPoll(): boolean {
+    const isDue = this.writes === this.writesAtPoll || (this.isOverdue && !this.hasReapedSincePoll);
+    this.writesAtPoll = this.writes;
+    this.hasReapedSincePoll = false;
+    return isDue;
+  }
+
+  compactFor(workMax: number): number {
+    if (this.holds?.isRunning === true) return 0;
+    const work = this.compaction.runFor(workMax);
+    if (work < workMax) UNTIDY_TABLES.delete(this);
+    this.lookupSlot = NO_LOOKUP;
+    this.releaseScratch();
+    this.index.close();
+    return work;
+  }
+
+  /** Only a shard's table knows when it may be compacted from outside. */
+  private listIfUntidy(): void {
+    if (this.holds !== null && this.compaction.isUntidy) UNTIDY_TABLES.add(this);
   }
 
   get memoryBytes(): number {
@@ -598,7 +620,7 @@ export class CompactTable implements Table {
     const position = unsummed.oldest;
     store.view(position, scratch);
     const value = (unsummed.ofOldest ??= new PiecewiseDigest(scratch));
-    if (!value.hashPiece()) return;
+    if (!value.hashPiece(scratch.valueBytes, scratch.valueStart, scratch.valueEnd)) return;
     unsummed.delete(position);
     this.countDeferred(store.large.at(position - LARGE_FROM), value.digest);
   }
@@ -611,12 +633,12 @@ export class CompactTable implements Table {
   }
 
   private afterWrite(isExpiry = false): void {
-    if (isExpiry) this.compaction.isPostponed = true;
+    if (isExpiry) this.compaction.isPostponed = this.hasReapedSincePoll = true;
     else this.compaction.step();
     if (++this.writes % RECLAIM_WRITES !== 0) return;
     this.releaseScratch();
+    this.listIfUntidy();
     SHARED_FRAMES.reclaimRetired();
-    SHARED_ARENAS.reclaimWhileBusy();
   }
 
   /** Drops the references to the last bytes read, which would keep a dropped arena alive. */
@@ -734,22 +756,6 @@ export class CompactTable implements Table {
   }
 }
 
-/**
- * Frees and zeroes some of the memory that the process's tables have dropped, for a few milliseconds at most. Returns
- * false if none is left. A node calls it regularly, because its shards may all be quiesced or removed.
- */
-export function reclaimFreedMemory(): boolean {
-  for (let left = BACKGROUND_STEPS; left > 0; left--) {
-    const hadWork =
-      zeroFreedBuffers(ZEROED_BYTES) ||
-      SHARED_ARENAS.reclaimRetired() ||
-      reclaimPages(RECLAIMED_BLOCKS) ||
-      SHARED_FRAMES.reclaimRetired();
-    if (!hadWork) return false;
-  }
-  return true;
-}
-
 function contentBytesOf(item: Item): number {
   return item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
 }
@@ -798,8 +804,19 @@ class FrozenTable implements FrozenItems {
  */
 const SLACK_BYTES = SEGMENT_BYTES / 4;
 const BUSY_SHARE = 1 / 8;
+/**
+ * The unused ends of segments take the place of garbage, down to this share. They are long only if items are large, and
+ * then a segment has few items to move.
+ */
+const BUSY_SHARE_MIN = 1 / 32;
 const IDLE_BEGIN_SHARE = 1 / 32;
 const IDLE_END_SHARE = 1 / 256;
+/** Less garbage is left to the table's own writes and its replica's ticks. */
+const UNTIDY_BYTES_MIN = 4 * SEGMENT_BYTES;
+/** Copying this many bytes, skipping 8 dead items or zeroing 1/16 of a segment takes as long as moving a small item. */
+const BYTES_PER_WORK = 512;
+const DEAD_ITEM_WORK = 1 / 8;
+const SEGMENT_WORK = 16;
 /**
  * The limits for the compaction work per write. This is more than is needed to reclaim the write's own garbage, but
  * still takes far less than a millisecond.
@@ -812,7 +829,7 @@ const POSTPONED_STEP_ITEMS_MAX = 16;
 /**
  * Reclaims the space used by dead items. It picks the segment with roughly the most garbage (the victim), copies its
  * live items to another segment a few at a time, and frees it. Each write does enough of this work to keep garbage
- * below 1/8 of the live bytes. An idle table starts compacting when garbage exceeds 1/32, and stops below 1/256. The
+ * below 1/8 of the live bytes (see also reclaim.ts). An idle table starts compacting when garbage exceeds 1/32, and stops below 1/256. The
  * two thresholds differ so that a table with occasional writes isn't rewritten after each write.
  *
  * A segment pinned by a frozen view is never a victim, since it couldn't be freed.
@@ -826,7 +843,7 @@ class Compaction {
   private victim: Segment | null = null;
   private offset = 0;
   /** Whether idle compaction has started and hasn't reached its lower threshold yet. */
-  isRunning = false;
+  private isRunning = false;
   private readonly layout = new ItemLayout();
 
   constructor(
@@ -837,11 +854,33 @@ class Compaction {
 
   /** Called after each write. */
   step(): void {
-    const { store } = this;
-    const live = store.usedBytes - store.deadBytes;
-    if (store.deadBytes > live * BUSY_SHARE + SLACK_BYTES)
+    if (this.exceedsBusyLimit(SLACK_BYTES))
       this.run(this.isPostponed ? POSTPONED_STEP_ITEMS_MAX : STEP_ITEMS_MAX, STEP_BYTES_MAX);
     else this.isPostponed = false;
+  }
+
+  exceedsBusyLimit(slackBytes: number): boolean {
+    const { store } = this;
+    const live = store.usedBytes - store.deadBytes;
+    const garbage = store.deadBytes - slackBytes;
+    return garbage > live * BUSY_SHARE_MIN && garbage + store.tailBytes > live * BUSY_SHARE;
+  }
+
+  get isUntidy(): boolean {
+    const { usedBytes, deadBytes } = this.store;
+    return deadBytes > (usedBytes - deadBytes) * IDLE_BEGIN_SHARE + UNTIDY_BYTES_MIN;
+  }
+
+  /** Compacts down to the idle table's lower threshold. Returns the work done, which is below `workMax` at the end. */
+  runFor(workMax: number): number {
+    const { store } = this;
+    let work = 0;
+    while (work < workMax && store.deadBytes > (store.usedBytes - store.deadBytes) * IDLE_END_SHARE) {
+      const done = this.run(workMax - work, STEP_BYTES_MAX);
+      if (done === 0) break;
+      work += done;
+    }
+    return work;
   }
 
   /** A step while the table is idle. Returns false when there is too little garbage left. */
@@ -850,7 +889,7 @@ class Compaction {
     const live = store.usedBytes - store.deadBytes;
     const share = this.isRunning ? IDLE_END_SHARE : IDLE_BEGIN_SHARE;
     this.isRunning =
-      (this.victim !== null || store.deadBytes > live * share) && this.run(itemsMax, STEP_BYTES_MAX);
+      (this.victim !== null || store.deadBytes > live * share) && this.run(itemsMax, STEP_BYTES_MAX) > 0;
     return this.isRunning;
   }
 
@@ -861,26 +900,33 @@ class Compaction {
     this.victim = null;
   }
 
-  /** Compacts at most `itemsMax` items of the victim. Returns false if there is no segment to empty. */
-  private run(itemsMax: number, bytesMax: number): boolean {
+  /** Moves at most `itemsMax` items of the victim. Returns the work done, or 0 if there is no segment to empty. */
+  private run(itemsMax: number, bytesMax: number): number {
     if (this.victim === null) {
       this.victim = this.store.takeVictim();
       this.offset = 0;
-      if (this.victim === null) return false;
+      if (this.victim === null) return 0;
     }
     const { victim, layout } = this;
     const end = Math.min(victim.used, this.offset + bytesMax);
-    for (let left = itemsMax; left > 0 && this.offset < end && victim.live > 0; left--) {
+    const { live } = victim;
+    let work = 0;
+    while (work < itemsMax && this.offset < end && victim.live > 0) {
       const offset = this.offset;
       layout.read(victim, offset);
       this.offset = layout.valueEnd;
-      if (!victim.isDead(offset)) this.move(victim, offset);
+      if (victim.isDead(offset)) work += DEAD_ITEM_WORK;
+      else {
+        this.move(victim, offset);
+        work++;
+      }
     }
     if (victim.live === 0) {
       this.victim = null;
       this.store.free(victim);
+      work += SEGMENT_WORK;
     }
-    return true;
+    return Math.ceil(work + (live - victim.live) / BYTES_PER_WORK);
   }
 
   private move(victim: Segment, offset: number): void {

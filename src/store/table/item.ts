@@ -1,7 +1,7 @@
 /**
  * A reusable view of one item, so that table reads and writes don't allocate. The view is valid until the next call
- * that fills it or changes any table, after which its bytes may be zeros. The buffers that it points to can't be garbage
- * collected while the view is reachable.
+ * that fills it, changes any table or reclaims memory (reclaim.ts), after which its bytes may be zeros or another item's.
+ * The arenas that it points to can't be garbage collected while the view is reachable.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import type { Forest } from './tree.js';

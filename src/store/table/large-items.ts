@@ -1,6 +1,6 @@
 /**
- * Stores items larger than a few kilobytes. Each item has its own buffer, and is found by its number in an array called
- * the directory. An item caches its digest (a hash of its content), so that removing the item doesn't need another pass
+ * Stores items larger than a few kilobytes. Each item has its own buffer (large-buffers.ts), and is found by its number
+ * in an array called the directory. An item caches its digest (a hash of its content), so that removing the item doesn't need another pass
  * over megabytes of data.
  *
  * After an append, a value gets spare space at its end, so that the next append can reuse the buffer and copy only the
@@ -16,15 +16,9 @@
  * other items, such an item and its trees are changed in place, unless a view may need them.
  */
 import { assert } from '../../base/index.js';
-import {
-  allocateBuffer,
-  freeBuffer,
-  holdBuffer,
-  type BufferHold,
-  type DeferredRelease,
-} from './freed-buffers.js';
 import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
 import { STRING_TYPE, type Item } from './item.js';
+import { holdBufferOf, LargeBuffer, type RequestHolds } from './large-buffers.js';
 import { onFreeze, PAGE_BYTES, releaseInSteps } from './pages.js';
 import type { Forest } from './tree.js';
 
@@ -33,8 +27,8 @@ const PART_ITEMS = 1 << PART_BITS;
 /** The exclusive upper bound for item numbers. */
 const LARGE_ITEMS_MAX = 2 ** 28;
 
-/** The spare space after an extended value, as a fraction of its length. */
-const SPARE_RATIO = 1 / 8;
+/** The spare space after an extended value, as a fraction of its length. No budget counts it. */
+const SPARE_RATIO = 1 / 16;
 
 /** A collection of at least this size is *huge*. A shard has at most a few thousand of them. */
 export const HUGE_COLLECTION_BYTES = 1024 * 1024;
@@ -46,7 +40,7 @@ export class LargeItem {
   /** False until the digest has been computed and added to the table's sum of all item digests. */
   isSummed = true;
   /**
-   * Set while the value is still served from its original buffer. `bytes` then has only the key, and perhaps the
+   * Set while the value is still served from its original buffer. `buffer` then has only the key, and perhaps the
    * beginning of the value.
    */
   borrowed: BorrowedValue | null = null;
@@ -59,42 +53,36 @@ export class LargeItem {
   forestBytes = 0;
   /**
    * A reference count. The directory holds one reference, and so does each view that keeps the item after its removal.
-   * The trees are released with the last reference.
+   * The trees and the buffer are released with the last reference.
    */
   private users = 1;
 
   constructor(
     public version: number,
     public expiryMs: number,
-    /** Key and value. */
-    readonly bytes: Uint8Array,
+    /** Key, value and spare space. The item has one reference to it, and may share it with its other versions. */
+    readonly buffer: LargeBuffer,
+    /** The bytes of key and value. */
+    readonly length: number,
     readonly keyLength: number,
     public digestA: number,
     public digestB: number,
     /** The number of frozen views that had been created when the buffer was allocated. */
     readonly epoch: number,
-    /** The full buffer, which consists of `bytes` followed by the spare space. */
-    readonly buffer = bytes,
   ) {}
 
   get spareBytes(): number {
-    return this.buffer.length - this.bytes.length;
+    return this.buffer.capacity - this.length;
   }
 
   get contentBytes(): number {
-    return this.bytes.length + this.forestBytes;
+    return this.length + this.forestBytes;
   }
 
   addUsers(change: 1 | -1): void {
-    if ((this.users += change) === 0) this.forest?.release();
-  }
-
-  /** Gives up the directory's reference to the trees or the buffer. */
-  free(): void {
-    const { bytes, borrowed, keyLength } = this;
-    if (this.forest !== null) this.addUsers(-1);
-    // Zeroing bytes that were never written would make them take physical memory.
-    else freeBuffer(borrowed === null ? bytes : bytes.subarray(0, keyLength + borrowed.hashedBytes));
+    if ((this.users += change) > 0) return;
+    this.forest?.release();
+    this.buffer.free();
   }
 }
 
@@ -110,7 +98,7 @@ interface Part {
 export class LargeItems {
   count = 0;
   contentBytes = 0;
-  /** The total spare space after extended values. */
+  /** The total spare space after the items. */
   spareBytes = 0;
   /** Bytes of removed items that are still in a frozen view; counted once for each view. */
   pinnedBytes = 0;
@@ -124,24 +112,21 @@ export class LargeItems {
   private parts: Part[] = [];
   private free: number[] = [];
 
-  constructor(private readonly releaseLater: DeferredRelease = (hold) => hold.release()) {}
+  constructor(private readonly holds: RequestHolds | null) {}
 
   /** Copies the item, or only its key if its value is `borrowed`. */
   add(item: Item, digest: Digest, readCount: number, borrowed: BorrowedValue | null = null): number {
-    const keyLength = item.keyEnd - item.keyStart;
-    const { forest } = item;
-    const length = keyLength + (forest === null ? item.valueEnd - item.valueStart : 0);
-    const bytes = borrowed === null ? allocateBuffer(length) : new Uint8Array(length);
-    bytes.set(item.keyBytes.subarray(item.keyStart, item.keyEnd));
-    if (borrowed === null && forest === null)
-      bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
-    return this.adopt(item, bytes, digest, readCount, borrowed);
+    const buffer = new LargeBuffer(bufferBytesOf(item));
+    buffer.write(0, item.keyBytes, item.keyStart, item.keyEnd);
+    if (borrowed === null && item.forest === null)
+      buffer.write(buffer.used, item.valueBytes, item.valueStart, item.valueEnd);
+    return this.adopt(item, buffer, digest, readCount, borrowed);
   }
 
-  /** Like `add`, but takes over `bytes` as the item's buffer. */
+  /** Like `add`, but takes over one reference to a buffer that has the item's bytes. */
   adopt(
     item: Item,
-    bytes: Uint8Array,
+    buffer: LargeBuffer,
     digest: Digest,
     readCount = 0,
     borrowed: BorrowedValue | null = null,
@@ -151,7 +136,8 @@ export class LargeItems {
     const large = new LargeItem(
       item.version,
       item.expiryMs,
-      bytes,
+      buffer,
+      bufferBytesOf(item),
       keyLength,
       digest.a,
       digest.b,
@@ -174,13 +160,16 @@ export class LargeItems {
     }
     this.writablePart(number)[number & (PART_ITEMS - 1)] = large;
     this.count++;
-    this.contentBytes += bytes.length;
+    this.contentBytes += large.length;
+    this.spareBytes += large.spareBytes;
     return number;
   }
 
   /** Call when the item has its own copy of its borrowed value, or is dropped. */
   releaseBorrowed({ borrowed }: LargeItem): void {
-    if (borrowed !== null) this.releaseLater(borrowed.hold);
+    if (borrowed === null || borrowed.source === null) return;
+    this.holds?.hold(borrowed.source);
+    borrowed.source.release();
   }
 
   get memoryBytes(): number {
@@ -207,58 +196,58 @@ export class LargeItems {
     valueLength: number,
   ): void {
     const old = this.at(number);
-    const oldLength = old.bytes.length;
-    const at = old.keyLength + offset;
-    const length = old.keyLength + valueLength;
-    const buffer = this.bufferToEdit(old, at, length);
-    let { epoch } = old;
-    if (buffer !== old.buffer) {
-      buffer.set(old.bytes.subarray(0, length));
+    const { expiryMs, keyLength, spareBytes } = old;
+    const at = keyLength + offset;
+    const length = keyLength + valueLength;
+    let { buffer, epoch } = old;
+    if (this.canEditInPlace(old, at, length)) buffer.keep();
+    else {
+      buffer = bufferFor(old, length);
+      copyRange(old, buffer, 0, length);
       epoch = this.epoch;
       this.pin(number, old);
     }
-    if (at > oldLength) buffer.fill(0, oldLength, at);
-    buffer.set(source.subarray(start, end), at);
-    if (length < oldLength) buffer.fill(0, length, oldLength);
-    const { expiryMs, keyLength } = old;
-    const item = new LargeItem(version, expiryMs, buffer.subarray(0, length), keyLength, 0, 0, epoch, buffer);
+    buffer.write(at, source, start, end);
+    // Undoing an edit also gives back the room that the value has grown into.
+    if (length < old.length || version < old.version) buffer.truncate(length, withSpare(length));
+    const item = new LargeItem(version, expiryMs, buffer, length, keyLength, 0, 0, epoch);
     item.isSummed = false;
-    this.replaceString(number, old, item);
+    this.replaceString(number, old, spareBytes, item);
   }
 
-  /** The item's buffer, or an empty one if an edit at `at` doesn't fit or would overwrite bytes that a view may need. */
-  private bufferToEdit(old: LargeItem, at: number, length: number): Uint8Array {
-    const oldLength = old.bytes.length;
-    const overwrites = at < Math.min(oldLength, length);
-    if (length <= old.buffer.length && !(overwrites && this.isShown(old))) return old.buffer;
-    return new Uint8Array(length > oldLength ? length + Math.ceil(length * SPARE_RATIO) : length);
+  /** False if an edit at `at` doesn't fit into the item's buffer, or would overwrite bytes that a view may need. */
+  private canEditInPlace(old: LargeItem, at: number, length: number): boolean {
+    const overwrites = at < Math.min(old.length, length);
+    return length <= old.buffer.capacity && !(overwrites && this.isShown(old));
   }
 
   /** See `Table.prepareEdit`. */
   *prepareEdit(number: number, offset: number, valueLength: number): Generator<undefined, void> {
+    const { holds } = this;
     const old = this.at(number);
-    const { version, expiryMs, bytes, keyLength, digestA, digestB } = old;
-    const buffer = this.bufferToEdit(old, keyLength + offset, keyLength + valueLength);
-    if (buffer === old.buffer) return;
-    for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
-      buffer.set(bytes.subarray(at, at + PIECE_BYTES), at);
+    const { version, expiryMs, length, keyLength, digestA, digestB } = old;
+    if (this.canEditInPlace(old, keyLength + offset, keyLength + valueLength)) return;
+    const buffer = bufferFor(old, keyLength + valueLength);
+    if (holds !== null) holds.unfinished = buffer;
+    for (let at = 0; at < length; at += PIECE_BYTES) {
+      copyRange(old, buffer, at, at + PIECE_BYTES);
       yield;
     }
-    const moved = buffer.subarray(0, bytes.length);
-    const item = new LargeItem(version, expiryMs, moved, keyLength, digestA, digestB, this.epoch, buffer);
+    if (holds !== null) holds.unfinished = null;
+    const item = new LargeItem(version, expiryMs, buffer, length, keyLength, digestA, digestB, this.epoch);
     item.isSummed = old.isSummed;
     this.pin(number, old);
-    this.replaceString(number, old, item);
+    this.replaceString(number, old, old.spareBytes, item);
   }
 
-  private replaceString(number: number, old: LargeItem, item: LargeItem): void {
+  private replaceString(number: number, old: LargeItem, oldSpareBytes: number, item: LargeItem): void {
     // The request needs no hold. It can't rely on the old bytes, because most edits overwrite them.
-    if (item.buffer !== old.buffer) old.free();
+    old.addUsers(-1);
     item.readCount = old.readCount;
     item.keyHash = old.keyHash;
     this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
-    this.contentBytes += item.bytes.length - old.bytes.length;
-    this.spareBytes += item.spareBytes - old.spareBytes;
+    this.contentBytes += item.length - old.length;
+    this.spareBytes += item.spareBytes - oldSpareBytes;
   }
 
   /** Returns a large collection's trees, which aren't shared with any view and so may be changed. */
@@ -298,8 +287,17 @@ export class LargeItems {
   private unshared(number: number): LargeItem {
     const old = this.at(number);
     if (!this.isShown(old)) return old;
-    const { version, expiryMs, bytes, digestA, digestB } = old;
-    const item = new LargeItem(version, expiryMs, bytes, bytes.length, digestA, digestB, this.epoch);
+    const { version, expiryMs, buffer, length, digestA, digestB } = old;
+    const item = new LargeItem(
+      version,
+      expiryMs,
+      buffer.keep(),
+      length,
+      length,
+      digestA,
+      digestB,
+      this.epoch,
+    );
     item.readCount = old.readCount;
     item.type = old.type;
     item.forest = (old.forest as Forest).clone();
@@ -325,7 +323,7 @@ export class LargeItems {
     const { parts } = this;
     this.forestBytes = 0;
     releaseInSteps(() => {
-      for (const item of parts.pop()?.items ?? []) item?.free();
+      for (const item of parts.pop()?.items ?? []) item?.addUsers(-1);
       return parts.length > 0;
     });
   }
@@ -337,9 +335,9 @@ export class LargeItems {
     this.huge.delete(number);
     this.spareBytes -= item.spareBytes;
     this.pin(number, item);
-    if (item.forest === null) this.releaseLater(holdBuffer(item.bytes));
+    this.holds?.hold(item.buffer);
     this.releaseBorrowed(item);
-    item.free();
+    item.addUsers(-1);
     this.writablePart(number)[number & (PART_ITEMS - 1)] = null;
     this.count--;
     this.free.push(number);
@@ -379,15 +377,34 @@ export class LargeItems {
   }
 }
 
+/** A large collection has only its key in its buffer. */
+function bufferBytesOf(item: Item): number {
+  return item.keyEnd - item.keyStart + (item.forest === null ? item.valueEnd - item.valueStart : 0);
+}
+
+/** A new buffer for the version of `old` that has this length. */
+function bufferFor(old: LargeItem, length: number): LargeBuffer {
+  return new LargeBuffer(length > old.length ? withSpare(length) : length);
+}
+
+function withSpare(length: number): number {
+  return length + Math.ceil(length * SPARE_RATIO);
+}
+
+/** Copies the bytes that the item has in `[from, to)` to the same offsets in `target`. */
+function copyRange({ buffer, length }: LargeItem, target: LargeBuffer, from: number, to: number): void {
+  target.write(from, buffer.bytes, buffer.start + from, buffer.start + Math.min(to, length));
+}
+
 export class FrozenLargeItems {
   private part = 0;
   private index = 0;
   /** For each part, the bytes of removed items that this view keeps in memory. */
   private readonly keptBytes: number[] = [];
-  /** For each part, the large collections among those items. */
-  private readonly keptForests: LargeItem[][] = [];
-  /** For each part, the holds on the other items' buffers. */
-  private readonly holds: BufferHold[][] = [];
+  /** For each part, those items. */
+  private readonly keptItems: LargeItem[][] = [];
+  /** Holds the buffer of the item that was returned last, because a long value is read in several steps. */
+  private shown: LargeBuffer | null = null;
   /** The estimated bytes of pages that collections have replaced, but that this view still needs. */
   private keptPageBytes = 0;
   private isOver = false;
@@ -407,10 +424,8 @@ export class FrozenLargeItems {
     // After an append, the view has an older version of the string in the same buffer.
     if (item.forest === null ? shown?.buffer !== item.buffer : shown !== item) return false;
     this.keptBytes[part] = (this.keptBytes[part] ?? 0) + bytes;
-    if (item.forest !== null) {
-      item.addUsers(1);
-      (this.keptForests[part] ??= []).push(item);
-    } else (this.holds[part] ??= []).push(holdBuffer(item.bytes));
+    item.addUsers(1);
+    (this.keptItems[part] ??= []).push(item);
     return true;
   }
 
@@ -425,19 +440,20 @@ export class FrozenLargeItems {
   }
 
   next(into: Item): boolean {
+    this.releaseShown();
     for (; this.part < this.parts.length; this.part++, this.index = 0) {
       const items = this.parts[this.part] as readonly (LargeItem | null)[];
       while (this.index < items.length) {
         const large = items[this.index++];
         if (!large) continue;
+        this.shown = large.buffer.hold();
         viewLarge(large, into);
         return true;
       }
       this.parts[this.part] = null; // frees items that were read
       this.onPassed(this.keptBytes[this.part] ?? 0, false);
       this.keptBytes[this.part] = 0;
-      for (const item of this.keptForests[this.part]?.splice(0) ?? []) item.addUsers(-1);
-      for (const hold of this.holds[this.part]?.splice(0) ?? []) hold.release();
+      for (const item of this.keptItems[this.part]?.splice(0) ?? []) item.addUsers(-1);
     }
     this.release();
     return false;
@@ -446,12 +462,17 @@ export class FrozenLargeItems {
   release(): void {
     if (this.isOver) return;
     this.isOver = true;
-    for (const item of this.keptForests.flat()) item.addUsers(-1);
-    for (const hold of this.holds.splice(0).flat()) hold.release();
+    for (const item of this.keptItems.splice(0).flat()) item.addUsers(-1);
+    this.releaseShown();
     let bytes = this.keptPageBytes;
     for (const kept of this.keptBytes) bytes += kept ?? 0;
     this.parts.length = 0;
     this.onPassed(bytes, true);
+  }
+
+  private releaseShown(): void {
+    this.shown?.release();
+    this.shown = null;
   }
 }
 
@@ -460,9 +481,10 @@ export function viewLarge(large: LargeItem, into: Item): void {
   into.version = large.version;
   into.expiryMs = large.expiryMs;
   into.readCount = large.readCount;
-  into.setKey(large.bytes, 0, large.keyLength);
+  const { bytes, start } = large.buffer;
+  into.setKey(bytes, start, start + large.keyLength);
   if (large.forest !== null) return into.setForest(large.type, large.forest, large.forestBytes);
-  if (large.borrowed === null) into.setValue(large.bytes, large.keyLength, large.bytes.length);
+  if (large.borrowed === null) into.setValue(bytes, start + large.keyLength, start + large.length);
   else into.setValue(large.borrowed.bytes, 0, large.borrowed.bytes.length);
   into.type = large.type;
 }
@@ -475,26 +497,26 @@ export function isWorthBorrowing(item: Item): boolean {
   return item.isValueRetainable && item.valueEnd - item.valueStart > PIECE_BYTES;
 }
 
-/** Computes the digest of a large string one piece at a time. The value must not change meanwhile. */
+/** Computes the digest of a large string one piece at a time. The value may move meanwhile, but not change. */
 export class PiecewiseDigest {
-  readonly bytes: Uint8Array;
   /** The item's digest, once all pieces are hashed. */
   readonly digest = new Digest();
   hashedBytes = 0;
 
   constructor(item: Item) {
-    this.bytes = item.valueBytes.subarray(item.valueStart, item.valueEnd);
     this.digest.beginItem(item);
+    this.digest.forget();
   }
 
-  /** Returns true after the last piece. */
-  hashPiece(): boolean {
-    const { bytes, digest, hashedBytes: from } = this;
-    const to = (this.hashedBytes = Math.min(bytes.length, from + PIECE_BYTES));
-    const wordsEnd = to - (to & 3);
-    digest.wholeWords(bytes, from, wordsEnd);
-    if (to < bytes.length) return false;
-    digest.tail(bytes, wordsEnd, to);
+  /** `bytes[start, end)` is the whole value. Returns true after the last piece. */
+  hashPiece(bytes: Uint8Array, start: number, end: number): boolean {
+    const { digest, hashedBytes: from } = this;
+    const to = (this.hashedBytes = Math.min(end - start, from + PIECE_BYTES));
+    const wordsEnd = start + to - (to & 3);
+    digest.wholeWords(bytes, start + from, wordsEnd);
+    digest.forget();
+    if (start + to < end) return false;
+    digest.tail(bytes, wordsEnd, end);
     digest.end();
     return true;
   }
@@ -505,14 +527,21 @@ export class PiecewiseDigest {
  * The value is copied and hashed one piece at a time, so that no step takes long, regardless of the value's size.
  */
 export class BorrowedValue extends PiecewiseDigest {
-  /** The original buffer may belong to another item, even in another table. */
-  readonly hold = holdBuffer(this.bytes);
+  readonly bytes: Uint8Array;
+  /** The original buffer, which is held, if it belongs to another item. That item may be in another table. */
+  readonly source: LargeBuffer | null;
 
-  /** Copies the next piece to the value that starts at `valueStart` in `target`. Returns true after the last piece. */
-  copyPiece(target: Uint8Array, valueStart: number): boolean {
+  constructor(item: Item) {
+    super(item);
+    this.bytes = item.valueBytes.subarray(item.valueStart, item.valueEnd);
+    this.source = holdBufferOf(this.bytes);
+  }
+
+  /** Appends the next piece to `target`. Returns true after the last piece. */
+  copyPiece(target: LargeBuffer): boolean {
     const { bytes, hashedBytes: from } = this;
-    target.set(bytes.subarray(from, from + PIECE_BYTES), valueStart + from);
-    return this.hashPiece();
+    target.write(target.used, bytes, from, Math.min(bytes.length, from + PIECE_BYTES));
+    return this.hashPiece(bytes, 0, bytes.length);
   }
 }
 

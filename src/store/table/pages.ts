@@ -309,23 +309,27 @@ export function onFreeze(): void {
 }
 
 /**
- * Frees up to twice as many blocks as were allocated since the last call, plus `extraBlocks`, so that garbage can't
- * pile up. Returns false if there was nothing to do. This moves blocks, so it invalidates every `RecordView` and open
- * page.
+ * Frees up to two pages for each block that was allocated since the last call, plus `extraPages`, so that garbage can't
+ * pile up. A blob that is smaller than a page counts as part of one. Returns false if there was nothing to do. This moves
+ * blocks, so it invalidates every `RecordView` and open page.
  */
-export function reclaimPages(extraBlocks: number): boolean {
-  let left = extraBlocks + 2 * (blockCounts.allocated - allocatedBeforeReclaim);
+export function reclaimPages(extraPages: number): boolean {
+  let left = extraPages + 2 * (blockCounts.allocated - allocatedBeforeReclaim);
   allocatedBeforeReclaim = blockCounts.allocated;
   if (garbage.length === 0 && pendingReleases.length === 0) return false;
   if (garbage.length <= left && pendingReleases.at(-1)?.() === false) pendingReleases.pop();
-  for (; left > 0 && garbage.length > 0; left--) {
+  while (left > 0 && garbage.length > 0) {
     freed.open(garbage.pop() as number);
     if (freed.view.getUint16(freed.at + KIND_AT, true) !== Kind.blob) freed.addReferences(0, freed.count, -1);
-    freeBlock(freed.number);
+    left -= Math.min(1, freeBlock(freed.number) / PAGE_BYTES);
   }
   freed.close();
-  blob.close();
   return true;
+}
+
+/** Drops the reference to the arena of the last blob that was used. */
+export function forgetBlob(): void {
+  blob.close();
 }
 
 /** Creates an empty view. */

@@ -11,11 +11,12 @@
  * still has to read it. Compaction skips a pinned segment, and moves it from the lists to `parked`.
  */
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
-import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
+import { SEGMENT_BITS, SEGMENT_BYTES, type Arenas } from './arenas.js';
+import type { Extent, Holder } from './extents.js';
 import type { Digest } from './hashing.js';
 import { copyValue, STRING_TYPE, type Item } from './item.js';
 import { dueMsOf, EXPIRING_HASH_TYPE } from './field-expiry.js';
-import type { DeferredRelease } from './freed-buffers.js';
+import type { RequestHolds } from './large-buffers.js';
 import { LargeItems, viewLarge } from './large-items.js';
 import { releaseInSteps } from './pages.js';
 import { copyWords, zeroWords } from './word-copy.js';
@@ -71,12 +72,12 @@ export class SegmentStore {
   private readonly layout = new ItemLayout();
 
   constructor(
-    private readonly arenas: SegmentArenas,
+    private readonly arenas: Arenas,
     private readonly segmentsMax = SEGMENTS_MAX,
-    releaseLater?: DeferredRelease,
+    private readonly holds: RequestHolds | null = null,
   ) {
     assert(segmentsMax > SEGMENTS_RESERVED && segmentsMax <= SEGMENTS_MAX, `${segmentsMax} segments`);
-    this.large = new LargeItems(releaseLater);
+    this.large = new LargeItems(holds);
     this.garbage = new GarbageLists(this.segments);
   }
 
@@ -155,8 +156,8 @@ export class SegmentStore {
     if (position >= LARGE_FROM) {
       const large = this.large.at(position - LARGE_FROM);
       if (large.keyLength !== end - start) return false;
-      own = large.bytes;
-      at = 0;
+      own = large.buffer.bytes;
+      at = large.buffer.start;
     } else {
       const segment = this.segments[position >>> SEGMENT_BITS] as Segment;
       const { layout } = this;
@@ -190,7 +191,9 @@ export class SegmentStore {
     const position = signed >>> 0;
     into.position = position;
     if (position >= LARGE_FROM) {
-      viewLarge(this.large.at(position - LARGE_FROM), into);
+      const large = this.large.at(position - LARGE_FROM);
+      this.holds?.pin(large.buffer);
+      viewLarge(large, into);
     } else {
       const segment = this.segments[position >>> SEGMENT_BITS] as Segment;
       this.layout.read(segment, position & OFFSET_MASK);
@@ -360,14 +363,24 @@ export class SegmentStore {
     this.large.retire();
   }
 
+  /** The bytes at the ends of full segments, which were too few for the next item. */
+  get tailBytes(): number {
+    return this.segmentBytes - this.usedBytes;
+  }
+
   /** Memory of segments and large items. */
   get memoryBytes(): number {
     // The arenas may have freed the segments already.
     if (this.isRetired && this.views.length === 0) return this.large.memoryBytes;
-    let bytes = this.segmentCount * SEGMENT_BYTES + this.large.memoryBytes;
-    for (const open of [this.writing, this.compacting]) {
-      if (open !== null) bytes -= SEGMENT_BYTES - this.arenas.residentBytesOf(open);
-    }
+    return this.segmentBytes + this.large.memoryBytes;
+  }
+
+  /** All of each full segment, and the written part of each open one. */
+  private get segmentBytes(): number {
+    const { writing, compacting } = this;
+    let bytes = this.segmentCount * SEGMENT_BYTES;
+    if (writing !== null) bytes -= SEGMENT_BYTES - writing.used;
+    if (compacting !== null) bytes -= SEGMENT_BYTES - compacting.used;
     return bytes;
   }
 
@@ -658,10 +671,10 @@ const NO_VIEW = new DataView(new ArrayBuffer(0));
  * overhead. A frequently overwritten item gets a version field that is up to two bytes longer, so that later versions
  * fit in place.
  *
- * Offsets are relative to the segment's beginning, which is at `start` in the arena's `bytes`. `SegmentArenas` may move
+ * Offsets are relative to the segment's beginning, which is at `start` in the arena's `bytes`. `Arenas` may move
  * the segment.
  */
-export class Segment implements SlotHolder {
+export class Segment implements Holder {
   bytes = EMPTY_BYTES as Uint8Array;
   view: DataView = NO_VIEW;
   start = 0;
@@ -686,6 +699,7 @@ export class Segment implements SlotHolder {
   next = -1;
   /** The garbage list that the segment is in; -1 while it is open, being emptied, or parked. */
   list = -1;
+  extent: Extent | null = null;
 
   constructor(
     readonly number: number,

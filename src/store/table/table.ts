@@ -3,6 +3,7 @@
  * values are bytes. A table never reads a clock, so an expired item stays until it is removed.
  */
 import type { Item } from './item.js';
+import type { LargeBuffer } from './large-buffers.js';
 import type { Forest } from './tree.js';
 
 /**
@@ -125,9 +126,9 @@ export interface Table {
   beginLoad(itemCount: number): void;
   /**
    * Copies an item whose key is known to be absent. Until `endLoad`, only the table's counts and sums may be read. For
-   * a large string, the caller may hand over a `buffer` that consists of the key and the value, to avoid the copy.
+   * a large string, the caller may pass a `buffer` with the key and the value, which the table keeps instead of a copy.
    */
-  load(item: Item, buffer?: Uint8Array): void;
+  load(item: Item, buffer?: LargeBuffer): void;
   endLoad(): void;
   /**
    * Removes the item that `find` has just found. Removing an expired item doesn't compact the table, because items that
@@ -176,8 +177,6 @@ export interface Table {
    * do. Doesn't change any item.
    */
   maintain(itemsMax: number): boolean;
-  /** Like `maintain`, but only compacts this table. `maintain` also shrinks the memory pools that all tables share. */
+  /** Like `maintain`, but only compacts this table. `maintain` also frees memory that any table has dropped. */
   compact(itemsMax: number): boolean;
-  /** Whether `maintain` has started compacting this table and hasn't finished. */
-  readonly isCompacting: boolean;
 }

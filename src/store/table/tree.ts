@@ -23,6 +23,7 @@ import {
   COLUMN_BYTES,
   createBlob,
   emptyRecordView,
+  forgetBlob,
   INLINE_BYTES_MAX,
   Kind,
   LEAF_CAPACITY,
@@ -801,6 +802,7 @@ const NO_TREE = new Tree(false);
  */
 export function forgetPages(): void {
   for (const page of [...path, left, right, probed, repacked]) page.close();
+  forgetBlob();
   shown.bytes = EMPTY_BYTES;
   added.forget();
   stored.forget();

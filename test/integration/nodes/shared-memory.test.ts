@@ -11,7 +11,7 @@ import { Item } from '../../../src/store/table/item.js';
 import {
   FramePool,
   FrameSlot,
-  SegmentArenas,
+  Arenas,
   SHARED_FRAMES,
   type FrameOwner,
 } from '../../../src/store/table/arenas.js';
@@ -46,7 +46,7 @@ function slotsOf(pool: FramePool): number {
 }
 
 test('arenas that grow in bulk double their buffers, and drop the unused ones afterwards', () => {
-  const arenas = new SegmentArenas();
+  const arenas = new Arenas();
   const buffers = new Set<Uint8Array>();
   const addArena = (): number | undefined => {
     for (const { size } = buffers; buffers.size === size;) {
@@ -64,7 +64,7 @@ test('arenas that grow in bulk double their buffers, and drop the unused ones af
 
 describe('frames of the index', () => {
   test('when most are free, the rest are moved together one at a time', () => {
-    const pool = new FramePool(new SegmentArenas());
+    const pool = new FramePool(new Arenas());
     const owner = new Owner(pool);
     for (let n = 0; n < 1600; n++) owner.add(n);
     for (const [frame, mark] of [...owner.frames]) {
@@ -83,7 +83,7 @@ describe('frames of the index', () => {
   });
 
   test('the frames of a dropped table are freed a few at a time, and used again', () => {
-    const pool = new FramePool(new SegmentArenas());
+    const pool = new FramePool(new Arenas());
     const owner = new Owner(pool);
     for (let n = 0; n < 300; n++) owner.add(n);
     pool.retire([...owner.frames.keys()]);
@@ -123,7 +123,7 @@ test('a table that shrank finds everything after its frames were moved', () => {
 });
 
 test('segments of a table that was cleared under a view go back when the view is released', () => {
-  const arenas = new SegmentArenas();
+  const arenas = new Arenas();
   const store = new SegmentStore(arenas);
   const item = new Item();
   const digest = new Digest();
@@ -132,9 +132,9 @@ test('segments of a table that was cleared under a view go back when the view is
   store.add(item, digest, 0);
   const view = store.freeze();
   store.retire();
-  expect(arenas.reclaimRetired()).toBe(false);
+  expect(arenas.reclaimFreed()).toBe(false);
   view.release();
-  expect(arenas.reclaimRetired()).toBe(true);
+  expect(arenas.reclaimFreed()).toBe(true);
 });
 
 test('a sweep keeps no reference to memory that was moved since', () => {

@@ -1,19 +1,15 @@
 /**
  * Freed table memory is zeroed, but never while something can read it (docs/decisions/0154-zeroed-memory.md). Each value
- * repeats a unique marker, and the tests search all arenas and large buffers for markers.
+ * repeats a unique marker, and the tests search all arenas for markers.
  */
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, copyBytes, Prng } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
-import type { KvSnapshotLoader } from '../../../src/kv/state/snapshot.js';
-import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from '../../../src/store/table/arenas.js';
-import { Block } from '../../../src/store/table/blocks.js';
-import { freeBuffer, holdBuffer, zeroFreedBuffers } from '../../../src/store/table/freed-buffers.js';
-import { LargeItems } from '../../../src/store/table/large-items.js';
-import { Segment } from '../../../src/store/table/segment-store.js';
+import { SHARED_ARENAS } from '../../../src/store/table/arenas.js';
+import { LargeBuffer } from '../../../src/store/table/large-buffers.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
-import { freeClosedTables } from '../../support/table-memory.js';
+import { freeClosedTables, moveAllTables } from '../../support/table-memory.js';
 import {
   chunksOf,
   cmd,
@@ -37,33 +33,6 @@ const marked = (length: number): string =>
   ''.padEnd(length, `~Z${(markerCount++).toString(36).padStart(4, '0')}Z~`);
 const markerOf = (value: string): string => value.slice(0, MARKER_BYTES);
 
-/** Every buffer that a large item or a long record has had. */
-const buffers = new Set<ArrayBufferLike>();
-const { adopt, at } = LargeItems.prototype;
-const { allocate } = Block.prototype;
-
-beforeEach(() => {
-  LargeItems.prototype.adopt = function (item, bytes, ...rest) {
-    buffers.add(bytes.buffer);
-    return adopt.call(this, item, bytes, ...rest);
-  };
-  LargeItems.prototype.at = function (number) {
-    const item = at.call(this, number);
-    buffers.add(item.buffer.buffer);
-    return item;
-  };
-  Block.prototype.allocate = function (byteCount) {
-    if (allocate.call(this, byteCount).bytes.length === byteCount) buffers.add(this.bytes.buffer);
-    return this;
-  };
-});
-
-afterEach(() => {
-  Object.assign(LargeItems.prototype, { adopt, at });
-  Block.prototype.allocate = allocate;
-  buffers.clear();
-});
-
 function markersIn(memory: readonly Buffer[]): string[] {
   const markers = new Set<string>();
   for (const bytes of memory) {
@@ -76,14 +45,12 @@ function markersIn(memory: readonly Buffer[]): string[] {
 }
 
 function arenaMemory(): Buffer[] {
-  return SHARED_ARENAS['arenas'].map(({ bytes, fresh }) =>
-    Buffer.from(bytes.buffer, 0, fresh * SEGMENT_BYTES),
-  );
+  return SHARED_ARENAS['arenas'].map(({ buffer, touchedBytes }) => Buffer.from(buffer, 0, touchedBytes));
 }
 
 function markersInMemory(): string[] {
   freeClosedTables();
-  return markersIn([...arenaMemory(), ...[...buffers].map((buffer) => Buffer.from(buffer))]);
+  return markersIn(arenaMemory());
 }
 
 function expectOnlyLiveMarkers(kv: Kv): void {
@@ -92,7 +59,15 @@ function expectOnlyLiveMarkers(kv: Kv): void {
   expect(isCorrupt(kv)).toBe(false);
 }
 
-/** Pauses often, and zeroes all that it may in each pause. */
+let pauseCount = 0;
+
+/** Zeroes all that it may, and now and then moves all that it may. */
+function onPause(): void {
+  if (++pauseCount % 53 === 0) moveAllTables();
+  else freeClosedTables();
+}
+
+/** Pauses often, and calls `onPause` in each pause. */
 function applyEagerly(kv: Kv, ...requests: Uint8Array[]): Shown[] {
   const results: Shown[] = [];
   const entry = encodeEntry(1_000_000, requests);
@@ -100,7 +75,7 @@ function applyEagerly(kv: Kv, ...requests: Uint8Array[]): Shown[] {
   kv.apply(kv.feed.index + 1, 1, entry, {
     onResult: (_, bytes, start, end) => void results.push(showResult(new ByteReader(bytes, start, end))),
   });
-  for (freeClosedTables(); kv.isApplying; freeClosedTables()) kv.continueApply();
+  for (onPause(); kv.isApplying; onPause()) kv.continueApply();
   expect(before.equals(entry)).toBe(true);
   return results;
 }
@@ -188,6 +163,7 @@ test('compaction and the evacuation of an arena leave no copies', () => {
   }
   const before = arenaMemory();
   while (d.kv.maintain(1000));
+  moveAllTables();
   expectOnlyLiveMarkers(d.kv);
   d.kv.close();
   expect([markersInMemory(), markersIn(before)]).toEqual([[], []]);
@@ -201,36 +177,42 @@ test('a paused read can finish a value whose original buffer is no longer borrow
   const [get, out] = [cmd.get('k'), new ByteWriter()];
   expect(kv.read(get, 0, get.length, 1_000_000, out)).toBe('paused');
   for (; kv.isApplying; freeClosedTables()) kv.continueApply();
-  while (kv.continueRead() === 'paused');
+  while (kv.continueRead() === 'paused') moveAllTables();
   expect(showResult(new ByteReader(out.view())) === `$${value}`).toBe(true);
   kv.close();
   expect(markersInMemory()).toEqual([]);
 });
 
-/** Moves every segment to another slot, as the evacuation of an arena does. The old slots aren't reused yet. */
-function moveSegments(oldSlots: SlotHolder[]): void {
-  const segments = SHARED_ARENAS['arenas']
-    .flatMap(({ holders }) => holders)
-    .filter((each) => each instanceof Segment);
-  for (const segment of segments) {
-    const { bytes, view, start, used } = segment;
-    const old = { bytes, view, start, used };
-    SHARED_ARENAS['arenaOf'](old).holders[start / SEGMENT_BYTES] = old;
-    SHARED_ARENAS.allocate(segment);
-    segment.bytes.set(bytes.subarray(start, start + used), segment.start);
-    bytes.fill(0, start, start + used);
-    oldSlots.push(old);
+test('a long value stays in place while a request or a snapshot is reading it, and moves afterward', () => {
+  const kv = createPausingKv();
+  const value = marked(LONG);
+  applyEagerly(kv, cmd.set('k', value));
+  const [get, out] = [cmd.get('k'), new ByteWriter()];
+  expect(kv.read(get, 0, get.length, 1_000_000, out)).toBe('paused');
+  do moveAllTables();
+  while (kv.continueRead() === 'paused');
+  expect(showResult(new ByteReader(out.view())) === `$${value}`).toBe(true);
+
+  const [source, chunks] = [kv.snapshot(), [] as Uint8Array[]];
+  for (let chunk = source.next(300_000); chunk !== null; chunk = source.next(300_000)) {
+    chunks.push(copyBytes(chunk));
+    moveAllTables();
   }
-}
+  loadedFrom(chunks, OPTIONS).close();
+
+  const before = arenaMemory();
+  moveAllTables();
+  expect(markersIn(before)).toEqual([]);
+  expectOnlyLiveMarkers(kv);
+  kv.close();
+});
 
 test('a request with remote keys looks up its key again after a pause', () => {
   const kv = createKv({ ...DEFAULTS, sliceSteps: 1 });
   applyEagerly(kv, command('rpush own 1 2 3'));
-  const oldSlots: SlotHolder[] = [];
   const pop = step.decide(1, [step.withRemoteKeys({}, ['own'], command('lpop own 3'))]);
   for (kv.apply(2, 1, encodeEntry(1_000_000, [pop]), null); kv.isApplying; kv.continueApply())
-    moveSegments(oldSlots);
-  for (const slot of oldSlots) SHARED_ARENAS.free(slot);
+    moveAllTables();
   expect(applyEagerly(kv, command('llen own'))).toEqual([0n]);
   kv.close();
 });
@@ -272,22 +254,33 @@ test('a long string that was only partly loaded is zeroed', () => {
   const kv = createPausingKv();
   const value = marked(LONG);
   applyEagerly(kv, cmd.set('k', value));
-  const loader = kv.loader() as KvSnapshotLoader;
+  const loader = kv.loader();
   for (const chunk of chunksOf(kv, 100_000).slice(0, -1)) loader.push(chunk);
-  buffers.add(loader['longString']!.w.buffer.buffer);
   kv.close();
   expect(markersInMemory()).toEqual([]);
 });
 
 test('a buffer is zeroed in bounded steps, after its last hold', () => {
   freeClosedTables();
-  const bytes = new Uint8Array(1000).fill(1);
-  const hold = holdBuffer(bytes.subarray(10));
-  freeBuffer(bytes);
-  expect(zeroFreedBuffers(400)).toBe(false);
-  hold.release();
-  expect(range(3, () => zeroFreedBuffers(400) && bytes.indexOf(1))).toEqual([400, 800, -1]);
-  expect(() => holdBuffer(bytes)).toThrow('used after it was freed');
+  const buffer = new LargeBuffer(10_000);
+  buffer.write(0, new Uint8Array(10_000).fill(1), 0, 10_000);
+  const bytes = buffer.bytes.subarray(buffer.start, buffer.start + 10_000);
+  buffer.hold().free();
+  expect(SHARED_ARENAS.reclaimFreed(4000)).toBe(false);
+  buffer.release();
+  expect(range(3, () => SHARED_ARENAS.reclaimFreed(4000) && bytes.lastIndexOf(1))).toEqual([5999, 1999, -1]);
+  expect(() => buffer.hold()).toThrow('used after it was freed');
+});
+
+test('an edit that is undone gives back the room that it took', () => {
+  const kv = createPausingKv();
+  applyEagerly(kv, cmd.set('k', marked(20_000)));
+  const before = SHARED_ARENAS.allocatedBytes;
+  applyEagerly(kv, scriptOf(['setrange k 3000000 x'], ['k'], true));
+  freeClosedTables();
+  expect(SHARED_ARENAS.allocatedBytes - before).toBeLessThan(2000);
+  expectOnlyLiveMarkers(kv);
+  kv.close();
 });
 
 const KEYS = ['a', 'b', 'c'];

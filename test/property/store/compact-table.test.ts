@@ -11,9 +11,6 @@ import { Item } from '../../../src/store/table/item.js';
 import { KeyHasher } from '../../../src/store/table/hashing.js';
 import type { FrozenItems } from '../../../src/store/table/table.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
-import { ignoreReusedMemory } from '../../support/table-memory.js';
-
-ignoreReusedMemory();
 
 /** The most items that one write may move, as defined in `compact-table.ts`. */
 const STEP_ITEMS_MAX = 64;

@@ -54,7 +54,6 @@ const SIMULATED_PROCESS: ProcessStats = {
   systemCpuSeconds: 0,
   residentBytes: 0,
   residentBytesMax: 0,
-  allocatedBytes: 0,
   executable: '',
   machineMemoryBytes: 0,
 };

@@ -7,7 +7,7 @@ import { CompactTable } from '../../../src/store/table/compact-table.js';
 import { FrequencySketch } from '../../../src/store/eviction/frequency-ranking.js';
 import { Item } from '../../../src/store/table/item.js';
 import { KeyHasher } from '../../../src/store/table/hashing.js';
-import { FramePool, SegmentArenas } from '../../../src/store/table/arenas.js';
+import { FramePool, Arenas } from '../../../src/store/table/arenas.js';
 import { RecencySketch } from '../../../src/store/eviction/recency-ranking.js';
 import { SegmentStore } from '../../../src/store/table/segment-store.js';
 import { MOVED_BUCKETS } from '../../../src/store/eviction/sketch-buckets.js';
@@ -116,7 +116,7 @@ test('after a clear every write frees a bounded part of the cleared memory', () 
   numbers.table.clear();
   let most = 0;
   let all = 0;
-  countCalls(SegmentArenas.prototype, 'free', (slots) => {
+  countCalls(Arenas.prototype, 'free', (slots) => {
     countCalls(FramePool.prototype, 'free', (frames) => {
       for (let n = 0; n < 3000; n++) {
         const before = slots() + frames();

@@ -7,9 +7,6 @@ import { SHARED_ARENAS } from '../../../src/store/table/arenas.js';
 import { ShardState } from '../../../src/kv/state/shard-state.js';
 import type { FrozenItems } from '../../../src/store/table/table.js';
 import { latin1 } from '../kv/kv-driver.js';
-import { ignoreReusedMemory } from '../../support/table-memory.js';
-
-ignoreReusedMemory();
 
 function put(state: ShardState, key: string, value: string, expiryMs = 0): void {
   const [k, v] = [encodeUtf8(key), encodeUtf8(value)];
@@ -162,7 +159,7 @@ test("a second flush frees its items although a view of the first one's is still
   const { pinnedBytes } = table;
   put(state, 'second', 'v');
   state.clear();
-  while (SHARED_ARENAS.reclaimRetired());
+  while (SHARED_ARENAS.reclaimFreed());
   expect(table.pinnedBytes).toBe(pinnedBytes);
   take(frozen, 2, []);
 });

@@ -2,14 +2,14 @@
 import { expect, test } from 'vitest';
 import { Digest } from '../../../src/store/table/hashing.js';
 import { Item } from '../../../src/store/table/item.js';
-import { SegmentArenas } from '../../../src/store/table/arenas.js';
+import { Arenas } from '../../../src/store/table/arenas.js';
 import { LARGE_FROM, SegmentStore } from '../../../src/store/table/segment-store.js';
 
 /** New items may use three of these segments. The rest are reserved for compaction. */
 const SEGMENTS_MAX = 67;
 
 test('without a free segment a small item is stored as a large one, until segments are free again', () => {
-  const store = new SegmentStore(new SegmentArenas(), SEGMENTS_MAX);
+  const store = new SegmentStore(new Arenas(), SEGMENTS_MAX);
   const item = new Item();
   const seen = new Item();
   const digest = new Digest();

@@ -330,22 +330,3 @@ test('E111 a group quiesces even if a dead node’s follower needs a snapshot, a
   expect(away.replica(1).snapshotsInstalled).toBe(1);
   hosts.world.until(() => isQuiet(hosts, 1), 'all quiet', 5000);
 });
-
-test('a leader cleans up its table before the group quiesces, but only for a limited time', () => {
-  const hosts = makeHosts(1);
-  let isCompacting = true;
-  for (const node of hosts.nodes)
-    Object.defineProperty(node.replica(1).machine, 'isCompacting', { get: () => isCompacting });
-  hosts.world.run(800 * TICK_MS);
-  expect(isQuiet(hosts, 1)).toBe(false);
-  isCompacting = false;
-  hosts.world.run(2_000);
-  expect(isQuiet(hosts, 1)).toBe(true);
-  isCompacting = true;
-  const leader = hosts.nodes.find((node) => node.replica(1).serves) as TestNode;
-  write(leader, 1, new RecordingSink());
-  hosts.world.run(800 * TICK_MS);
-  expect(isQuiet(hosts, 1)).toBe(false);
-  hosts.world.run(800 * TICK_MS);
-  expect(isQuiet(hosts, 1)).toBe(true);
-});

@@ -3,9 +3,6 @@ import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeEvict } from '../../../../src/kv/index.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, dueForReap, type Shown } from '../kv-driver.js';
-import { ignoreReusedMemory } from '../../../support/table-memory.js';
-
-ignoreReusedMemory();
 
 /** Runs the command in database `n`. */
 function runIn(d: KvDriver, n: number, command: Uint8Array): Shown {

@@ -3,7 +3,7 @@ import { copyBytes, KNOWN_VERSIONS } from '../../../../src/base/index.js';
 import { CompactTable } from '../../../../src/store/table/compact-table.js';
 import { createKv } from '../../../../src/kv/index.js';
 import { Item } from '../../../../src/store/table/item.js';
-import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/store/table/arenas.js';
+import { SEGMENT_BYTES, Arenas, SHARED_ARENAS } from '../../../../src/store/table/arenas.js';
 import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/snapshot.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import { freeClosedTables } from '../../../support/table-memory.js';
@@ -19,9 +19,6 @@ import {
   restOf,
   dueForReap,
 } from '../kv-driver.js';
-import { ignoreReusedMemory } from '../../../support/table-memory.js';
-
-ignoreReusedMemory();
 
 /** The bytes used by the index and by the pages of due items. */
 function besidesItems(table: CompactTable): number {
@@ -243,17 +240,17 @@ test('memory that was pinned by views of a closed state machine is returned to t
   source.next(1000);
   for (let i = 0; i < 20_000; i++) d.run(cmd.set(`key-${i}`, `other-${i}`));
   const segments = Math.floor(d.kv.memoryBytes / SEGMENT_BYTES);
-  const { free } = SegmentArenas.prototype;
+  const { free } = Arenas.prototype;
   let given = 0;
-  SegmentArenas.prototype.free = function (holder) {
+  Arenas.prototype.free = function (holder) {
     given++;
     free.call(this, holder);
   };
   try {
     d.kv.close();
-    while (SHARED_ARENAS.reclaimRetired());
+    while (SHARED_ARENAS.reclaimFreed());
   } finally {
-    SegmentArenas.prototype.free = free;
+    Arenas.prototype.free = free;
   }
   expect(segments).toBeGreaterThan(10);
   expect(given).toBeGreaterThanOrEqual(segments - 4); // two or three segments belong to the index

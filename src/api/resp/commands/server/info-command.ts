@@ -11,12 +11,11 @@ import { percentileMicros, type Totals } from '../../stats/statistics.js';
 import { clientTypeOf } from '../client-list.js';
 import { sentinelRows } from '../sentinel-command.js';
 
-// The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks, no Redis
-// allocator and no master-replica replication. Fields about these features have the values that Redis
-// shows when the feature is unused.
+// The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks and no
+// master-replica replication. Fields about these features have the values that Redis shows when the feature is unused.
 //
 // `used_memory` is the memory of the tables, which `maxmemory` limits. The process uses more, as `used_memory_rss`
-// shows.
+// shows. The `allocator_*` fields describe the tables' arenas.
 
 const SECONDS_A_DAY = 86_400;
 /** Redis' LRU clock counts seconds in 24 bits. */
@@ -145,12 +144,24 @@ export function clientBytesOf(server: CommandServer): number {
   return bytes;
 }
 
+/** How much larger `bytes` is than `baseBytes`, as a ratio and as a difference. */
+function excessRows(name: string, bytes: number, baseBytes: number): InfoRow[] {
+  return [
+    [`${name}_ratio`, ratioOf(bytes, baseBytes).toFixed(2)],
+    [`${name}_bytes`, bytes - baseBytes],
+  ];
+}
+
+/** It is 1 for a node that has nothing to compare with. */
+export function ratioOf(bytes: number, baseBytes: number): number {
+  return baseBytes === 0 ? 1 : bytes / baseBytes;
+}
+
 function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
   const { processStats: figures, memory } = facts;
-  const { tableBytes, tableBytesMax, dataBytes } = memory;
+  const { tableBytes, tableBytesMax, dataBytes, arenas } = memory;
   const scripts = c.server.scripts.figures;
   const { compiledBytes } = c.server.scripts;
-  const fragmentation = figures.residentBytes / Math.max(1, figures.allocatedBytes);
   return [
     ['used_memory', tableBytes],
     ['used_memory_human', describeBytes(tableBytes)],
@@ -164,9 +175,9 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['used_memory_startup', 0],
     ['used_memory_dataset', dataBytes],
     ['used_memory_dataset_perc', percent(dataBytes, tableBytes)],
-    ['allocator_allocated', figures.allocatedBytes],
-    ['allocator_active', figures.allocatedBytes],
-    ['allocator_resident', figures.residentBytes],
+    ['allocator_allocated', arenas.allocatedBytes],
+    ['allocator_active', arenas.activeBytes],
+    ['allocator_resident', arenas.residentBytes],
     ['allocator_muzzy', 0],
     ['total_system_memory', figures.machineMemoryBytes],
     ['total_system_memory_human', describeBytes(figures.machineMemoryBytes)],
@@ -187,14 +198,10 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['maxmemory', memory.bytesMax],
     ['maxmemory_human', describeBytes(memory.bytesMax)],
     ['maxmemory_policy', memory.policy],
-    ['allocator_frag_ratio', '1.00'],
-    ['allocator_frag_bytes', 0],
-    ['allocator_rss_ratio', fragmentation.toFixed(2)],
-    ['allocator_rss_bytes', figures.residentBytes - figures.allocatedBytes],
-    ['rss_overhead_ratio', '1.00'],
-    ['rss_overhead_bytes', 0],
-    ['mem_fragmentation_ratio', fragmentation.toFixed(2)],
-    ['mem_fragmentation_bytes', figures.residentBytes - figures.allocatedBytes],
+    ...excessRows('allocator_frag', arenas.activeBytes, arenas.allocatedBytes),
+    ...excessRows('allocator_rss', arenas.residentBytes, arenas.activeBytes),
+    ...excessRows('rss_overhead', figures.residentBytes, arenas.residentBytes),
+    ...excessRows('mem_fragmentation', figures.residentBytes, tableBytes),
     ['mem_not_counted_for_evict', 0],
     ['mem_replication_backlog', 0],
     ...zeros('mem_total_replication_buffers', 'mem_replica_full_sync_buffer', 'mem_cluster_links'),
@@ -202,7 +209,7 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['mem_clients_normal', clientBytesOf(c.server)],
     ['mem_aof_buffer', 0],
     ['mem_allocator', 'v8'],
-    ['active_defrag_running', 0],
+    ['active_defrag_running', Number(arenas.isDefragmenting)],
     ['lazyfree_pending_objects', 0],
     ['lazyfreed_objects', 0],
   ];
@@ -258,7 +265,7 @@ function threadRows({ c, totals: { reads, writes } }: InfoSource): readonly Info
   return [['io_thread_0', `clients=${c.server.clientCount},reads=${reads},writes=${writes}`]];
 }
 
-function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
+function statsRows({ c, facts, totals }: InfoSource): readonly InfoRow[] {
   const { rates, errors } = c.server.statistics;
   const { subscriptions } = c.server.messages;
   const tracking = c.server.tracking.counts;
@@ -297,12 +304,8 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
     ['total_forks', 0],
     ['migrate_cached_sockets', 0],
     ['slave_expires_tracked_keys', 0],
-    ...zeros(
-      'active_defrag_hits',
-      'active_defrag_misses',
-      'active_defrag_key_hits',
-      'active_defrag_key_misses',
-    ),
+    ['active_defrag_hits', facts.memory.arenas.movedCount],
+    ...zeros('active_defrag_misses', 'active_defrag_key_hits', 'active_defrag_key_misses'),
     ...zeros('total_active_defrag_time', 'current_active_defrag_time'),
     ['tracking_total_keys', tracking.keys],
     ['tracking_total_items', tracking.pairs],

@@ -14,7 +14,7 @@ import {
   writeMap,
   writeVerbatim,
 } from '../../../../protocol/index.js';
-import { clientBytesOf, describeBytes } from './info-command.js';
+import { clientBytesOf, ratioOf, describeBytes } from './info-command.js';
 
 /** MEMORY DOCTOR warns if this node's data uses more than this fraction of `maxmemory`. */
 const NEARLY_FULL = 0.9;
@@ -27,7 +27,7 @@ interface Row {
 
 function rowsOf({ server }: CommandContext): Row[] {
   const { memory, processStats: figures, databases } = server.node.facts();
-  const { tableBytes, tableBytesMax, dataBytes } = memory;
+  const { tableBytes, tableBytesMax, dataBytes, arenas } = memory;
   const keys = databases.reduce((sum, database) => sum + database.keys, 0);
   const whole = (name: string, value: number): Row => ({ name, value, isWhole: true });
   const fractional = (name: string, value: number): Row => ({ name, value, isWhole: false });
@@ -48,12 +48,12 @@ function rowsOf({ server }: CommandContext): Row[] {
     whole('dataset.bytes', dataBytes),
     fractional('dataset.percentage', tableBytes === 0 ? 0 : (100 * dataBytes) / tableBytes),
     fractional('peak.percentage', tableBytesMax === 0 ? 0 : (100 * tableBytes) / tableBytesMax),
-    whole('allocator.allocated', figures.allocatedBytes),
-    whole('allocator.active', figures.allocatedBytes),
-    whole('allocator.resident', figures.residentBytes),
+    whole('allocator.allocated', arenas.allocatedBytes),
+    whole('allocator.active', arenas.activeBytes),
+    whole('allocator.resident', arenas.residentBytes),
     whole('allocator.muzzy', 0),
-    fractional('fragmentation', figures.residentBytes / Math.max(1, figures.allocatedBytes)),
-    whole('fragmentation.bytes', figures.residentBytes - figures.allocatedBytes),
+    fractional('fragmentation', ratioOf(figures.residentBytes, tableBytes)),
+    whole('fragmentation.bytes', figures.residentBytes - tableBytes),
   ];
 }
 

@@ -98,7 +98,13 @@ describe('INFO', () => {
       used_memory_peak_perc: '75.00%',
       used_memory_dataset_perc: '50.00%',
       maxmemory_human: '0B',
-      mem_fragmentation_ratio: '1.50',
+      allocator_frag_ratio: '1.25',
+      allocator_frag_bytes: '800000',
+      allocator_rss_ratio: '1.50',
+      rss_overhead_ratio: '50.00',
+      mem_fragmentation_ratio: '100.00',
+      mem_fragmentation_bytes: '297000000',
+      active_defrag_running: '1',
     });
     harness.ask(harness.connect(), multibulk('SCRIPT', 'LOAD', 'return 1'));
     expect(rowsOf(harness, 'memory')).toMatchObject({
