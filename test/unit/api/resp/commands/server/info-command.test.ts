@@ -51,7 +51,7 @@ describe('INFO', () => {
       total_reads_processed: '3',
       io_thread_0: 'clients=3,reads=3,writes=2',
       multiplexing_api: 'libuv',
-      used_memory_lua: '0',
+      used_memory_functions: '0',
       expired_stale_perc: '0.00',
     });
   });
