@@ -140,7 +140,7 @@ export { ScriptRunner } from './scripts/script-runner.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';
 export { MARKER_BYTES_MAX, MARKER_LEASE_MS } from './state/key-watches.js';
 export { NO_LINKS } from './state/key-links.js';
-export { encodeExportKey, encodeImportKey } from './commands/key-images.js';
+export { encodeExportKey, encodeImportKey, IMAGE_HEAD_BYTES } from './commands/key-images.js';
 export {
   transactionKeyOf,
   type CommitRecord,

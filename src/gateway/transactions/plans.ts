@@ -38,6 +38,7 @@ import {
   commandNamed,
   encodeExportKey,
   encodeImportKey,
+  IMAGE_HEAD_BYTES,
   KEY_TOO_LONG,
   readOptionsOf,
   type Command,
@@ -402,18 +403,23 @@ function readAndRun(requests: readonly RemoteRequest[], byId: RemoteRequest['key
     const isRemote = ({ slot }: RemoteKey): boolean => map.shardIdOfSlot(slot) !== host;
     const remoteKeys = keys.filter(isRemote);
     const ownKeys = keys.filter((key) => !isRemote(key));
-    const run = (): Round =>
-      remoteKeys.some(({ image }) => image === null)
-        ? tooLarge
-        : runWithRemoteKeys(requests, remoteKeys, ownKeys, map);
-    let copiedBytes = 0;
-    for (const each of requests) {
-      const copied = [...each.keys.keys()].map((id) => byId.get(id) as RemoteKey).filter(isRemote);
-      copiedBytes += copied.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    }
-    if (copiedBytes > (isBatch ? BATCH_COPIED_BYTES_MAX : REMOTE_KEY_BYTES_MAX)) return tooLarge;
+    const isTooLarge = (): boolean => {
+      let copiedBytes = 0;
+      for (const each of requests) {
+        const copied = [...each.keys.keys()].map((id) => byId.get(id) as RemoteKey).filter(isRemote);
+        copiedBytes += copied.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+      }
+      const headBytes = remoteKeys.filter(({ image }) => image !== null).length * IMAGE_HEAD_BYTES;
+      return copiedBytes - headBytes > (isBatch ? BATCH_COPIED_BYTES_MAX : REMOTE_KEY_BYTES_MAX);
+    };
+    const run = (): Round => runWithRemoteKeys(requests, remoteKeys, ownKeys, map);
+    if (isTooLarge()) return tooLarge;
     const unread = remoteKeys.filter(({ image }) => image === null);
-    return unread.length === 0 ? run() : readImages(unread, REMOTE_KEY_BYTES_MAX, run);
+    if (unread.length === 0) return run();
+    // An image can be larger than the size that the first read reported.
+    return readImages(unread, REMOTE_KEY_BYTES_MAX, () =>
+      unread.some(({ image }) => image === null) || isTooLarge() ? tooLarge : run(),
+    );
   });
 }
 

@@ -148,7 +148,7 @@ function accessCallOf(c: CommandContext | null, args: Arguments, isSet: boolean)
 
 /**
  * The most that a hash of `hashBytes` grows when it gets its first expiry. A large hash gets two empty trees. A packed
- * one gets up to 9 bytes for each field, which takes at least 2, and stays within a page.
+ * one gets up to 9 bytes for each field, which takes at least 2. A conversion to trees isn't predicted.
  */
 function conversionBytesMax(hashBytes: number): number {
   return Math.min(2 * PAGE_BYTES, 5 * hashBytes);

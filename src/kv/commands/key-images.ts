@@ -43,14 +43,14 @@ const IMPORT_KEY = { id: 501, isWrite: true };
  * What an image contains. An `expiry` image has no value: the key keeps its value, and only its expiry is updated.
  */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
-const IMAGE_HEAD_BYTES = 17;
+export const IMAGE_HEAD_BYTES = 17;
 /** How many times more it costs to encode a piece's elements than to copy its bytes. */
 const PIECE_COST_FACTOR = 8;
 const EVENT_NAMES: readonly number[] = Object.values(EventName);
 
 /**
- * Encodes a read of a key's image. If the value is larger than `bytesMax`, the result is the value's size as an int
- * instead.
+ * Encodes a read of a key's image. If the value is larger than `bytesMax`, in memory or in the image, the result is an int
+ * instead: its size, as far as it was measured.
  */
 export function encodeExportKey(w: ByteWriter, database: number, name: Uint8Array, bytesMax: number): void {
   const start = w.length;
@@ -76,8 +76,17 @@ export function encodeImportKey(
   putNumber(w, event);
 }
 
-/** The image of the key that was looked up last. If `hasValue` is false, the image contains only the expiry. */
-export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = true): Pausable<Uint8Array> {
+/**
+ * The image of the key that was looked up last. If `hasValue` is false, the image contains only the expiry. If the value
+ * takes more than `bytesMax`, the result is the size that it has at least.
+ */
+export function* imageOfFound(
+  c: CommandContext,
+  exists: boolean,
+  bytesMax: number,
+  hasValue = true,
+): Pausable<Uint8Array | number> {
+  if (exists && hasValue && c.foundLength > bytesMax) return c.foundLength;
   const { found } = c.state;
   const isString = found.type === STRING_TYPE;
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
@@ -96,6 +105,8 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
     const { bytes, nextIndex } = readPiece(found, index, c);
     c.chargeBytes(PIECE_COST_FACTOR * bytes.length);
     putValue(w, shiftPiece(bytes, -c.aheadOfWallMs));
+    // An image repeats the field names that a stream's entries share, so it can be many times larger than the stream.
+    if (w.length - IMAGE_HEAD_BYTES > bytesMax) return w.length - IMAGE_HEAD_BYTES;
     if ((index = nextIndex) === 0) return w.view();
     if (!c.shouldPause()) continue;
     yield;
@@ -108,9 +119,8 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
 
 function* runExportKey(c: CommandContext): Pausable<void> {
   const bytesMax = integerAt(c.args, 2);
-  const exists = c.find(1);
-  if (exists && c.foundLength > bytesMax) return putInt(c.out, c.foundLength);
-  const image = yield* imageOfFound(c, exists);
+  const image = yield* imageOfFound(c, c.find(1), bytesMax);
+  if (typeof image === 'number') return putInt(c.out, image);
   c.out.u8(Tag.bytes);
   c.out.u32(image.length);
   yield* appendInPieces(c.work, c.out, image);

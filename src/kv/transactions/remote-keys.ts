@@ -290,11 +290,11 @@ function* storeChanges(
     const exists = inner.findKey(name, 0, name.length);
     if (!key.isRemoteKey) storeOwnKey(c, inner, key, exists);
     else {
-      const hasValue = change === 'value';
-      if (writes.length + (exists && hasValue ? inner.foundLength : 0) > REMOTE_KEY_BYTES_MAX)
-        throw TOO_LARGE_ACROSS_SHARDS;
+      const bytesLeft = REMOTE_KEY_BYTES_MAX - writes.length;
+      const image = yield* imageOfFound(inner, exists, bytesLeft, change === 'value');
+      if (bytesLeft < 0 || typeof image === 'number') throw TOO_LARGE_ACROSS_SHARDS;
       call.reset();
-      encodeImportKey(call, database, name, yield* imageOfFound(inner, exists, hasValue), key.event);
+      encodeImportKey(call, database, name, image, key.event);
       appendCommand(writes, call.buffer, 0, call.length);
     }
     if (c.shouldPause()) yield;

@@ -228,6 +228,32 @@ test('XREADGROUP reads streams that are too large to be copied between shards', 
   for (const shard of shards) shard.close();
 });
 
+test("the limit on copied values counts the field names that a stream's entries share", () => {
+  const ranges = slotRanges(2).map((range, i) => ({ shard: i + 1, ...range }));
+  const shards = ranges.map((range) => new Shard(range));
+  let largestBytes = 0;
+  const across = new DirectTransactions(ranges, (id, request) => {
+    largestBytes = Math.max(largestBytes, request.length);
+    return (shards[id - 1] as Shard).run(request, 1000);
+  });
+  const run = (script: string, ...keys: string[]): Shown =>
+    shown(across.run(evalCommand(script, keys), NO_PLACEMENTS));
+  /** Adds about 9 MiB of names, which take less than 1 MiB. */
+  const fill = (key: string): string =>
+    `local name = string.rep('n', 4000) for i = 1, 2400 do redis.call('XADD', ${key}, '*', name, i) end `;
+  // The scripts run in the shard that has the larger values. The keys with the tag are in the other one.
+  for (const key of ['b', 'c', 'f', 'g']) across.run(call('set', key, 'x'.repeat(2 ** 20)), NO_PLACEMENTS);
+  const runAcross = (script: string, ...keys: string[]): Shown => run(script, ...keys, 'b', 'c', 'f', 'g');
+  const replies = [runAcross(fill('KEYS[1]').repeat(2), '{a}1')];
+  for (const key of ['{a}1', '{a}2']) run(fill('KEYS[1]'), key);
+  replies.push(runAcross('return 1', '{a}1', '{a}2'));
+  run(fill('KEYS[1]'), '{a}1');
+  replies.push(runAcross('return 1', '{a}1'));
+  expect(replies).toEqual(Array(3).fill('-tooLargeAcrossShards'));
+  expect(largestBytes).toBeLessThan(REMOTE_KEY_BYTES_MAX);
+  for (const shard of shards) shard.close();
+});
+
 test('a request that copies values between shards is rejected if it has too many keys', () => {
   const ranges = slotRanges(2).map((range, i) => ({ shard: i + 1, ...range }));
   const across = new DirectTransactions(ranges, () => expect.unreachable());
