@@ -597,7 +597,8 @@ export class Connection
   private reportMemory(): void {
     if (this.phase === 'closed') return;
     const { replies, client } = this.runner;
-    const subscriptionBytes = client.subscriptions?.bytes ?? 0;
+    // Subscriptions are on V8's heap, which grows to twice its live objects between collections.
+    const subscriptionBytes = 2 * (client.subscriptions?.bytes ?? 0);
     this.account.set(this.flow.heldBytes(replies.keptBytes) + replies.reservedBytes + subscriptionBytes);
   }
 

@@ -137,7 +137,7 @@ test('E312 subscriptions count toward the budget', () => {
   const node = new Node();
   const channels = (client: number, count: number): string[] =>
     Array.from({ length: count }, (_, i) => `${client}:${i}`);
-  const subscribers = [100, 8000, 4000, 100].map((count, index) => {
+  const subscribers = [50, 4000, 2000, 50].map((count, index) => {
     const client = node.harness.connect();
     node.harness.ask(client, multibulk('SUBSCRIBE', ...channels(index, count)));
     return client;
