@@ -104,7 +104,7 @@ export class ShardCheckpoints {
       const bytes = replica.group === META_GROUP ? 0 : replica.checkpoints.measureShrinkage();
       if (bytes <= shrunkBytesMin * SHRUNK_SHARD_RATIO || !replica.servesAnyReads) {
         shrunkSinceMs.delete(replica);
-        rewritten.delete(replica);
+        if (rewritten.delete(replica)) host.store.shrink();
       } else if (!shrunkSinceMs.has(replica)) shrunkSinceMs.set(replica, nowMs);
       else if (nowMs - (shrunkSinceMs.get(replica) as MonoMs) >= SHRUNK_MS) {
         shrunken.push(replica);

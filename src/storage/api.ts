@@ -115,6 +115,8 @@ export interface LogStore {
    * call may be in flight.
    */
   purge(done: Done): void;
+  /** Starts deleting the newest log files too, if most of their entries have been dropped. Older files go by themselves. */
+  shrink(): void;
   /**
    * Stores a small node-level value, such as the node's identity, its leader hints, or the highest coordinator term
    * that it has seen.

@@ -228,6 +228,15 @@ export class Generations {
     );
   }
 
+  /** Lets the next drains relocate the newest generations too. The current one is closed if most of it isn't needed. */
+  releaseNewest(): void {
+    const { current } = this;
+    this.lastClosed = null;
+    if (current === null || 2 * current.liveBytes >= current.placedBytes) return;
+    current.store.keepOpen(false);
+    this.current = null;
+  }
+
   /** Closes the current generation. The following drains relocate all runs, and delete all existing generations. */
   retireAll(): void {
     this.current?.store.keepOpen(false);

@@ -388,6 +388,10 @@ export class NodeLogStore implements LogStore {
     this.writer.flush(done);
   }
 
+  shrink(): void {
+    this.writer.shrink();
+  }
+
   purge(done: Done): void {
     if (!this.hasGarbage) return this.deps.timers.soon(() => done(null));
     this.hasGarbage = false;

@@ -291,6 +291,12 @@ export class LogWriter {
     this.drains.start(this.lastNumber, done);
   }
 
+  /** See `LogStore.shrink`. */
+  shrink(): void {
+    this.deps.generations.releaseNewest();
+    this.onDrainTimer();
+  }
+
   // ---- erasure ---------------------------------------------------------------------------------------------------
 
   /** See `LogStore.purge`. */

@@ -37,12 +37,15 @@ const checkpointsOf = (world: ReshardingWorld): string[][] =>
 test('the checkpoints and the log of quiesced shards shrink after FLUSHALL, and are then left alone', () => {
   const world = filledWorld(3);
   const { machines } = world.cluster;
-  for (let i = 0; i < 4; i++) world.ask(['SET', `logged${i}`, 'v'.repeat(MIB / 4)]);
+  world.ask(['SET', 'logged', 'v'.repeat(MIB / 2)]);
+  world.run(11_000);
+  // This one stays in the newest generation, which isn't full.
+  world.ask(['SET', 'logged', 'v'.repeat(24 * 1024)]);
   world.run(15_000);
   expect(Math.min(...machines.map(diskBytesOf))).toBeGreaterThan(36 * MIB);
   world.ask(['FLUSHALL']);
   world.run(30_000);
-  expect(Math.max(...machines.map(diskBytesOf))).toBeLessThan(MIB / 2);
+  expect(Math.max(...machines.map(diskBytesOf))).toBeLessThan(20 * 1024);
   const files = checkpointsOf(world);
   expect(files.map(({ length }) => length)).toEqual([4, 4, 4]);
   world.run(20_000);

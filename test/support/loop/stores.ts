@@ -183,6 +183,10 @@ export class MemoryLogStore implements LogStore {
     return [...this.logs.keys()];
   }
 
+  shrink(): void {
+    // Dropped entries are already gone.
+  }
+
   purge(done: Done): void {
     this.later(() => done(this.failure));
   }
