@@ -139,6 +139,19 @@ describe('CONFIG SET', () => {
     }
     expect([client.destroyed, idle.destroyed]).toEqual([false, true]);
   });
+
+  it.each([0, 7_000, 29_000])('a client that connects after %i ms has 30 seconds to log in', (ms) => {
+    const harness = new RespHarness();
+    harness.askAndWait(harness.connect(), 'CONFIG SET requirepass any\r\n');
+    harness.time.advance(ms);
+    const [known, anonymous] = [harness.connect(), harness.connect()];
+    harness.askAndWait(known, 'AUTH any\r\n');
+    harness.time.advance(29_900);
+    expect(anonymous.ended).toBe(false);
+    harness.time.advance(1_200);
+    harness.settle();
+    expect([known.ended, anonymous.ended]).toEqual([false, true]);
+  });
 });
 
 describe('checkpoints', () => {
