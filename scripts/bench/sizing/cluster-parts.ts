@@ -20,12 +20,14 @@ const IDLE_AFTER_MS = 16_000;
 /** A sample covers all of a node's frequent timers. The median leaves out V8's one late collection after a burst of work. */
 const IDLE_SAMPLE_MS = 5000;
 const IDLE_SAMPLES = 3;
+/** For each of four systems, so the limit on open files must be above 16,000. */
+const CONNECTIONS = 4000;
 const RELAY_HOST = '127.0.0.2';
 const LATENCY_SAMPLES = 15;
 
 /** The percentage of a core that each system uses. They run at the same time, since they hardly compete. */
 export async function measureIdle(context: BenchContext, scale: number): Promise<Figures> {
-  const connections = Math.ceil(Math.min(1, scale) * 5000);
+  const connections = Math.ceil(Math.min(1, scale) * CONNECTIONS);
   const figures: Record<string, number> = { connections };
   const targets: { name: string; port: number; pid: number; clients: Client[] }[] = [];
   const add = (name: string, port = 0, pid = 0): void => void targets.push({ name, port, pid, clients: [] });

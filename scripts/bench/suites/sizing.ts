@@ -18,7 +18,7 @@ import {
 
 export const HELP = `npm run bench -- sizing [options]
 
-Measures the memory, disk space and CPU time that a node needs. The suite takes about seven minutes, and has these parts:
+Measures the memory, disk space and CPU time that a node needs. The suite takes about ten minutes on two cores, and has these parts:
 
   shapes     bytes per element for common shapes of data, compared with Redis
   history    memory and disk space after a shift in value sizes, and after large deletions
