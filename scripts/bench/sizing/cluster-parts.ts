@@ -16,7 +16,7 @@ import { Client, type Words } from './client.js';
 import { threadSecondsOf, withNode, withRedis } from './servers.js';
 
 /** By then, groups have quiesced, garbage is collected, and the proxy has stopped ticking its connections. */
-const IDLE_AFTER_MS = 16_000;
+const IDLE_AFTER_MS = 25_000;
 /** A sample covers all of a node's frequent timers. The median leaves out V8's one late collection after a burst of work. */
 const IDLE_SAMPLE_MS = 5000;
 const IDLE_SAMPLES = 3;
