@@ -28,6 +28,8 @@ export interface ReplicaContext {
   readonly halt: Halt | null;
   /** A snapshot is replacing the state. */
   readonly isInstalling: boolean;
+  /** How many batches of cleanup a leader may have in flight (writes/background-work.ts). */
+  readonly batchesInFlightMax: number;
   /** Returns the time that the leader uses to timestamp log entries and to expire items. */
   logTimeMs(): WallMs;
   /**

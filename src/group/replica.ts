@@ -51,7 +51,7 @@ import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
-import { BackgroundWork } from './writes/background-work.js';
+import { BackgroundWork, batchesInFlightMax } from './writes/background-work.js';
 import { backgroundTasksOf } from './writes/background-tasks.js';
 import { Redelivery } from './writes/redelivery.js';
 import { WriteAdmission, type BudgetLimits } from './writes/write-admission.js';
@@ -717,13 +717,17 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.locks.restart();
   }
 
+  get batchesInFlightMax(): number {
+    return batchesInFlightMax(this.feed.readerCount === 0 ? null : (this.machine.feed?.capacity ?? null));
+  }
+
   private createBackgroundWork(): BackgroundWork | null {
     const { memory } = this.machine;
     if (memory === undefined) return null;
     return new BackgroundWork(backgroundTasksOf(this, memory, this.host), {
       mayPropose: () => this.serves && !this.writes.isStopped,
       isApplyBehind: () => this.applier.hasEntries,
-      feedCapacity: () => (this.feed.readerCount === 0 ? null : memory.feed.capacity),
+      batchesMax: () => this.batchesInFlightMax,
       takeWriteSteps: () => memory.takeWriteSteps(),
       submit: (command, sink) =>
         this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),

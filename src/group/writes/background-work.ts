@@ -17,9 +17,19 @@ export const BATCH_STEPS = 40_000;
 const BATCH_EVENTS = 512;
 export const BATCH_KEY_BYTES = 64 * 1024;
 /** The limit on the batches in flight that clients' writes haven't paid for. */
-export const BATCHES_IN_FLIGHT_MAX = 64;
+const BATCHES_IN_FLIGHT_MAX = 64;
 /** The most work that clients' writes can pay for at once. It is about what one turn of the host's loop applies. */
-const CREDIT_STEPS_MAX = 20 * BATCH_STEPS;
+const CREDIT_BATCHES_MAX = 20;
+
+/**
+ * The limit on the batches in flight. They all commit at once after the followers have stalled, and mustn't then push
+ * unread events out of the change feed. `feed` is null if it has no readers.
+ */
+export function batchesInFlightMax(feed: FeedCapacity | null): number {
+  if (feed === null) return BATCHES_IN_FLIGHT_MAX;
+  const feedBatches = Math.min(feed.events / BATCH_EVENTS, feed.keyBytes / BATCH_KEY_BYTES);
+  return Math.max(1, Math.min(BATCHES_IN_FLIGHT_MAX, feedBatches / 2));
+}
 
 export interface BackgroundCommand {
   /** About how much work the command is. Above 0. */
@@ -40,8 +50,8 @@ export interface BackgroundLog {
   mayPropose(): boolean;
   /** Whether committed entries are waiting to be applied. */
   isApplyBehind(): boolean;
-  /** Null if the change feed has no readers. */
-  feedCapacity(): FeedCapacity | null;
+  /** See `batchesInFlightMax`. */
+  batchesMax(): number;
   /** See `Kv.takeWriteSteps`. */
   takeWriteSteps(): number;
   /** Copies the command. */
@@ -91,26 +101,18 @@ export class BackgroundWork {
   poll(): void {
     const { log } = this;
     if (this.isPaused || !log.mayPropose()) return;
-    if (this.isBatchDue && this.unpaidStepsInFlight < this.unpaidBatchesMax * BATCH_STEPS)
+    const batchesMax = log.batchesMax();
+    // While committed entries are waiting, further batches would only delay the clients' writes.
+    const unpaidBatchesMax = log.isApplyBehind() ? 1 : batchesMax;
+    if (this.isBatchDue && this.unpaidStepsInFlight < unpaidBatchesMax * BATCH_STEPS)
       this.isBatchDue = this.submitBatch(false) === 0;
-    this.creditSteps = Math.min(CREDIT_STEPS_MAX, this.creditSteps + log.takeWriteSteps());
+    const creditStepsMax = Math.min(CREDIT_BATCHES_MAX, batchesMax) * BATCH_STEPS;
+    this.creditSteps = Math.min(creditStepsMax, this.creditSteps + log.takeWriteSteps());
     while (this.creditSteps >= BATCH_STEPS) {
       const steps = this.submitBatch(true);
       // Unused credit isn't saved up, because spending it all at once would delay clients.
       this.creditSteps = steps < BATCH_STEPS ? 0 : this.creditSteps - steps;
     }
-  }
-
-  /**
-   * The batches in flight all commit at once after the followers have stalled. They mustn't then push unread events out of
-   * the change feed, and while they wait to be applied, further ones would only delay the clients' writes.
-   */
-  private get unpaidBatchesMax(): number {
-    if (this.unpaidStepsInFlight < BATCH_STEPS || this.log.isApplyBehind()) return 1;
-    const feed = this.log.feedCapacity();
-    if (feed === null) return BATCHES_IN_FLIGHT_MAX;
-    const feedBatches = Math.min(feed.events / BATCH_EVENTS, feed.keyBytes / BATCH_KEY_BYTES);
-    return Math.min(BATCHES_IN_FLIGHT_MAX, feedBatches / 2);
   }
 
   /** Takes commands from the tasks in turn, until the batch is full or no task has one. Returns their steps. */

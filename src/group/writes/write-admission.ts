@@ -54,7 +54,6 @@ import type { HostServices } from '../host-services.js';
 import type { Machine } from '../machine.js';
 import { pinnedBytesMax, shardBytesMax } from '../pinned-memory.js';
 import type { ReplicaContext } from '../replica-context.js';
-import { BATCHES_IN_FLIGHT_MAX } from './background-work.js';
 import { MemoryCeiling } from './memory-ceiling.js';
 import {
   pickBatch,
@@ -268,7 +267,7 @@ export class WriteAdmission implements CommandSink {
       if (ready === null) break;
       admitted = appended(admitted, ready);
       if (ready.sinks[0] !== this || ready.count > 1 || ++bareEvictions < BARE_EVICTIONS_MAX) continue;
-      this.due ||= this.reservations.mayEvictMore;
+      this.due ||= this.reservations.mayEvictMore(this.replica.batchesInFlightMax);
       break;
     }
     // Ticks end the wait. A quiesced group gets none, and there may be no proposal to wake it.
@@ -707,10 +706,9 @@ class MemoryReservations {
   }
 
   /** Whether more evictions may be proposed before those in flight are applied. */
-  get mayEvictMore(): boolean {
+  mayEvictMore(entriesMax: number): boolean {
     return (
-      this.evictionsInFlight < BATCHES_IN_FLIGHT_MAX &&
-      this.freedItems < EVICTING_SHARE_MAX * this.memory.itemCount
+      this.evictionsInFlight < entriesMax && this.freedItems < EVICTING_SHARE_MAX * this.memory.itemCount
     );
   }
 

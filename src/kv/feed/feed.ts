@@ -253,7 +253,7 @@ export class ChangeFeed {
 
   /** How many events the feed can retain, and how many bytes of their keys. */
   get capacity(): FeedCapacity {
-    return { events: this.window.slotsMax, keyBytes: this.window.keyBytesMax };
+    return this.window.capacity;
   }
 
   get memoryBytes(): number {
@@ -398,6 +398,7 @@ class FeedWindow {
   count = 0;
   /** The log index of the last event that was dropped, or the index at which the window began. */
   baseIndex: LogIndex = 0;
+  capacity: FeedCapacity = { events: 0, keyBytes: 0 };
 
   private slots = new Uint32Array(0);
   private slotCount = 0;
@@ -407,8 +408,8 @@ class FeedWindow {
   /** The position of the oldest key, and the total length of all keys. */
   private keysAt = 0;
   private keyBytes = 0;
-  slotsMax = 0;
-  keyBytesMax = 0;
+  private slotsMax = 0;
+  private keyBytesMax = 0;
 
   constructor(limits: FeedLimits) {
     this.resize(limits);
@@ -418,6 +419,7 @@ class FeedWindow {
     this.slotsMax = Math.min(eventsMax, Math.floor(bytesMax / 2 / SLOT_BYTES));
     this.keyBytesMax =
       this.slotsMax === 0 ? 0 : Math.min(KEY_RING_BYTES_MAX, bytesMax - this.slotsMax * SLOT_BYTES);
+    this.capacity = { events: this.slotsMax, keyBytes: this.keyBytesMax };
     while (this.count > this.slotsMax || this.keyBytes > this.keyBytesMax) this.dropOldest();
     if (this.slotCount > this.slotsMax) this.moveSlots(this.slotsMax);
     if (this.keys.length > this.keyBytesMax) this.moveKeys(this.keyBytesMax);
