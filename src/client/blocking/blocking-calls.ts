@@ -255,12 +255,14 @@ export class BlockingCalls {
       const found = await lookUp({ signal: null, deadline: Infinity, givesUpAt });
       if (!hasElements(found)) return;
       const { key, calls } = command.undo(found);
+      // A batch isn't subject to the limit on pending calls, which a failover makes the client likely to reach.
+      const batch = { timeoutMs: RECOVERY_MS_MAX, isForAll: true, repliedAt: clock.monoMs() };
       for (const value of calls) {
         const push = new Call(OperationKind.call, key, ({ bytes, valueStart, valueEnd }) =>
           readReply(bytes.subarray(valueStart, valueEnd)),
         );
         const pushed = push.promise();
-        dispatcher.submit(Object.assign(push, { value }), RECOVERY_MS_MAX);
+        dispatcher.submit(Object.assign(push, { value }), RECOVERY_MS_MAX, batch);
         const reply = await pushed;
         if (reply.type === 'error') throw errorOfReply(reply.text);
       }

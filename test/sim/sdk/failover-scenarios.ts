@@ -204,7 +204,8 @@ export function lockHoldsUpOnlyItsKey(seed: number): Promise<void> {
 function abandonedPops(seed: number, end: 'deadline' | 'abort'): Promise<void> {
   const world = new CacheWorld({ seed, shards: 1 });
   return world.play(async () => {
-    const [worker, producer] = [await world.connect(OPTIONS), await world.connect(OPTIONS)];
+    const worker = await world.connect({ ...OPTIONS, pendingCountMax: 1 });
+    const producer = await world.connect(OPTIONS);
     await Promise.all([worker.set('warm', 1), producer.set('warm', 1)]);
     const pops = [
       ['BLMPOP', 0, 1, 'list', 'LEFT', 'COUNT', 2],
@@ -232,6 +233,8 @@ function abandonedPops(seed: number, end: 'deadline' | 'abort'): Promise<void> {
       abort.abort({ code: 'aborted' });
       assert.equal(await popped, end === 'abort' ? 'aborted' : 'OUTCOME_UNKNOWN');
       world.network.showClient(world.ownerOf(worker), 1);
+      // The elements go back even while the worker's own calls are at their limit.
+      if (!isList && end === 'abort') for (let i = 0; i < 3000; i++) await worker.increment('warm');
       await world.sleep(15_000);
       assert.equal(String(await read()), all);
       await producer.call('DEL', 'list', 'set');
