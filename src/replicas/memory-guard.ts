@@ -95,7 +95,11 @@ export class MemoryGuard {
     if (residentBytes > collectBytes) this.collectIfDue(residentBytes, pressure, nowMs);
     if (pressure !== this.pressure) this.change(pressure, { residentBytes, limitBytes });
     const safeMs = (lowBytes - residentBytes) / GROWTH_BYTES_PER_MS;
-    this.cancel = timers.after(Math.min(CHECK_MS_MAX, Math.max(CHECK_MS_MIN, safeMs)), this.check, 'periodic');
+    this.cancel = timers.after(
+      Math.min(CHECK_MS_MAX, Math.max(CHECK_MS_MIN, safeMs)),
+      this.check,
+      'periodic',
+    );
   };
 
   private collectIfDue(residentBytes: number, pressure: MemoryPressure, nowMs: MonoMs): void {

@@ -15,7 +15,9 @@ const OPERATIONS_PAGES = readdirSync('docs/operations')
   .map((name) => `docs/operations/${name}`);
 const PAGES = [...OPERATIONS_PAGES, 'docs/reference/cli.md', 'docs/guides/migration.md'];
 /** These pages may have fewer than two commands in their code blocks. */
-const PAGES_WITH_FEW_COMMANDS = ['docs/operations/console.md', 'docs/operations/tracing.md'];
+const PAGES_WITH_FEW_COMMANDS = ['console', 'production-checklist', 'tracing'].map(
+  (name) => `docs/operations/${name}.md`,
+);
 
 const program = new Command('quorate');
 let tree: CommandNode[];
