@@ -68,21 +68,22 @@ test('when the link is back, no command overtakes those that are still being rel
   expect(sink.lines).toEqual(['1: ok', '2: ok']);
 });
 
-test('relayed commands keep waiting for a slow leader after the link is back, and none is abandoned', () => {
+test('relayed commands keep waiting for a slow leader after the link is back, and hold up only their connection', () => {
   const w = cutOff(3);
   const [first, second] = [new RecordingSink(), new RecordingSink()];
   w.node(1).submit(first, 1, set('a', 1));
   w.run(10);
   w.peers.heal(1, 2);
-  w.node(1).submit(second, 2, set('a', 2));
+  w.node(1).submit(first, 2, set('a', 2));
+  w.node(1).submit(second, 3, set('b', 3));
   w.run(2_500);
   const leader = w.node(2).replica(1);
-  expect([leader.texts(), first.lines]).toEqual([['set a=1'], []]);
-  leader.ok();
-  w.run(20);
-  leader.ok();
-  w.run(10);
-  expect([first.lines, second.lines]).toEqual([['1: ok'], ['2: ok']]);
+  expect([leader.texts(), first.lines]).toEqual([['set a=1', 'set b=3'], []]);
+  for (let i = 0; i < 3; i++) {
+    leader.ok();
+    w.run(200);
+  }
+  expect([first.lines, second.lines]).toEqual([['1: ok', '2: ok'], ['3: ok']]);
 });
 
 test('a leader without a return link replies to direct requests through a third node', () => {
