@@ -69,12 +69,14 @@ test('a change whose coordinator loses power is kept if it was acknowledged, and
   const world = new UsersWorld(1, 6);
   const { cluster } = world;
   const seen = new Set<string>();
-  for (let delayMs = SCRYPT_MS; delayMs < SCRYPT_MS + 12; delayMs++) {
+  // The change is in doubt for only a millisecond or two, at a time that varies, so one sweep can miss that.
+  for (let attempt = 0; attempt < 12 || (attempt < 60 && !seen.has('OUTCOME_UNKNOWN')); attempt++) {
+    const delayMs = SCRYPT_MS + (attempt % 12);
     const leader = world.leaderOf(META_GROUP);
     const call = world.change(
       cluster.machines.find((other) => other !== leader) as Machine,
       'addUser',
-      `u${delayMs}`,
+      `u${attempt}`,
     );
     world.run(delayMs);
     cluster.crash(leader, 'power');
@@ -82,7 +84,7 @@ test('a change whose coordinator loses power is kept if it was acknowledged, and
     seen.add(result);
     cluster.start(leader);
     world.run(4_000);
-    const replies = world.everywhere(`u${delayMs}`);
+    const replies = world.everywhere(`u${attempt}`);
     if (result === 'OUTCOME_UNKNOWN') expect(replies).toHaveLength(1);
     else expect(replies).toEqual([result === 'ok' ? 'ok' : 'UNAUTHENTICATED']);
   }
