@@ -13,15 +13,17 @@ test('cross-shard calls on hot keys share log entries, and outlast a failover wi
   await world.play(async () => {
     const cache = await world.connect();
     const calls = new NumberedCalls('sdk', () => true);
-    const callUpTo = (count: number): Promise<unknown> =>
+    const callUpTo = (count: number, clients = [cache]): Promise<unknown> =>
       Promise.all(
-        Array.from({ length: CALLERS }, async () => {
-          while (calls.started < count) await calls.call(sendWithSdk(cache));
+        Array.from({ length: CALLERS }, async (_, i) => {
+          const send = sendWithSdk(clients[i % clients.length] ?? cache);
+          while (calls.started < count) await calls.call(send);
         }),
       );
     let entries = 0;
     world.checkers.onEntry = (group) => void (entries += Number(group > 0));
-    await callUpTo(CALLS / 2);
+    // One client keeps its calls on a key in order, so only those of different clients or keys can share an entry.
+    await callUpTo(CALLS / 2, [cache, await world.connect(), await world.connect()]);
     // Alone, half of the calls would need one entry, and the others about seven.
     expect(entries / calls.finished).toBeLessThan(2.5);
     const calling = callUpTo(CALLS);
