@@ -75,7 +75,6 @@ const EVERY_RUN: Parts = {
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
   growth: ['npm run growth -- --seed $seed'],
-  memory: ['npm run e2e -- memory --seed $seed'],
 };
 
 /** Keep the turns about equally long, so that every default run meets the timing goal. */
@@ -126,6 +125,10 @@ const TURNS: readonly Parts[] = [
       'npm run bench -- large',
       'npm run bench -- scripts --only long',
     ],
+  },
+  {
+    memory: ['npm run e2e -- memory --seed $seed --memory-mib 256 --eviction none'],
+    'memory-evicting': ['npm run e2e -- memory --seed $seed --memory-mib 256 --eviction lru'],
   },
 ];
 
