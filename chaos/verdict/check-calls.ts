@@ -9,7 +9,7 @@ const EXCUSED_ERRORS: Readonly<Record<string, RegExp>> = {
   clock: /^OUTCOMEUNKNOWN |connection was closed/,
 };
 /** The errors of a command whose shard stays unavailable. It gets them on a direct connection too. */
-const TIMEOUT_ERRORS = /^(CLUSTERDOWN|LOADING|OUTCOMEUNKNOWN) /;
+const TIMEOUT_ERRORS = /^(CLUSTERDOWN|LOADING|OUTCOMEUNKNOWN|TRYAGAIN the command was not started in time)/;
 /** The default of `limits.requestTimeoutMs`. */
 const REQUEST_TIMEOUT_MS = 5_000;
 
