@@ -249,7 +249,7 @@ function* runLinsert(c: CommandContext): Pausable<void> {
 }
 
 function runLrem(c: CommandContext): RemainingWork {
-  const count = integerAt(c.args, 2);
+  const count = Number(negatableAt(c.args, 2));
   const list = c.open(1, LIST);
   if (!list.isPacked) return removeMatches(c, list, count);
   // A packed list is too short to need a pause.

@@ -38,7 +38,7 @@ import { key, keyAfter, Verdict, type AccessCheck, type CommandDefinition } from
 import { sortedIndexes } from './merge-sort.js';
 import { checkReplyBytes } from './streamed-result.js';
 
-const [SPACE, STAR, MINUS, GREATER, OPEN_BRACE] = [0x20, 0x2a, 0x2d, 0x3e, 0x7b];
+const [STAR, MINUS, GREATER, OPEN_BRACE] = [0x2a, 0x2d, 0x3e, 0x7b];
 const NOT_A_NUMBER = "ERR One or more scores can't be converted into double";
 const OTHER_SHARD = 'ERR the keys that SORT reads for BY and GET must be in the same shard as its other keys';
 const OPTION_STEPS = 20;
@@ -110,21 +110,11 @@ function patternOf({ args, work }: CommandContext, at: number): Pattern {
 
 // Weights.
 
-/** Parses like C's `strtod`: leading spaces are skipped, a zero byte ends the text, and an empty text is 0. */
 function numberOf(c: CommandContext, { bytes, start, end }: RecordView): number {
   const short = parseShortFloat(bytes, start, end);
   if (!Number.isNaN(short)) return short;
-  const zeroAt = bytes.subarray(start, end).indexOf(0);
-  const to = zeroAt < 0 ? end : start + zeroAt;
-  if (to === start) return 0;
-  let from = start;
-  while (from < to && isSpace(bytes[from] as number)) from++;
-  c.work.spend(stepsForBytes(to - start));
-  return floatAt({ bytes, count: 1, start: () => from, end: () => to }, 0, NOT_A_NUMBER, c);
-}
-
-function isSpace(byte: number): boolean {
-  return byte === SPACE || (byte >= 9 && byte <= 13);
+  c.work.spend(stepsForBytes(end - start));
+  return floatAt({ bytes, count: 1, start: () => start, end: () => end }, 0, NOT_A_NUMBER, c);
 }
 
 /** The memory of one weight, without its text. */
