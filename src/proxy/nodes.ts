@@ -7,12 +7,16 @@ import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
 const CHECK_EVERY_MS = 300;
 /** A node that doesn't answer a health check for this long is failing. */
 export const SILENT_MS_MAX = 1_500;
+/** Nodes notice an outage up to a second apart, because an idle link between them carries one frame a second. */
+const OUTAGE_NOTICED_MS_MAX = 1_200 + CHECK_EVERY_MS;
 /** How long a new connection may take to deliver its first reply. */
 export const CONNECT_MS_MAX = 5_000;
 const LIST_EVERY_MS = 10_000;
 const NOT_QUORATE = "it doesn't know the SESSION command, so it isn't a Quorate node's standalone Redis port";
 
 export const NODE_IS_FULL = 'ERR max number of clients';
+/** Starts the reply of a node that serves some shards, and whose problem the other nodes may have too. */
+const OUTAGE = 'CLUSTERDOWN';
 export const HEALTH = ['SESSION', 'HEALTH'];
 
 export class KnownNode implements LinkListener {
@@ -29,6 +33,7 @@ export class KnownNode implements LinkListener {
   private link: Link | null = null;
   private isChecking = false;
   private restMs = 0;
+  private failingMs = 0;
 
   constructor(
     readonly address: string,
@@ -40,7 +45,13 @@ export class KnownNode implements LinkListener {
     return this.problem === NOT_RESP || this.problem === NOT_QUORATE;
   }
 
+  /** Whether the node has reported an outage so recently that the other nodes may not have noticed it yet. */
+  get hasNewOutage(): boolean {
+    return this.problem.startsWith(OUTAGE) && this.failingMs < OUTAGE_NOTICED_MS_MAX;
+  }
+
   check(): void {
+    this.failingMs = this.status === 'failing' ? this.failingMs + TICK_MS : 0;
     this.link?.tick();
     if (this.link !== null && this.isChecking) {
       if (this.link.silentMs >= SILENT_MS_MAX) this.fail("it doesn't respond");

@@ -741,7 +741,7 @@ export class Upstream implements LinkListener, StateListener {
     }
     if (link === null || node === null) return;
     link.tick();
-    if (this.deps.nodes.hasBetterThan(node)) return this.onLost(node.problem);
+    if (this.deps.nodes.hasBetterThan(node) && !node.hasNewOutage) return this.onLost(node.problem);
     if (link.silentMs >= this.silentMsMax(link, node, isDue)) return this.onLost("it doesn't respond");
     if (this.phase === 'ready' && !this.isCanceling) this.maintain(link, node, isDue);
   }

@@ -35,6 +35,14 @@ export const PROXY_MUTANTS: readonly Mutant[] = [
     replace: '',
   },
   {
+    name: 'proxy-trusts-stale-health',
+    rule: "a connection doesn't move to a node that is about to report the same outage",
+    arena: { kind: 'proxy', scenario: 'outageIsNoticedUnevenly' },
+    file: 'src/proxy/upstream.ts',
+    find: ' && !node.hasNewOutage',
+    replace: '',
+  },
+  {
     name: 'reply-resets-deadline',
     rule: "a reply to one command doesn't extend the deadline of the next",
     arena: { kind: 'proxy', scenario: 'faultsInARow' },

@@ -159,6 +159,26 @@ export const PROXY_SCENARIOS = {
     assert.equal(clients.flatMap(({ replies }) => replies.filter(Number)).length, clients.length);
   },
 
+  /** Two of five nodes are left, and either may notice first. Moving helps only if the other three can be reached. */
+  outageIsNoticedUnevenly(seed: number): void {
+    const world = new ProxyWorld({}, seed, undefined, { nodes: 5, shards: 5, replicas: 1 });
+    world.connect().ask('PING', 'PING');
+    const farNodes = () => world.cluster.machines.filter((machine) => machine !== world.usedMachine).slice(1);
+    for (let outage = 0; outage < 4; outage++) {
+      const [lost, reconnects] = [farNodes(), world.metric('reconnects_total')];
+      for (const machine of lost) world.cluster.pause(machine);
+      world.run(5000);
+      assert.equal(world.metric('reconnects_total'), reconnects);
+      for (const machine of lost) world.cluster.resume(machine);
+      world.run(5130);
+    }
+    const far = farNodes();
+    for (const near of world.cluster.machines.filter((machine) => !far.includes(machine)))
+      for (const { nodeId } of far) world.network.cut(near.nodeId, nodeId);
+    world.run(6000);
+    assert.ok(far.includes(world.usedMachine));
+  },
+
   /** The nodes' logs have sessions from faster clocks, and the write is waiting when the first node starts. */
   restartWithEarlierClocks(seed: number): void {
     const world = new ProxyWorld({}, seed, undefined, { shards: 1 });

@@ -1,4 +1,4 @@
-/** A three-node cluster behind a proxy, with scripted clients and control over the proxy's connections. */
+/** A cluster (of three nodes by default) behind a proxy, with scripted clients and control over the proxy's connections. */
 import { TOO_MANY_CLIENTS } from '../../../src/api/resp/server.js';
 import { must } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
@@ -24,9 +24,9 @@ export class ProxyWorld extends PlainWorld {
     options: Partial<ProxyOptions> = {},
     seed = 1,
     feed?: ClusterOptions['feed'],
-    { shards = 2, replicas = 3 } = {},
+    { shards = 2, replicas = 3, nodes = 3 } = {},
   ) {
-    super(shards, seed, { feed, replicas });
+    super(shards, seed, { feed, replicas, nodes });
     const { addresses } = this.cluster;
     let turn = 0;
     this.sidecar = startSimProxy(

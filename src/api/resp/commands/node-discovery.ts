@@ -14,9 +14,10 @@ export function runNodes(c: CommandContext): void {
 }
 
 export function runHealth(c: CommandContext): void {
-  const problem = c.server.health.problem();
+  const { health } = c.server;
+  const problem = health.problem();
   if (problem === '') c.replyOk();
-  else c.replyError(`TRYAGAIN ${problem}`);
+  else c.replyError(`${health.isWorseThanOthers() ? 'TRYAGAIN' : 'CLUSTERDOWN'} ${problem}`);
 }
 
 /** It needs no login, so it reveals only a hash of the ID. */
