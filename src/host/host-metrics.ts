@@ -11,6 +11,7 @@ export interface HostMetrics {
   /** Counts messages to or from a replica that was removed from its group. */
   readonly fencedReplicas: Counter;
   readonly quiesces: Counter;
+  readonly messagesSent: Counter;
 }
 
 export interface HostMetricsDeps {
@@ -148,6 +149,10 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   );
   return {
     quiesces: registry.counter('raft_quiesces_total', 'Times that a replica on this node quiesced'),
+    messagesSent: registry.counter(
+      'raft_messages_sent_total',
+      'Raft messages and node heartbeats sent by this node',
+    ),
     fencedReplicas: registry.counter('fenced_total', FENCED_HELP, { kind: 'removed_replica' }),
     dropped: (reason) =>
       registry.counter('raft_messages_dropped_total', 'Raft messages dropped by this node', { reason }),

@@ -168,6 +168,7 @@ export class Host implements ReplicaHost {
     this.outbox = new Outbox({
       header: () => this.header(),
       peers: options.peers,
+      sent: hostMetrics.messagesSent,
       onDropped: () => this.droppedMessages.count('no_link'),
     });
     this.quiescence = new HostQuiescence({

@@ -3,6 +3,7 @@ import {
   BoundedQueue,
   META_GROUP,
   must,
+  type Counter,
   type GroupId,
   type MonoMs,
   type NodeId,
@@ -210,6 +211,7 @@ interface PeerFrame {
 export interface OutboxDeps {
   readonly header: () => RaftFrameHeader;
   readonly peers: Pick<PeerNetwork, 'send' | 'sendLarge' | 'largeFramesQueued' | 'flush'>;
+  readonly sent: Counter;
   readonly onDropped: () => void;
 }
 
@@ -271,7 +273,9 @@ export class Outbox {
   private finish(frame: PeerFrame): void {
     if (!frame.isOpen) return;
     frame.isOpen = false;
-    if (!this.deps.peers.send(frame.to, 'raft', frame.writer.finish())) this.deps.onDropped();
+    const { peers, sent, onDropped } = this.deps;
+    if (peers.send(frame.to, 'raft', frame.writer.finish())) sent.inc(Math.max(1, frame.writer.count));
+    else onDropped();
   }
 
   private hasLargeQueued(to: NodeId, { lastLarge, largeCount }: PeerFrame, group: GroupId): boolean {
@@ -282,13 +286,14 @@ export class Outbox {
   }
 
   private sendLarge(to: NodeId, frame: PeerFrame, group: GroupId, message: Message): void {
-    const { header, peers, onDropped } = this.deps;
+    const { header, peers, sent, onDropped } = this.deps;
     this.finish(frame); // the open frame may contain the preceding append
     const writer = this.largeWriter;
     writer.begin(header());
     const body = writer.addWithoutBody(group, message);
-    if (peers.sendLarge(to, writer.finish(), body)) frame.lastLarge.set(group, ++frame.largeCount);
-    else onDropped();
+    if (!peers.sendLarge(to, writer.finish(), body)) return onDropped();
+    frame.lastLarge.set(group, ++frame.largeCount);
+    sent.inc();
   }
 }
 

@@ -43,6 +43,8 @@ export interface ConnectionDeps {
   readonly pool: SegmentPool;
   readonly frameBytesMax: number;
   readonly bytesIn: Counter;
+  readonly bytesOut: Counter;
+  readonly writes: Counter;
 }
 
 export class PeerConnection {
@@ -78,7 +80,7 @@ export class PeerConnection {
     this.sinceMs = now;
     this.lastReceivedMs = now;
     this.lastSentMs = now;
-    this.outbox = new Outbox(socket, deps.crc32, deps.pool, overtaking, () => owner.onProgress(this));
+    this.outbox = new Outbox(socket, deps, overtaking, () => owner.onProgress(this));
     const sink = {
       onPiece: (): void => {
         if (this.open) owner.onPiece(this);
@@ -266,8 +268,7 @@ export class Outbox {
 
   constructor(
     private readonly socket: Socket,
-    private readonly crc32: Crc32,
-    private readonly pool: SegmentPool,
+    private readonly deps: ConnectionDeps,
     /** Whether small frames may overtake large ones. */
     private readonly overtaking: boolean,
     /** Called after a write, when the queue may have space again. */
@@ -283,7 +284,7 @@ export class Outbox {
       return;
     }
     const kept = frame.length > COPIED_FRAME_BYTES_MAX ? frame : copyBytes(frame);
-    const cutter = new FrameCutter(EMPTY_BYTES, kept, this.crc32);
+    const cutter = new FrameCutter(EMPTY_BYTES, kept, this.deps.crc32);
     if (this.overtaking) this.large.push({ cutter, bodyBytes: 0 });
     else this.express.push(cutter);
     this.bytes += framedBytes(frame.length);
@@ -294,14 +295,14 @@ export class Outbox {
     if (frame.length <= PIECE_BYTES_MAX && this.forwardBytes === 0 && this.express.length <= 1)
       return this.addPiece(PieceKind.wholeForward, frame);
     const kept = frame.length > COPIED_FRAME_BYTES_MAX ? frame : copyBytes(frame);
-    this.large.push({ cutter: new FrameCutter(EMPTY_BYTES, kept, this.crc32, true), bodyBytes: 0 });
+    this.large.push({ cutter: new FrameCutter(EMPTY_BYTES, kept, this.deps.crc32, true), bodyBytes: 0 });
     this.bytes += framedBytes(frame.length);
     this.forwardBytes += framedBytes(frame.length);
   }
 
   /** Queues a frame after the large frames, regardless of its size. Copies `head`, and keeps a reference to `body`. */
   addWithBody(head: Uint8Array, body: Uint8Array): void {
-    const cutter = new FrameCutter(copyBytes(head), body, this.crc32);
+    const cutter = new FrameCutter(copyBytes(head), body, this.deps.crc32);
     const bodyBytes = framedBytes(cutter.frameBytes);
     this.large.push({ cutter, bodyBytes });
     this.bytes += bodyBytes;
@@ -318,10 +319,10 @@ export class Outbox {
       segment instanceof FrameCutter ||
       segment.length + size > segment.buffer.length
     ) {
-      segment = { buffer: size > SEGMENT_BYTES ? new Uint8Array(size) : this.pool.take(), length: 0 };
+      segment = { buffer: size > SEGMENT_BYTES ? new Uint8Array(size) : this.deps.pool.take(), length: 0 };
       this.express.push(segment);
     }
-    segment.length = putPiece(segment.buffer, segment.length, kind, payload, this.crc32);
+    segment.length = putPiece(segment.buffer, segment.length, kind, payload, this.deps.crc32);
     this.bytes += size;
   }
 
@@ -331,6 +332,7 @@ export class Outbox {
     const first = this.express[0];
     const isAlone = this.express.length === 1 && this.large.length === 0 && this.writing.length === 0;
     if (isAlone && first !== undefined && !(first instanceof FrameCutter)) return this.writeAlone(first);
+    const { writingBytes } = this;
     this.socket.cork();
     while (this.writingBytes < WRITE_AHEAD_BYTES) {
       const next = this.express[0] ?? this.large[0]?.cutter;
@@ -343,12 +345,14 @@ export class Outbox {
         this.write(next, next.buffer.subarray(0, next.length));
       }
     }
+    if (this.writingBytes > writingBytes) this.deps.writes.inc();
     this.socket.uncork();
   }
 
   /** Usually all of a turn's frames are in one segment, and the OS accepts it immediately. */
   private writeAlone(segment: Segment): void {
     this.express.pop();
+    this.deps.writes.inc();
     const writtenBytes = this.direct.write(segment.buffer, segment.length);
     if (writtenBytes === segment.length) this.release(segment);
     else this.write(segment, segment.buffer.subarray(writtenBytes, segment.length));
@@ -399,7 +403,8 @@ export class Outbox {
 
   private release(segment: Segment): void {
     this.bytes -= segment.length;
-    this.pool.give(segment.buffer);
+    this.deps.bytesOut.inc(segment.length);
+    this.deps.pool.give(segment.buffer);
     this.pump();
     this.onProgress();
   }

@@ -131,6 +131,8 @@ class TcpPeers implements PeerNetwork, LinkDeps {
       pool: new SegmentPool(),
       frameBytesMax: options.frameBytesMax ?? FRAME_BYTES_MAX,
       bytesIn: this.counts.bytesIn,
+      bytesOut: this.counts.bytesOut,
+      writes: this.counts.writes,
     };
   }
 
@@ -418,6 +420,8 @@ class PeerCounters {
   readonly dropped: Record<PeerChannel, Counter>;
   readonly malformed: Counter;
   readonly bytesIn: Counter;
+  readonly bytesOut: Counter;
+  readonly writes: Counter;
   private readonly registry: MetricsRegistry;
 
   constructor(registry: MetricsRegistry | undefined, queuedBytes: () => number) {
@@ -438,6 +442,8 @@ class PeerCounters {
       'Peer connections closed because of malformed data.',
     );
     this.bytesIn = this.registry.counter('peer_bytes_in_total', 'Bytes received on peer connections.');
+    this.bytesOut = this.registry.counter('peer_bytes_out_total', 'Bytes sent on peer connections.');
+    this.writes = this.registry.counter('peer_writes_total', 'Socket writes on peer connections.');
     this.registry.gaugeValue('peer_queue_bytes', 'Bytes waiting to be sent to peers.', queuedBytes);
   }
 

@@ -6,6 +6,8 @@ import type { Machine } from '../world/cluster.js';
 
 export type Figures = Readonly<Record<string, number>>;
 
+const TIMED = ['raft_quiesces_total', 'raft_messages_sent_total'];
+
 export class CountingWorld extends PlainWorld {
   bytesIn = 0;
   bytesOut = 0;
@@ -60,12 +62,12 @@ export class CountingWorld extends PlainWorld {
     return cells.reduce((sum, { cell }) => sum + (cell instanceof Counter ? 0 : cell.sum), 0);
   }
 
-  /** The increase of each metric since `before`. Groups that quiesce don't count as work. */
+  /** The increase of each metric since `before`. Quiescing and heartbeats depend on the time, and not on the work. */
   risenSince(before: Figures): Figures {
     const rows = Object.entries(this.figures()).map(
       ([name, now]) => [name, now - (before[name] ?? 0)] as const,
     );
-    return Object.fromEntries(rows.filter(([name, by]) => by !== 0 && name !== 'raft_quiesces_total'));
+    return Object.fromEntries(rows.filter(([name, by]) => by !== 0 && !TIMED.includes(name)));
   }
 
   families(): readonly MetricFamily[] {

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { Counter } from '../../../src/base/index.js';
 import { decodeRaftFrame } from '../../../src/codec/index.js';
 import { Outbox } from '../../../src/host/raft-messages.js';
 import { EntryKind, type Message } from '../../../src/raft/index.js';
@@ -36,6 +37,7 @@ function recording(): { outbox: Outbox; frames: Frame[]; headers: () => number; 
       sendLarge: (to, head, body) => record(large, to, joinBytes([head, body])),
       largeFramesQueued: () => large.length,
     },
+    sent: new Counter(),
     onDropped: () => undefined,
   });
   return { outbox, frames, headers: () => headers, large };
