@@ -46,6 +46,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/scaling.js'),
   },
   {
+    name: 'scale-out',
+    summary: 'messages, bytes, socket writes, log entries and fsyncs per command as nodes are added',
+    load: () => import('./suites/scale-out.js'),
+  },
+  {
     name: 'memory',
     summary: 'memory per key, compared with a Map and Redis',
     load: () => import('./suites/memory.js'),

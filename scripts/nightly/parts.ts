@@ -74,6 +74,7 @@ const EVERY_RUN: Parts = {
   ],
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
+  'scale-out': ['npm run bench -- scale-out --only simulator'],
   growth: ['npm run growth -- --seed $seed'],
 };
 

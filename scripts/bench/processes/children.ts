@@ -123,7 +123,8 @@ export class Children {
     for (const child of this.alive) child.process.kill('SIGKILL');
   }
 
-  private spawn(name: string, command: readonly string[], options: Parameters<typeof spawn>[2]): Child {
+  /** Starts a process whose output the caller handles. */
+  spawn(name: string, command: readonly string[], options: Parameters<typeof spawn>[2]): Child {
     if (this.closed) throw new Error('the benchmark is shutting down');
     const [program = '', ...args] = [...DIE_WITH_PARENT, ...command];
     const child = new Child(name, spawn(program, args, options));

@@ -182,7 +182,7 @@ export function sizingPage(root: string): string {
 }
 
 /** Returns a page in which the text between each command's markers is replaced. */
-function withBlocks(root: string, file: string, blocks: Readonly<Record<string, string>>): string {
+export function withBlocks(root: string, file: string, blocks: Readonly<Record<string, string>>): string {
   let page = readFileSync(path.join(root, file), 'utf8');
   for (const [command, text] of Object.entries(blocks)) {
     const marker = `<!-- begin: written by ${command} -->\n`;

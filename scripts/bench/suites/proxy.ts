@@ -1,16 +1,12 @@
 /** `npm run bench -- proxy`: what `quorate proxy` costs, compared with a direct connection to the same node. */
-import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inDirectory, numberOption, print, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
-import { until } from '../processes/children.js';
 import { rotate } from '../results/rows.js';
 import { spreadOf } from '../results/statistics.js';
-import { isListening } from '../systems/listening.js';
-import { withCluster } from '../systems/quorate.js';
+import { startProxy, withCluster } from '../systems/quorate.js';
 
 export const HELP = `npm run bench -- proxy [options]
 
@@ -37,25 +33,11 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   const durationMs = 1000 * numberOption('seconds', values.seconds, 0.1, 600);
   return withCluster(context, (cluster) =>
     inDirectory(context, async (directory) => {
-      const [port = 0] = await freePorts(1);
-      const [direct, proxied] = [`127.0.0.1:${cluster.forwardPorts[0]}`, `127.0.0.1:${port}`];
-      const command = [
-        process.execPath,
-        context.program,
-        'proxy',
-        '--nodes',
-        direct,
-        '--listen',
-        proxied,
-        '--no-discover',
-      ];
-      const proxy = context.children.start('proxy', command, path.join(directory, 'proxy.log'), directory);
-      try {
-        await until(() => isListening(port), 'the proxy listens', 30_000);
-        return (await compare([direct, proxied], rounds, durationMs)) ? 0 : 1;
-      } finally {
-        await proxy.stop();
-      }
+      const direct = `127.0.0.1:${cluster.forwardPorts[0]}`;
+      const proxy = await startProxy(context, directory, ['--nodes', direct, '--no-discover']);
+      return (await compare([direct, proxy.address], rounds, durationMs).finally(() => proxy.close()))
+        ? 0
+        : 1;
     }),
   );
 }

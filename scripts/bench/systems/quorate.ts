@@ -1,5 +1,5 @@
 /**
- * Runs the built Quorate program as a three-node cluster or a single node. Each node is a separate process with fsync
+ * Runs the built Quorate program as a cluster, of three nodes by default, or a single node. Each node is a separate process with fsync
  * enabled.
  */
 import { spawnSync } from 'node:child_process';
@@ -9,6 +9,7 @@ import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inDirectory, type BenchContext, type RunningSystem } from '../bench-context.js';
 import { fetchSlotMap } from '../load/slot-map.js';
 import { until, type Child } from '../processes/children.js';
+import { isListening } from './listening.js';
 
 export interface RunningQuorate extends RunningSystem {
   /** Each node's RESP port that forwards commands, and its RESP port that replies with MOVED, if the build has one. */
@@ -45,8 +46,9 @@ export async function startCluster(
   directory: string,
   shards = 16,
   more: MoreFlags = [],
+  count = 3,
 ): Promise<RunningQuorate> {
-  const nodes = await startNodes(context, directory, 3, (i, grpc, peerPort) => [
+  const nodes = await startNodes(context, directory, count, (i, grpc, peerPort) => [
     ...(typeof more === 'function' ? more(i, [grpc[i] as number, peerPort]) : more),
     '--join',
     grpc
@@ -96,6 +98,25 @@ export async function startSingle(
   await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the node is ready', START_MS_MAX);
   await disableAutoSplit(context, nodes, directory);
   return nodes;
+}
+
+/** Starts `quorate proxy` with these flags, and returns once it listens. */
+export async function startProxy(
+  context: BenchContext,
+  directory: string,
+  flags: readonly string[],
+): Promise<{ readonly address: string; close(): Promise<void> }> {
+  const [port = 0] = await freePorts(1);
+  const address = `127.0.0.1:${port}`;
+  const command = [process.execPath, context.program, 'proxy', '--listen', address, ...flags];
+  const proxy = context.children.start(
+    'proxy',
+    command,
+    path.join(directory, `proxy-${port}.log`),
+    directory,
+  );
+  await until(() => isListening(port), 'the proxy listens', START_MS_MAX);
+  return { address, close: () => proxy.stop() };
 }
 
 /**

@@ -24,6 +24,7 @@ import {
   decodeWelcome,
   encodeHello,
   encodeWelcome,
+  framedBytes,
   HandshakeGuard,
   type Welcome,
 } from '../../../src/codec/index.js';
@@ -151,6 +152,11 @@ export class SimPeerWorld {
 
 export class SimPeers implements PeerNetwork, SimListener {
   readonly kind = 'peer';
+  /** What the TCP adapter would count in its metrics, except for handshakes and keepalives. */
+  readonly traffic = { nonRaftFramesSent: 0, bytesSent: 0, bytesReceived: 0, socketWrites: 0 };
+  private flushes = 0;
+  /** The moment of the last write to each connection. */
+  private readonly writtenAt = new Map<number, number>();
   private readonly wire: SimWire;
   private readonly ends = new Map<number, End>();
   /** Holds the frames in flight. */
@@ -226,6 +232,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       return false;
     }
     this.wire.counters.framesSent++;
+    this.countSent(to, channel, frame);
     this.world.onSent?.(channel, frame);
     if (connection.broken) this.wire.counters.framesDropped++;
     else if (channel === 'raft') this.sendLoose(connection, direction, frame);
@@ -240,6 +247,20 @@ export class SimPeers implements PeerNetwork, SimListener {
 
   largeFramesQueued(): number {
     return 0;
+  }
+
+  flush(): void {
+    this.flushes++;
+  }
+
+  /** A connection's frames share a write until the event ends or `flush` is called. Only `bulk` has its own connection. */
+  private countSent(to: NodeId, channel: PeerChannel, frame: Uint8Array): void {
+    const connection = 2 * to + Number(channel === 'bulk');
+    const moment = this.wire.loop.eventsRun + this.flushes;
+    if (this.writtenAt.get(connection) !== moment) this.traffic.socketWrites++;
+    this.writtenAt.set(connection, moment);
+    if (channel !== 'raft') this.traffic.nonRaftFramesSent++;
+    this.traffic.bytesSent += framedBytes(frame.length);
   }
 
   stop(done: () => void): void {
@@ -369,6 +390,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     }
     counters.framesDelivered++;
     counters.bytesDelivered += frame.length;
+    this.traffic.bytesReceived += framedBytes(frame.length);
     loop.note(end.channel);
     loop.noteNumbers(end.node, this.myGuard.self.nodeId, frame.length);
     direction.lastReceivedAtMs = loop.now();
