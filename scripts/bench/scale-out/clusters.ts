@@ -21,11 +21,14 @@ export interface Plan {
 
 /** Nodes that share a few cores would otherwise hold elections. */
 const PATIENT = ['--raft-election-ticks', '50'];
+/** A new cluster has finished its first changes by then, and its groups are quiesced. */
+const SETTLED_MS = 15_000;
 
 export async function* onProcesses(context: BenchContext, plan: Plan): AsyncGenerator<Measurement> {
   for (const size of plan.sizes) {
     const directory = mkdtempSync(path.join(context.scratch, 'nodes-'));
     const nodes = await startCluster(context, directory, size * plan.shardsPerNode, PATIENT, size);
+    await sleep(SETTLED_MS);
     const addresses = loopbackAddresses(nodes.forwardPorts);
     const cluster: CountedCluster = {
       addresses,

@@ -69,7 +69,7 @@ const PANELS: readonly (readonly [title: string, ...workloads: WorkloadName[]])[
   ['SDK', 'sdk-set', 'sdk-get'],
   ['Plain clients', 'plain-set', 'plain-get'],
   ['Proxy', 'proxy-set', 'proxy-get'],
-  ['Cluster clients, one caller', 'cluster-set-single', 'cluster-get-single'],
+  ['Cluster clients, light load', 'cluster-set-single', 'cluster-get-few'],
   ['Job queues', 'queues'],
   ['Pub/Sub', 'publish-all', 'publish-one'],
   ['Idle, per node and second', 'idle'],

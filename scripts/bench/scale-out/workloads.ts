@@ -87,8 +87,8 @@ interface Workload {
   readonly commandsPerStep?: number;
   /** Replaces the load's callers. */
   readonly callers?: number;
-  /** The part of the load's commands that is sent, if fewer callers need fewer. */
-  readonly part?: number;
+  /** Multiplies the load's commands. */
+  readonly length?: number;
   /** Connects, and returns each caller's step. */
   open(application: Application): Promise<Step[]> | Step[];
 }
@@ -165,8 +165,9 @@ function channels(subscriberOf: (app: Application) => PlainClient): Workload {
 const WORKLOADS = {
   'cluster-set': strings('SET', clusterClient),
   'cluster-get': strings('GET', clusterClient),
-  'cluster-set-single': { ...strings('SET', clusterClient), callers: 1, part: 1 / 4 },
-  'cluster-get-single': { ...strings('GET', clusterClient), callers: 1, part: 1 / 4 },
+  'cluster-set-single': { ...strings('SET', clusterClient), callers: 1, length: 1 / 4 },
+  // It lasts for several ticks, so that leaders begin to confirm reads with only one follower.
+  'cluster-get-few': { ...strings('GET', clusterClient), callers: 4, length: 2 },
   'sdk-set': sdk(async (cache, key) => void (await cache.set(key, VALUE_BYTES, AS_BYTES))),
   'sdk-get': sdk(async (cache, key) => assert.equal((await cache.get(key, AS_BYTES))?.length, VALUE.length)),
   'plain-set': strings('SET', plainClients),
@@ -175,7 +176,7 @@ const WORKLOADS = {
   'proxy-get': strings('GET', proxiedClients),
   queues: { commandsPerStep: 3, open: openQueues },
   'publish-one': channels((app) => app.connect(app.cluster.addresses[0])),
-  'publish-all': { ...channels((app) => app.connectToNextNode()), callers: 4, part: 1 / 12 },
+  'publish-all': { ...channels((app) => app.connectToNextNode()), callers: 4, length: 1 / 12 },
 } satisfies Record<string, Workload>;
 
 export type WorkloadName = 'idle' | keyof typeof WORKLOADS;
@@ -211,8 +212,8 @@ async function measure(
   load: Load,
 ): Promise<Measurement> {
   const workload: Workload = WORKLOADS[name];
-  const { commandsPerStep = 1, part = 1, callers = load.callers } = workload;
-  const steps = Math.ceil((load.commands * part) / commandsPerStep);
+  const { commandsPerStep = 1, length = 1, callers = load.callers } = workload;
+  const steps = Math.ceil((load.commands * length) / commandsPerStep);
   const applications = cluster.addresses.map((_, node) => new Application(cluster, node, callers));
   try {
     const opened = await Promise.all(applications.map(async (application) => workload.open(application)));

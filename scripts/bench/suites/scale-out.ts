@@ -9,7 +9,7 @@ import { cellsOf, COUNT_TITLES, MODES, saveMeasurement } from '../scale-out/page
 import { WORKLOAD_NAMES } from '../scale-out/workloads.js';
 
 const DEFAULTS = {
-  simulator: { nodes: '6,18,48', commands: '192', measure: inSimulator },
+  simulator: { nodes: '6,18,48', commands: '128', measure: inSimulator },
   processes: { nodes: '3,6,9', commands: '10000', measure: onProcesses },
 };
 const CALLERS = 32;

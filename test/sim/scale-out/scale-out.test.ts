@@ -15,7 +15,7 @@ const BUDGETS: Readonly<Record<WorkloadName, readonly number[]>> = {
   'cluster-set': [3.9, 780, 3, 2.8, 1.3],
   'cluster-get': [3.8, 290, 3.4, 0, 0],
   'cluster-set-single': [5.1, 930, 4.9, 3.5, 3.3],
-  'cluster-get-single': [5.1, 400, 4.8, 0, 0],
+  'cluster-get-few': [4.3, 330, 4, 0, 0],
   'sdk-set': [3.8, 860, 2.9, 2.8, 1.3],
   'sdk-get': [4.1, 300, 3.5, 0, 0],
   'plain-set': [6.2, 1150, 5.3, 3, 1.6],
