@@ -206,7 +206,8 @@ export interface CacheClient extends KeyClient {
   readonly pendingCount: number;
   /**
    * Closes all connections and watches, and stops renewing locks. Pending calls are rejected. A write that was already
-   * sent is rejected with OUTCOME_UNKNOWN.
+   * sent is rejected with OUTCOME_UNKNOWN. If a waiting pop's node has failed, this waits up to 5 s for its shard to requeue
+   * what the pop may have taken.
    */
   close(): Promise<void>;
   /** Closes the client at the end of an `await using` block. */
@@ -219,6 +220,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   private readonly blocking: BlockingCalls;
   private readonly commands: CommandCalls;
   private readonly updates = new KeyedQueue();
+  private closed: Promise<void> | null = null;
   private readonly onCommand: WriteListener = (keys, isDone) => this.namespaces.onCommand(keys, isDone);
 
   constructor(deps: ClientDeps) {
@@ -378,8 +380,9 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   close(): Promise<void> {
     const { waits, dispatcher } = this.deps;
     waits.close();
-    // Pending calls are rejected in the next turn of the event loop, before this promise resolves.
-    return new Promise((closed) => dispatcher.close(closed));
+    dispatcher.acceptsOperations = false;
+    // Pending calls are rejected before this promise resolves.
+    return (this.closed ??= new Promise((closed) => this.blocking.close(() => dispatcher.close(closed))));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -37,7 +37,7 @@ export interface ClientEventMap {
   unreadable: KeyEvent & { readonly error: unknown };
   /** The key couldn't be prefetched, or the namespace's `prefetch` function failed for it. */
   notPrefetched: KeyEvent & { readonly error: unknown };
-  /** A waiting pop had ended without its result when its node failed, and what it may have taken couldn't be put back. */
+  /** A waiting pop had ended without its result when its node failed, and what it may have taken couldn't be requeued. */
   notRequeued: { readonly key: Uint8Array; readonly error: unknown };
   /** A near cache can't watch its keys, so it keeps each value for at most `maxStale`. */
   notWatched: { readonly namespace: string; readonly error: QuorateError };

@@ -89,6 +89,8 @@ export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
 export {
   appendRequeue,
+  REQUEUE_FOR_CLIENT,
+  REQUEUE_UNLESS_CLAIMED,
   readRequeueResult,
   completesWrites,
   encodeRedeliver,

@@ -46,7 +46,7 @@ import {
   type Waiting,
 } from '../../gateway/port.js';
 import { beginCommand, hasSession, HeaderFlag, Op, putPrevious, SessionKind } from '../../protocol/index.js';
-import { encodeAcknowledge } from '../../kv/index.js';
+import { appendRequeue, encodeAcknowledge, REQUEUE_FOR_CLIENT } from '../../kv/index.js';
 import type { CallerOutput, MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import { StreamFlowControl, type StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
@@ -509,7 +509,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     operation.span = span;
     if (blocks) return this.addBlocking(call, token);
     const { order } = reader.header;
-    if (reader.isResolve && order !== Order.loose) {
+    if (reader.isResolve && order !== Order.loose && reader.header.requeueSequence === 0) {
       const isAcross = order === Order.strict && ofShard?.spansShards() === true;
       this.order.onLookup(token, unfit ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
     }
@@ -656,14 +656,17 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   /**
-   * Replaces the encoded write with a request for its outcome. The write was encoded first so that it goes through the
-   * usual checks, including ACLs. The outcome therefore reveals no more to the client than a retry would.
+   * Replaces the encoded write with a request for its outcome, or to requeue what it took. The write was encoded first so
+   * that it goes through the usual checks, including ACLs. The outcome therefore reveals no more to the client than a retry would.
    */
   private encodeResolve(): void {
     const { scratch } = this.deps;
+    const { session, requeueSequence } = this.reader.header;
     scratch.reset();
-    beginCommand(scratch, Op.resolve, HeaderFlag.session);
+    beginCommand(scratch, requeueSequence === 0 ? Op.resolve : Op.requeue, HeaderFlag.session);
     putSessionOf(this.deps, this.reader, this.guard.login.principal.owner);
+    // The shard runs this only if the session is the user's.
+    if (requeueSequence !== 0) appendRequeue(scratch, session, requeueSequence, REQUEUE_FOR_CLIENT);
   }
 
   private beginSpan(): Span | null {

@@ -2,12 +2,12 @@
  * Runs blocking commands (docs/decisions/0097-generic-call.md). A call waits for the client's earlier calls on its keys,
  * and is then sent to a node. If that node fails, the client looks up whether the call has taken anything, and
  * otherwise sends it to another node with the rest of its timeout. If a pop's caller has stopped waiting by then, the client
- * puts the elements back.
+ * has the shard requeue the elements.
  *
  * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
  * queues.
  */
-import { QuorateError, toHex, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { copyBytes, QuorateError, toHex, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   decodeReply,
   errorOfReply,
@@ -17,25 +17,24 @@ import {
 } from '../../codec/cache/index.js';
 import { Call } from '../calls/call.js';
 import { KeyedQueue, Polling } from '../calls/multi-step.js';
-import type { AbortSource } from '../calls/waits.js';
+import { AbortSignals, Waits, type AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
-import { deadlinePassed, isOutcome, withoutSession } from '../connections/operation.js';
+import { clientIsClosed, deadlinePassed, isOutcome, withoutSession } from '../connections/operation.js';
 import { checkFitsMessage } from '../dispatch/operation-table.js';
-import type { BlockingCommand } from './blocking-commands.js';
-import { BlockingStream, type CallSession, type Outcome } from './blocking-stream.js';
+import type { BlockingCommand, RelativeId } from './blocking-commands.js';
+import { BlockingStream, LOOKUP_MS, Sequence, type CallSession, type Outcome } from './blocking-stream.js';
 
 /** The maximum number of blocking calls of one client. A node accepts this many on one stream. */
 const CALLS_MAX = 4096;
 /** A call tries to reach a node for at least this long, however short its timeout is. */
 const ATTEMPTS_MS_MIN = 1000;
-/** How long after its deadline a pop waits for its node to say that it has ended. */
+/** How long a canceled pop waits for its node to say that it has ended. */
 const CANCEL_MS_MAX = 1000;
-/** How long a node gets to requeue a canceled pop, before the client checks that it has. */
-const REQUEUE_MS = 2000;
-/** How long the client tries to look up an abandoned pop, and then to put each part of it back. */
-const RECOVERY_MS_MAX = 5 * 60_000;
+/** How long the client tries to have an abandoned pop requeued, and how long `close` waits for that. */
+const REQUEUE_MS_MAX = 5 * 60_000;
+const CLOSE_MS_MAX = 5000;
 /**
  * After these errors, the wait continues. UNAUTHENTICATED means that a login has ended, and the next stream logs in
  * again.
@@ -70,19 +69,47 @@ interface Wait {
   readonly avoided: Set<string>;
 }
 
+/** One attempt of a write, as its shards know it. */
+interface Attempt {
+  readonly call: Uint8Array;
+  /** One for each shard that may have run it. */
+  readonly sessions: readonly CallSession[];
+  readonly clusterId: string;
+}
+
 export class BlockingCalls {
   /** The number of calls in progress. */
   count = 0;
-  /** The number of abandoned pops that are being recovered. */
+  /** The number of pops that have been sent, and haven't ended. */
+  private popCount = 0;
+  /** The number of abandoned pops that may have to be requeued. */
   private abandonedCount = 0;
+  private onNoPops: (() => void) | null = null;
+  /** The waits of abandoned pops, which outlast the client's other waits. */
+  private readonly requeueWaits: Waits;
   private readonly streams = new Map<string, BlockingStream>();
   /** The calls that haven't been sent yet, by their first key. */
   private readonly unsent = new KeyedQueue();
 
   constructor(private readonly deps: ClientDeps) {
-    deps.waits.onClose(() => {
+    this.requeueWaits = new Waits(deps.timers, new AbortSignals());
+  }
+
+  /** Call this once the client's waits are closed. `done` is called when no pop keeps anything, or after `CLOSE_MS_MAX`. */
+  close(done: () => void): void {
+    const finish = (): void => {
+      this.onNoPops = null;
+      this.requeueWaits.close();
       for (const stream of [...this.streams.values()]) stream.close('the client was closed');
-    });
+      done();
+    };
+    if (this.popCount + this.abandonedCount === 0) return finish();
+    this.onNoPops = finish;
+    this.requeueWaits.after(CLOSE_MS_MAX, finish);
+  }
+
+  private onPopEnded(): void {
+    if (this.popCount + this.abandonedCount === 0) this.onNoPops?.();
   }
 
   /** Resolves to the command's reply, which is nil after its timeout. An error reply rejects. */
@@ -91,7 +118,7 @@ export class BlockingCalls {
     options: CallOptions | undefined,
     traceParent: string,
   ): Promise<DecodedReply> {
-    const { clock, dispatcher, runner } = this.deps;
+    const { clock, dispatcher, runner, waits } = this.deps;
     const signal = readSignal(options?.signal);
     const deadlineMs = options?.deadline === undefined ? Infinity : runner.timeoutOf(options);
     if (signal?.aborted === true) throw signal.reason;
@@ -106,6 +133,7 @@ export class BlockingCalls {
     const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
     const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
     const addressOf = (): string => {
+      if (waits.isClosed) throw clientIsClosed();
       if (!haveEarlierCallsEnded()) return '';
       const address = dispatcher.addressOf(
         dispatcher.routes.shardOfKey(command.keys[0] as Uint8Array),
@@ -117,8 +145,9 @@ export class BlockingCalls {
     try {
       await this.awaitTurn(wait, polling, addressOf);
       do {
-        const address = addressOf();
-        const reply = address === '' ? null : await this.attempt(wait, address);
+        if (command.relativeIds.size > 0 && addressOf() !== '') await this.resolveIds(wait);
+        const address = command.relativeIds.size > 0 ? '' : addressOf();
+        const reply = address === '' ? null : await this.countedAttempt(wait, address);
         if (reply !== null) return reply;
       } while (await polling.next());
     } finally {
@@ -166,6 +195,47 @@ export class BlockingCalls {
       : waits.within(work, timeoutMs, late, signal);
   }
 
+  /** Replaces the command's relative IDs, except for those whose shards don't respond in time. */
+  private async resolveIds({ command, endsAt, givesUpAt, signal, traceParent }: Wait): Promise<void> {
+    const { clock, dispatcher, waits } = this.deps;
+    const nowMs = clock.monoMs();
+    const leftMs = Math.min(
+      givesUpAt - nowMs,
+      Math.max(endsAt - nowMs, ATTEMPTS_MS_MIN),
+      DEADLINE_MS_DEFAULT,
+    );
+    const resolve = async (id: RelativeId): Promise<void> => {
+      const call = new Call(OperationKind.call, id.key, ({ bytes, valueStart, valueEnd }) =>
+        readReply(copyBytes(bytes, valueStart, valueEnd)),
+      );
+      const found = call.promise();
+      try {
+        dispatcher.submit(
+          Object.assign(call, { value: id.lookup, isReadCommand: true, traceParent }),
+          Math.max(1, leftMs),
+        );
+        const reply = await found;
+        if (reply.type === 'error') throw errorOfReply(reply.text);
+        id.resolve(reply);
+        command.relativeIds.delete(id);
+      } catch (error) {
+        const code = error instanceof QuorateError ? error.code : 'INTERNAL';
+        if (code !== 'DEADLINE_EXCEEDED' && !TRANSIENT.has(code)) throw error;
+      }
+    };
+    await waits.race(Promise.all([...command.relativeIds].map(resolve)), signal);
+    if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
+  }
+
+  private countedAttempt(wait: Wait, address: string): Promise<DecodedReply | null> {
+    if (wait.command.effect !== 'pop') return this.attempt(wait, address);
+    this.popCount++;
+    return this.attempt(wait, address).finally(() => {
+      this.popCount--;
+      this.onPopEnded();
+    });
+  }
+
   /** Resolves to null if there was no reply, and the wait may continue. */
   private async attempt(wait: Wait, address: string): Promise<DecodedReply | null> {
     const { command } = wait;
@@ -193,8 +263,9 @@ export class BlockingCalls {
         : 0;
     };
     const sessions = session === null ? [] : shards.map((shard) => ({ ...session, shard }));
-    const lookUp = async (limits: Partial<Wait>): Promise<DecodedReply | null> =>
-      this.lookUp({ ...wait, ...limits }, call, sessions, clusterId);
+    const attempt = { call, sessions, clusterId };
+    const lookUp = (limits: Partial<Wait>): Promise<DecodedReply | null> =>
+      this.lookUp({ ...wait, ...limits }, attempt);
     let reply: DecodedReply | null = null;
     let outcome: Outcome | null;
     try {
@@ -202,16 +273,16 @@ export class BlockingCalls {
       if (outcome !== null && 'reply' in outcome) reply = readReply(outcome.reply);
       else wait.avoided.add(address);
       if (outcome === null) stream.cancel(id);
-      else if (!('reply' in outcome)) this.checkResumable(command, outcome);
+      else if (!('reply' in outcome)) this.checkResumable(outcome);
       if (outcome === null && clock.monoMs() >= wait.deadline) {
         if (command.effect === 'pop') await this.awaitCancellation(sent, address);
-        this.abandon(command, sent, lookUp);
+        this.abandon(wait, address, attempt, sent);
         return null;
       }
       if (isLost(outcome)) return await lookUp({}).then((found) => (found?.type === 'nil' ? null : found));
     } catch (error) {
       stream.cancel(id);
-      this.abandon(command, sent, lookUp);
+      this.abandon(wait, address, attempt, sent);
       throw error;
     }
     if (
@@ -240,54 +311,63 @@ export class BlockingCalls {
   }
 
   /** Makes sure, in the background, that a canceled pop keeps nothing. Its node may have died with the elements. */
-  private abandon(
-    command: BlockingCommand,
-    sent: Promise<Outcome>,
-    lookUp: (limits: Partial<Wait>) => Promise<DecodedReply | null>,
-  ): void {
-    const { clock, dispatcher, events, waits } = this.deps;
-    if (command.effect !== 'pop' || waits.isClosed) return;
-    const recover = async (): Promise<void> => {
-      const outcome = await sent;
-      if ('reply' in outcome ? !hasElements(readReply(outcome.reply)) : !isLost(outcome)) return;
-      if (!('lost' in outcome)) await waits.sleep(REQUEUE_MS);
-      const givesUpAt = clock.monoMs() + RECOVERY_MS_MAX;
-      const found = await lookUp({ signal: null, deadline: Infinity, givesUpAt });
-      if (!hasElements(found)) return;
-      const { key, calls } = command.undo(found);
-      // A batch isn't subject to the limit on pending calls, which a failover makes the client likely to reach.
-      const batch = { timeoutMs: RECOVERY_MS_MAX, isForAll: true, repliedAt: clock.monoMs() };
-      for (const value of calls) {
-        const push = new Call(OperationKind.call, key, ({ bytes, valueStart, valueEnd }) =>
-          readReply(bytes.subarray(valueStart, valueEnd)),
-        );
-        const pushed = push.promise();
-        dispatcher.submit(Object.assign(push, { value }), RECOVERY_MS_MAX, batch);
-        const reply = await pushed;
-        if (reply.type === 'error') throw errorOfReply(reply.text);
-      }
+  private abandon(wait: Wait, address: string, attempt: Attempt, sent: Promise<Outcome>): void {
+    const { command } = wait;
+    if (command.effect !== 'pop' || attempt.sessions.length === 0) return;
+    const report = (error: unknown): void =>
+      this.deps.events.emit('notRequeued', { key: command.keys[0] as Uint8Array, error });
+    const requeueAll = async (): Promise<void> => {
+      const outcome = await this.outcomeWithin(sent, CANCEL_MS_MAX);
+      if (outcome !== null && 'reply' in outcome) {
+        if (!hasElements(readReply(outcome.reply))) return;
+      } else if (isLost(outcome)) wait.avoided.add(address);
+      else return;
+      await Promise.all(
+        attempt.sessions.map((session) => this.requeue(wait, attempt, session).catch(report)),
+      );
     };
     this.abandonedCount++;
-    void recover()
-      .catch((error: unknown) => {
-        if (!waits.isClosed) events.emit('notRequeued', { key: command.keys[0] as Uint8Array, error });
-      })
-      .finally(() => this.abandonedCount--);
+    void requeueAll()
+      .catch(report)
+      .finally(() => {
+        this.abandonedCount--;
+        this.onPopEnded();
+      });
+  }
+
+  /** Has one shard undo the pop. It does so only once, even if the pop's node asks for the same. */
+  private async requeue(wait: Wait, { call, clusterId }: Attempt, session: CallSession): Promise<void> {
+    const { dispatcher } = this.deps;
+    const polling = new Polling({ ...this.deps, waits: this.requeueWaits }, REQUEUE_MS_MAX);
+    const request = { ...session, lookup: Sequence.requeue };
+    while (dispatcher.routes.clusterId === clusterId) {
+      const address = dispatcher.addressOf(session.shard, wait.avoided);
+      const sent = address === '' ? null : this.streamTo(address).send(call, wait.traceParent, request);
+      const outcome = sent && (await this.outcomeWithin(sent.outcome, LOOKUP_MS + CANCEL_MS_MAX));
+      if (outcome !== null && 'reply' in outcome) {
+        if (readReply(outcome.reply).type === 'integer') return;
+        throw notLookedUp('its shard no longer has the reply');
+      }
+      if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
+      if (outcome !== null && 'error' in outcome && outcome.error.code === 'SESSION_EXPIRED')
+        throw withoutSession(notLookedUp(outcome.error.message));
+      wait.avoided.add(address);
+      if (!(await polling.next())) throw notLookedUp('its shard did not respond in time');
+    }
+  }
+
+  /** Resolves to null after `timeoutMs`, or once `close` has stopped waiting. */
+  private outcomeWithin(sent: Promise<Outcome>, timeoutMs: number): Promise<Outcome | null> {
+    return this.requeueWaits.within(sent, timeoutMs, clientIsClosed).catch(() => null);
   }
 
   /** Resolves to an attempt's stored reply, which is nil if it was requeued, or to null once it can't take anything. */
-  private async lookUp(
-    wait: Wait,
-    call: Uint8Array,
-    sessions: readonly CallSession[],
-    clusterId: string,
-  ): Promise<DecodedReply | null> {
+  private async lookUp(wait: Wait, { call, sessions, clusterId }: Attempt): Promise<DecodedReply | null> {
     const { clock, dispatcher, runner } = this.deps;
     const nowMs = clock.monoMs();
     const endsAt = Math.min(wait.deadline, Math.max(wait.givesUpAt, nowMs + runner.timeoutOf(undefined)));
     const polling = new Polling(this.deps, endsAt - nowMs, wait.signal);
-    // Looking up the number after a pop's claims it, so that a node that is still alive doesn't requeue it too.
-    const numbers = wait.command.effect === 'pop' ? [2, 1] : [1];
+    const numbers = wait.command.effect === 'pop' ? [Sequence.claim, Sequence.call] : [Sequence.call];
     const lookups = sessions.flatMap((session) => numbers.map((lookup) => ({ ...session, lookup })));
     for (
       let [next] = lookups;
@@ -300,8 +380,7 @@ export class BlockingCalls {
         const stream = this.streamTo(address);
         const sent = stream.send(call, wait.traceParent, next);
         const extraMs = (): number => (stream.isReplyArriving(sent.id) ? DEADLINE_MS_DEFAULT : 0);
-        // An abort would lose what the lookup has claimed.
-        outcome = await this.outcomeOf({ ...wait, signal: null, givesUpAt: endsAt }, sent.outcome, extraMs);
+        outcome = await this.outcomeOf({ ...wait, givesUpAt: endsAt }, sent.outcome, extraMs);
       }
       if (outcome !== null && 'reply' in outcome) return readReply(outcome.reply);
       if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
@@ -346,15 +425,12 @@ export class BlockingCalls {
   }
 
   /** Throws unless the command can be sent again. */
-  private checkResumable(
-    { mayResume }: BlockingCommand,
-    outcome: Exclude<Outcome, { reply: Uint8Array }>,
-  ): void {
+  private checkResumable(outcome: Exclude<Outcome, { reply: Uint8Array }>): void {
     const { wrongCluster } = this.deps.dispatcher;
     if (wrongCluster !== null) throw wrongCluster;
     if ('error' in outcome) {
-      if (!mayResume || !TRANSIENT.has(outcome.error.code)) throw outcome.error;
-    } else if (outcome.wasOpen ? !mayResume : outcome.lost.code === 'UNAUTHENTICATED')
+      if (!TRANSIENT.has(outcome.error.code)) throw outcome.error;
+    } else if (!outcome.wasOpen && outcome.lost.code === 'UNAUTHENTICATED')
       throw new QuorateError(outcome.lost.code, outcome.lost.message);
   }
 
@@ -368,7 +444,7 @@ export class BlockingCalls {
   }
 }
 
-function hasElements(reply: DecodedReply | null): reply is DecodedReply & { readonly items: unknown } {
+function hasElements(reply: DecodedReply | null): boolean {
   return reply !== null && 'items' in reply;
 }
 

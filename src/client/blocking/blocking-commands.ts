@@ -2,7 +2,7 @@
  * Recognizes the commands that block. They don't go through the dispatcher, so the client has to know them before it
  * sends anything (docs/decisions/0097-generic-call.md). A test compares this file with the server's registry.
  */
-import { copyBytes, decodeUtf8, EMPTY_BYTES, encodeUtf8 } from '../../base/index.js';
+import { copyBytes, decodeUtf8, encodeUtf8 } from '../../base/index.js';
 import { CALL_OPERATION, type DecodedReply } from '../../codec/cache/index.js';
 
 export interface BlockingCommand {
@@ -11,12 +11,18 @@ export interface BlockingCommand {
   readonly keys: readonly Uint8Array[];
   /** Infinity for no limit. */
   readonly timeoutMs: number;
-  /** False for XREAD with the ID `$` or `+`. Sending it again would skip the entries that were added in between. */
-  readonly mayResume: boolean;
+  /** For XREAD, the IDs that are `$` or `+`. Sending those again would skip the entries that were added in between. */
+  readonly relativeIds: Set<RelativeId>;
   /** Returns the encoded `CallOperation`, with this timeout. */
   encode(timeoutMs: number): Uint8Array;
-  /** For a pop's reply, returns the encoded calls that put its elements back, in order, and their key. */
-  undo(reply: DecodedReply): { readonly key: Uint8Array; readonly calls: readonly Uint8Array[] };
+}
+
+export interface RelativeId {
+  readonly key: Uint8Array;
+  /** The encoded `CallOperation` that reads the stream's last entry. It needs only the permission for XREAD. */
+  readonly lookup: Uint8Array;
+  /** Replaces the ID, given that call's reply. */
+  resolve(reply: DecodedReply): void;
 }
 
 /** Positions in a command's arguments, which don't include its name. */
@@ -32,8 +38,6 @@ const SECONDS = /^(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/;
 const MILLISECONDS = /^\d+$/;
 /** No option or number is longer than this. */
 const WORD_BYTES_MAX = 64;
-/** The approximate size limit of a call that puts elements back. */
-const UNDO_BYTES_MAX = 256 * 1024;
 /** How many arguments each option of XREAD and XREADGROUP takes, including its name. */
 const OPTION_LENGTHS = new Map(Object.entries({ group: 3, count: 2, block: 2, claim: 2, noack: 1 }));
 
@@ -49,11 +53,17 @@ export function blockingCommandOf(command: string, given: readonly Uint8Array[])
   const timeout = wordOf(args[timeoutAt]);
   const keys = args.slice(keysAt, keysEnd);
   if (!form.test(timeout) || keys.length === 0) return null;
+  const relativeIds = new Set<RelativeId>();
+  for (const [i, key] of effect === 'read' ? keys.entries() : []) {
+    const id = wordOf(args[keysEnd + i]);
+    if (id === '$' || id === '+')
+      relativeIds.add(relativeIdOf(key, id, (bytes) => (args[keysEnd + i] = bytes)));
+  }
   return {
     effect,
     keys,
     timeoutMs: Number(timeout) * unitMs || Infinity,
-    mayResume: effect !== 'read' || !args.slice(keysEnd).some((id) => ['$', '+'].includes(wordOf(id))),
+    relativeIds,
     encode(timeoutMs) {
       const text = encodeUtf8(
         timeoutMs === Infinity ? '0' : String(Math.max(1, Math.ceil(timeoutMs)) / unitMs),
@@ -64,34 +74,25 @@ export function blockingCommandOf(command: string, given: readonly Uint8Array[])
         acceptsParts: true,
       });
     },
-    undo(reply) {
-      const isLeft = name === 'blpop' || (name === 'blmpop' && wordOf(args[keysEnd]) === 'left');
-      return undoOf(name.startsWith('bz') ? 'ZADD' : isLeft ? 'LPUSH' : 'RPUSH', reply);
+  };
+}
+
+/** In a stream that has entries, `+` returns the last one at once, and so can be sent again. */
+function relativeIdOf(key: Uint8Array, id: '$' | '+', replace: (id: Uint8Array) => void): RelativeId {
+  const args = [encodeUtf8('STREAMS'), key, encodeUtf8('+')];
+  return {
+    key,
+    lookup: CALL_OPERATION.encode({ command: 'XREAD', args, acceptsParts: true }),
+    resolve(reply) {
+      const [, lastId] = stringsOf(reply);
+      if (lastId === undefined) replace(encodeUtf8('0-0'));
+      else if (id === '$') replace(copyBytes(lastId));
     },
   };
 }
 
-/** The reply has the key, and then each element or each member with its score. The last one goes back first. */
-function undoOf(command: string, reply: DecodedReply): ReturnType<BlockingCommand['undo']> {
-  const [key = EMPTY_BYTES, ...words] = wordsOf(reply);
-  const [head, wordsEach] = command === 'ZADD' ? [[key, encodeUtf8('NX')], 2] : [[key], 1];
-  const calls: Uint8Array[] = [];
-  while (words.length > 0) {
-    const args = [...head];
-    for (let bytes = 0; words.length > 0 && bytes < UNDO_BYTES_MAX;) {
-      for (const word of words.splice(-wordsEach).reverse()) {
-        args.push(word);
-        bytes += WORD_BYTES_MAX + word.length;
-      }
-    }
-    calls.push(CALL_OPERATION.encode({ command, args }));
-  }
-  return { key, calls };
-}
-
-function wordsOf(reply: DecodedReply): Uint8Array[] {
-  if ('items' in reply) return reply.items.flatMap(wordsOf);
-  if ('number' in reply) return [encodeUtf8(String(reply.number).replace('Infinity', 'inf'))];
+function stringsOf(reply: DecodedReply): Uint8Array[] {
+  if ('items' in reply) return reply.items.flatMap(stringsOf);
   return reply.type === 'string' ? [reply.bytes] : [];
 }
 

@@ -25,7 +25,7 @@ const MISSED_PROBES_MAX = 2;
 /** A node that has announced a large response gets one more probe for each such part of it. */
 const BYTES_PER_PROBE = 2_000_000;
 /** The stream's later calls wait for a lookup. */
-const LOOKUP_MS = 1000;
+export const LOOKUP_MS = 1000;
 const ID_MAX = 2 ** 32 - 1;
 
 /** The encoded `Reply`, the node's error, or the reason why the stream ended. */
@@ -34,12 +34,15 @@ export type Outcome =
   | { readonly error: QuorateError }
   | { readonly lost: TransportFailure; readonly wasOpen: boolean };
 
-/** A blocking write's own session, in which it has the sequence number 1. */
+/** The sequence numbers in a blocking write's own session. Looking up `claim` keeps a pop's node from requeueing it. */
+export const Sequence = { call: 1, claim: 2, requeue: 3 } as const;
+
+/** A blocking write's own session. */
 export interface CallSession {
   readonly grant: SessionMessage;
   readonly firstKey: Uint8Array;
   readonly shard: number;
-  /** If set, the operation only asks `shard` for the outcome of this sequence number. */
+  /** If set, the operation only asks `shard` for the outcome of this `Sequence`, or to requeue the pop. */
   readonly lookup?: number;
 }
 
@@ -86,10 +89,11 @@ export class BlockingStream implements ClientStreamHandler {
         sessionGrantedMs: session.grant.grantedMs,
         mapVersion: version,
         order: Order.none,
+        requeueSequence: lookup === Sequence.requeue ? Sequence.call : 0,
       }),
     });
     if (session !== null) {
-      writer.inSession(lookup || 1, 1);
+      writer.inSession(lookup || Sequence.call, Sequence.call);
       writer.inShard(session.shard, lookup !== 0);
     }
     writer.ofShard(id, session?.firstKey ?? EMPTY_BYTES, OperationKind.call, call);

@@ -98,6 +98,8 @@ export class RequestDispatcher {
    * The error to report while `followsReplacement` is false and only a different cluster is reachable. Otherwise null.
    */
   wrongCluster: QuorateError | null = null;
+  /** Cleared while the client is closing. New operations are then rejected, as after `close`. */
+  acceptsOperations = true;
   /** About how long operations have waited for long requests in total. Overlapping waits count once. */
   waitedMs = 0;
   private busyAt: MonoMs = -Infinity;
@@ -172,7 +174,7 @@ export class RequestDispatcher {
    * closed.
    */
   admitBatch(): void {
-    if (this.isClosed) throw clientIsClosed();
+    if (!this.acceptsOperations) throw clientIsClosed();
     if (this.loginRejection !== null) throw this.loginRejection;
     checkRoomForBatch(this.queues.table, this.options);
   }
@@ -185,7 +187,7 @@ export class RequestDispatcher {
    * it doesn't fit into a message, or UNAVAILABLE if the client is closed.
    */
   submit(operation: ClientOperation, timeoutMs: number, batch: OperationBatch | null = null): number {
-    if (this.isClosed) throw clientIsClosed();
+    if (!this.acceptsOperations) throw clientIsClosed();
     if (this.loginRejection !== null) throw this.loginRejection;
     const bytes = operationBytes(operation);
     checkFitsMessage(bytes);
@@ -266,6 +268,7 @@ export class RequestDispatcher {
   close(done: () => void = () => undefined): void {
     if (this.isClosed) return this.ports.timers.soon(done);
     this.isClosed = true;
+    this.acceptsOperations = false;
     this.watch.close();
     // Closing a stream discards what it hasn't sent. So each one is asked for a session, just to get a response.
     const closing = this.closingLinks;

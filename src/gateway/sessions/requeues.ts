@@ -8,6 +8,7 @@ import {
   hasElements,
   keyOfUndo,
   readRequeueResult,
+  REQUEUE_UNLESS_CLAIMED,
   UNDO_PIECE_BYTES,
   UndoPieces,
 } from '../../kv/index.js';
@@ -54,10 +55,8 @@ class TakenPop implements Pop {
   readonly order: number;
   readonly queue: ClientQueue;
   readonly command: Uint8Array;
-  /** Set if the pop's client may claim it. Its own shard decides that, even if its key has moved. */
-  readonly home: Home | null;
-  /** `moved`: its own shard has released it, but can't undo it. With a `home`, that shard is notified once it is `undone`. */
-  phase: 'taken' | 'moved' | 'undone' = 'taken';
+  /** Set if the pop's shard can undo it from its client's session, unless the client has claimed it. */
+  home: Home | null;
   /** What remains to be requeued, once that has begun. Always null if `result` is. */
   pieces: UndoPieces | null = null;
 
@@ -142,8 +141,8 @@ export class Pops {
 
 /**
  * One shard's pops that have to be undone. One command is in flight at a time, and is retried until a shard has applied
- * it. If the shard has recorded a pop as unacknowledged, the command goes to that shard. Otherwise, it goes to the shard
- * that now owns the pop's key.
+ * it. If the shard has recorded a pop as unacknowledged, or stores it for its client, the command goes to that shard.
+ * Otherwise, it goes to the shard that now owns the pop's key.
  */
 class RequeueBacklog implements GatewayClient {
   readonly queue = new ClientQueue();
@@ -193,21 +192,20 @@ class RequeueBacklog implements GatewayClient {
     beginCommand(w, Op.requeue);
     for (let pop = waiting.at(-1); pop !== undefined; pop = waiting.at(-1)) {
       if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > REQUEUE_BYTES) break;
-      const { result, phase } = pop;
+      if (deps.map().shard(shard) === null) pop.home = null;
+      const { result, home } = pop;
       const pieces =
-        result === null || phase === 'undone' ? null : (pop.pieces ??= UndoPieces.of(pop.command, result));
+        result === null || home !== null ? null : (pop.pieces ??= UndoPieces.of(pop.command, result));
       // Only a long pop takes several steps to divide, and it is always the first in its command.
       if (pieces?.divide() === false) {
         this.pops.advancedMs = deps.now();
         return this.schedule(0);
       }
-      const undo = pieces?.current() ?? EMPTY_BYTES;
-      const needsOwnShard =
-        pieces === null || (pop.home !== null && phase === 'taken' && deps.map().shard(shard) !== null);
-      const to = needsOwnShard ? shard : ownerOfUndo(deps.map(), undo);
+      const undo = pieces?.current() ?? (home === null ? EMPTY_BYTES : REQUEUE_UNLESS_CLAIMED);
+      const to = pieces === null ? shard : ownerOfUndo(deps.map(), undo);
       if (this.sent.length > 0 && to !== this.sentTo) break;
       this.sentTo = to;
-      appendRequeue(w, pop.home?.session ?? pop.session.number, (pop.home ?? pop).sequence, undo);
+      appendRequeue(w, home?.session ?? pop.session.number, (home ?? pop).sequence, undo);
       this.sent.push(pop);
       waiting.pop();
       if (pieces?.isLast === false) break;
@@ -229,15 +227,11 @@ class RequeueBacklog implements GatewayClient {
     const isRetired = deps.map().shard(this.shard) === null;
     for (const [i, pop] of sent.entries()) {
       const isRecorded = pop.result === null;
-      if (i === counts?.doneCount) pop.phase = 'moved';
-      if (pop.phase === 'undone' && (i < doneCount || isRetired)) continue;
+      if (i === counts?.doneCount) pop.home = null;
       if (i >= doneCount && !(isRecorded && isRetired)) this.waiting.push(pop);
       else if (isRecorded) pop.session.onPopEnded(0);
       else if (pop.pieces?.advance() === true) {
         this.pops.advancedMs = deps.now();
-        this.waiting.push(pop);
-      } else if (pop.home !== null) {
-        pop.phase = 'undone';
         this.waiting.push(pop);
       }
     }

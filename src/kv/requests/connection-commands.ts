@@ -1,11 +1,10 @@
 /** The ops that resume, release and close sessions. See protocol/connection-encoding.ts and command-encoding.ts. */
-import { ByteWriter, copyBytes } from '../../base/index.js';
+import { ByteWriter } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import type { StoredReplyWithUndo } from '../sessions/connection-sessions.js';
 import {
   ConnectionTag,
   expectEnd,
-  keepResult,
   malformed,
   Op,
   putBytes,
@@ -18,7 +17,7 @@ import {
 import { SessionState } from '../sessions/session.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Pausable } from '../../compute/index.js';
-import { checkLockOf, undoUnacknowledged } from './pops.js';
+import { checkLockOf, undoStored } from './pops.js';
 
 export function* runConnectionOp(c: CommandContext, state: ShardState, op: number): Pausable<void> {
   const { reader, out } = c;
@@ -54,16 +53,7 @@ function* undoPops(
   for (const { undo } of replies) checkLockOf(c, undo?.head);
   for (const { sequence, undo } of replies.reverse()) {
     if (undo === null) continue;
-    const { head, elements } = undo;
-    // This does nothing if a `redeliver` rule has recorded the pop already.
-    state.sessions.pops.add(
-      session,
-      sequence,
-      copyBytes(head),
-      c.index,
-      keepResult(elements, 0, elements.length),
-    );
-    yield* undoUnacknowledged(c, state, session, sequence);
+    yield* undoStored(c, state, session, sequence, undo);
     state.sessions.revoke(session, sequence);
   }
 }

@@ -11,6 +11,7 @@
 import {
   ByteReader,
   ByteWriter,
+  copyBytes,
   EMPTY_BYTES,
   hasKey,
   readU32,
@@ -28,6 +29,7 @@ import {
   EncodedArguments,
   expectEnd,
   HeaderFlag,
+  keepResult,
   LONG_RESULT_BYTES,
   malformed,
   Op,
@@ -40,12 +42,15 @@ import {
   readKey,
   readOp,
   readValue,
+  SEQUENCE_MAX,
   SessionKind,
   Tag,
 } from '../../protocol/index.js';
 import { TREE_CHARGE_MAX } from '../../store/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { ShardState } from '../state/shard-state.js';
+import { storedUndoOf } from '../sessions/call-sessions.js';
+import type { PopUndo } from '../sessions/connection-sessions.js';
 import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../sessions/unacknowledged-pops.js';
 import { WORK_LIMITS, type Pausable } from '../../compute/index.js';
 import { commandOfCall } from './admission.js';
@@ -332,7 +337,7 @@ function canUndo(state: ShardState, undo: Uint8Array, elementBytes = 0): boolean
  * its elements are sent to the key's owner later (sessions/unacknowledged-pops.ts). Returns false if the pop no longer
  * exists or is already stranded.
  */
-export function* undoUnacknowledged(
+function* undoUnacknowledged(
   c: CommandContext,
   state: ShardState,
   session: number,
@@ -347,6 +352,25 @@ export function* undoUnacknowledged(
   if (canUndo(state, undo, elements?.length)) yield* undoRecorded(c, state, undo, elements);
   else pops.add(session, sequence, withStranded(undo, true), heardAt, elements);
   return true;
+}
+
+/** Like `undoUnacknowledged`, for a pop whose reply is stored in its client's session. The caller revokes that reply. */
+export function* undoStored(
+  c: CommandContext,
+  state: ShardState,
+  session: number,
+  sequence: number,
+  { head, elements }: PopUndo,
+): Pausable<boolean> {
+  // This does nothing if a `redeliver` rule has recorded the pop already.
+  state.sessions.pops.add(
+    session,
+    sequence,
+    copyBytes(head),
+    c.index,
+    keepResult(elements, 0, elements.length),
+  );
+  return yield* undoUnacknowledged(c, state, session, sequence);
 }
 
 /**
@@ -411,6 +435,14 @@ export function runAcknowledge({ reader, out, index }: CommandContext, { session
 }
 
 /**
+ * These replace the undo record of a blocking call's pop, which is in the call's session (sessions/call-sessions.ts). The
+ * pop's node sends the first, which yields to the client's claim. The second also keeps the call from taking anything later.
+ */
+export const REQUEUE_UNLESS_CLAIMED = Uint8Array.of(0);
+export const REQUEUE_FOR_CLIENT = Uint8Array.of(1);
+const REQUEUED = Uint8Array.of(Tag.nullArray);
+
+/**
  * Adds a pop to a `requeue`. Pass an empty `undo` if the shard has recorded the pop as unacknowledged, since the shard
  * then has the undo record.
  */
@@ -439,40 +471,63 @@ export function readRequeueResult(
 }
 
 /**
- * Undoes the request's pops in order. If the request includes a pop's undo record, but the shard can't undo it
- * (`canUndo`), stops at that pop.
+ * Undoes the request's pops in order. Stops at a pop that comes with its undo record if the shard can't undo it
+ * (`canUndo`), and at a blocking call's pop if the shard no longer has its reply.
  */
 export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;
+  const { sessions } = state;
   const pops: { session: number; sequence: number; undo: Uint8Array }[] = [];
   while (reader.remaining > 0) {
-    const pop = { session: reader.u64(), sequence: reader.u64(), undo: reader.view(reader.u32()) };
-    if (pop.undo.length > 0) checkUndo(pop.undo);
-    checkLockOf(
-      c,
-      pop.undo.length > 0
-        ? pop.undo
-        : state.sessions.pops.bySession.get(pop.session)?.undos.get(pop.sequence),
-    );
-    pops.push(pop);
+    const [session, sequence, undo] = [reader.u64(), reader.u64(), reader.view(reader.u32())];
+    if (undo.length === 0) checkLockOf(c, sessions.pops.bySession.get(session)?.undos.get(sequence));
+    else if (undo.length === 1) {
+      const stored = storedUndoOf(sessions.get(session), sequence);
+      if (typeof stored === 'object') checkLockOf(c, stored.head);
+    } else {
+      checkUndo(undo);
+      checkLockOf(c, undo);
+    }
+    pops.push({ session, sequence, undo });
   }
   let undone = 0;
   for (const [doneCount, { session, sequence, undo }] of pops.entries()) {
-    if (undo.length === 0) {
-      state.sessions.onRequeued(session, sequence);
-      // If the unacknowledged pop no longer exists, it was already redelivered.
-      if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
-    } else if (!state.sessions.takeBack(session, sequence)) continue;
-    else if (canUndo(state, undo)) {
-      yield* undoPop(c, state, undo);
-      undone++;
-    } else {
+    let isUndone: boolean | null = true;
+    // If the unacknowledged pop no longer exists, it was already redelivered.
+    if (undo.length === 0) isUndone = yield* undoUnacknowledged(c, state, session, sequence);
+    else if (undo.length === 1)
+      isUndone = yield* undoCall(c, state, session, sequence, undo[0] === REQUEUE_FOR_CLIENT[0]);
+    else if (canUndo(state, undo)) yield* undoPop(c, state, undo);
+    else isUndone = null;
+    if (isUndone === null) {
       putArray(c.out, 2);
       putInt(c.out, undone);
       return putInt(c.out, doneCount);
     }
+    if (isUndone) undone++;
   }
   putInt(c.out, undone);
+}
+
+/** Returns whether a blocking call's pop had to be undone, or null if the shard no longer has its reply. */
+function* undoCall(
+  c: CommandContext,
+  state: ShardState,
+  number: number,
+  sequence: number,
+  isForClient: boolean,
+): Pausable<boolean | null> {
+  const { sessions } = state;
+  const session = sessions.get(number);
+  const stored = storedUndoOf(session, sequence);
+  if (session === undefined || stored === 'unknown') return null;
+  const mustUndo = stored !== 'none' && (isForClient || session.find(sequence + 1) < 0);
+  if (mustUndo) {
+    yield* undoStored(c, state, number, sequence, stored);
+    sessions.revoke(number, sequence, REQUEUED);
+  }
+  if (isForClient) sessions.release(session, Math.min(sequence, SEQUENCE_MAX) + 1);
+  return mustUndo;
 }
 
 /**

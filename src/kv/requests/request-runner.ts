@@ -49,6 +49,7 @@ import {
 } from '../../protocol/index.js';
 import { ClientMemoryFullError, type ResultStreamer } from '../result-streamer.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
+import { storeUndo } from '../sessions/call-sessions.js';
 import type { Session } from '../sessions/session.js';
 import type { ShardState } from '../state/shard-state.js';
 import { reclaimAfterWork } from '../../store/index.js';
@@ -144,8 +145,8 @@ export class RequestRunner {
   /** What the request is, if it belongs to a resumable connection and its reply is stored. */
   private tagged: 'read' | 'write' | 'taking' | null = null;
   private readonly tag = new ConnectionTag();
-  /** The bytes of such a request if it is a pop. */
-  private taggedPop: Uint8Array | null = null;
+  /** The request's bytes, if it is a pop whose stored reply says how to undo it. */
+  private storedPop: Uint8Array | null = null;
   /**
    * The request's bytes, if it is a pop that may have to be recorded, so that its elements can be requeued if they
    * don't reach the client (pops.ts). Otherwise null. Pops in an SDK client's session aren't recorded.
@@ -446,7 +447,10 @@ export class RequestRunner {
     const taking = takingOf(bytes, start, end);
     reader.position = start + COMMAND_HEADER_BYTES;
     if (!state.sessions.admit(reader, out, isNodeSession, taking !== Taking.nothing)) return false;
-    if (hasCallSession(bytes, start) && !this.admitCall(bytes[start])) return false;
+    if (hasCallSession(bytes, start)) {
+      if (!this.admitCall(bytes[start])) return false;
+      this.storedPop = taking === Taking.pop ? bytes.subarray(start, end) : null;
+    }
     reader.position = operandsAt;
     if (taking === Taking.pop && isNodeSession && (state.rules.redelivers || state.placements.hasQueues)) {
       if (state.sessions.pops.isFull) {
@@ -487,8 +491,8 @@ export class RequestRunner {
     else {
       const taking = takingOf(bytes, start, end);
       this.tagged = isWrite ? (taking === Taking.nothing ? 'write' : 'taking') : 'read';
-      this.taggedPop = taking === Taking.pop ? bytes.subarray(start, end) : null;
-      if (state.rules.redelivers || state.placements.hasQueues) this.pop = this.taggedPop;
+      this.storedPop = taking === Taking.pop ? bytes.subarray(start, end) : null;
+      if (state.rules.redelivers || state.placements.hasQueues) this.pop = this.storedPop;
       state.countReads(!isWrite);
     }
     return this.tagged !== null;
@@ -502,15 +506,14 @@ export class RequestRunner {
     else if (!connections.hasRoom(this.tag, this.tagged !== 'write')) error = KvError.repliesFull;
     else if (this.pop !== null && sessions.pops.isFull) error = KvError.popsFull;
     else return true;
-    this.tagged = this.taggedPop = this.pop = null;
+    this.tagged = this.storedPop = this.pop = null;
     putError(this.out, error);
     return false;
   }
 
   private storeTaggedReply(): void {
-    const { state, out, mark, tag, taggedPop } = this;
+    const { state, out, mark, tag } = this;
     const { buffer } = out;
-    this.taggedPop = null;
     if (
       this.tagged === 'read' &&
       buffer[mark] === Tag.error &&
@@ -520,11 +523,22 @@ export class RequestRunner {
       return putError(out, KvError.notStored);
     }
     const start = buffer[mark] === Tag.unacknowledged ? mark + 1 : mark;
-    const undo =
-      taggedPop !== null && hasElements(buffer, start)
-        ? UndoPieces.of(taggedPop, buffer.subarray(start, out.length))
-        : null;
+    const undo = this.undoOfResult(start);
     state.connections.storeReply(tag, out, start, state.ownership, this.tagged !== 'write', undo);
+  }
+
+  private storeCallReply(session: Session): void {
+    const { state, out, mark } = this;
+    const { sequence } = this.callFields;
+    const undo = this.undoOfResult(mark);
+    state.sessions.store(session, sequence, out.buffer, mark, out.length, true);
+    if (undo !== null) storeUndo(state.sessions, session, sequence, undo);
+  }
+
+  private undoOfResult(start: number): UndoPieces | null {
+    const { out, storedPop } = this;
+    if (storedPop === null || !hasElements(out.buffer, start)) return null;
+    return UndoPieces.of(storedPop, out.buffer.subarray(start, out.length));
   }
 
   private *finishOrRollBack(rest: Pausable<void>): Pausable<void> {
@@ -636,8 +650,9 @@ export class RequestRunner {
     if (this.isInSession) state.sessions.storeAdmitted(out.buffer, mark, out.length);
     // A pop that the shard has recorded is redelivered instead.
     if (this.callSession !== null && hasTaken(out.buffer, mark) && out.buffer[mark] !== Tag.unacknowledged)
-      state.sessions.store(this.callSession, this.callFields.sequence, out.buffer, mark, out.length, true);
+      this.storeCallReply(this.callSession);
     if (this.tagged !== null) this.storeTaggedReply();
+    this.storedPop = null;
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();
     work.spend(stepsForBytes(out.length - mark));

@@ -15,8 +15,6 @@
 import { ByteWriter, equalBytes, type ByteReader } from '../../base/index.js';
 import {
   GRANT_AHEAD_MS_MAX,
-  hasTaken,
-  isLockedResult,
   KvError,
   putError,
   SESSION_LIFETIME_MS,
@@ -63,9 +61,6 @@ const SPARE_PLACES = 8192;
 
 /** Stored instead of a pop's reply when the pop was undone. */
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
-/** Stored instead of a blocking pop's reply while it is being requeued, and afterward. A client retries after the first. */
-const REQUEUING = Uint8Array.of(Tag.error, KvError.locked);
-const REQUEUED = Uint8Array.of(Tag.nullArray);
 const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
 const REPLY_DROPPED = Uint8Array.of(Tag.error, KvError.replyDropped);
 
@@ -266,6 +261,9 @@ export class Sessions {
     if (sequence < session.lowest) return reject(out, KvError.sequenceAcknowledged);
     const place = session.find(sequence);
     if (place >= 0) {
+      // A client that continued now could overtake its own elements on their way to another shard.
+      if (!isNodeSession && this.pops.bySession.get(session.session)?.undos.has(sequence) === true)
+        return reject(out, KvError.locked);
       this.duplicates++;
       session.putReply(place, session.replyEnd(place) - session.replyStart(place), out);
       return null;
@@ -301,37 +299,11 @@ export class Sessions {
     session.shrink(SPARE_PLACES / this.count);
   }
 
-  /** Marks a write as undone. A request for its reply gets `notApplied`. */
-  revoke(number: number, sequence: number): void {
+  /** Marks a write as undone. A request for its reply gets this short one instead. */
+  revoke(number: number, sequence: number, reply: Uint8Array = NOT_APPLIED): void {
     const session = this.byNumber.get(number);
     const place = session?.find(sequence) ?? -1;
-    if (session !== undefined && place >= 0) this.replaceReply(session, place, NOT_APPLIED);
-  }
-
-  /**
-   * Decides whether a node may requeue a pop that is also stored in its client's session. The client claims the pop by
-   * looking up the next sequence number. If the node is first, the client's lookup waits for `onRequeued`, and then gets nil.
-   */
-  takeBack(number: number, sequence: number): boolean {
-    const session = this.byNumber.get(number);
-    const place = session?.kind === SessionKind.client ? session.find(sequence) : -1;
-    if (session === undefined || place < 0 || !hasTaken(session.bytesOf(place), session.replyStart(place)))
-      return true;
-    if (session.find(sequence + 1) >= 0) return false;
-    this.replaceReply(session, place, REQUEUING);
-    return true;
-  }
-
-  /** All elements of a pop that was taken back are in their key again, which may be in another shard. */
-  onRequeued(number: number, sequence: number): void {
-    const session = this.byNumber.get(number);
-    const place = session?.kind === SessionKind.client ? session.find(sequence) : -1;
-    if (
-      session !== undefined &&
-      place >= 0 &&
-      isLockedResult(session.bytesOf(place), session.replyStart(place))
-    )
-      this.replaceReply(session, place, REQUEUED);
+    if (session !== undefined && place >= 0) this.replaceReply(session, place, reply);
   }
 
   raiseLevel(session: Session, level: number): void {

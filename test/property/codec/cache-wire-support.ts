@@ -122,6 +122,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     waitsForLongRequests: fc.boolean(),
     acceptsLargeValues: fc.boolean(),
     order: fc.integer({ min: 0, max: 2 }),
+    requeueSequence: uint64,
     confirmId: uint32,
     cancelId: uint32,
     wantSession: fc.boolean(),

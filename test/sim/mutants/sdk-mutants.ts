@@ -40,8 +40,8 @@ export const SDK_MUTANTS: readonly Mutant[] = [
     name: 'claimed-pop-requeued',
     rule: "a node doesn't requeue a pop that its client has claimed through another node",
     arena: { kind: 'sdk', scenario: 'popsAfterPause' },
-    file: 'src/kv/sessions/sessions.ts',
-    find: 'if (session.find(sequence + 1) >= 0) return false;',
+    file: 'src/kv/requests/pops.ts',
+    find: ' && (isForClient || session.find(sequence + 1) < 0)',
     replace: '',
   },
   {

@@ -162,8 +162,7 @@ test(
       const [job] = await Promise.all([popped, pushed]);
       await world.sleep(200);
       const left = await list.popLeft({ count: 2 });
-      expect([job, ...left]).toContain('x');
-      if (delayMs % 2 === 0) expect(left).toHaveLength(job === undefined ? 1 : 0);
+      expect([job, left]).toEqual(job === undefined ? [undefined, ['x']] : ['x', []]);
       outcomes.add(job ?? 'left');
       await worker.close();
     }

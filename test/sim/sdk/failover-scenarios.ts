@@ -200,21 +200,25 @@ export function lockHoldsUpOnlyItsKey(seed: number): Promise<void> {
   });
 }
 
-/** The node of a waiting pop takes elements and dies silently. The caller stops waiting before the client notices. */
-function abandonedPops(seed: number, end: 'deadline' | 'abort'): Promise<void> {
+/**
+ * The node of a waiting pop takes elements and dies silently. The caller, who may not push, stops waiting before the client
+ * notices. The elements are back by the time that the client is closed.
+ */
+function abandonedPops(seed: number, end: 'deadline' | 'abort' | 'close'): Promise<void> {
   const world = new CacheWorld({ seed, shards: 1 });
+  const codes = { deadline: 'OUTCOME_UNKNOWN', abort: 'aborted', close: 'UNAVAILABLE' };
   return world.play(async () => {
-    const worker = await world.connect({ ...OPTIONS, pendingCountMax: 1 });
     const producer = await world.connect(OPTIONS);
-    await Promise.all([worker.set('warm', 1), producer.set('warm', 1)]);
     const pops = [
       ['BLMPOP', 0, 1, 'list', 'LEFT', 'COUNT', 2],
       ['BRPOP', 'list', 0],
       ['BZMPOP', 0, 1, 'set', 'MIN', 'COUNT', 2],
     ] as const;
     for (const [command, ...args] of pops) {
+      const worker = await world.connect(OPTIONS);
+      await worker.set('warm', 1);
       const abort = new AbortController();
-      const options = end === 'abort' ? { signal: abort.signal } : { deadline: 2000 };
+      const options = { deadline: { deadline: 2000 }, abort: { signal: abort.signal }, close: {} }[end];
       const isList = command !== 'BZMPOP';
       const popped = worker.call(command, ...args, options).catch((error: { code: unknown }) => error.code);
       await world.sleep(500);
@@ -229,18 +233,65 @@ function abandonedPops(seed: number, end: 'deadline' | 'abort'): Promise<void> {
         isList ? producer.call('LRANGE', 'list', 0, -1) : producer.call('ZRANGE', 'set', 0, -1, 'WITHSCORES');
       const all = isList ? 'x,y,z' : 'x,1,y,2.5';
       assert.notEqual(String(await read()), all);
+      world.ask(['ACL', 'SETUSER', 'default', '-lpush', '-rpush', '-zadd']);
       world.cluster.crash(leader, 'power');
       abort.abort({ code: 'aborted' });
-      assert.equal(await popped, end === 'abort' ? 'aborted' : 'OUTCOME_UNKNOWN');
+      if (end === 'close') void worker.close();
+      assert.equal(await popped, codes[end]);
+      const closed = worker.close();
+      await world.sleep(1200);
       world.network.showClient(world.ownerOf(worker), 1);
-      // The elements go back even while the worker's own calls are at their limit.
-      if (!isList && end === 'abort') for (let i = 0; i < 3000; i++) await worker.increment('warm');
-      await world.sleep(15_000);
+      await closed;
       assert.equal(String(await read()), all);
+      world.ask(['ACL', 'SETUSER', 'default', '+@all']);
       await producer.call('DEL', 'list', 'set');
       world.cluster.start(leader);
       while (!world.cluster.ready) await world.sleep(100);
     }
+  });
+}
+
+/** Entries arrive while the client is between two nodes. */
+function streamReadContinues(seed: number): Promise<void> {
+  const world = new CacheWorld({ seed, shards: 2 });
+  world.ask(['ACL', 'SETUSER', 'default', '-xrevrange']);
+  return world.play(async () => {
+    const [reader, producer] = [await world.connect(OPTIONS), await world.connect(OPTIONS)];
+    await producer.call('XADD', 'b', '1-1', 'f', 'old');
+    const keys = ['b', 'a', '{b}new'];
+    const read = reader.call('XREAD', 'BLOCK', 0, 'STREAMS', ...keys, '$', '$', '+');
+    await world.sleep(500);
+    world.network.hideClient(world.ownerOf(reader));
+    await kill(world, homeLeader(world));
+    for (const key of keys) for (const id of ['2-1', '2-2']) await producer.call('XADD', key, id, 'f', 'new');
+    world.network.showClient(world.ownerOf(reader), 1);
+    const entries = ['2-1', '2-2'].map((id) => [id, ['f', 'new']]);
+    assert.deepEqual(await read, new Map(keys.map((key) => [key, entries])));
+  });
+}
+
+/** A node that shuts down has a long pop that its client hasn't read. Its time is up once it has begun to requeue the pop. */
+function longPopInShutdown(seed: number): Promise<void> {
+  const world = new CacheWorld({ seed, shards: 1 });
+  return world.play(async () => {
+    const [worker, producer] = [await world.connect(OPTIONS), await world.connect(OPTIONS)];
+    const elements = Array.from({ length: 12 }, (_, i) => `${i}`.padEnd(512 * 1024, '.'));
+    for (const element of elements) await producer.call('RPUSH', 'staged', element);
+    const popped = worker.list('jobs').popLeft({ wait: '1m', count: elements.length });
+    await world.sleep(500);
+    const node = world.leaderOf(1);
+    world.network.hideClient(world.ownerOf(worker));
+    await producer.call('RENAME', 'staged', 'jobs');
+    await world.sleep(200);
+    assert.equal(await producer.call('LLEN', 'jobs'), 0);
+    Object.assign(node.settings.shutdown, { timeoutMs: 1500 });
+    world.cluster.stop(node, () => undefined);
+    while ((await producer.call('LLEN', 'jobs')) === 0);
+    assert.ok(node.life !== null, 'the node has already stopped');
+    world.cluster.crash(node, 'kill');
+    world.network.showClient(world.ownerOf(worker), 1);
+    assert.ok((await popped).join() === elements.join(), 'the pop returned other elements');
+    assert.equal(await producer.call('LLEN', 'jobs'), 0);
   });
 }
 
@@ -280,5 +331,8 @@ export const SDK_SCENARIOS = {
     interrupt(seed, 'calls on keys that cross-shard writes share', 'a broken connection'),
   popAfterDeadline: (seed: number) => abandonedPops(seed, 'deadline'),
   popAfterAbort: (seed: number) => abandonedPops(seed, 'abort'),
+  popAfterClose: (seed: number) => abandonedPops(seed, 'close'),
+  streamReadContinues,
+  longPopInShutdown,
   nodeIsCutOff,
 };

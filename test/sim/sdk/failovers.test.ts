@@ -18,4 +18,12 @@ test('BL9 a pop whose deadline passes after its node has died has an unknown out
 
 test('BL9 a pop that is aborted after its node has died loses nothing', () => SDK_SCENARIOS.popAfterAbort(1));
 
+test('BL9 a pop whose client is closed after its node has died loses nothing', () =>
+  SDK_SCENARIOS.popAfterClose(1));
+
+test('BL9 a long pop loses nothing if its node runs out of time to shut down', () =>
+  SDK_SCENARIOS.longPopInShutdown(1));
+
+test('BL9 an XREAD with $ or + misses no entry if its node dies', () => SDK_SCENARIOS.streamReadContinues(1));
+
 test('BL9 waiting calls leave a node that is cut off from the others', () => SDK_SCENARIOS.nodeIsCutOff(1));

@@ -47,6 +47,7 @@ const HEADER: RequestHeader = {
   waitsForLongRequests: false,
   acceptsLargeValues: false,
   order: 0,
+  requeueSequence: 0,
   confirmId: 0,
   cancelId: 0,
   wantSession: false,

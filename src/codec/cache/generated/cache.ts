@@ -51,9 +51,11 @@ export interface RequestHeader {
   readonly acceptsLargeValues: boolean;
   /** Pipeline only. */
   readonly order: number;
+  /** Pipeline only. If set, a `resolve` looks nothing up. Its shard requeues what the session's blocking pop with this sequence has taken, and rejects that pop from then on. The operation needs a higher sequence of its own. Its reply is the number of pops that were undone, or an array if the shard no longer has the elements. */
+  readonly requeueSequence: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false, order: 0 }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false, order: 0, requeueSequence: 0 }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -77,6 +79,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 19: m.waitsForLongRequests = r.expect(tag, 0).bool(); return;
       case 20: m.acceptsLargeValues = r.expect(tag, 0).bool(); return;
       case 21: m.order = r.expect(tag, 0).uint32(); return;
+      case 22: m.requeueSequence = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -102,6 +105,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeBool(w, 19, m.waitsForLongRequests);
     pb.writeBool(w, 20, m.acceptsLargeValues);
     pb.writeUint32(w, 21, m.order);
+    pb.writeUint64(w, 22, m.requeueSequence);
   },
 });
 

@@ -1,6 +1,6 @@
 /** How a shard undoes pops: for a node that requeues them, and for one that has gone silent. */
 import { createHash } from 'node:crypto';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, must, NO_PLACEMENTS, slotOfKey } from '../../../../src/base/index.js';
 import {
   appendRequeue,
@@ -9,12 +9,14 @@ import {
   encodeRedeliver,
   encodeSetBudget,
   readRequeueResult,
+  REQUEUE_FOR_CLIENT,
+  REQUEUE_UNLESS_CLAIMED,
   UNACKNOWLEDGED_BYTES_MAX,
   UNDO_PIECE_BYTES,
   UndoPieces,
   type Kv,
 } from '../../../../src/kv/index.js';
-import { beginCommand, Op, Tag } from '../../../../src/protocol/index.js';
+import { beginCommand, HeaderFlag, Op, Tag } from '../../../../src/protocol/index.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';
@@ -235,6 +237,69 @@ test.each(['sealed', 'migrated'])(
     expect([d.run(acknowledge(1, 2, 3)), d.kv.unacknowledgedPops.size]).toEqual([3n, 0]);
   },
 );
+
+/** A try of a blocking call whose own session is 77, in the session of a node. */
+function ofCall(line: string): Uint8Array {
+  const inner = cmd.inSession(request(line), { sequence: 1 });
+  inner[1] = (inner[1] as number) | HeaderFlag.connectionSession;
+  return ofNode(inner, 1, { session: 78 });
+}
+
+const lookUp = (d: RuleDriver, sequence: number): unknown => d.run(cmd.inSession(RESOLVE, { sequence }));
+const requeueForClient = (d: RuleDriver, sequence = 3, owner = 5): unknown =>
+  d.run(cmd.inSession(requeue(1, REQUEUE_FOR_CLIENT), { sequence, owner }));
+const requeueForNode = (d: RuleDriver): unknown => d.run(requeue(1, REQUEUE_UNLESS_CLAIMED));
+
+describe("BL9 a blocking call's pop", () => {
+  test.each(POPS.filter(([pop]) => pop.startsWith('b')))('%s is undone once', (pop, fill, show) => {
+    for (const [first, second] of [
+      [requeueForClient, requeueForNode],
+      [requeueForNode, requeueForClient],
+    ] as const) {
+      const d = new RuleDriver();
+      d.run(request(fill));
+      const before = resultOf(d, request(show));
+      resultOf(d, ofCall(pop));
+      d.kv = loadedFrom(chunksOf(d.kv));
+      expect([first(d), second(d), requeueForClient(d, 4)]).toEqual([1n, 0n, 0n]);
+      expect(resultOf(d, request(show))).toEqual(before);
+    }
+  });
+
+  test('is undone only by its own user once it is claimed', () => {
+    const d = new RuleDriver();
+    d.run(request(LIST[0]));
+    resultOf(d, ofCall('blpop q 0'));
+    lookUp(d, 2);
+    expect([requeueForNode(d), requeueForClient(d, 3, 6)]).toEqual([0n, '-sessionExpired']);
+    expect([lookUp(d, 1), requeueForClient(d), d.read(request('llen q'))]).toEqual([['$q', '$a'], 1n, 4n]);
+  });
+
+  test('takes nothing after its client has given up', () => {
+    const d = new RuleDriver();
+    d.run(request(LIST[0]));
+    expect([requeueForClient(d), d.run(ofCall('blpop q 0'))]).toEqual([0n, '-connectionEnded']);
+    expect(d.read(request('llen q'))).toBe(4n);
+  });
+
+  test('is left to its node if the shard has no reply that it can undo', () => {
+    const d = new RuleDriver();
+    d.run(request('rpush q victim x'));
+    expect(requeueForNode(d)).toEqual([0n, 0n]);
+    d.run(cmd.inSession(request('lpop q 2'), { sequence: 1 }));
+    expect([requeueForClient(d), d.read(request('exists victim q'))]).toEqual([[0n, 0n], 0n]);
+  });
+
+  test('cannot be looked up until its elements have followed their key', () => {
+    const d = new RuleDriver();
+    d.run(request(LIST[0]));
+    resultOf(d, ofCall('blpop q 0'));
+    const { state } = d.kv as Kv & LocalState;
+    state.setOwnership({ firstSlot: 0, lastSlot: 0, placements: NO_PLACEMENTS, epoch: 1, next: null });
+    expect([requeueForNode(d), lookUp(d, 1), d.run(acknowledge(1))]).toEqual([1n, '-locked', 1n]);
+    expect(resultOf(d, cmd.inSession(RESOLVE, { sequence: 1 }))).toEqual(Uint8Array.of(Tag.nullArray));
+  });
+});
 
 test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
   'the undo %j is malformed',
