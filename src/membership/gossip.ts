@@ -4,8 +4,8 @@
  *
  * When this node becomes a leader, it notifies every node immediately. In addition, in each period it sends one random
  * node everything that changed since that node's last update, so that nodes also learn the leaders of groups they
- * aren't in. Frames are lost only when a link goes down. After a link failure, and once a minute regardless, the peer
- * gets the full state again.
+ * aren't in. Frames are lost only when a link goes down, so the peer then gets the full state again. Once a minute, it
+ * gets everything but the hints again, whose size grows with the number of shards.
  */
 import { ByteWriter, type GroupId, type MapVersion, type MonoMs, type NodeId } from '../base/index.js';
 import {
@@ -27,8 +27,7 @@ import { toShardMap, type ClusterView } from './cluster-view.js';
 import type { PeerRegistry } from './peer-registry.js';
 
 const PERIOD_MS = 250;
-/** Every peer gets the full state again after this many periods. */
-const PERIODS_PER_FULL_SYNC = 240;
+const PERIODS_PER_REPEAT = 240;
 /** Maximum hints per frame. The rest follow in the next period. */
 const HINTS_MAX = 4096;
 
@@ -80,6 +79,8 @@ export class Gossip {
   private readonly peerStates = new Map<NodeId, PeerState>();
   private periods = 0;
   private urgentVersion: MapVersion;
+  /** The newest map that this node has asked for in this period. */
+  private requestedVersion: MapVersion = 0;
 
   constructor(private readonly deps: GossipDeps) {
     this.urgentVersion = urgentVersionOf(deps.view.state);
@@ -93,8 +94,12 @@ export class Gossip {
     if (this.stopped) return;
     const { view, nodeId, bootNumber, silentNodes } = this.deps;
     const peers = this.deps.book.nodes();
-    if (++this.periods % PERIODS_PER_FULL_SYNC === 0) {
-      this.peerStates.clear();
+    this.requestedVersion = 0;
+    if (++this.periods % PERIODS_PER_REPEAT === 0) {
+      for (const [peer, { cursor }] of this.peerStates) {
+        if (peers.includes(peer)) this.peerStates.set(peer, { ...NOTHING, cursor });
+        else this.peerStates.delete(peer);
+      }
       view.reachability.retain(new Set([nodeId, ...peers]));
     }
     if (this.periods >= PERIODS_UNTIL_FIRST_REPORT)
@@ -159,10 +164,14 @@ export class Gossip {
     if (this.deps.view.hints.update(group, term, configurationVersion, node)) this.deps.onHints();
   }
 
-  /** Called with the map version in a peer's frame. Requests that map if it is newer. */
+  /**
+   * Called with the map version in a peer's frame. Requests that map if it is newer, but only once in a period, because
+   * every frame from every peer names it until it arrives.
+   */
   onMapVersion(from: NodeId, version: MapVersion): void {
-    if (!this.deps.view.isNewer(version)) return;
-    this.deps.peers.send(from, 'forward', encodeMapRequest(this.w, this.deps.view.version));
+    const { view, peers } = this.deps;
+    if (version <= this.requestedVersion || !view.isNewer(version)) return;
+    if (peers.send(from, 'forward', encodeMapRequest(this.w, view.version))) this.requestedVersion = version;
   }
 
   onMapRequest(from: NodeId, known: MapVersion): void {
