@@ -340,7 +340,7 @@ export class Interests implements BusListener {
   private readonly knownBy = new Map<NodeId, number>();
   private waiters: Waiter[] = [];
   private cancelRetry: CancelTimer | null = null;
-  private readonly changeListeners: (() => void)[] = [];
+  private readonly changeListeners: ((node: NodeId) => void)[] = [];
   /** Caches which nodes have each interest. Cleared after every change. */
   private readonly wantedBy = new Map<Interest, readonly NodeId[]>();
   private readonly w = new ByteWriter(8);
@@ -353,8 +353,11 @@ export class Interests implements BusListener {
     bus.listen([BusTopic.interests, BusTopic.interestsKnown], this);
   }
 
-  /** Calls `listener` whenever any node's interests change, before the change is acknowledged. */
-  onChange(listener: () => void): void {
+  /**
+   * Calls `listener` whenever a node's interests may have changed, before the change is acknowledged. 0 stands for this
+   * node.
+   */
+  onChange(listener: (node: NodeId) => void): void {
     this.changeListeners.push(listener);
   }
 
@@ -405,11 +408,11 @@ export class Interests implements BusListener {
     this.interestsOf.set(from, interests);
     if (topic === BusTopic.interestsKnown) {
       this.knownBy.set(from, number);
-      if (isNews) this.changed();
+      if (isNews) this.changed(from);
       this.settle();
       return;
     }
-    this.changed();
+    this.changed(from);
     this.w.reset();
     this.w.u32(number);
     this.w.u8(this.own);
@@ -419,24 +422,24 @@ export class Interests implements BusListener {
   onLinkUp(node: NodeId): void {
     this.knownBy.delete(node);
     this.sendInterests(node);
-    this.changed();
+    this.changed(node);
   }
 
-  onLinkDown(): void {
-    this.changed();
+  onLinkDown(node: NodeId): void {
+    this.changed(node);
     this.settle();
   }
 
   private change(own: number): void {
     this.own = own;
     this.number = (this.number + 1) >>> 0;
-    this.changed();
+    this.changed(0);
     for (const node of this.bus.linked()) this.sendInterests(node);
   }
 
-  private changed(): void {
+  private changed(node: NodeId): void {
     this.wantedBy.clear();
-    for (const listener of this.changeListeners) listener();
+    for (const listener of this.changeListeners) listener(node);
   }
 
   private sendInterests(node: NodeId): void {

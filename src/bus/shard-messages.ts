@@ -96,7 +96,7 @@ export class ShardMessages implements BusListener {
   private keptBytes = 0;
   /** The last term in which each replica has sent its kept messages, and in which it has announced its position. */
   private readonly repeatedIn = new WeakMap<PublishingReplica, Term>();
-  private announcedIn = new WeakMap<PublishingReplica, Term>();
+  private readonly announcedIn = new WeakMap<PublishingReplica, Term>();
 
   constructor(private readonly deps: ShardMessagesDeps) {
     const { bus, interests } = deps;
@@ -107,11 +107,10 @@ export class ShardMessages implements BusListener {
       if (r.u8() === 1) this.syncReceivers(r.u64(), done);
       else this.takeCount(r.u64(), done);
     });
-    interests.onChange(() => {
+    interests.onChange((node) => {
       if (interests.has(Interest.messages)) this.positions.begin();
       else this.positions.end();
-      this.announcedIn = new WeakMap();
-      this.announce();
+      this.announce(node === 0 ? deps.nodeId : node);
     });
   }
 
@@ -181,18 +180,24 @@ export class ShardMessages implements BusListener {
     );
   }
 
-  /** Tells the nodes where the shards that this node leads are. */
-  private announce(): void {
+  /**
+   * Tells the nodes that may not know it where the shards that this node leads are. A node whose interests have `changed`
+   * may have forgotten that, even if this node never saw it without subscribers.
+   */
+  private announce(changed: NodeId | null = null): void {
     const wanting = this.deps.interests.nodesWanting(Interest.messages);
     const added = wanting.filter((node) => !this.receivers.has(node));
     if (added.length > 0 || wanting.length !== this.receivers.size) this.receivers = new Set(wanting);
-    if (added.length > 0) this.announcedIn = new WeakMap();
     if (!this.isWanted) return;
+    const uninformed = [...wanting, this.deps.nodeId].filter(
+      (node) => node === changed || added.includes(node),
+    );
     for (const replica of this.deps.replicas()) {
       const newest = replica.machine.publishedBatches;
       if (replica.raft.role !== 'leader' || newest === undefined) continue;
       if (added.length > 0) this.repeat(replica, added);
-      this.announceShard(replica, newest);
+      if (this.announcedIn.get(replica) !== replica.raft.term) this.announceShard(replica, newest);
+      else if (uninformed.length > 0) this.send(replica, newest, NO_MESSAGES, uninformed);
     }
   }
 
