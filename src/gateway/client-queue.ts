@@ -89,6 +89,10 @@ export class ClientQueue {
   lastRepliedSequence = 0;
   /** The shard that ran the request whose result is being delivered. A transaction has `SEVERAL_SHARDS`. */
   resultShard: GroupId = SEVERAL_SHARDS;
+  /** The shards of the transaction whose result is being delivered. It is null for any other result. */
+  transactionShards: readonly GroupId[] | null = null;
+  /** If set, it collects the shards in which held requests may run. */
+  plannedShards: Set<GroupId> | null = null;
   /** The newest request's index in the table of pending commands, or -1. The table maintains it. */
   newestIndex = -1;
   /**
@@ -251,6 +255,7 @@ export class ClientQueue {
     held.map = map;
     held.shards =
       typeof division === 'string' ? [] : division.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
+    if (this.plannedShards !== null) for (const shard of held.shards) this.plannedShards.add(shard);
   }
 
   endHolding(): void {

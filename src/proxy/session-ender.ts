@@ -33,14 +33,16 @@ export class SessionEnder {
     return this.waiting.size + this.attempts.size;
   }
 
-  /** The application has the replies up to `delivered`. */
-  add(login: Words, token: string, delivered: number): void {
+  /**
+   * The application has the replies up to `delivered`. `onlyNode` is the session's node if it was never resumed. That node
+   * knows which shards the session has used, whereas any other has to write to all of them.
+   */
+  add(login: Words, token: string, delivered: number, onlyNode: KnownNode | null): void {
     if (this.waiting.size >= WAITING_MAX) return this.giveUp('too many sessions are waiting to be ended');
-    const commands = [HEALTH, login, ['SESSION', 'END', token, String(delivered)]].filter(
-      ({ length }) => length > 0,
-    );
+    const end = ['SESSION', 'END', token, String(delivered), ...(onlyNode === null ? [] : ['UNMOVED'])];
+    const commands = [HEALTH, login, end].filter(({ length }) => length > 0);
     const nowMs = this.ports.clock.monoMs();
-    this.waiting.add({ commands, addedMs: nowMs, dueMs: nowMs, failures: 0, node: null });
+    this.waiting.add({ commands, addedMs: nowMs, dueMs: nowMs, failures: 0, node: onlyNode });
     this.startDue();
   }
 
@@ -67,7 +69,8 @@ export class SessionEnder {
   }
 
   private start(ending: Ending): void {
-    const node = (ending.node = this.nodes.choose(ending.node));
+    const first = ending.failures === 0 && ending.node?.status === 'healthy' ? ending.node : null;
+    const node = (ending.node = first ?? this.nodes.choose(ending.failures === 0 ? null : ending.node));
     let replies = 0;
     const finish = (): void => {
       link.destroy();

@@ -704,7 +704,12 @@ export class Upstream implements LinkListener, StateListener {
     const { session, undeliveredPop } = this;
     const isUndone = undeliveredPop !== 0 && this.application?.isGone !== false;
     if (session !== null && (isUndone || this.hasInFlight || this.idleMs < IDLE_MS || this.failures > 0))
-      this.deps.ender.add(session.login, session.token, isUndone ? undeliveredPop - 1 : this.queue.received);
+      this.deps.ender.add(
+        session.login,
+        session.token,
+        isUndone ? undeliveredPop - 1 : this.queue.received,
+        session.attempt === 1 ? this.node : null,
+      );
     this.session = null;
     this.undeliveredPop = 0;
   }

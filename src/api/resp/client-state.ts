@@ -55,8 +55,8 @@ export class ClientState {
   /** Null until the first SUBSCRIBE. */
   subscriptions: ClientSubscriptions | null = null;
   /**
-   * The shards in which the client has run scripts that may write since its last PUBLISH. Null if there are none. It may
-   * contain `ANY_SHARD`.
+   * The shards in which the client has run scripts that may write since its last PUBLISH. Null if there are none. The
+   * gateway adds those of cross-shard requests (`ClientQueue.plannedShards`). `ANY_SHARD` stands for those that another node ran.
    */
   scriptShards: Set<GroupId> | null = null;
   /** Null unless CLIENT TRACKING is on. */

@@ -115,7 +115,7 @@ export class Resumable {
   /** A blocked command must not take anything in a session that can soon no longer be resumed. */
   private use(session: ConnectionSession | null): void {
     const { timers, clock } = this.deps;
-    this.close();
+    this.cancelRenewal?.();
     this.session = this.queue.session = session;
     if (session === null) return;
     session.acknowledge(this.released);
@@ -128,9 +128,11 @@ export class Resumable {
     this.cancelRenewal = timers.after(delayMs, () => this.queue.blocking?.stop());
   }
 
-  close(): void {
+  /** Call this before the gateway forgets the connection's requests. */
+  onDisconnected(): void {
     this.cancelRenewal?.();
-    this.cancelRenewal = null;
+    // A pending transaction may yet go to a shard that the session hasn't used.
+    if (this.session !== null && this.queue.total === 0) this.deps.gateway.connections.onLeft(this.session);
   }
 
   // The SESSION commands. Those that return false were sent at the wrong time.

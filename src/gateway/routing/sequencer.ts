@@ -457,7 +457,11 @@ export class Sequencer {
     results[0] = first;
     queue.held.splice(0, batch.length);
     if (queue.held.length === 0) this.endHolding(queue);
-    batch.forEach((held, at) => this.reply(held, results[at] as Uint8Array));
+    batch.forEach((held, at) => {
+      queue.transactionShards = held.shards;
+      this.reply(held, results[at] as Uint8Array);
+    });
+    queue.transactionShards = null;
   }
 }
 

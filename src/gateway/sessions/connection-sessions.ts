@@ -48,6 +48,8 @@ const RELEASE_BYTES = 512;
 const BLOCKED_BYTES_MAX = 4096;
 /** The small stored replies of further sessions stay until those sessions expire. */
 const RELEASABLE_MAX = 16_384;
+/** An older session that its client has left is ended in every shard. */
+const LEFT_MAX = 1024;
 const MAP_POLL_MS = 10;
 /** Random digits, the grant time, and a hash of those with the user and the cluster. */
 const TOKEN = /^([0-9a-f]{16})-(\d{1,14})-([0-9a-f]{16})$/;
@@ -101,6 +103,8 @@ export class ConnectionSessions {
   readonly closer: SessionCloser;
   /** The sessions that may have left small stored replies in shards, roughly oldest first. Their connections may be closed. */
   private readonly releasable = new Set<ConnectionSession>();
+  /** The shards that were used by the sessions whose first connection has closed here, by token and oldest first. */
+  private readonly left = new Map<string, readonly GroupId[]>();
 
   constructor(private readonly deps: ConnectionSessionsDeps) {
     const { dispatcher, clock, timers } = deps;
@@ -142,6 +146,19 @@ export class ConnectionSessions {
     if (random === undefined || !this.deps.sessionClock.allows(Number(grantedMs))) return null;
     const session = this.sessionOf(user, random, Number(grantedMs), attempt);
     return session.token === token ? session : null;
+  }
+
+  /** Notes that the session's connection has closed, and will send nothing more to any shard. */
+  onLeft(session: ConnectionSession): void {
+    const { left } = this;
+    if (session.attempt > 1) return;
+    if (left.size >= LEFT_MAX) left.delete(left.keys().next().value as string);
+    left.set(session.token, [...session.shards.keys()]);
+  }
+
+  /** The shards that the session's first attempt has used, or null if this node doesn't know them all. */
+  shardsLeftBy({ token }: ConnectionSession): readonly GroupId[] | null {
+    return this.left.get(token) ?? null;
   }
 
   private sessionOf(user: string, random: string, grantedMs: number, attempt: number): ConnectionSession {
@@ -190,6 +207,10 @@ export class ConnectionSession implements QueueSession {
     this.endMs = deps.clock.monoMs() + SESSION_LIFETIME_MS;
   }
 
+  get attempt(): number {
+    return this.tag.attempt;
+  }
+
   /** How long it is until new commands need a new session. A step of the session clock shortens that. */
   leftMs(nowMs: MonoMs): number {
     return Math.max(0, this.renewAtMs - this.deps.sessionClock.atMs(nowMs));
@@ -228,16 +249,24 @@ export class ConnectionSession implements QueueSession {
 
   /** Ends the earlier attempts, and finds their stored replies. `done` is never called from inside this call. */
   resume(received: number, done: (outcome: FenceOutcome) => void): void {
-    this.fenceAll(Op.fence, received, done);
+    this.fence(Op.fence, received, null, done);
   }
 
-  /** Like `resume`, but ends all attempts, and requeues what the pops after `received` took. */
-  end(received: number, done: (outcome: FenceOutcome) => void): void {
-    this.fenceAll(Op.endSession, received, done);
+  /**
+   * Like `resume`, but ends all attempts, and requeues what the pops after `received` took. `used` has every shard that
+   * an attempt has sent anything to, or is null if those aren't known.
+   */
+  end(received: number, used: readonly GroupId[] | null, done: (outcome: FenceOutcome) => void): void {
+    this.fence(Op.endSession, received, used, done);
   }
 
   /** A shard's ownership epoch shows whether it is moving keys to a shard that this node doesn't know yet. */
-  private fenceAll(op: Op, received: number, done: (outcome: FenceOutcome) => void): void {
+  private fence(
+    op: Op,
+    received: number,
+    only: readonly GroupId[] | null,
+    done: (outcome: FenceOutcome) => void,
+  ): void {
     const { clock, timers, limits } = this.deps;
     const deadline = clock.monoMs() + limits.requestTimeoutMs;
     const fenced = new Set<GroupId>();
@@ -257,11 +286,13 @@ export class ConnectionSession implements QueueSession {
       });
     const next = (outcomes: readonly FenceOutcome[] = []): void => {
       if (outcomes.includes('ended')) return done('ended');
-      const { version, allShards } = this.deps.map();
-      const shards = allShards.map(({ id }) => id).filter((id) => !fenced.has(id));
+      const map = this.deps.map();
+      const needed = only?.filter((id) => map.shard(id) !== null) ?? map.allShards.map(({ id }) => id);
+      const shards = needed.filter((id) => !fenced.has(id));
       if (outcomes.includes('unavailable')) done('unavailable');
       else if (shards.length > 0) gather(shards, fenceShard, next);
-      else if (version >= versionNeeded && fenced.size > 0) done('done');
+      else if (only !== null) timers.soon(() => done('done'));
+      else if (map.version >= versionNeeded && fenced.size > 0) done('done');
       else if (clock.monoMs() < deadline) timers.after(MAP_POLL_MS, () => next());
       else done('unavailable');
     };

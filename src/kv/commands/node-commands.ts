@@ -104,7 +104,7 @@ session|ack 3 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connectio
 session|begin -2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|cluster 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|continue -2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
-session|end 4 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|end -4 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|health 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|help 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 session|nodes 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -

@@ -27,7 +27,6 @@ import {
 } from '../../script-calls.js';
 import { DIGEST_LENGTH } from '../../script-cache.js';
 import { declaresNoWrites } from '../../script-store.js';
-import { ANY_SHARD } from '../client-state.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 import { appendFacts, prepareFacts } from './script-facts.js';
 
@@ -60,8 +59,8 @@ function submitScript(c: CommandContext, command: Command): void {
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
   if (!isReadOnly(command)) {
-    const shard = slot === ACROSS_SHARDS ? ANY_SHARD : server.directory.map().shardIdOfSlot(slot);
-    (c.client.scriptShards ??= new Set()).add(shard);
+    const shards = (c.client.scriptShards ??= new Set());
+    if (slot !== ACROSS_SHARDS) shards.add(server.directory.map().shardIdOfSlot(slot));
   }
   if (c.client.tracking !== null && !runsAsRead(command, script))
     server.tracking.onScriptWrite(c.client.tracking);

@@ -110,7 +110,12 @@ function runBegin(c: CommandContext): void {
 }
 
 function runEnd(c: CommandContext): void {
-  sessionOf(c, textOf(c.args, 2)).end(numberAt(c.args, 3), replyAfterFence(c));
+  const { args, server } = c;
+  const isUnmoved = args.count > 4;
+  if (args.count > 5 || (isUnmoved && textOf(args, 4).toLowerCase() !== 'unmoved')) reject(SYNTAX_ERROR);
+  const session = sessionOf(c, textOf(args, 2));
+  const used = isUnmoved ? server.gateway.connections.shardsLeftBy(session) : null;
+  session.end(numberAt(args, 3), used, replyAfterFence(c));
 }
 
 function expectInTime(isInTime: boolean | undefined): void {
@@ -174,7 +179,7 @@ export const SESSION_COMMAND: NodeCommand = {
       '    Continue after a resend request.',
       'RELEASE',
       '    Give up the session of an idle connection.',
-      'END <token> <n>',
+      'END <token> <n> [UNMOVED]',
       '    End a session, and requeue what its pops after this number took.',
       'NODES',
       '    List the addresses of the nodes, best first.',

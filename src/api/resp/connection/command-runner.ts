@@ -500,7 +500,7 @@ export class CommandRunner
     }
     if (publishes || followsOtherKind) this.hasPublished = publishes === true;
     if (shards === null) return true;
-    client.scriptShards = null;
+    client.scriptShards = queue.plannedShards = null;
     if (!server.shardMessages.isWanted) return true;
     const ids = shards.has(ANY_SHARD) ? server.gateway.shards().map(({ shard }) => shard) : [...shards];
     const leaders = new Set(ids.map((shard) => server.directory.leaderOf(shard)));
@@ -626,9 +626,10 @@ export class CommandRunner
     encoder.queries.beginParts(reply, builder.isBlocking);
     const token = encoder.queries.addPart();
     this.client.tracking?.writes?.onSent(token);
+    if (hasRun && slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
     if (hasRun) return this.replay(resumable, token, builder.shape);
     if (slot === NO_SLOT) return this.onResult(token, OK_RESULT, 0, 1);
-    if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
+    if (slot === ACROSS_SHARDS) this.queue.plannedShards = this.client.scriptShards;
     allowSlices(encoded.buffer, 0);
     if (!reply.isWrite) allowStreams(encoded.buffer);
     const request = this.requestOf(encoded, token).toSlot(slot);
@@ -684,7 +685,7 @@ export class CommandRunner
   close(): void {
     if (this.isClosed) return;
     this.isClosed = true;
-    this.client.resumable?.close();
+    this.client.resumable?.onDisconnected();
     this.continuation = null;
     // The client may resume its watch on another node.
     if (this.client.resumable !== null) this.client.transaction.watched?.abandon();
@@ -828,6 +829,7 @@ export class CommandRunner
     if (this.client.isNoTouch) markAsNoTouch(scratch.buffer);
     const sequence = this.addCommand(keys, scratch.length);
     this.followsSwap = slot === ACROSS_SHARDS && keys === 0;
+    if (slot === ACROSS_SHARDS) this.queue.plannedShards = this.client.scriptShards;
     if (script !== undefined) this.observer.onScriptSent(sequence, script);
     this.replies.onSubmit(sequence, slot, scratch);
     const { tracking } = this.client;
@@ -921,9 +923,7 @@ export class CommandRunner
 
   /** As a part of `onResult`, the closure would allocate a context for every result. */
   private holdResult(writes: WriteInvalidations, token: number, result: Uint8Array): void {
-    writes.hold(token, this.queue.resultShard, result.length, () =>
-      this.onResult(token, result, 0, result.length),
-    );
+    writes.hold(token, this.queue, result.length, () => this.onResult(token, result, 0, result.length));
   }
 
   // Replies that don't come from a shard.

@@ -9,7 +9,13 @@
  */
 import { ByteWriter, Consistency, type GroupId } from '../../../base/index.js';
 import type { KeyChanges } from '../../../bus/index.js';
-import { internalClient, Request, SEVERAL_SHARDS, type CommandGateway } from '../../../gateway/port.js';
+import {
+  internalClient,
+  Request,
+  SEVERAL_SHARDS,
+  type ClientQueue,
+  type CommandGateway,
+} from '../../../gateway/port.js';
 import { readFlags } from '../../../group/index.js';
 import { decodeChanges, encodeChanges } from '../../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../../ports/index.js';
@@ -42,19 +48,16 @@ class CatchUp {
     this.onResult(shard, bytes, start, end),
   );
   private readonly cancelTimeout: CancelTimer;
-  /** A cross-shard write is acknowledged before all of its shards have applied it. */
-  private readonly isAcrossShards: boolean;
 
   constructor(
     private readonly all: CatchUps,
     shards: ReadonlySet<GroupId>,
+    /** A cross-shard write is acknowledged before all of its shards have applied it. */
+    private readonly isAcrossShards: boolean,
     private readonly done: (hasCaughtUp: boolean) => void,
   ) {
-    const { gateway, timers } = all.deps;
-    this.cancelTimeout = timers.after(CATCH_UP_MS_MAX, () => this.end(false));
-    this.isAcrossShards = shards.has(SEVERAL_SHARDS);
-    for (const shard of this.isAcrossShards ? gateway.shards().map((each) => each.shard) : shards)
-      this.ask(shard);
+    this.cancelTimeout = all.deps.timers.after(CATCH_UP_MS_MAX, () => this.end(false));
+    for (const shard of shards) this.ask(shard);
   }
 
   private ask(shard: GroupId): void {
@@ -99,8 +102,10 @@ export class CatchUps {
   constructor(readonly deps: CatchUpDeps) {}
 
   /** `done` is called once, in a later turn. */
-  start(shards: ReadonlySet<GroupId>, done: (hasCaughtUp: boolean) => void): void {
-    this.running.add(new CatchUp(this, shards, done));
+  start(results: readonly HeldResult[], done: (hasCaughtUp: boolean) => void): void {
+    const shards = new Set(results.flatMap((result) => result.shards));
+    const isAcrossShards = results.some((result) => result.isAcrossShards);
+    this.running.add(new CatchUp(this, shards, isAcrossShards, done));
   }
 
   /** Call this when changes have arrived. */
@@ -122,7 +127,9 @@ interface Write {
 
 interface HeldResult {
   readonly write: Write;
-  readonly shard: GroupId;
+  /** Where the write ran. */
+  readonly shards: readonly GroupId[];
+  readonly isAcrossShards: boolean;
   readonly bytes: number;
   readonly deliver: () => void;
 }
@@ -204,17 +211,21 @@ export class WriteInvalidations {
     return false;
   }
 
-  /** `shard` is where the write ran, and `bytes` is the size of its result. */
-  hold(token: number, shard: GroupId, bytes: number, deliver: () => void): void {
+  /** `queue` is delivering the write's result, whose size is `bytes`. */
+  hold(token: number, queue: ClientQueue, bytes: number, deliver: () => void): void {
+    const { gateway, timers } = this.catchUps.deps;
     const write = this.sent.get(token) as Write;
     this.sent.delete(token);
-    const result = { write, shard, bytes, deliver };
+    const isAcrossShards = queue.resultShard === SEVERAL_SHARDS;
+    const shards = isAcrossShards
+      ? (queue.transactionShards ?? gateway.shards().map(({ shard }) => shard))
+      : [queue.resultShard];
+    const result = { write, shards, isAcrossShards, bytes, deliver };
     this.held.add(result);
     this.uncovered.push(result);
     this.heldBytes += bytes;
     if (this.isCatchingUp) return;
     this.isCatchingUp = true;
-    const { timers } = this.catchUps.deps;
     if (write.keys === null) timers.soon(() => this.catchUp());
     else timers.after(ASK_AFTER_MS, () => this.catchUp());
   }
@@ -225,7 +236,7 @@ export class WriteInvalidations {
     this.uncovered = [];
     this.isCatchingUp = results.length > 0;
     if (!this.isCatchingUp) return;
-    this.catchUps.start(new Set(results.map(({ shard }) => shard)), (hasCaughtUp) => {
+    this.catchUps.start(results, (hasCaughtUp) => {
       if (!hasCaughtUp && results.some((result) => this.held.has(result))) this.sender.invalidateAll();
       this.sender.afterInvalidations(() => this.deliver(results));
       this.catchUp();
