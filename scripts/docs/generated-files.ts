@@ -2,6 +2,7 @@
 import path from 'node:path';
 
 import { benchmarksPage, sizingPage } from '../bench/results/docs-table.js';
+import { scaleOutChart, scaleOutPage } from '../bench/scale-out/page.js';
 import { alertRules, chartAlertRules } from './alerts.js';
 import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
@@ -19,6 +20,8 @@ export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   'docs/reference/limits.md': limitsPage,
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/benchmarks.md': () => benchmarksPage(ROOT),
+  'docs/reference/scale-out.md': () => scaleOutPage(ROOT),
+  'docs/benchmarks/scale-out.svg': () => scaleOutChart(ROOT),
   'docs/operations/sizing.md': () => sizingPage(ROOT),
   'deploy/prometheus/alerts.yml': alertRules,
   'deploy/helm/quorate/files/alerts.yml': chartAlertRules,

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { table } from '../../docs/table.js';
 import { withBlocks } from '../results/docs-table.js';
 import { text } from '../scaling/plot.js';
-import { COUNTS, type Measurement } from './counts.js';
+import { COUNTS, scaleOutProblems, type Measurement } from './counts.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './workloads.js';
 
 export const MODES = ['simulator', 'processes'] as const;
@@ -58,7 +58,9 @@ export function scaleOutPage(root: string): string {
       ...cellsOf(each),
     ]);
     const sources = [...new Set(saved[mode].map(({ conditions }) => `- ${conditions}.\n`))].join('');
-    const block = `${table(['Workload', 'Nodes', ...COUNT_TITLES], rows)}\n${sources}`;
+    const problems = mode === 'simulator' ? scaleOutProblems(saved[mode]) : [];
+    const missed = problems.map((problem) => `- **Missed:** ${problem}.\n`).join('');
+    const block = `${table(['Workload', 'Nodes', ...COUNT_TITLES], rows)}\n${sources}${missed}`;
     return [`npm run bench -- scale-out --only ${mode} --docs`, block] as const;
   });
   return withBlocks(root, PAGE, Object.fromEntries(blocks));
