@@ -90,6 +90,8 @@ interface WaitingLogin {
 
 export class AccessControl {
   table: UserTable = NO_USERS;
+  /** The table is from before the node's restart, and may have changed meanwhile. */
+  mayBeOutdated = false;
   readonly audit: AuditTrail;
   readonly correlationIds: CorrelationIds;
   readonly aclLog: AclLog;

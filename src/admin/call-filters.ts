@@ -24,6 +24,7 @@ export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
   'fence',
   'writeCheckpoint',
   'cutStep',
+  'getState',
   'storeUsers',
   'storeFunctions',
 ]);

@@ -25,6 +25,7 @@ export {
 export {
   askAllStatuses,
   askStatuses,
+  callNode,
   formatRejection,
   isForwarded,
   nameOf,

@@ -117,7 +117,7 @@ export class ClusterNode {
   readonly replicas: ReplicaParts;
   readonly admin: AdminParts;
   /** The control calls that only a member can handle. */
-  readonly handlers: Omit<CallHandlers, 'status' | 'hello' | 'init' | 'bootstrap'>;
+  readonly handlers: Omit<CallHandlers, 'status' | 'hello' | 'init' | 'bootstrap' | 'getState'>;
   /** The node is reading its checkpoints, and has no links to other nodes yet. */
   isLoading = true;
   private readonly dispatcher: Dispatcher;
@@ -226,7 +226,7 @@ export class ClusterNode {
       served: this.served,
       isReading: () => this.isLoading,
       // If this fails, `start` tries again and reports the error.
-      onAlone: () => this.listeners.open(() => undefined),
+      onAlone: () => access.whenConfirmed(() => this.listeners.open(() => undefined)),
     }));
 
     const routing = createGateway({

@@ -38,7 +38,7 @@ import {
   type LogStore,
   type RecoveredGroup,
 } from '../storage/index.js';
-import { atClientsPort, CallLogins, NodeAccess, withCallLog } from '../admin/index.js';
+import { atClientsPort, CallLogins, catchUpOnUsers, NodeAccess, withCallLog } from '../admin/index.js';
 import {
   AddressProblems,
   advertisedAddress,
@@ -390,6 +390,7 @@ class QuorateNode implements Node {
     };
     const lost = membership === null ? [] : createLostReplicas(membership.nodeId, membership.state, store);
     const { self, ports, addressProblems: problems } = this;
+    this.access.self = self;
     checkAdvertisedAddress({
       self,
       client: ports.controlClient,
@@ -400,23 +401,33 @@ class QuorateNode implements Node {
     const begin = (): void => {
       if (membership === null) this.listenToNodes(() => this.reservePorts(done), done);
       else
-        this.listenToNodes(
-          () => this.startMember(membership, [...store.recovered.groups, ...lost], false, done),
-          done,
-        );
+        this.listenToNodes(() => this.resume(membership, [...store.recovered.groups, ...lost], done), done);
     };
     this.flush(store, () => this.secret.load(self.addresses.peer, membership, begin));
   }
 
+  /** Starts a node that was a member before. Clients can reach no data until then, so it updates its users first. */
+  private resume(
+    membership: Membership,
+    groups: readonly RecoveredGroup[],
+    done: (error: Error | null) => void,
+  ): void {
+    const { access, ports } = this;
+    const isUnlinked = (): boolean => !this.stopped && this.clusterNode?.isLoading !== false;
+    catchUpOnUsers({ nodeId: membership.nodeId, access, ports, isUnlinked }, () =>
+      this.startMember(membership, groups, false, done),
+    );
+  }
+
   /**
    * Listens on the peer port for control calls from other nodes, such as the bootstrap node or nodes that join. While
-   * this node reads its checkpoints, they can only get its status.
+   * this node reads its checkpoints, they can only get its status and the cluster's state.
    */
   private listenToNodes(then: () => void, failed: (error: Error) => void): void {
     const logged = withCallLog(this.control, this.ports);
     const control: ControlHandler = (method, request, reply, ...rest) => {
       const { clusterNode } = this;
-      if (clusterNode?.isLoading !== true || method === 'status')
+      if (clusterNode?.isLoading !== true || method === 'status' || method === 'getState')
         return logged(method, request, reply, ...rest);
       const message = describeLoading('the node', clusterNode.loadingNodes.ownProgress());
       reply({ code: 'UNAVAILABLE', message }, null);
@@ -647,9 +658,15 @@ class QuorateNode implements Node {
       this.earlyCalls.push(() => this.control(method, request, reply));
       return;
     }
-    const { self, clusterNode, uninitializedNode } = this;
+    const { self, clusterNode, uninitializedNode, access } = this;
     const status = () => statusResponse(clusterNode, this.status());
-    handleControlCall({ self, clusterNode, uninitializedNode, status }, method, request, reply, timeoutMs);
+    handleControlCall(
+      { self, clusterNode, uninitializedNode, access, status },
+      method,
+      request,
+      reply,
+      timeoutMs,
+    );
   };
 }
 

@@ -86,6 +86,7 @@ const PERMISSIONS: {
   backupDone: () => toChange(ACTIONS.backup),
   archiveProgress: () => toRead(ACTIONS.backup),
   cutStep: nodeOnly,
+  getState: nodeOnly,
   holdSlotMigrations: () => onKeys(ACTIONS.restore),
   restoreState: ({ action, users }) => {
     if (action === 'get') return toRead(ACTIONS.restore);

@@ -5,8 +5,8 @@
 import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../access/index.js';
 import { decodeExactUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
 import { isRedisName } from '../../kv/index.js';
-import type { MetaState } from '../../meta/index.js';
-import type { Network } from '../../ports/index.js';
+import { knowsStart, type MetaState } from '../../meta/index.js';
+import type { Instance, Network } from '../../ports/index.js';
 import {
   clusterSettingsOf,
   exposedListeners,
@@ -34,6 +34,11 @@ export class NodeAccess {
   readonly control: AccessControl;
   /** The initial users if this node creates a cluster, or null for none. */
   firstUsers: Uint8Array | null = null;
+  /** The newest cluster state that this node has. While the node loads, it can be newer than the node's map. */
+  state: MetaState | null = null;
+  /** This run of the node, once it is known. A state that includes it is newer than the node's start. */
+  self: Instance | null = null;
+  private readonly waiting: (() => void)[] = [];
   /** Fingerprints of what is currently applied, used to detect changes. */
   private usersKey = '';
   private listsKey = '';
@@ -53,6 +58,7 @@ export class NodeAccess {
     const file = settings.auth.adminPasswordFile;
     if (settings.auth.recovery)
       ports.logger.warn('auth.recovery is on: clients on this machine have unrestricted access');
+    this.control.mayBeOutdated = state !== null;
     if (state !== null) return done(this.join(state));
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
     if (file === '') return done(onlyJoins ? null : this.rejectionToBootstrap());
@@ -93,6 +99,25 @@ export class NodeAccess {
   }
 
   onMap(state: MetaState): void {
+    if (state.mapVersion < (this.state?.mapVersion ?? 0)) return;
+    this.state = state;
+    this.applyState(state);
+    if (this.control.mayBeOutdated && this.self !== null && knowsStart(state, this.self)) this.confirm();
+  }
+
+  /** Called when the node has all changes to the users that were made while it was down. */
+  confirm(): void {
+    this.control.mayBeOutdated = false;
+    for (const run of this.waiting.splice(0)) run();
+  }
+
+  /** Calls `run` once no credential that was revoked while the node was down is accepted anymore. */
+  whenConfirmed(run: () => void): void {
+    if (this.control.mayBeOutdated && this.state?.users !== undefined) this.waiting.push(run);
+    else run();
+  }
+
+  private applyState(state: MetaState): void {
     const { allowed, auditRules } = clusterSettingsOf(state);
     const usersKey = JSON.stringify([state.users?.version, auditRules]);
     if (usersKey !== this.usersKey) {

@@ -2,6 +2,7 @@
  * Handles control calls in every node state: opening the data directory, waiting for a cluster, and running as a
  * cluster member.
  */
+import { handleGetState, type NodeAccess } from '../../admin/index.js';
 import { count, isAddress, META_GROUP, type GroupId } from '../../base/index.js';
 import { readMetaState } from '../../meta/index.js';
 import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
@@ -21,6 +22,7 @@ export interface ControlledNode {
   readonly self: Instance | null;
   readonly uninitializedNode: UninitializedNode | null;
   readonly clusterNode: ClusterNode | null;
+  readonly access: Pick<NodeAccess, 'state'>;
   readonly status: () => ControlMethods['status']['response'];
 }
 
@@ -40,6 +42,7 @@ const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING 
 /** The calls that a node handles in every state. All others are for a member's subsystems (`ClusterNode.handlers`). */
 const HANDLERS: { readonly [M in ControlMethod]?: Handler<M> } = {
   status: (node, _request, reply) => reply(null, node.status()),
+  getState: (node, request, reply) => handleGetState(node.access.state, request, reply),
   hello,
   init,
   bootstrap: bootstrapStep,

@@ -946,6 +946,45 @@ export const STORE_USERS_RESPONSE: pb.JsonMessageType<StoreUsersResponse> = /* @
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { state: pb.SCALAR_SCHEMAS.bytes }, [], []),
 });
 
+export interface GetStateRequest {
+  readonly clusterId: string;
+  /** The version of the caller's state. */
+  readonly mapVersion: number;
+}
+export const GET_STATE_REQUEST: pb.JsonMessageType<GetStateRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): GetStateRequest => ({ clusterId: '', mapVersion: 0 }),
+  readField(m: pb.Draft<GetStateRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.clusterId = r.expect(tag, 2).text(); return;
+      case 2: m.mapVersion = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<GetStateRequest>) {
+    pb.writeString(w, 1, m.clusterId);
+    pb.writeUint64(w, 2, pb.clamp64(m.mapVersion));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, mapVersion: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
+export interface GetStateResponse {
+  /** Empty unless it is newer than the caller's. */
+  readonly state: Uint8Array;
+}
+export const GET_STATE_RESPONSE: pb.JsonMessageType<GetStateResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): GetStateResponse => ({ state: pb.EMPTY_BYTES }),
+  readField(m: pb.Draft<GetStateResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.state = r.expect(tag, 2).view(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<GetStateResponse>) {
+    pb.writeBytes(w, 1, m.state);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { state: pb.SCALAR_SCHEMAS.bytes }, [], []),
+});
+
 export interface LoadFunctionsRequest {
   /** The source code of each library. It replaces any library with the same name. */
   readonly libraries: readonly Uint8Array[];
@@ -5185,6 +5224,8 @@ export const CONTROL_SERVICE = {
   users: { path: '/quorate.v1.Control/Users', request: USERS_REQUEST, response: USERS_RESPONSE },
   /** Used between nodes. Stores a new user table, unless the stored table has changed since the caller read it. */
   storeUsers: { path: '/quorate.v1.Control/StoreUsers', request: STORE_USERS_REQUEST, response: STORE_USERS_RESPONSE },
+  /** Nodes only. Returns the cluster's state as this node knows it, even while the node is loading its data. */
+  getState: { path: '/quorate.v1.Control/GetState', request: GET_STATE_REQUEST, response: GET_STATE_RESPONSE },
   /** Loads function libraries for an import or a restore. Either all of them are loaded, or none. */
   loadFunctions: { path: '/quorate.v1.Control/LoadFunctions', request: LOAD_FUNCTIONS_REQUEST, response: LOAD_FUNCTIONS_RESPONSE },
   /** Nodes only. Like StoreUsers, for the table of function libraries. */

@@ -3,9 +3,10 @@ import { expect, test } from 'vitest';
 import { authorizationOf } from '../../../src/adapters/index.js';
 import { META_GROUP } from '../../../src/base/index.js';
 import type { ControlMethod, ControlMethods, UsersRequest } from '../../../src/ports/index.js';
-import { sendRedis } from '../clients/resp-call.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
+import { ScriptedClient } from '../worlds/proxy-world.js';
 import { SCRYPT_MS } from '../../support/access.js';
 
 class UsersWorld extends PlainWorld {
@@ -132,4 +133,64 @@ test('roles authorize control calls, responses contain no hashes, and a node tha
   world.cluster.start(first);
   world.run(1_000);
   expect([world.everywhere(''), world.everywhere('monitor')]).toEqual([['UNAUTHENTICATED'], ['ok']]);
+});
+
+/** A cluster in which the user `old` was removed while `stale` was down. */
+function worldWithStaleNode() {
+  const world = new UsersWorld(1, 8);
+  const [stale, ...others] = world.cluster.machines as [Machine, Machine, Machine];
+  world.results(...['old', 'new'].map((name) => world.change(stale, 'addUser', name, 'admin')));
+  world.ask(['SET', 'k', 'before']);
+  world.run(500);
+  for (const machine of world.cluster.machines) askRedis(world, machine, ['SAVE']);
+  world.cluster.crash(stale, 'kill');
+  world.run(5000);
+  expect(world.results(world.change(others[0], 'removeUser', 'old'))).toEqual(['ok']);
+  world.run(1000);
+  const connect = (): ScriptedClient => new ScriptedClient(world, world.cluster.addresses[0] as string);
+  /** The node never finishes reading its checkpoints. */
+  const startReading = (machine: Machine): void => {
+    machine.disk.hold = (what) =>
+      /^read .*\.ckpt /.test(what) && (world.cluster.status(machine)?.replicas.length ?? 0) > 0;
+    world.cluster.start(machine);
+    world.run(4000);
+  };
+  return { world, stale, others, connect, startReading };
+}
+
+test('a node that reads its checkpoints rejects a user who was removed before or meanwhile', () => {
+  const { world, stale, others, startReading } = worldWithStaleNode();
+  startReading(stale);
+  expect(world.cluster.status(stale)?.isReading).toBe(true);
+  expect([world.everywhere('old'), world.everywhere('new')]).toEqual([['UNAUTHENTICATED'], ['ok']]);
+  world.results(world.change(others[0], 'removeUser', 'new'));
+  world.run(1100);
+  expect(world.everywhere('new')).toEqual(['UNAUTHENTICATED']);
+});
+
+test('the Redis port opens for LOADING replies only once a majority has confirmed the users', () => {
+  const { world, stale, others, connect, startReading } = worldWithStaleNode();
+  for (const machine of others) world.cluster.crash(machine, 'kill');
+  startReading(stale);
+  connect().untilClosed();
+  startReading(others[0]);
+  expect(connect().ask('AUTH old old', 'AUTH new new', 'GET k')).toEqual([
+    expect.stringMatching(/^WRONGPASS/),
+    'OK',
+    expect.stringMatching(/^LOADING/),
+  ]);
+});
+
+test("a removed user's commands that wait in a node that started alone don't run when the others return", () => {
+  const { world, stale, others, connect } = worldWithStaleNode();
+  for (const machine of others) world.cluster.crash(machine, 'kill');
+  world.cluster.start(stale);
+  world.run(2000);
+  const client = connect();
+  expect(client.ask('AUTH old old')).toEqual(['OK']);
+  client.send('SET k after');
+  for (const machine of others) world.cluster.start(machine);
+  client.untilClosed();
+  world.run(5000);
+  expect([client.replies, askRedis(world, stale, ['GET', 'k'])]).toEqual([[], 'before']);
 });

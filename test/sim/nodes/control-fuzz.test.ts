@@ -132,6 +132,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     loadFunctions: [{ libraries: [state], removesOthers: true, writer: 0 }],
     storeFunctions: [{ version: 0, table: state, readOnly: '' }],
     storeUsers: [{ version: 0, table: state }],
+    getState: [{ clusterId, mapVersion: 0 }],
     cluster: [{ forwarded: false }],
     manage: [
       ...(['admit', 'drain', 'undrain', 'remove'] as const).map((action) => ({ action, node: 2, ...asks })),

@@ -42,6 +42,8 @@ export interface AccessOwner {
   readonly client: ClientState;
   /** Stops sending messages and reading commands, and closes the connection. */
   expel(): void;
+  /** Like `expel`, but also drops the commands in progress. */
+  interrupt(): void;
 }
 
 export class ClientAccess implements Client, ConnectionLogin {
@@ -164,7 +166,9 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   onLoginEnded(): void {
     this.logOut();
-    this.owner.expel();
+    // The login may have been revoked before it began, so its waiting commands must not run.
+    if (this.deps.access.mayBeOutdated) this.owner.interrupt();
+    else this.owner.expel();
   }
 
   onPermissionsChanged(): void {

@@ -122,7 +122,7 @@ export interface CommandSource {
   /** Stops reading commands, and closes the connection once all replies have been sent. */
   quit(): void;
   /** Drops the commands in progress, and closes the connection after the replies that are ready. */
-  interrupt(): void;
+  interrupt(reason?: 'revoked'): void;
   /** Called when a reply has been added. It may have to wait for earlier replies. */
   onReply(): void;
   /** Like `onReply`, but for a result from a shard. */
@@ -1014,6 +1014,10 @@ export class CommandRunner
   expel(): void {
     this.isExpelled = true;
     this.quit();
+  }
+
+  interrupt(): void {
+    this.source.interrupt('revoked');
   }
 
   // MONITOR.

@@ -291,7 +291,7 @@ export class Connection
     this.runner.expel();
   }
 
-  interrupt(reason: 'resumable' | 'partition' | 'missed_messages' = 'resumable'): void {
+  interrupt(reason: 'resumable' | 'partition' | 'missed_messages' | 'revoked' = 'resumable'): void {
     if (this.phase === 'ended' || this.phase === 'closed') return;
     this.deps.metrics.cutOff(reason);
     this.endNow();

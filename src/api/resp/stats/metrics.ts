@@ -75,6 +75,7 @@ export class RespMetrics extends FrontEndMetrics {
       | 'client_memory'
       | 'missed_messages'
       | 'resumable'
+      | 'revoked'
       | 'partition',
   ): void {
     if (reason === 'client_memory') this.evictedClients++;

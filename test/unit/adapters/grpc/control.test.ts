@@ -89,6 +89,7 @@ const SAMPLES: {
     request: { version: 7, table: Uint8Array.of(1), readOnly: 'on', forwarded: true },
     response: { state: Uint8Array.of(2) },
   },
+  getState: { request: { clusterId: 'c', mapVersion: 2 ** 41 }, response: { state: STATE } },
   storeUsers: {
     request: { version: 7, table: Uint8Array.of(1), forwarded: true },
     response: { state: Uint8Array.of(2) },

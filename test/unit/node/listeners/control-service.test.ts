@@ -18,6 +18,7 @@ function service(context: Partial<ControlledNode>): {
     self: makeInstance(1),
     uninitializedNode: null,
     clusterNode: null,
+    access: { state: null },
     status: () => STATUS,
     ...context,
   };
