@@ -32,6 +32,7 @@ export { nodeFiles } from './disk/node-files.js';
 export {
   machineCores,
   machineMemoryBytes,
+  recentMachineMemoryBytes,
   openFilesLimit,
   openFilesPlan,
   readProcessStats,

@@ -25,6 +25,7 @@ import {
   levelLog,
   lz4Compressor,
   machineMemoryBytes,
+  recentMachineMemoryBytes,
   nodeFiles,
   type NodeCertificates,
   onStopRequest,
@@ -251,7 +252,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   });
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
   const processMemory = createProcessMemory(
-    () => settings.internal.memoryLimitBytes || machineMemoryBytes() / nodesHere(),
+    () => settings.internal.memoryLimitBytes || recentMachineMemoryBytes() / nodesHere(),
     (ownBytes) => supervised?.channel.shareResidentBytes(ownBytes) ?? ownBytes,
   );
   const node = createNode({ ...ports, diagnostics, isServerStarting, processMemory }, settings, {

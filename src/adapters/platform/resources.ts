@@ -17,6 +17,19 @@ export function machineMemoryBytes(read: ReadText = readText): number {
   return lowest([totalmem(), process.constrainedMemory(), ...limits]);
 }
 
+/** A container can be resized while it runs, so its limit is read again after this time. */
+const MEMORY_KEPT_MS = 10_000;
+const lastMemory = { bytes: 0, readAtMs: -Infinity };
+
+/** Like `machineMemoryBytes`, which reads several files, but up to ten seconds old. */
+export function recentMachineMemoryBytes(): number {
+  if (performance.now() - lastMemory.readAtMs >= MEMORY_KEPT_MS) {
+    lastMemory.bytes = machineMemoryBytes();
+    lastMemory.readAtMs = performance.now();
+  }
+  return lastMemory.bytes;
+}
+
 /**
  * Returns the number of cores that the process may use, which is fractional under some CPU quotas. The quota is read
  * from the cgroup, because Node.js 20 doesn't take it into account.
@@ -115,7 +128,7 @@ export function readProcessStats(): ProcessStats {
     residentBytes: rss,
     residentBytesMax: Math.max(rss, maxRSS * BYTES_A_KIB),
     executable: process.execPath,
-    machineMemoryBytes: machineMemoryBytes(),
+    machineMemoryBytes: recentMachineMemoryBytes(),
   };
 }
 
