@@ -52,6 +52,8 @@ import { PACKED_COUNT_MAX, SHORT_PACKED_BYTES_MAX, SHORT_PACKED_COUNT_MAX, type 
 const HASH_BYTES = 4;
 const LONG_LENGTH = 255;
 const SEARCH_HEAD_BYTES = 256;
+/** Up to this many packed records are searched from the start, even if they are sorted. */
+const SCANNED_COUNT_MAX = 64;
 export const ABSENT = -1;
 
 /** Redis' defaults for `hash-max-listpack-entries` and `hash-max-listpack-value`. */
@@ -113,7 +115,7 @@ export abstract class Members extends Collection {
     if (!this.isPacked) this.soughtHash = this.hash(bytes, start, end);
     const { buffer, length } = this.beginEntry(bytes, start, end);
     let rank = 0;
-    if (this.isPacked) {
+    if (this.isPacked && (byHash.count <= SCANNED_COUNT_MAX || !this.isSortedFor(buffer))) {
       rank = byHash.findPacked(buffer, length);
       if (rank < 0) return ABSENT;
     } else {
@@ -122,6 +124,11 @@ export abstract class Members extends Collection {
     }
     this.showEntry(byHash);
     return rank;
+  }
+
+  /** Whether a binary search of the packed records finds the member that this record starts with. */
+  protected isSortedFor(_record: Uint8Array): boolean {
+    return false;
   }
 
   /**
@@ -391,9 +398,11 @@ export class Hash extends Members {
 
   /** Where a new record goes in the packed form. */
   private packedRankOf({ buffer, length }: ByteWriter): number {
-    return this.type === SET && startsWithInteger(buffer, 0)
-      ? this.records.rankOf(buffer, 0, length)
-      : this.size;
+    return this.isSortedFor(buffer) ? this.records.rankOf(buffer, 0, length) : this.size;
+  }
+
+  protected override isSortedFor(record: Uint8Array): boolean {
+    return this.type === SET && startsWithInteger(record, 0);
   }
 
   /** For a packed set that isn't empty. */

@@ -11,7 +11,7 @@ import {
   writeString,
 } from '../../../../src/store/table/compact-strings.js';
 import { chunksOf, loadedFrom } from '../kv-driver.js';
-import { command, isCorrupt, range, TypesDriver } from './types-driver.js';
+import { command, isCorrupt, range, stateOf, TypesDriver } from './types-driver.js';
 
 /** Around every power of 2 and 10, including some that don't fit into 64 bits. */
 const NUMBERS = [...range(66, (i) => 2n ** BigInt(i)), ...range(21, (i) => 10n ** BigInt(i))]
@@ -195,3 +195,17 @@ test.each([
     d.kv.close();
   },
 );
+
+test('the work for intersecting packed sets of integers is about linear', () => {
+  const stepsFor = (count: number): number => {
+    const d = new TypesDriver();
+    for (const factor of [2, 3])
+      d.do(
+        `sadd s${factor}`,
+        range(count, (i) => factor * (i - 100)),
+      );
+    d.do('sinterstore both s2 s3');
+    return stateOf(d.kv).work.usedSteps;
+  };
+  expect(stepsFor(512) / stepsFor(128)).toBeLessThan(4.5);
+});
