@@ -93,6 +93,42 @@ function drawOrderedHash(prng: Prng): Command[] {
   ];
 }
 
+/** Changes and combines two sets with about 512 integers, above which they are no longer packed. */
+function drawIntegerSets(prng: Prng): Command[] {
+  const [a, b, result] = [`${QUIET_PREFIX}{ints}a`, `${QUIET_PREFIX}{ints}b`, `${QUIET_PREFIX}{ints}result`];
+  const step = prng.pick([1n, 1_000_003n, 2n ** 54n]);
+  const integer = (i = prng.below(600)): string => String(BigInt(i - 300) * step);
+  const member = (): string => (prng.chance(0.05) ? prng.pick(['text', '007', '-0']) : integer());
+  const fills = [a, b].map((key) => {
+    const [count, offset] = [prng.pick([65, 127, 509, 511, 512, 513]), prng.below(600)];
+    return ['SADD', key, ...Array.from({ length: count }, (_, i) => integer((offset + 7 * i) % 600))];
+  });
+  const changes = Array.from({ length: 12 }, () => {
+    const [key, other] = prng.chance(0.5) ? [a, b] : [b, a];
+    return prng.pick([
+      ['SADD', key, member(), member(), member()],
+      ['SREM', key, member(), member()],
+      ['SMISMEMBER', key, member(), member(), integer(0), integer(599)],
+      ['SMOVE', key, other, member()],
+      ['SINTERCARD', '2', key, other],
+      [prng.pick(['SINTERSTORE', 'SDIFFSTORE', 'SUNIONSTORE']), result, key, other],
+    ]);
+  });
+  return [
+    ...fills,
+    ...changes,
+    ['EVAL', DUMP_AND_RESTORE, '1', a],
+    ...['SINTER', 'SDIFF'].map((name) => [name, a, b]),
+    ...[a, b, result].flatMap(READS_WHOLE.set),
+  ];
+}
+
+/** Shapes near the limits of the packed form, which random commands don't reach. */
+const NEAR_LIMITS: Partial<Record<TypeName, (prng: Prng) => Command[]>> = {
+  hash: drawOrderedHash,
+  set: drawIntegerSets,
+};
+
 /**
  * Returns a stream generator for each type that has some of these commands. A script or transaction that copies values
  * between shards emits only one event per key. So with several shards, events are compared only in streams without
@@ -134,9 +170,9 @@ function streamsByType(
         fc.array(others, { maxLength: 1 }),
         drawn((prng) => drawFill(prng, type)),
         lists,
-        drawn((prng) => (type === 'hash' ? drawOrderedHash(prng) : [])),
+        drawn((prng) => NEAR_LIMITS[type]?.(prng) ?? []),
       )
-      .map(([other, fill, work, ordered]) => [...other.flat(), ...fill, ...work.flat(), ...last, ...ordered]);
+      .map(([other, fill, work, near]) => [...other.flat(), ...fill, ...work.flat(), ...last, ...near]);
     return fc.record({
       version: fc.constantFrom(2, 3),
       batches: commands.map((all) => [
