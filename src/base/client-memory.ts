@@ -87,7 +87,7 @@ export class ClientMemory {
    * @param input Incomplete commands, open transactions and watched keys. It limits them itself.
    */
   constructor(
-    private readonly reservedBytes: number,
+    readonly reservedBytes: number,
     private readonly input: InputBudget,
     private readonly after: (ms: number, run: () => void) => void,
   ) {

@@ -104,6 +104,10 @@ export class Gateway implements CommandGateway {
     return this.deps.memory.isFull ? 0 : UNSENT_BYTES_PAUSE;
   }
 
+  get clientBytesMin(): number {
+    return this.deps.memory.reservedBytes;
+  }
+
   accountOf(consumer: MemoryConsumer): MemoryAccount {
     return this.deps.memory.account(consumer);
   }

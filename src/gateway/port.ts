@@ -97,6 +97,8 @@ export interface CommandGateway {
   readonly gathering: Gathering;
   /** Stop reading from a client that has more unread replies than this. It is 0 while the memory for clients is full. */
   readonly unsentBytesMax: number;
+  /** The node's memory for clients while its data uses all of `memory.max`. Infinity if there is no limit. */
+  readonly clientBytesMin: number;
   /** Lets a connection report its size to the node's memory for clients. */
   accountOf(consumer: MemoryConsumer): MemoryAccount;
 

@@ -235,6 +235,7 @@ class Server implements RespServer, ConnectionDeps {
       timers,
       deps.metrics,
       new CatchUps({ changes, gateway, clock, timers }),
+      gateway,
     );
     this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });
     this.pause = new ClientPause({ clock, timers, onEnd: () => this.resumeClients() });

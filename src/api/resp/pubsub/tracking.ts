@@ -8,8 +8,15 @@
  * would take too much work in one event loop turn. A write's reply waits for the invalidations that it causes for its
  * own client (write-invalidations.ts).
  */
-import { ByteWriter, countLimitHit, type MetricsRegistry, readU32 } from '../../../base/index.js';
+import {
+  ByteWriter,
+  countLimitHit,
+  type MemoryAccount,
+  type MetricsRegistry,
+  readU32,
+} from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
+import type { CommandGateway } from '../../../gateway/port.js';
 import { EventKind, firstKeyAt, lastKeyAt, type Command, type ScriptKeyUse } from '../../../kv/index.js';
 import { hasWord, Tag, type Arguments } from '../../../protocol/index.js';
 import type { Timers } from '../../../ports/index.js';
@@ -23,6 +30,8 @@ import { WriteInvalidations, type CatchUps } from './write-invalidations.js';
 const FLUSH_DELAY_MS = 20;
 /** The base cost of looking up a key or adding it to a set, in units of work (sliced-work.ts). */
 const KEY_UNITS = 32;
+/** The table's part of the memory for clients. It counts twice, because V8's heap grows between collections. */
+const CLIENT_MEMORY_SHARE = 1 / 8;
 const WRITTEN_KEYS_BYTES_MAX = 1024 * 1024;
 /** A write with more keys is treated like a script, so that its keys needn't be looked up. */
 const CHECKED_ARGUMENTS_MAX = 256;
@@ -39,7 +48,8 @@ export class Tracking implements KeyChangeListener {
   /** Redis' `tracking-table-max-keys`. With 0, only memory limits the table. */
   keysMax = 1_000_000;
   private readonly clients = new Set<TrackingClient>();
-  private readonly keys = new TrackedKeys(TRACKED_KEYS_BYTES_MAX);
+  private readonly keys: TrackedKeys;
+  private readonly account: MemoryAccount;
   private readonly prefixes = new Map<string, PrefixAudience>();
   /** The audiences that have changed keys. */
   private readonly changedAudiences = new Set<PrefixAudience>();
@@ -63,7 +73,12 @@ export class Tracking implements KeyChangeListener {
     private readonly timers: Timers,
     private readonly metrics: MetricsRegistry,
     private readonly catchUps: CatchUps,
+    memory: Pick<CommandGateway, 'clientBytesMin' | 'accountOf'>,
   ) {
+    this.keys = new TrackedKeys(
+      Math.min(TRACKED_KEYS_BYTES_MAX, memory.clientBytesMin * CLIENT_MEMORY_SHARE),
+    );
+    this.account = memory.accountOf({ readProgress: 0, graceMs: Infinity, evict: () => undefined });
     this.budget = new TurnBudget(timers);
     changes.listen(this);
     metrics.gaugeValue('tracking_clients', 'Clients with CLIENT TRACKING on', () => this.clients.size);
@@ -113,6 +128,7 @@ export class Tracking implements KeyChangeListener {
     if (this.clients.size > 0) return;
     this.keys.clear();
     this.writers.clear();
+    this.reportMemory();
     this.changes.release(this);
   }
 
@@ -203,6 +219,7 @@ export class Tracking implements KeyChangeListener {
     } else {
       this.keys.add(trackedNameOf(use.key, 0, use.key.length), client);
       this.onCaching(client);
+      this.reportMemory();
       if (this.isTrimScheduled || !this.mustTrim) return;
       this.isTrimScheduled = true;
       this.timers.soon(() => {
@@ -251,7 +268,15 @@ export class Tracking implements KeyChangeListener {
   }
 
   private trim(): void {
-    if (!this.mustTrim) return;
+    if (this.mustTrim) this.evictKeys();
+    this.reportMemory();
+  }
+
+  private reportMemory(): void {
+    this.account.set(2 * this.keys.bytes, false);
+  }
+
+  private evictKeys(): void {
     countLimitHit(this.metrics, 'tracked_keys');
     for (const key of this.keys.oldestFirst()) {
       this.invalidate(key);
@@ -336,6 +361,7 @@ export class Tracking implements KeyChangeListener {
       changed.clear();
     }
     this.changedAudiences.clear();
+    this.reportMemory();
     this.catchUps.checkSoon();
   }
 

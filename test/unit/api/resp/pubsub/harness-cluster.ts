@@ -7,10 +7,11 @@ import { RespHarness, type FakeStream } from '../resp-harness.js';
 
 export class HarnessCluster {
   readonly buses = new FakeBuses();
-  private readonly gateway = new KvGateway();
+  readonly gateway = new KvGateway();
   readonly nodes: RespHarness[];
 
-  constructor(size: number, limits: Partial<RespLimits> = {}) {
+  constructor(size: number, limits: Partial<RespLimits> = {}, clientBytesMax = Infinity) {
+    this.gateway.clientBytesMax = clientBytesMax;
     this.nodes = Array.from({ length: size }, (_, i) => {
       const harness = new RespHarness(limits, this.gateway, this.buses.bus(i + 1));
       harness.leads = i === 0;

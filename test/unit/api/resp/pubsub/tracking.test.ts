@@ -196,6 +196,19 @@ it('tracking-table-max-keys invalidates the oldest keys beyond it', () => {
   expect(w.ask(2, client, 'GET d\r\n')).toContain(invalidate('b'));
 });
 
+it('the table counts toward the memory for clients, and takes at most a quarter of it', () => {
+  const w = new HarnessCluster(1, {}, 1_000_000);
+  const client = w.connect(1);
+  w.ask(1, client, 'HELLO 3\r\nCLIENT TRACKING on\r\n');
+  const keys = Array.from({ length: 200 }, (_, i) => String(i).padEnd(1000, '.'));
+  expect(keys.map((key) => w.ask(1, client, `GET ${key}\r\n`)).join()).toContain(
+    invalidate(keys[0] as string),
+  );
+  expect(w.gateway.memory.bytes / 1_000_000).toBeCloseTo(1 / 4, 2);
+  w.ask(1, client, 'CLIENT TRACKING off\r\n');
+  expect(w.gateway.memory.bytes).toBe(0);
+});
+
 describe('tracking of scripts', () => {
   it.each([
     ["return redis.call('GET', '{t}other')", invalidate('{t}declared') + invalidate('{t}other')],
