@@ -30,6 +30,9 @@ import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '
 import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
 import {
   createEvictor,
+  defragDebt,
+  defragmentAfterEntry,
+  defragmentAfterSlice,
   Digest,
   endMsOf,
   PIECE_BYTES,
@@ -64,7 +67,7 @@ import type { ShardWorkLimits } from './state/work-limits.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { SessionPops } from './sessions/unacknowledged-pops.js';
 import { hasForeignPops, undoAllPops } from './requests/pops.js';
-import { RequestRunner } from './requests/request-runner.js';
+import { RequestRunner, STORED_BYTES_PER_STEP } from './requests/request-runner.js';
 import { ResultStreamer } from './result-streamer.js';
 import { encodeRuleCommand, type RuleCommand } from './requests/rule-commands.js';
 import { PendingEvictions } from './rules/rule-evictor.js';
@@ -117,6 +120,8 @@ class ShardKv implements Kv, LocalState {
   private readonly reads: RequestRunner;
   private readonly versions: VersionRange;
   private readonly sliceSteps: number;
+  /** The process's `defragDebt` when the last entry began. */
+  private debtBefore = 0;
   private readonly mayPause: boolean;
   private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
@@ -251,6 +256,7 @@ class ShardKv implements Kv, LocalState {
     };
     state.entryData = data;
     this.isApplying = true;
+    this.debtBefore = defragDebt();
     this.continueApply();
   }
 
@@ -262,12 +268,15 @@ class ShardKv implements Kv, LocalState {
       if (!this.reads.isPaused) databases.holds.end();
       reclaimAfterWork(PIECE_BYTES);
     } else {
-      let isDone = this.runRequests(entry);
-      while (!isDone && !this.mayPause) isDone = this.runRequests(entry);
-      if (!isDone) return;
+      while (!this.runRequests(entry)) {
+        defragmentAfterSlice(STORED_BYTES_PER_STEP * this.sliceSteps);
+        if (this.mayPause) return;
+      }
       this.endEntry(entry);
     }
-    if (!this.isApplying || databases.tableWithBacklog !== null) return;
+    if (!this.isApplying) return;
+    while (!defragmentAfterEntry(this.debtBefore)) if (this.mayPause) return;
+    if (databases.tableWithBacklog !== null) return;
     this.isApplying = false;
     this.recordHash();
   }

@@ -21,7 +21,13 @@ export type { Ranking } from './eviction/ranking.js';
 export { RecencyRanking } from './eviction/recency-ranking.js';
 export { SHARED_ARENAS, type ArenaFigures } from './table/arenas.js';
 export { LargeBuffer, RequestHolds } from './table/large-buffers.js';
-export { reclaimAfterWork, reclaimFreedMemory } from './table/reclaim.js';
+export {
+  defragDebt,
+  defragmentAfterEntry,
+  defragmentAfterSlice,
+  reclaimAfterWork,
+  reclaimFreedMemory,
+} from './table/reclaim.js';
 export { endMsOf, nextExpiryMsOf, watchedVersionOf } from './table/field-expiry.js';
 export { Item, STRING_TYPE } from './table/item.js';
 export { HUGE_COLLECTION_BYTES } from './table/large-items.js';

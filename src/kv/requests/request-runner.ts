@@ -102,7 +102,7 @@ import { makeRoom, needsRoom } from '../long-values.js';
 import { runCloseSessions, runConnectionOp, runExpireSessions } from './connection-commands.js';
 
 /** Storing this many bytes costs one step. */
-const STORED_BYTES_PER_STEP = 8;
+export const STORED_BYTES_PER_STEP = 8;
 
 /** A shorter command doesn't need the steps that its arguments would earn. */
 const SHORT_COMMAND_BYTES_MAX = 4096;

@@ -69,6 +69,7 @@ import {
   Item,
   LargeBuffer,
   PACKED_BYTES_MAX,
+  defragmentAfterSlice,
   reclaimAfterWork,
   STRING_TYPE,
   Tree,
@@ -348,6 +349,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.readLongString(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
       reclaimAfterWork(chunk.length);
+      defragmentAfterSlice(chunk.length);
     }
   }
 

@@ -62,6 +62,8 @@ export class Arenas {
   recycler: ArenaRecycler | null = null;
   /** The size of all extents. Only this class changes it. */
   allocatedBytes = 0;
+  /** The work that `defragmentForWrites` has to do, in bytes. Only this class changes it. */
+  debtBytes = 0;
   private readonly arenas: Arena[] = [];
   private readonly gaps = new Gaps();
   /** Freed extents that still have to be zeroed. */
@@ -72,8 +74,6 @@ export class Arenas {
   private cursor: Extent | null = null;
   /** Where that next extent is being copied to. Its `dirtyBytes` have been copied. */
   private target: Extent | null = null;
-  /** The work that `defragmentForWrites` has to do, in bytes. */
-  private debtBytes = 0;
   private quietPolls = 0;
   private touchedBytes = 0;
   private movedCount = 0;

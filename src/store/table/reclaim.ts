@@ -1,6 +1,6 @@
 /**
  * Paces the work on the memory that all tables share: freeing, zeroing, compacting and defragmenting it
- * (docs/decisions/0163-one-allocator.md). Both functions may move any table's bytes, so they invalidate every `Item` and
+ * (docs/decisions/0163-one-allocator.md). These functions may move any table's bytes, so they invalidate every `Item` and
  * `RecordView`, except for views of pinned buffers (large-buffers.ts).
  */
 import { DEFRAG_WORK_RATIO, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
@@ -14,7 +14,10 @@ const RECLAIMED_PAGES_MIN = 16;
 /** Compaction's work is counted in the time that it takes to move one small item, about half a microsecond. */
 const COMPACTION_WORK_MIN = 64;
 const COMPACTION_WORK_MAX = 8192;
-const DEFRAG_BYTES_MIN = 256 * KIB;
+/** Writes may leave the defragmentation for this much new memory to later entries and to polls. */
+const DEBT_BYTES_FREE = DEFRAG_WORK_RATIO * 1024 * KIB;
+/** Beyond this, even work that can't wait between its steps has to keep up. */
+const DEBT_BYTES_MAX = 16 * DEBT_BYTES_FREE;
 
 /** A poll does up to this many steps, each of which takes a few tenths of a millisecond. */
 const POLL_STEPS = 16;
@@ -49,7 +52,26 @@ export function reclaimAfterWork(workBytes: number): void {
   SHARED_ARENAS.reclaimFreed(2 * bytes);
   if (SHARED_ARENAS.allocatedBytes <= allocatedBytesMax) allocatedBytesMax = SHARED_ARENAS.allocatedBytes;
   else compactForWrites(Math.min(COMPACTION_WORK_MAX, COMPACTION_WORK_MIN + (bytes >> 3)));
-  SHARED_ARENAS.defragmentForWrites(DEFRAG_BYTES_MIN + DEFRAG_WORK_RATIO * bytes);
+}
+
+/** The defragmentation that writes have made necessary, as an argument for `defragmentAfterEntry`. */
+export function defragDebt(): number {
+  return SHARED_ARENAS.debtBytes;
+}
+
+/**
+ * Does one step of defragmentation. Returns false until the entry that began with this debt has made room for what it
+ * allocated. The shard's next entry waits for that, while the event loop serves everything else.
+ */
+export function defragmentAfterEntry(debtBefore: number): boolean {
+  SHARED_ARENAS.defragmentForWrites(STEP_DEFRAG_BYTES);
+  return SHARED_ARENAS.debtBytes <= Math.max(debtBefore, DEBT_BYTES_FREE);
+}
+
+/** Call between the slices of an entry or the chunks of a snapshot, with the number of bytes that one could have written. */
+export function defragmentAfterSlice(workBytes: number): void {
+  const bytes = SHARED_ARENAS.debtBytes > DEBT_BYTES_MAX ? Math.min(workBytes, WORK_BYTES_MAX) : 0;
+  SHARED_ARENAS.defragmentForWrites(STEP_DEFRAG_BYTES + DEFRAG_WORK_RATIO * bytes);
 }
 
 function compactForWrites(workMax: number): void {

@@ -6,9 +6,11 @@
 import { expect, test } from 'vitest';
 
 import { EMPTY_BYTES, Prng } from '../../../src/base/index.js';
+import { SLICE_STEPS } from '../../../src/compute/index.js';
 import { SHARED_ARENAS } from '../../../src/store/table/arenas.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { freeAllTables, freeClosedTables } from '../../support/table-memory.js';
+import { encodeEntry } from '../../unit/kv/kv-driver.js';
 import { command, isCorrupt, range, TypesDriver } from '../../unit/kv/types/types-driver.js';
 
 const MIB = 1 << 20;
@@ -126,4 +128,34 @@ test.each(['writes to another shard', 'polls'])('the garbage of expired keys is 
   if (how === 'polls') becomeQuiet();
   else while (shards.charge < 9 * MIB) shards.write(1, 'string', () => 300_000);
   expect(kv.memoryBytes).toBeLessThan(1.3 * kv.charge);
+});
+
+test('an entry defragments in small steps, and the next one waits for that', () => {
+  freeAllTables();
+  becomeQuiet();
+  const driver = new TypesDriver({}, { valueBytesMax: 16 * MIB, sliceSteps: SLICE_STEPS });
+  const { kv } = driver;
+  const keys = range(3000, (i) => `k${i}`);
+  for (const key of keys) driver.do(`set ${key}`, [NOISE.subarray(0, 20_000)]);
+  driver.do(
+    'del',
+    keys.filter((_, i) => i % 2 === 0),
+  );
+  while (SHARED_ARENAS.reclaimFreed());
+  const movedBytes = (): number => 20_000 * SHARED_ARENAS.figures.movedCount;
+  const firstBytes = movedBytes();
+  // These values fit into no gap.
+  const entry = encodeEntry(
+    driver.nowMs,
+    range(100, (i) => command(`set large${i}`, [NOISE.subarray(0, 30_000)])),
+  );
+  let mostBytes = 0;
+  for (let step = 0; step === 0 || kv.isApplying; step++) {
+    const before = movedBytes();
+    if (step === 0) kv.apply(driver.log.push(entry), 1, entry, null);
+    else kv.continueApply();
+    mostBytes = Math.max(mostBytes, movedBytes() - before);
+  }
+  expect(movedBytes() - firstBytes).toBeGreaterThan(8 * MIB);
+  expect(mostBytes).toBeLessThan(MIB);
 });
