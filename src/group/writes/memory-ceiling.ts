@@ -18,7 +18,8 @@ export class MemoryCeiling {
   /** The charge that the shard must not exceed. */
   bytes = Infinity;
   private collectsUntilMs: MonoMs = 0;
-  private hasShrunk = false;
+  /** The pressure has become critical during this leadership, and the ceiling hasn't been lowered for that yet. */
+  private mustShrink = false;
 
   constructor(
     private readonly host: Pick<HostServices, 'nodeId' | 'clock' | 'memoryPressures' | 'isNodeDown'>,
@@ -43,6 +44,13 @@ export class MemoryCeiling {
     this.bytes = Infinity;
   }
 
+  /** Called on a new leader. If the pressure is already critical, an earlier leader has shrunk the shard. */
+  takeOver(configuration: Configuration): void {
+    this.reset();
+    this.update(configuration, Infinity);
+    this.mustShrink = false;
+  }
+
   /** Keys that arrive in a slot migration have left another shard, so they must not count as growth. */
   raiseTo(shardBytes: number): void {
     this.bytes = Math.max(this.bytes, shardBytes);
@@ -60,13 +68,11 @@ export class MemoryCeiling {
     }
     if (worst === MemoryPressure.none) return this.reset();
     if (worst > this.pressure) this.collectsUntilMs = host.clock.monoMs() + COLLECTION_MS;
-    if (worst !== this.pressure || this.bytes === Infinity) {
-      this.pressure = worst;
-      this.bytes = Math.min(this.bytes, shardBytes);
-      this.hasShrunk = false;
-    }
-    if (!this.isCritical || this.hasShrunk || this.mayEndSoon) return;
+    if (worst !== this.pressure) this.mustShrink = worst === MemoryPressure.critical;
+    if (worst !== this.pressure || this.bytes === Infinity) this.bytes = Math.min(this.bytes, shardBytes);
+    this.pressure = worst;
+    if (!this.mustShrink || this.bytes === Infinity || this.mayEndSoon) return;
     this.bytes = Math.floor(this.bytes * (1 - EVICTED_RATIO));
-    this.hasShrunk = true;
+    this.mustShrink = false;
   }
 }

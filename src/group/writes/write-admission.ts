@@ -229,7 +229,7 @@ export class WriteAdmission implements CommandSink {
   /** Called when this replica becomes leader. */
   restart(): void {
     this.reservations.restart();
-    this.ceiling.reset();
+    this.ceiling.takeOver(this.replica.configuration);
     this.due = false;
     this.settledIndex = this.replica.raft.lastIndex;
   }

@@ -97,8 +97,8 @@ test('garbage only delays writes, and a node that is down holds nobody back', as
   expect(ask('SET', 'new', VALUE)).toContain('OK');
 });
 
-test('a cache keeps its size by evicting, and shrinks if the pressure is critical', async () => {
-  const { world, process, ask } = await createWorld('follower', 2048 * MIB);
+test('a cache keeps its size by evicting, and shrinks once if the pressure is critical', async () => {
+  const { world, machine, process, ask } = await createWorld('follower', 2048 * MIB);
   world.set('eviction.policy', 'lru');
   world.run(7000);
   world.fill('a', 80, 1000);
@@ -113,6 +113,17 @@ test('a cache keeps its size by evicting, and shrinks if the pressure is critica
   world.run(5000);
   expect(world.number('DBSIZE')).toBeGreaterThan(66);
   expect(world.number('DBSIZE')).toBeLessThanOrEqual(71);
+
+  const shrunkCount = world.number('DBSIZE');
+  for (let i = 0; i < 3; i++) {
+    const leader = world.leaderOf(1);
+    const next = world.three.find((one) => one !== leader && (i > 0 || one === machine)) as Machine;
+    await world.quorate(`shard transfer 1 --to ${next.nodeId}`);
+    expect(world.leaderOf(1)).toBe(next);
+    expect(ask('SET', 'c', VALUE)).toContain('OOM');
+    world.run(5000);
+  }
+  expect(world.number('DBSIZE')).toBe(shrunkCount);
 });
 
 test('a shard keeps the keys that a split moves into it', async () => {
