@@ -469,13 +469,16 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   {
     name: 'tracked_keys',
     what: 'The keys that a node remembers for `CLIENT TRACKING`',
-    value: { fixed: `${resp.TRACKED_KEYS_BYTES_MAX} bytes, or about 200000 keys`, why: MEMORY },
+    value: {
+      fixed: `${resp.TRACKED_KEYS_BYTES_MAX} bytes, or about 200000 keys. With a \`memory.max\` below 7 GiB, 4 MiB plus 1/256 of it`,
+      why: MEMORY,
+    },
     redis: '1,000,000 keys (`tracking-table-max-keys`)',
     effect: 'Keys are invalidated early',
   },
   {
     name: 'sessions',
-    what: "A shard's [sessions](../decisions/0012-sessions.md#limits), and the replies that it stores for them. A user gets more only while it holds less than is free",
+    what: "A shard's [sessions](../decisions/0012-sessions.md#limits), and the replies that it stores for them. A user gets more only while it holds less than is free. They count against the shard's budget",
     value: { fixed: `${kv.SESSIONS_MAX} sessions and ${kv.STORED_REPLIES_MAX} replies`, why: MEMORY },
     effect: "The user's writes wait",
   },
@@ -499,7 +502,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'watch_markers',
-    what: 'The missing keys and streams that clients watch in one shard, at 384 bytes plus the name each. Once half is in use, a user may have 1 MiB',
+    what: 'The missing keys and streams that clients watch in one shard, at 384 bytes plus the name each. Once half is in use, or the shard is short of memory, a user may have 1 MiB',
     value: { fixed: `${kv.MARKER_BYTES_MAX} bytes`, why: MEMORY },
     effect: '`WATCH` fails with `TRYAGAIN`, and the next `EXEC` with `EXECABORT`',
   },

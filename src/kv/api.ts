@@ -168,10 +168,12 @@ export interface Kv extends StateMachine, ValueLengths {
    * The part of `memoryBytes` that is garbage, but can't be freed while a snapshot or a verification still reads it.
    */
   readonly pinnedBytes: number;
-  /** `memoryBytes` plus the long replies that sessions keep. */
+  /** `memoryBytes` plus what the shard keeps for its clients, such as stored replies. */
   readonly heldBytes: number;
-  /** The sum of the items' charges. An item's charge is the bytes that it counts toward the budget. */
+  /** The bytes that count toward the budget: the items' charges, and `keptCharge`. */
   readonly charge: number;
+  /** The part of `charge` for sessions, stored replies, unacknowledged pops and markers. It expires with the log's time. */
+  readonly keptCharge: number;
   readonly budget: Budget;
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;

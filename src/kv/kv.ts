@@ -485,8 +485,7 @@ class ShardKv implements Kv, LocalState {
   }
 
   get heldBytes(): number {
-    const { sessions, watches } = this.state;
-    return this.memoryBytes + sessions.longBytes + watches.bytes;
+    return this.memoryBytes + this.state.keptBytes;
   }
 
   get pinnedBytes(): number {
@@ -494,7 +493,12 @@ class ShardKv implements Kv, LocalState {
   }
 
   get charge(): number {
-    return this.state.charge + this.state.transactions.reservedBytes;
+    const { state } = this;
+    return state.charge + state.keptCharge + state.transactions.reservedBytes;
+  }
+
+  get keptCharge(): number {
+    return this.state.keptCharge;
   }
 
   get budget(): Budget {

@@ -159,6 +159,7 @@ export class WriteAdmission implements CommandSink {
    * writes don't wait for a larger budget until the version changes.
    */
   private finalBudgetVersion = 0;
+  private advancedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The items that the next `evict` command will remove. */
   private readonly victims: ItemRef[] = [];
   private readonly out = new ByteWriter(256);
@@ -421,12 +422,25 @@ export class WriteAdmission implements CommandSink {
       this.waitingBytes -= ENTRY_HEADER_BYTES;
     }
     // A batch without commands must still be proposed, because its timestamp advances the log time.
-    if (count === 0 && this.victims.length === 0 && batch.count > 0) return null;
+    if (count === 0 && this.victims.length === 0 && batch.count > 0) {
+      if (rejected === null || !this.mustAdvanceTime()) return null;
+    }
     const taken =
       rejected === null && first === 0 && isDone
         ? batch
         : pickBatch(batch, first, firstOffset, item.next, rejected);
     return this.complete(taken, reservation, stampMs);
+  }
+
+  /**
+   * Whether to append an entry although all of its writes were rejected. What the shard keeps for dead clients expires
+   * only while entries are applied, and would otherwise keep the shard full forever.
+   */
+  private mustAdvanceTime(): boolean {
+    const nowMs = this.host.clock.monoMs();
+    if ((this.memory as Kv).keptCharge === 0 || nowMs - this.advancedAtMs < ADMISSION_WAIT_MS) return false;
+    this.advancedAtMs = nowMs;
+    return true;
   }
 
   private fitsNow({ bytes, items }: Growth): boolean {

@@ -59,7 +59,7 @@ function runWatchMarker(c: CommandContext): void {
     return putOk(out);
   }
   if (kind !== StampKind.version && marker === undefined) {
-    if (watches.withId(id) !== undefined || !watches.hasRoom(owner, name.length))
+    if (watches.withId(id) !== undefined || !watches.hasRoom(owner, name.length, c.state.roomToKeep))
       return putError(out, KvError.markersFull);
     watches.add({ id, database, key: name }, owner, false, timestampMs + MARKER_LEASE_MS);
   }

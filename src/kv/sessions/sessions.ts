@@ -33,7 +33,10 @@ export const SESSIONS_MAX = 131_072;
 export const STORED_REPLIES_MAX = 524_288;
 /** For long replies. Their size isn't known in advance, so the last ones may exceed it. */
 export const LONG_REPLY_BYTES_MAX = 64 * 1024 * 1024;
-/** A user may hold this fraction of `LONG_REPLY_BYTES_MAX` even if others' replies exceed it up to `EXCESS_FACTOR`. */
+/**
+ * A user may hold this fraction of each capacity even if the shard's budget is used up. It may hold as much of
+ * `LONG_REPLY_BYTES_MAX` even if others' replies exceed that up to `EXCESS_FACTOR`.
+ */
 const SHARE_MIN = 1 / 64;
 const EXCESS_FACTOR = 16;
 /** An oldest command passes at most this many times `LONG_REPLY_BYTES_MAX` of other sessions' replies. */
@@ -46,6 +49,10 @@ const ALWAYS_STORED_BYTES_MAX = 128;
 export const SESSION_WINDOW = 1024;
 /** The same for a node's session, which serves all of the node's connections. */
 export const NODE_SESSION_WINDOW = 16_384;
+
+/** The approximate memory of a session without replies, and of a reply's slot with its share of the unused ones. */
+const SESSION_BYTES = 512;
+const REPLY_BYTES = 96;
 
 /** The table ticks when log time passes a multiple of this. */
 export const TICK_MS = 5_000;
@@ -105,6 +112,8 @@ export class Sessions {
   constructor(
     private readonly longBytesMax = LONG_REPLY_BYTES_MAX,
     private readonly sessionsMax = SESSIONS_MAX,
+    /** How far `bytes` may grow within the shard's budget. It must depend only on replicated state. */
+    private readonly roomBytes = (): number => Infinity,
   ) {}
 
   /** The sum of the digests of the floors, all sessions and the unacknowledged pops, in two lanes. */
@@ -125,6 +134,12 @@ export class Sessions {
 
   get longBytes(): number {
     return this.ofUsers.bytes + this.ofNodes.bytes;
+  }
+
+  /** The memory of all sessions, stored replies and unacknowledged pops. It is the same on every replica. */
+  get bytes(): number {
+    const replies = this.ofUsers.replies + this.ofNodes.replies;
+    return SESSION_BYTES * this.byNumber.size + REPLY_BYTES * replies + this.longBytes + this.pops.bytes;
   }
 
   /** What the nodes' session clocks must have reached. A client may have added a little to a recent grant time. */
@@ -158,9 +173,10 @@ export class Sessions {
     if (!this.mayAdd(grant) || grant.grantedMs <= floorMs) return KvError.sessionExpired;
     const held = this.usages.get(usageKey(kind, grant.owner))?.sessions ?? 0;
     const sessionsMax = kind === SessionKind.node ? SESSIONS_MAX : this.sessionsMax;
-    return ignoresLimit || held < sessionsMax - this.totalOf(kind).sessions
-      ? this.add(kind, grant)
-      : KvError.sessionsFull;
+    const hasRoom =
+      held < sessionsMax - this.totalOf(kind).sessions &&
+      (held < SHARE_MIN * SESSIONS_MAX || this.roomBytes() > 0);
+    return ignoresLimit || hasRoom ? this.add(kind, grant) : KvError.sessionsFull;
   }
 
   /** Whether the session hasn't expired, and no other one has its number. */
@@ -199,6 +215,7 @@ export class Sessions {
     }
     if (usage.replies + session.count >= STORED_REPLIES_MAX - this.totalOf(session.kind).replies)
       return KvError.sessionsFull;
+    if (usage.replies >= SHARE_MIN * STORED_REPLIES_MAX && this.roomBytes() <= 0) return KvError.sessionsFull;
     return !mayBeLong || this.hasBytes(session, longBytes, 0) ? null : KvError.repliesFull;
   }
 
@@ -207,6 +224,7 @@ export class Sessions {
     const { longBytesMax } = this;
     const total = this.totalOf(kind).bytes - freedBytes;
     const held = usage.bytes + moreBytes;
+    if (held >= SHARE_MIN * longBytesMax && held >= this.roomBytes() + freedBytes) return false;
     return (
       held < Math.max(longBytesMax - total, SHARE_MIN * longBytesMax) && total < EXCESS_FACTOR * longBytesMax
     );
@@ -320,7 +338,9 @@ export class Sessions {
     if (session.state !== SessionState.open) return;
     const list = this.addClosed(session, state);
     // Like everything else, the memory for closed sessions is shared by holding less than is free.
-    for (let left = 2; left > 0 && list.length > this.sessionsMax / 2 - this.closedCount; left--) {
+    const fittingCount = Math.max((SHARE_MIN * SESSIONS_MAX) / 2, this.roomBytes() / SESSION_BYTES);
+    for (let left = 2; left > 0; left--) {
+      if (list.length <= Math.min(fittingCount, this.sessionsMax / 2 - this.closedCount)) break;
       const oldest = list.shift();
       if (oldest === undefined) break;
       this.remove(oldest);

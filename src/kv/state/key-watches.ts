@@ -78,10 +78,12 @@ export class KeyWatches implements WatchEpochs {
     return marker !== undefined && isOfKey(marker, database, bytes, start, end) ? marker : undefined;
   }
 
-  hasRoom(owner: number, keyBytes: number): boolean {
+  /** `roomBytes` is what the shard's budget leaves. Beyond its share, a user must hold less than that. */
+  hasRoom(owner: number, keyBytes: number, roomBytes: number): boolean {
     const bytes = MARKER_CHARGE_BYTES + keyBytes;
-    const isWithinShare = (this.bytesByOwner.get(owner) ?? 0) + bytes <= USER_SHARE_BYTES;
-    return this.bytes + bytes <= (isWithinShare ? MARKER_BYTES_MAX : MARKER_BYTES_MAX / 2);
+    const heldBytes = (this.bytesByOwner.get(owner) ?? 0) + bytes;
+    if (heldBytes <= USER_SHARE_BYTES) return this.bytes + bytes <= MARKER_BYTES_MAX;
+    return heldBytes <= roomBytes && this.bytes + bytes <= MARKER_BYTES_MAX / 2;
   }
 
   /** Copies the key. A marker with the same ID is replaced. */

@@ -72,7 +72,7 @@ type Reads =
   | 'isLive'
   | 'scan'
   | 'earnForScans';
-type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
+type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
 type ItemWrites =
   | 'putDraft'
   | 'canEditFound'

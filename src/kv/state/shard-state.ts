@@ -139,6 +139,8 @@ const VERSIONS_PER_MS = 1000;
 const VERSION_MARGIN = 1_000_000_000;
 /** The highest version that a shard skips to. It leaves another 2^52 versions for future changes. */
 const SKIPPED_VERSION_MAX = 2 ** 52;
+/** This much of what a shard keeps for its clients isn't charged, so that ordinary traffic evicts no keys. */
+const KEPT_BYTES_FREE = 1024 * 1024;
 
 /** The point in a request that `rollBack` returns to. */
 export interface Savepoint {
@@ -257,7 +259,7 @@ export class ShardState {
   ) {
     this.hashSeed = seed.hashSeed;
     this.ownership = initialOwnership(seed);
-    this.sessions = new Sessions(limits.longReplyBytesMax, limits.sessionsMax);
+    this.sessions = new Sessions(limits.longReplyBytesMax, limits.sessionsMax, () => this.roomToKeep);
     this.connections = new ConnectionSessions(this.sessions);
     this.scripts = new ScriptTable(limits);
     const { requestStepsMax, stepsPerElement, requestMemoryBytesMax } = limits;
@@ -288,6 +290,21 @@ export class ShardState {
     return (
       charge - databases.coldBytes - (ITEM_CHARGE_BYTES - COLD_ITEM_CHARGE_BYTES) * databases.coldItemCount
     );
+  }
+
+  /** What the shard keeps for its clients: sessions, stored replies, unacknowledged pops and markers. */
+  get keptBytes(): number {
+    return this.sessions.bytes + this.watches.bytes;
+  }
+
+  /** The part of `keptBytes` that counts against the budget. */
+  get keptCharge(): number {
+    return Math.max(0, this.keptBytes - KEPT_BYTES_FREE);
+  }
+
+  /** How much more the shard may keep for its clients. The leader evicts keys before this runs out, if it may. */
+  get roomToKeep(): number {
+    return chargeLimit(this.budget) + KEPT_BYTES_FREE - this.charge - this.keptBytes;
   }
 
   /** The charges of a database's items, including cold ones. */

@@ -5,8 +5,8 @@
 import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
-import { encodeSetBudget } from '../../../../src/kv/index.js';
-import { isCall, Op } from '../../../../src/protocol/index.js';
+import { encodeSetBudget, MARKER_LEASE_MS } from '../../../../src/kv/index.js';
+import { isCall, MarkerAction, Op } from '../../../../src/protocol/index.js';
 import { EntryKind } from '../../../../src/raft/index.js';
 import type { EvictionPolicy } from '../../../../src/store/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/store/table/segment-store.js';
@@ -590,4 +590,44 @@ test('writes to a full prefix evict no other keys from a full shard', () => {
   for (let i = 0; i < 5; i++) shard.set(i, `z${i}`);
   shard.settle();
   expect([shard.told().length, shard.t.kv.itemCount, shard.t.kv.lastVersion]).toEqual([5, 10, lastVersion]);
+});
+
+describe('what a shard keeps for its clients', () => {
+  const MIB = 1024 * 1024;
+  const LARGE = 'v'.repeat(100_000);
+
+  /** 3 MB of keys, and then 1.8 MB of markers, in a budget of 3 MiB. */
+  function shardWithMarkers(policy: EvictionPolicy): Shard {
+    const shard = new Shard(3 * MIB, policy);
+    for (let i = 0; i < 30; i++) {
+      shard.set(i, key(i), LARGE);
+      shard.settle();
+    }
+    expect(shard.t.kv.itemCount).toBe(30);
+    for (let id = 1; id <= 30; id++) {
+      shard.write(id, call('watch-marker', 'k'.repeat(60_000), MarkerAction.create, id, id));
+      shard.settle();
+    }
+    shard.tickFor(100);
+    shard.told();
+    return shard;
+  }
+
+  it('takes the place of keys in a cache', () => {
+    const { kv } = shardWithMarkers('lru').t;
+    expect([kv.itemCount, kv.charge <= 3 * MIB]).toEqual([23, true]);
+  });
+
+  it('expires although all writes are rejected', () => {
+    const shard = shardWithMarkers('none');
+    const set = (): string => {
+      shard.set(1, 'new');
+      shard.settle();
+      return shard.told().join();
+    };
+    expect(set()).toContain('OUT_OF_MEMORY');
+    shard.t.world.run(MARKER_LEASE_MS + 1000);
+    expect(set()).toContain('OUT_OF_MEMORY');
+    expect(set()).toBe('1: ok');
+  });
 });
