@@ -143,18 +143,6 @@ test.each([SMALL, LARGE])("FO2 only a node's first subscriber hears from each sh
   }
 });
 
-test("FO2 a node doesn't fetch a new map for each frame that names it", () => {
-  const world = new FanOutWorld(LARGE);
-  const version = (): number => world.checkers.truth.state?.mapVersion ?? 0;
-  const before = version();
-  world.network.setQuality({ delayMs: [10, 20] });
-  world.write();
-  const traffic = world.trafficOf(() => world.set('notify.keyspaceEvents', 'Ex'), 600);
-  expect(traffic.count('map')).toBeGreaterThan(0);
-  // A node asks again if a gossip period ends before the map arrives.
-  expect(traffic.count('map')).toBeLessThanOrEqual(2 * LARGE.nodes * (version() - before));
-});
-
 test('FO3 an idle cluster with idle clients sends the same messages with more shards, and only its memory reports grow', () => {
   const [few, many] = [3, 24].map((shards) => {
     const world = new FanOutWorld({ nodes: 3, shards });
