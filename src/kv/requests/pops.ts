@@ -49,7 +49,7 @@ import {
 import { TREE_CHARGE_MAX } from '../../store/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { ShardState } from '../state/shard-state.js';
-import { storedUndoOf } from '../sessions/call-sessions.js';
+import { revokePop, storedUndoOf } from '../sessions/call-sessions.js';
 import type { PopUndo } from '../sessions/connection-sessions.js';
 import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../sessions/unacknowledged-pops.js';
 import { WORK_LIMITS, type Pausable } from '../../compute/index.js';
@@ -440,7 +440,6 @@ export function runAcknowledge({ reader, out, index }: CommandContext, { session
  */
 export const REQUEUE_UNLESS_CLAIMED = Uint8Array.of(0);
 export const REQUEUE_FOR_CLIENT = Uint8Array.of(1);
-const REQUEUED = Uint8Array.of(Tag.nullArray);
 
 /**
  * Adds a pop to a `requeue`. Pass an empty `undo` if the shard has recorded the pop as unacknowledged, since the shard
@@ -524,7 +523,7 @@ function* undoCall(
   const mustUndo = stored !== 'none' && (isForClient || session.find(sequence + 1) < 0);
   if (mustUndo) {
     yield* undoStored(c, state, number, sequence, stored);
-    sessions.revoke(number, sequence, REQUEUED);
+    revokePop(sessions, number, sequence);
   }
   if (isForClient) sessions.release(session, Math.min(sequence, SEQUENCE_MAX) + 1);
   return mustUndo;

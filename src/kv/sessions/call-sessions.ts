@@ -7,14 +7,13 @@
  *   sequence + UNDO_DISTANCE  u32 size of the elements at the result's end | undo record without values
  */
 import { ByteWriter, readU32 } from '../../base/index.js';
-import { hasTaken, KvError, SEQUENCE_MAX, SessionKind, Tag } from '../../protocol/index.js';
+import { hasTaken, KvError, SessionKind, Tag } from '../../protocol/index.js';
 import type { PopUndo } from './connection-sessions.js';
-import { SessionState, type Session } from './session.js';
+import { SessionState, UNDO_DISTANCE, type Session } from './session.js';
 import type { Sessions } from './sessions.js';
 
-/** No write has such a sequence number, so a client can't forge an undo record. */
-const UNDO_DISTANCE = SEQUENCE_MAX + 1;
 const SIZE_BYTES = 4;
+const REQUEUED = Uint8Array.of(Tag.nullArray);
 
 /** Call this after storing the pop's result. */
 export function storeUndo(sessions: Sessions, session: Session, sequence: number, undo: PopUndo): void {
@@ -22,6 +21,12 @@ export function storeUndo(sessions: Sessions, session: Session, sequence: number
   w.u32(undo.elements.length);
   w.bytes(undo.head);
   sessions.store(session, sequence + UNDO_DISTANCE, w.buffer, 0, w.length, true);
+}
+
+/** Call this once the pop is undone. The undo record goes too, because erasure doesn't wait for the key's name in it. */
+export function revokePop(sessions: Sessions, session: number, sequence: number): void {
+  sessions.revoke(session, sequence, REQUEUED);
+  sessions.revoke(session, sequence + UNDO_DISTANCE);
 }
 
 /**

@@ -3,8 +3,9 @@ import { copyInto, EMPTY_BYTES, readU32, writeU32, type ByteWriter } from '../..
 import {
   LONG_RESULT_BYTES,
   RESULT_BYTES_MAX,
+  SEQUENCE_MAX,
+  SessionKind,
   type SessionGrant,
-  type SessionKind,
 } from '../../protocol/index.js';
 import type { Digest } from '../../store/index.js';
 
@@ -12,6 +13,12 @@ import type { Digest } from '../../store/index.js';
  * The longest reply that fits into a slot. A longer reply is called a long reply, and is stored in a separate buffer.
  */
 export const SHORT_REPLY_BYTES_MAX = 31;
+
+/**
+ * How far above a pop's sequence number its undo record is stored (call-sessions.ts). No write has such a number, so a
+ * client can't forge a record.
+ */
+export const UNDO_DISTANCE = SEQUENCE_MAX + 1;
 
 /**
  * The size of a reply's slot. A short reply is stored as `u8 length | reply`. A long reply is stored as `u8 LONG | u32
@@ -103,7 +110,7 @@ export class Session implements SessionGrant {
     this.addHead(digest, 1);
   }
 
-  /** Raises `lowest`, and drops the replies below it. */
+  /** Raises `lowest`, and drops the replies below it and their undo records. */
   raiseLowest(lowest: number, digest: Digest): void {
     if (lowest <= this.lowest) return;
     this.addHead(digest, -1);
@@ -115,7 +122,26 @@ export class Session implements SessionGrant {
     }
     this.first += dropped;
     this.count -= dropped;
+    if (this.kind === SessionKind.client) this.dropUndoRecords();
     if (this.count === 0) this.first = 0;
+  }
+
+  private dropUndoRecords(): void {
+    const start = this.firstFrom(UNDO_DISTANCE);
+    const end = this.firstFrom(UNDO_DISTANCE + this.lowest);
+    if (start === end) return;
+    for (let place = start; place < end; place++) this.clear(place);
+    this.moveTail(end, start);
+    this.count -= end - start;
+  }
+
+  /** Moves the slots from `from` on, so that they begin at `to`. */
+  private moveTail(from: number, to: number): void {
+    const behind = this.first + this.count;
+    if (from === behind) return;
+    this.sequences.copyWithin(to, from, behind);
+    this.sums.copyWithin(2 * to, 2 * from, 2 * behind);
+    this.places.copyWithin(to * PLACE_BYTES, from * PLACE_BYTES, behind * PLACE_BYTES);
   }
 
   setLevel(level: number, digest: Digest): void {
@@ -205,12 +231,7 @@ export class Session implements SessionGrant {
     if (isPacked && this.longEnd + length > this.long.length) this.moveLong(length);
     if (this.first + this.count === this.sequences.length) this.makeRoom();
     const place = this.firstFrom(sequence);
-    const behind = this.first + this.count;
-    if (place < behind) {
-      this.sequences.copyWithin(place + 1, place, behind);
-      this.sums.copyWithin(2 * place + 2, 2 * place, 2 * behind);
-      this.places.copyWithin((place + 1) * PLACE_BYTES, place * PLACE_BYTES, behind * PLACE_BYTES);
-    }
+    this.moveTail(place, place + 1);
     this.count++;
     this.sequences[place] = sequence;
     this.fill(place, bytes, start, end, tick, digest);

@@ -239,10 +239,10 @@ test.each(['sealed', 'migrated'])(
 );
 
 /** A try of a blocking call whose own session is 77, in the session of a node. */
-function ofCall(line: string): Uint8Array {
-  const inner = cmd.inSession(request(line), { sequence: 1 });
+function ofCall(line: string, sequence = 1, lowestPending = 1): Uint8Array {
+  const inner = cmd.inSession(request(line), { sequence, lowestPending });
   inner[1] = (inner[1] as number) | HeaderFlag.connectionSession;
-  return ofNode(inner, 1, { session: 78 });
+  return ofNode(inner, sequence, { session: 78 });
 }
 
 const lookUp = (d: RuleDriver, sequence: number): unknown => d.run(cmd.inSession(RESOLVE, { sequence }));
@@ -273,6 +273,21 @@ describe("BL9 a blocking call's pop", () => {
     lookUp(d, 2);
     expect([requeueForNode(d), requeueForClient(d, 3, 6)]).toEqual([0n, '-sessionExpired']);
     expect([lookUp(d, 1), requeueForClient(d), d.read(request('llen q'))]).toEqual([['$q', '$a'], 1n, 4n]);
+  });
+
+  test('leaves nothing in its session once its reply is released', () => {
+    const d = new RuleDriver();
+    const key = 'a-key-whose-undo-record-is-a-long-reply';
+    d.run(request(`rpush ${key} a b c d e f`));
+    for (const sequence of [1, 3, 5, 7, 9])
+      resultOf(d, ofCall(`blpop ${key} 0`, sequence, Math.max(1, sequence - 2)));
+    const { sessions } = (d.kv as Kv & LocalState).state;
+    expect(sessions.get(77)?.count).toBe(4);
+    const copy = (loadedFrom(chunksOf(d.kv)) as Kv & LocalState).state.sessions;
+    expect(copy.sums()).toEqual(sessions.sums());
+    for (const sequence of [9, 7]) expect(d.run(requeue(sequence, REQUEUE_UNLESS_CLAIMED))).toBe(1n);
+    expect(d.read(request(`lrange ${key} 0 -1`))).toEqual(['$d', '$e', '$f']);
+    expect(sessions.get(77)?.longBytes).toBe(0);
   });
 
   test('takes nothing after its client has given up', () => {
