@@ -509,7 +509,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     operation.span = span;
     if (blocks) return this.addBlocking(call, token);
     const { order } = reader.header;
-    if (reader.isResolve && order !== Order.loose && reader.header.requeueSequence === 0) {
+    if (reader.isResolve && reader.header.requeueSequence !== 0) this.order.onLookup(token, 'requeue');
+    else if (reader.isResolve && order !== Order.loose) {
       const isAcross = order === Order.strict && ofShard?.spansShards() === true;
       this.order.onLookup(token, unfit ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
     }

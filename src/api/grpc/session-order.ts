@@ -27,9 +27,10 @@ const TEMPORARY: readonly number[] = [
 
 /**
  * What a `resolve` is answered with if its write didn't run, unless that is `NOT_APPLIED`. This node can't show the result of
- * a write that it rejects, except for `SESSION_ACROSS_SHARDS`.
+ * a write that it rejects, except for `SESSION_ACROSS_SHARDS`. A `requeue` needs no permission, and gets a stored reply if it
+ * reuses a sequence number, so it shows only a count.
  */
-type Lookup = Rejection | null;
+type Lookup = Rejection | 'requeue' | null;
 
 export class SessionOrder {
   /** By shard. */
@@ -81,6 +82,10 @@ export class SessionOrder {
     if (lookup === undefined) return null;
     this.lookups.delete(token);
     const [tag, code = 0] = bytes.subarray(start, start + 2);
+    if (lookup === 'requeue')
+      return tag === Tag.int || tag === Tag.failed || (tag === Tag.error && code !== KvError.other)
+        ? null
+        : INCOMPLETE;
     // The client would take a lasting failure of the lookup for the outcome of the write.
     if (tag === Tag.failed)
       return ERROR_REASONS[reasonFromNumber(code)].retry === 'never' ? failureOf(NO_LOOKUP) : null;

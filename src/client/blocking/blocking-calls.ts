@@ -344,13 +344,11 @@ export class BlockingCalls {
       const address = dispatcher.addressOf(session.shard, wait.avoided);
       const sent = address === '' ? null : this.streamTo(address).send(call, wait.traceParent, request);
       const outcome = sent && (await this.outcomeWithin(sent.outcome, LOOKUP_MS + CANCEL_MS_MAX));
-      if (outcome !== null && 'reply' in outcome) {
-        if (readReply(outcome.reply).type === 'integer') return;
-        throw notLookedUp('its shard no longer has the reply');
-      }
+      if (outcome !== null && 'reply' in outcome && readReply(outcome.reply).type === 'integer') return;
       if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
-      if (outcome !== null && 'error' in outcome && outcome.error.code === 'SESSION_EXPIRED')
-        throw withoutSession(notLookedUp(outcome.error.message));
+      const error = outcome !== null && 'error' in outcome ? outcome.error : null;
+      if (error?.code === 'INCOMPLETE') throw notLookedUp('its shard no longer has the reply');
+      if (error?.code === 'SESSION_EXPIRED') throw withoutSession(notLookedUp(error.message));
       wait.avoided.add(address);
       if (!(await polling.next())) throw notLookedUp('its shard did not respond in time');
     }

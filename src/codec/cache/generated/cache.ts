@@ -51,7 +51,7 @@ export interface RequestHeader {
   readonly acceptsLargeValues: boolean;
   /** Pipeline only. */
   readonly order: number;
-  /** Pipeline only. If set, a `resolve` looks nothing up. Its shard requeues what the session's blocking pop with this sequence has taken, and rejects that pop from then on. The operation needs a higher sequence of its own. Its reply is the number of pops that were undone, or an array if the shard no longer has the elements. */
+  /** Pipeline only. If set, a `resolve` looks nothing up. Its shard requeues what the session's blocking pop with this sequence has taken, and rejects that pop from then on. The operation needs a higher sequence of its own. Its reply is the number of pops that were undone, or INCOMPLETE if the shard no longer has the elements. */
   readonly requeueSequence: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({

@@ -4,7 +4,9 @@ import { expect, test } from 'vitest';
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
 import { EMPTY_BYTES, NO_PLACEMENTS } from '../../../../src/base/index.js';
 import {
+  CALL_OPERATION,
   OperationKind,
+  Order,
   UNARY_REQUESTS,
   type PipelineRequestWriter,
   type RequestHeader,
@@ -81,6 +83,27 @@ test('resolve needs the session and permissions of its write, and a shard that s
   expect(run(harness, asRead, header).error).toBe('INVALID_ARGUMENT');
   harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['+@all', '~b*'] }], roles: [] });
   expect(resolve({})).toBe('PERMISSION_DENIED');
+});
+
+test.each([
+  ['GETDEL', ['a']],
+  ['EVAL', ["return redis.call('GETDEL', KEYS[1])", '1', 'a']],
+])("a requeue, which needs no permission, doesn't show the stored reply of %s", (command, args) => {
+  const harness = new GrpcHarness();
+  const call = CALL_OPERATION.encode({ command, args: args.map(utf8) });
+  const send = (sequence: number, requeueSequence: number): ReadResult => {
+    const fill = (w: PipelineRequestWriter): void => {
+      w.inSession(sequence, 0);
+      w.inShard(4, requeueSequence !== 0);
+      w.ofShard(1, KEY, OperationKind.call, call);
+    };
+    return run(harness, fill, { ...sessionOf(harness), order: Order.none, requeueSequence });
+  };
+  increment(harness);
+  expect(send(2, 0).error).toBeUndefined();
+  harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['+@all', '~b*'] }], roles: [] });
+  expect([send(2, 1).error, send(3, 2).error]).toEqual(['INCOMPLETE', 'INCOMPLETE']);
+  expect(send(4, Number.MAX_SAFE_INTEGER).error).toBeUndefined();
 });
 
 test('a session ends when keys move, except for writes that name their shard', () => {
