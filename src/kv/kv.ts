@@ -626,7 +626,7 @@ class ShardKv implements Kv, LocalState {
 
   addsNothing(): boolean {
     // `addsNothing` looks up the key, which would disturb a paused request.
-    return !this.isApplying && addsNothing(this.state);
+    return !this.isPaused && addsNothing(this.state);
   }
 
   get coldTier(): ColdTier | null {

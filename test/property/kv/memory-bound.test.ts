@@ -7,6 +7,7 @@ import { expect, test } from 'vitest';
 
 import { EMPTY_BYTES, Prng } from '../../../src/base/index.js';
 import { SLICE_STEPS } from '../../../src/compute/index.js';
+import { growthOf } from '../../../src/kv/index.js';
 import { SHARED_ARENAS } from '../../../src/store/table/arenas.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { freeAllTables, freeClosedTables } from '../../support/table-memory.js';
@@ -130,7 +131,7 @@ test.each(['writes to another shard', 'polls'])('the garbage of expired keys is 
   expect(kv.memoryBytes).toBeLessThan(1.3 * kv.charge);
 });
 
-test('an entry defragments in small steps, and the next one waits for that', () => {
+test('an entry defragments in small steps, and only the next one waits for that', () => {
   freeAllTables();
   becomeQuiet();
   const driver = new TypesDriver({}, { valueBytesMax: 16 * MIB, sliceSteps: SLICE_STEPS });
@@ -149,13 +150,19 @@ test('an entry defragments in small steps, and the next one waits for that', () 
     driver.nowMs,
     range(100, (i) => command(`set large${i}`, [NOISE.subarray(0, 30_000)])),
   );
+  const overwrite = command('set k1', [NOISE.subarray(0, 20_000)]);
+  const isOverwriteFree = new Set<boolean>();
   let mostBytes = 0;
   for (let step = 0; step === 0 || kv.isApplying; step++) {
     const before = movedBytes();
     if (step === 0) kv.apply(driver.log.push(entry), 1, entry, null);
     else kv.continueApply();
     mostBytes = Math.max(mostBytes, movedBytes() - before);
+    if (kv.isApplying && !kv.isPaused && growthOf(overwrite, 0, overwrite.length, kv))
+      isOverwriteFree.add(kv.addsNothing());
   }
+  // Otherwise a full shard would reject overwrites meanwhile.
+  expect([...isOverwriteFree]).toEqual([true]);
   expect(movedBytes() - firstBytes).toBeGreaterThan(8 * MIB);
   expect(mostBytes).toBeLessThan(MIB);
 });
