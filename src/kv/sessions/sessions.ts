@@ -34,7 +34,7 @@ export const STORED_REPLIES_MAX = 524_288;
 /** For long replies. Their size isn't known in advance, so the last ones may exceed it. */
 export const LONG_REPLY_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * A user may hold this fraction of each capacity even if the shard's budget is used up. It may hold as much of
+ * A user may hold this fraction of the replies and closed sessions even if the shard's budget is used up. It may hold as much of
  * `LONG_REPLY_BYTES_MAX` even if others' replies exceed that up to `EXCESS_FACTOR`.
  */
 const SHARE_MIN = 1 / 64;
@@ -173,9 +173,8 @@ export class Sessions {
     if (!this.mayAdd(grant) || grant.grantedMs <= floorMs) return KvError.sessionExpired;
     const held = this.usages.get(usageKey(kind, grant.owner))?.sessions ?? 0;
     const sessionsMax = kind === SessionKind.node ? SESSIONS_MAX : this.sessionsMax;
-    const hasRoom =
-      held < sessionsMax - this.totalOf(kind).sessions &&
-      (held < SHARE_MIN * SESSIONS_MAX || this.roomBytes() > 0);
+    // The budget plays no part, because a new client may be the one that drains a full shard.
+    const hasRoom = held < sessionsMax - this.totalOf(kind).sessions;
     return ignoresLimit || hasRoom ? this.add(kind, grant) : KvError.sessionsFull;
   }
 
@@ -215,8 +214,17 @@ export class Sessions {
     }
     if (usage.replies + session.count >= STORED_REPLIES_MAX - this.totalOf(session.kind).replies)
       return KvError.sessionsFull;
-    if (usage.replies >= SHARE_MIN * STORED_REPLIES_MAX && this.roomBytes() <= 0) return KvError.sessionsFull;
+    if (usage.replies >= SHARE_MIN * STORED_REPLIES_MAX && this.roomFor(session.kind) <= 0)
+      return KvError.sessionsFull;
     return !mayBeLong || this.hasBytes(session, longBytes, 0) ? null : KvError.repliesFull;
+  }
+
+  /**
+   * The budget doesn't limit a node's replies. They are released on arrival, and a node's write that finds no room fails
+   * if a later one of its connection has run.
+   */
+  private roomFor(kind: SessionKind): number {
+    return kind === SessionKind.node ? Infinity : this.roomBytes();
   }
 
   /** Whether the session's user would have room for a long reply if it held `moreBytes`, and `freedBytes` were free. */
@@ -224,7 +232,7 @@ export class Sessions {
     const { longBytesMax } = this;
     const total = this.totalOf(kind).bytes - freedBytes;
     const held = usage.bytes + moreBytes;
-    if (held >= SHARE_MIN * longBytesMax && held >= this.roomBytes() + freedBytes) return false;
+    if (held >= SHARE_MIN * longBytesMax && held >= this.roomFor(kind) + freedBytes) return false;
     return (
       held < Math.max(longBytesMax - total, SHARE_MIN * longBytesMax) && total < EXCESS_FACTOR * longBytesMax
     );

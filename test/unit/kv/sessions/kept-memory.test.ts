@@ -1,6 +1,7 @@
 /** Sessions, stored replies and markers stay within the shard's budget (decision 0011). */
 import { expect, test } from 'vitest';
 
+import { NODE_SESSION_WINDOW } from '../../../../src/kv/index.js';
 import { SessionState, type Session } from '../../../../src/kv/sessions/session.js';
 import { MarkerAction, SessionKind } from '../../../../src/protocol/index.js';
 import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
@@ -38,13 +39,28 @@ test('markers take at most half of the free budget', () => {
   expect(Math.round(stateOf(d.kv).keptBytes / MIB)).toBe(5);
 });
 
-test('open sessions may take all of the free budget, and closed ones half of it', () => {
+test('closed sessions take at most half of the free budget', () => {
   const state = stateOf(shardWithBudget(2 * MIB).kv);
   let granted = 0;
   const open = (): Session | number =>
     state.sessions.open(SessionKind.client, { session: ++granted, grantedMs: granted, owner: 1 });
   for (let i = 0; i < 10_000; i++) state.sessions.close(open() as Session, SessionState.closed);
   expect(state.keptBytes / MIB).toBeCloseTo(1.5, 1);
-  while (typeof open() !== 'number');
-  expect(state.keptBytes / MIB).toBeCloseTo(3, 1);
+});
+
+test('a new client can drain a full shard in which its user has many sessions', () => {
+  const d = shardWithBudget(1);
+  const { sessions } = stateOf(d.kv);
+  for (let session = 100; session < 10_000; session++)
+    sessions.add(SessionKind.client, { session, grantedMs: 1_000_000, owner: 5 });
+  expect(d.run(cmd.inSession(command('getdel k'), { sequence: 1 }))).toMatch(/^\$v/);
+});
+
+test("a full shard has room for a node's whole window of replies", () => {
+  const { sessions } = stateOf(shardWithBudget(1).kv);
+  const session = sessions.add(SessionKind.node, { session: 1, grantedMs: 1, owner: 1 });
+  const reply = new Uint8Array(200);
+  for (let sequence = 1; sequence < NODE_SESSION_WINDOW; sequence++)
+    sessions.store(session, sequence, reply, 0, reply.length, true);
+  expect(sessions.roomError(session, NODE_SESSION_WINDOW, true)).toBeNull();
 });
