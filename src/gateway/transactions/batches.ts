@@ -4,15 +4,14 @@ import {
   COMMAND_HEADER_BYTES,
   hasRequestFields,
   HeaderFlag,
-  isMarkerCall,
   isTransaction,
   isWriteOp,
   Op,
 } from '../../protocol/index.js';
-import { commandOfCall, Footprint, Taking, takingOf, type KeyHasher } from '../../kv/index.js';
+import { Footprint, type KeyHasher } from '../../kv/index.js';
 import type { Pausable } from '../../compute/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import { commandEffectsOf, Effect, EffectReader } from '../blocking/key-effects.js';
+import { Effect, EffectReader } from '../blocking/key-effects.js';
 import type { HeldRequest } from '../client-queue.js';
 import { resultOfDivision, type Piece } from '../fan-out/division.js';
 import type { Joiner } from '../fan-out/joiner.js';
@@ -49,20 +48,6 @@ export function batchKindOf(request: Uint8Array, plan: Round): BatchKind | null 
   const watches = isTransaction(op) && readU32(request, COMMAND_HEADER_BYTES) > 0;
   if (watches || plan.next !== undefined || plan.ifChanged !== undefined) return null;
   return isWriteOp(op) ? 'write' : 'read';
-}
-
-/**
- * Whether a request for one shard may run in a batch of writes. Pops and pushes don't, because they have to be requeued or to
- * wake a client, and neither does a command that may use keys that it doesn't name.
- */
-export function isPlainWrite(request: Uint8Array): boolean {
-  const { length } = request;
-  if (request[0] !== Op.call || hasRequestFields(request, 0) || isMarkerCall(request, 0, length))
-    return false;
-  const command = commandOfCall(request, 0, length);
-  if (command === undefined || command.keys.length === 0 || command.definition?.checkAccess !== undefined)
-    return false;
-  return takingOf(request, 0, length) === Taking.nothing && !commandEffectsOf(command).mayAdd;
 }
 
 /**

@@ -31,7 +31,6 @@ import {
   createRemovalCheck,
   footprintOf,
   hashOfKeysIn,
-  isPlainWrite,
   shardsWithSameKeys,
   type BatchKind,
 } from './batches.js';
@@ -56,8 +55,6 @@ const BATCH_STEP_MS_MAX = 500;
 const TIME_LEFT_MS_MIN = 200;
 /** The requests of a failed batch are tried again in this many batches. */
 const SPLIT_COUNT = 4;
-/** More writes to single shards in a row are cheaper outside a transaction, where they run once and take no locks. */
-const BETWEEN_MAX = 16;
 /** See `Batcher`. Reads gather sooner, because they don't have to wait for a disk. */
 const READ_LOAD_MAX = 25;
 const WRITE_LOAD_MAX = 100;
@@ -170,10 +167,6 @@ export class TransactionRunner {
     this.batcherOf(member).add(member);
   }
 
-  /**
-   * Writes to single shards join only if they lie between cross-shard writes, which would otherwise need a transaction each.
-   * They don't after a conflict, which their own keys may have caused.
-   */
   private appendPipelined(member: ClientMember): void {
     const { table, deadlines, views, now } = this.deps;
     const { queue, kind } = member;
@@ -182,22 +175,17 @@ export class TransactionRunner {
     const first = member.requests[0] as HeldRequest;
     const slowKeys = this.slowKeysOf(first);
     removesAdded?.(first.request);
-    let { bytes, requestsMax } = member;
-    for (let at = 1; at < Math.min(queue.held.length, requestsMax); at++) {
-      const next = queue.held[at] as HeldRequest;
+    while (member.requestCount < Math.min(queue.held.length, member.requestsMax)) {
+      const next = queue.held[member.requestCount] as HeldRequest;
       const pendingIndex = table.indexOf(next.handle);
-      if (pendingIndex < 0 || next.batchRequestsMax <= at) return;
+      if (pendingIndex < 0 || next.batchRequestsMax <= member.requestCount) return;
       if (next.origin.memory !== undefined || next.home?.shard !== first.home?.shard) return;
       queue.plan(next, views.map);
-      if (!next.isAtomic && (first.isOrdered || at - member.requestCount >= BETWEEN_MAX)) return;
       if (this.kindOf(next, pendingIndex, deadlines.of(pendingIndex) - nowMs) !== kind) return;
-      if (this.flagsOf(pendingIndex) !== member.flags || (bytes += bytesOf(next)) > BATCH_BYTES_MAX) return;
+      if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
+        return;
       if (this.slowKeysOf(next) !== slowKeys || removesAdded?.(next.request) === true) return;
-      requestsMax = Math.min(requestsMax, next.batchRequestsMax);
-      while (next.isAtomic && member.requestCount <= at) {
-        const held = queue.held[member.requestCount] as HeldRequest;
-        this.append(member, held, table.indexOf(held.handle));
-      }
+      this.append(member, next, pendingIndex);
     }
   }
 
@@ -205,13 +193,13 @@ export class TransactionRunner {
   private kindOf(held: HeldRequest, pendingIndex: number, leftMs: number): BatchKind | null {
     const { table, views } = this.deps;
     const { request, division, shards } = held;
-    if (typeof division === 'string' || held.batchRequestsMax <= 1) return null;
+    if (typeof division === 'string' || !held.isAtomic || held.batchRequestsMax <= 1) return null;
     if (leftMs < TIME_LEFT_MS_MIN || table.has(pendingIndex, Mark.awaitsOutcome)) return null;
     if (table.has(pendingIndex, Mark.tagged) && !table.isWrite(pendingIndex)) return null;
     if (table.queueOf(pendingIndex).session?.hasUnknownPops === true) return null;
     if (bytesOf(held) > BATCH_BYTES_MAX) return null;
     if (shards.some((shard) => views.of(shard).openedAt === NEVER)) return null;
-    const kind = held.isAtomic ? batchKindOf(request, division) : isPlainWrite(request) ? 'write' : null;
+    const kind = batchKindOf(request, division);
     if (kind === null) return null;
     const slowKeys = this.slowKeysOf(held);
     return slowKeys === null || (kind === 'read' && (held.isOrdered || slowKeys !== '')) ? null : kind;

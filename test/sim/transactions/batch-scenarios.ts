@@ -243,38 +243,6 @@ function pipelineServesBlocked(seed: number): void {
   assert.deepEqual(blocked(), [`[${C} job]`]);
 }
 
-function mixedPipeline(seed: number): void {
-  const world = new TransactionWorld(seed, 3, 10_000);
-  const via = world.bystander;
-  const ask = (commands: string[]): string =>
-    sendRedis(
-      world,
-      via,
-      commands.map((each) => each.split(' ')),
-    )().join();
-  const onSameKeys = [
-    `MSET ${A} 1 ${C} 1`,
-    `INCR ${A}`,
-    `SET ${C} 5 NX`,
-    `SET ${B} x`,
-    `DEL ${B} ${C}`,
-    `SET ${C} 7`,
-  ];
-  assert.equal(ask([...onSameKeys, `MGET ${A} ${B} ${C}`]), 'OK,2,(nil),OK,2,OK,[2 (nil) 7]');
-  assert.equal(batchedBy(via), 5);
-  assert.match(
-    ask([`MSET ${A} x ${C} 1`, `INCR ${C}`, `INCR ${A}`, `INCR ${C}`, `DEL ${A} ${B}`, `GET ${C}`]),
-    /^OK,2,ERR value is not an integer[^,]*,3,1,3$/,
-  );
-
-  const roundTripMs = 30;
-  world.network.setQuality({ delayMs: [roundTripMs / 2, roundTripMs / 2] });
-  const beganMs = world.loop.now();
-  ask(times(5, (i) => [`DEL {${A}}${i} {${C}}${i}`, `SET {${B}}${i} v`]).flat());
-  const roundTrips = (world.loop.now() - beganMs) / roundTripMs;
-  assert.ok(roundTrips < 10, `${roundTrips} round trips`);
-}
-
 export const BATCH_SCENARIOS = {
   logEntries,
   hotKeys,
@@ -286,5 +254,4 @@ export const BATCH_SCENARIOS = {
   batchLosesLeader,
   batchStaysInDoubt,
   pipelineServesBlocked,
-  mixedPipeline,
 } as const;

@@ -18,8 +18,6 @@ test("E354 the requests of a batch whose outcome is unknown time out, and aren't
   scenarios.batchStaysInDoubt(1));
 test('E355 a blocked client is served between a cross-shard push and a pipelined removal', () =>
   scenarios.pipelineServesBlocked(1));
-test('X11 writes between cross-shard writes share their transaction, in order and with their own errors', () =>
-  scenarios.mixedPipeline(1));
 test("E356 requests on the same keys stay in batches while they wait for other nodes' batches", () =>
   scenarios.hotKeysOnSlowNetwork(1));
 test('E356 if the keys stay locked, each request gets the error that it would get alone', () =>
