@@ -313,6 +313,9 @@ export class TransactionRunner {
     const isBatch = requests.length > 1;
     const views = new Map<GroupId, ShardView>();
     for (const each of members) for (const view of each.views) views.set(view.shard, view);
+    // A batch of scripts runs in any of its shards, which may be one that only another member uses.
+    if (isBatch && member.kind === 'script')
+      for (const { queue } of members) for (const shard of views.keys()) queue.plannedShards?.add(shard);
     const sameKeysIn = isBatch && !isRead ? shardsWithSameKeys(requests) : [];
     const allowsSlices = !isBatch && isSliced(first.request, 0);
     let extendedMs = 0;

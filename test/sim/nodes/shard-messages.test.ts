@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { NumberSender, NumberSubscriber } from '../clients/message-clients.js';
 import { askRedis, sendRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
+import { A, B, C, TransactionWorld } from '../transactions/transaction-world.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -144,6 +145,31 @@ test("E307 PUBLISH doesn't overtake the messages of an earlier script or transac
     }
   }
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(number));
+});
+
+test("E307 PUBLISH doesn't overtake a script that its batch has run in another client's shard", () => {
+  const world = new TransactionWorld(1);
+  const { cluster } = world;
+  const via = world.leaderOf(1);
+  expect([via, world.leaderOf(3)]).not.toContain(world.leaderOf(2));
+  const subscribers = subscribe(world, [via]);
+  // A batch runs in the shard that has the most bytes.
+  askRedis(world, via, ['SET', B, 'x'.repeat(1000)]);
+  const script = `for i = 1, 6 do redis.call('PUBLISH', 'other', string.rep('x', 2 ^ 20)) end
+    redis.call('PUBLISH', 'numbers', 1)`;
+  cluster.pause(via);
+  sendRedis(world, via, [['EVAL', "return redis.call('INCR', KEYS[2])", '2', B, C]]);
+  const replies = sendRedis(world, via, [
+    ['EVAL', script, '2', A, C],
+    ['PUBLISH', 'numbers', '2'],
+  ]);
+  world.run(20);
+  world.network.setQuality({ delayMs: [5, 5] });
+  cluster.resume(via);
+  replies();
+  world.run(1000);
+  expect(via.life?.metrics.sum('cross_shard_batched_total')).toBe(2);
+  expect(subscribers[0]?.receivedNumbers).toEqual([1, 2]);
 });
 
 test('PS6 PUBLISH in a transaction arrives in the order of the writes, and counts its receivers', () => {
