@@ -4,6 +4,8 @@ import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import { Traffic } from '../checks/traffic.js';
 import { keysOf } from '../clients/shard-keys.js';
+import { ResumableWorld, SessionClient } from '../resumable/resumable-world.js';
+import { C } from '../transactions/transaction-world.js';
 import { startSimProxy } from '../world/proxy.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { ProxyWorld, ScriptedClient } from '../worlds/proxy-world.js';
@@ -202,4 +204,18 @@ test("FO1 an unread pop is requeued in its own shard if the proxy's client leave
   expect(traffic.entries).toBeGreaterThanOrEqual(6);
   expect(traffic.entries).toBeLessThan(LARGE.shards);
   expect(world.client().ask(`LPOP ${world.a}`)).toEqual(['job']);
+});
+
+test('FO1 a session that is ended only in its own shard requeues a pop whose key has moved since', () => {
+  const world = new ResumableWorld(1, 1);
+  const [, via] = world.nodes;
+  const ask = (command: string): string => new SessionClient(world, via).exchange(command).join();
+  ask(`RPUSH ${C} a b c`);
+  const client = new SessionClient(world, via).begin();
+  client.run(`LPOP ${C}`, `LPOP ${C}`);
+  client.stream.destroy();
+  world.split(1, 8192);
+  expect(ask(`SESSION END ${client.token} 1 UNMOVED`)).toBe('OK');
+  world.run(3_000);
+  expect(ask(`LRANGE ${C} 0 -1`)).toBe('[b c]');
 });
