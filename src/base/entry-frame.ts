@@ -56,6 +56,14 @@ export function stampEntry(data: Uint8Array, timestampMs: number): void {
   writeU32(data, 5, timestampMs - high * 4294967296);
 }
 
+/** Whether one of an encoded entry's commands starts with this byte. */
+export function hasCommand(data: Uint8Array, op: number): boolean {
+  let left = data.length < ENTRY_HEADER_BYTES ? 0 : readU32(data, 9);
+  for (let at = ENTRY_HEADER_BYTES; left > 0 && at + 4 < data.length; at += 4 + readU32(data, at), left--)
+    if (data[at + 4] === op) return true;
+  return false;
+}
+
 /** Returns an encoded entry's timestamp, or 0 for an empty entry. */
 export function entryStampMs(data: Uint8Array): number {
   return data.length < ENTRY_HEADER_BYTES ? 0 : readU32(data, 1) * 4294967296 + readU32(data, 5);

@@ -17,7 +17,15 @@
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
  *   take the lock and get stuck. So would a waiting `prepare` whose coordinator has given up and sent `finish`.
  */
-import { assert, copyBytes, keepCommand, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
+import {
+  assert,
+  copyBytes,
+  hasCommand,
+  keepCommand,
+  type ErrorReason,
+  type MonoMs,
+  type NodeId,
+} from '../base/index.js';
 import {
   coordinatorOf,
   isBatch,
@@ -37,6 +45,7 @@ import {
   type LockSet,
   type ShardTransactions,
 } from '../kv/index.js';
+import { EntryKind } from '../raft/index.js';
 import { CommandFlag, SHARED_QUEUE, withFlag, type CommandSink } from './commands.js';
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
@@ -173,6 +182,8 @@ export class LockQueue {
   private checkedAt: number | null = null;
   /** Until this entry is applied, entries from earlier leaders may lock keys that the state doesn't show as locked. */
   private settledIndex = 0;
+  /** Whether the shard's first transaction is among those entries. A shard without transactions doesn't wait for them. */
+  private inheritsPrepare = false;
   /** The time of the last tick, if the shard was running a long request then. */
   private busyAtMs: MonoMs | null = null;
 
@@ -186,7 +197,7 @@ export class LockQueue {
   isNeededFor(op: number): boolean {
     if (op === Op.prepare) return true;
     const { transactions } = this.replica.machine;
-    if (transactions === undefined || !transactions.isUsed) return this.isBusy;
+    if (transactions === undefined || !(transactions.isUsed || this.inheritsPrepare)) return this.isBusy;
     return transactions.hasLocks || this.isBusy || !this.isSettled;
   }
 
@@ -199,13 +210,28 @@ export class LockQueue {
   }
 
   private get isSettled(): boolean {
-    return this.replica.appliedIndex >= this.settledIndex || !this.transactions.isUsed;
+    return (
+      this.replica.appliedIndex >= this.settledIndex || !(this.transactions.isUsed || this.inheritsPrepare)
+    );
   }
 
   /** Called when this replica becomes leader. */
   restart(): void {
     this.settledIndex = this.replica.raft.lastIndex;
+    this.inheritsPrepare = this.hasUnappliedPrepare();
     this.checkedAt = null;
+  }
+
+  /** Entries that are no longer in memory aren't searched. */
+  private hasUnappliedPrepare(): boolean {
+    const { machine, raft, appliedIndex } = this.replica;
+    if (machine.transactions?.isUsed !== false) return false;
+    for (let index = raft.lastIndex; index > appliedIndex; index--) {
+      const entry = raft.recentEntry(index);
+      if (entry === null) return false;
+      if (entry.kind === EntryKind.normal && hasCommand(entry.data, Op.prepare)) return true;
+    }
+    return false;
   }
 
   /**

@@ -43,6 +43,8 @@ export interface Raft {
    * follower sends this term with the reads that it forwards to the leader. See `isConfirmedBy`.
    */
   readonly witnessTerm: Term;
+  /** Returns null unless the entry is among the recent ones that are kept in memory. */
+  recentEntry(index: LogIndex): Entry | null;
   /** Ticks since this replica last received a message from a leader or granted a vote. */
   readonly silentTicks: number;
   /** True if the group is idle and has stopped its logical clock. It needs no ticks until it wakes up. */

@@ -115,6 +115,11 @@ class RaftReplica implements Raft {
     this.state.lease?.noteTime(nowMs);
   }
 
+  recentEntry(index: LogIndex): Entry | null {
+    const { tail } = this.state.log;
+    return tail.has(index) ? tail.get(index) : null;
+  }
+
   get silentTicks(): number {
     return this.state.electionElapsed;
   }

@@ -86,6 +86,9 @@ class WrappedRaft implements Raft {
   get leaseUntilMs(): MonoMs {
     return this.inner.leaseUntilMs;
   }
+  recentEntry(index: number): ReturnType<Raft['recentEntry']> {
+    return this.inner.recentEntry(index);
+  }
   get silentTicks(): number {
     return this.inner.silentTicks;
   }

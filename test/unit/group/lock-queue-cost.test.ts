@@ -1,18 +1,32 @@
 /** Commands that wait for a lock must not slow the others. */
 import { expect, test, vi } from 'vitest';
 
+import { appendCommand, beginEntry, ByteWriter, finishEntry } from '../../../src/base/index.js';
 import { LockQueue } from '../../../src/group/lock-queue.js';
 import type { CommandSink, HostServices } from '../../../src/group/index.js';
 import type { ReplicaContext } from '../../../src/group/replica-context.js';
 import { isLockedResult, markAsBatch, PartFlag } from '../../../src/protocol/index.js';
+import { EntryKind, type Entry } from '../../../src/raft/index.js';
 import { cmd, KvDriver } from '../kv/kv-driver.js';
 import { step } from '../kv/transactions/part-requests.js';
 
-function createQueue() {
+function entryOf(command: Uint8Array = cmd.get('a')): Pick<Entry, 'kind' | 'data'> {
+  const w = new ByteWriter(64);
+  beginEntry(w);
+  for (const each of [cmd.set('other', '1'), command]) appendCommand(w, each, 0, each.length);
+  finishEntry(w, 1, 2);
+  return { kind: EntryKind.normal, data: w.view() };
+}
+
+function createQueue(unapplied: readonly Uint8Array[] = []) {
   const shard = new KvDriver();
   const replica = {
     machine: shard.kv,
-    raft: { role: 'leader' },
+    raft: {
+      role: 'leader',
+      lastIndex: unapplied.length,
+      recentEntry: (index: number) => entryOf(unapplied[index - 1]),
+    },
     appliedIndex: 0,
     logTimeMs: () => Infinity,
     markDirty() {},
@@ -60,4 +74,21 @@ test("E359 a batch behind its own node's stuck transaction gets an error that di
   queue.tick(0, false);
   queue.poll();
   expect(replies).toEqual([[0, true]]);
+});
+
+test("a new leader waits for earlier entries only if the shard's first transaction is among them", () => {
+  const [set, prepare] = [cmd.set('a', '2'), step.prepare(1, [cmd.set('a', '1')])];
+  const plain = createQueue([set, set]);
+  plain.queue.restart();
+  expect(plain.queue.isNeededFor(set[0] as number)).toBe(false);
+
+  const { queue, pass, apply } = createQueue([prepare, cmd.set('other', '1')]);
+  queue.restart();
+  expect(queue.isNeededFor(set[0] as number)).toBe(true);
+  expect(queue.take(set, 0, set.length, {} as CommandSink, 0, 0, 1)).toBe(true);
+  apply(prepare);
+  apply(cmd.set('other', '1'));
+  expect(pass).not.toHaveBeenCalled();
+  apply(step.finish(1));
+  expect(pass).toHaveBeenCalledOnce();
 });
