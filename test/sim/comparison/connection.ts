@@ -97,7 +97,7 @@ export class Connection {
     const oldest = this.waiting[0]?.step;
     if (oldest === undefined || this.isPaused) return;
     if (oldest.blockMs === undefined) {
-      if (this.isProxied && this.nowMs - this.oldestSinceMs > this.side.rules.deadlineMs)
+      if (this.isProxied && this.side.rules.isOverdue(this.oldestSinceMs))
         this.fail('no reply in time', oldest);
     } else if (this.isDoubted(oldest)) {
       // Its list may be empty for good.

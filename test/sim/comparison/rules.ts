@@ -34,13 +34,20 @@ export class Rules {
   canceledCount = 0;
   /** True while one of the application's own clients doesn't read, which may delay its others. */
   isUserStalled = false;
+  /**
+   * When a session last filled its user's share of a shard with replies that a fault kept it from releasing. That user's
+   * other connections wait until the shard drops them (decision 0012).
+   */
+  strandedAtMs = -Infinity;
   /** For each key, the keys that it has shared a command with. Their shards may have to decide on its lock. */
   private readonly partners = new Map<string, Set<string>>();
 
   constructor(private readonly world: ResumableWorld) {}
 
-  get deadlineMs(): number {
-    return this.isCalm && !this.isUserStalled ? CALM_DEADLINE_MS : DEADLINE_MS;
+  /** Whether a command that has been its connection's oldest since this time has waited too long. */
+  isOverdue(sinceMs: number): boolean {
+    const deadlineMs = this.isCalm && !this.isUserStalled ? CALM_DEADLINE_MS : DEADLINE_MS;
+    return this.world.loop.now() - Math.max(sinceMs, this.strandedAtMs) > deadlineMs;
   }
 
   onSent({ keys }: Step): void {

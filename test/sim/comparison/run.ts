@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { Prng } from '../../../src/base/index.js';
 import type { Host } from '../../../src/host/index.js';
 import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import { SessionState } from '../../../src/kv/sessions/session.js';
+import { SessionState, type Session } from '../../../src/kv/sessions/session.js';
 import { isPlanFinished } from '../../../src/meta/index.js';
 import { SessionKind } from '../../../src/protocol/index.js';
 import { beginFault, moveKeys, startLossyProxy, type LossyProxy } from '../resumable/faults.js';
@@ -43,16 +43,20 @@ class Comparison {
   private readonly hasFiveNodes: boolean;
   /** The proxy's reconnects that faults explain. */
   private reconnectsMax = 0;
+  private readonly longReplyBytesMax: number;
+  /** The result of `fullSessions` at the end of the last fault. */
+  private stranded: string[] = [];
 
   constructor(seed: number) {
     const setup = new Prng(seed).stream('setup');
     const isTiny = setup.chance(0.5);
+    this.longReplyBytesMax = isTiny ? 8192 : 65_536;
     this.hasFaults = seed % 3 !== 0;
     this.hasFiveNodes = seed % 3 === 2;
     const world = (this.world = new ResumableWorld(
       this.hasFiveNodes ? 3 : 1 + setup.below(3),
       seed,
-      { longReplyBytesMax: isTiny ? 8192 : 65_536, sessionsMax: 256 },
+      { longReplyBytesMax: this.longReplyBytesMax, sessionsMax: 256 },
       isTiny ? 16_384 : undefined,
       this.hasFiveNodes ? 5 : 3,
     ));
@@ -154,6 +158,7 @@ class Comparison {
     this.untilAnswered();
     rules.outage = null;
     rules.isCalm = true;
+    this.stranded = this.fullSessions();
     this.reconnectsMax = this.reconnects;
   }
 
@@ -263,8 +268,14 @@ class Comparison {
       ({ command, keys }) =>
         !lost.includes(world.shardOfKey(keys[0] ?? '')) && !(holdsPops && command.startsWith('LPOP')),
     );
+    const full = this.fullSessions();
     this.wait(1000);
-    assert.equal(probe.waiting[0]?.step.command, undefined, 'a new connection has to wait for a lost shard');
+    if (!this.isStillFull(full))
+      assert.equal(
+        probe.waiting[0]?.step.command,
+        undefined,
+        'a new connection has to wait for a lost shard',
+      );
     this.beginFaults();
     start();
     this.until('ready', () => cluster.ready);
@@ -284,14 +295,28 @@ class Comparison {
   }
 
   private openSessions(): number[] {
+    return this.sessions().map(({ session }) => session);
+  }
+
+  /** Names the sessions that hold a user's whole share of a shard. A name changes when its session releases replies. */
+  private fullSessions(): string[] {
+    return this.sessions()
+      .filter(({ longBytes }) => 2 * longBytes >= this.longReplyBytesMax)
+      .map(({ session, lowest }) => `${session} ${lowest}`);
+  }
+
+  private isStillFull(names: readonly string[]): boolean {
+    return names.length > 0 && this.fullSessions().some((name) => names.includes(name));
+  }
+
+  private sessions(): Session[] {
     const nodes = this.world.cluster.machines.flatMap(({ life }) => life?.node ?? []);
-    return (nodes as unknown as { clusterNode: { host: Host } }[])
+    return (nodes as unknown as { clusterNode: { host: Host } | null }[])
       .flatMap(({ clusterNode }) =>
-        this.world.cluster.shardIds.flatMap((id) => clusterNode.host.replica(id) ?? []),
+        this.world.cluster.shardIds.flatMap((id) => clusterNode?.host.replica(id) ?? []),
       )
       .flatMap(({ machine }) => [...(machine as unknown as LocalState).state.sessions.values()])
-      .filter(({ kind, state }) => kind === SessionKind.connection && state === SessionState.open)
-      .map(({ session }) => session);
+      .filter(({ kind, state }) => kind === SessionKind.connection && state === SessionState.open);
   }
 
   private work(ms: number, restMsMax: number): void {
@@ -302,6 +327,7 @@ class Comparison {
 
   private wait(ms: number): void {
     for (let leftMs = ms; leftMs > 0; leftMs -= 200) {
+      if (this.isStillFull(this.stranded)) this.rules.strandedAtMs = this.world.loop.now();
       this.clients.maintain();
       this.world.run(Math.min(leftMs, 200));
       assert.ok(this.reconnects <= this.reconnectsMax, 'the proxy reconnected although its node was fine');
