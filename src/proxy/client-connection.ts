@@ -257,9 +257,7 @@ export class ClientConnection implements StreamHandler, Application {
     if (hasNewPushes && unreadBytes > 2 * OUTPUT_SHARE * bufferBytesMax) return this.abort('slow_reader');
     const outputBytesMax = host.isMemoryLow ? LOW_MEMORY_BYTES : OUTPUT_SHARE * bufferBytesMax;
     const holdsPop = host.popHold.isActive && upstream?.queue.firstKind === Kind.pop;
-    upstream?.setPaused(
-      holdsPop || (unreadBytes > outputBytesMax && upstream.queue.length > 0 && !hasNewPushes),
-    );
+    upstream?.setPaused(unreadBytes > outputBytesMax && upstream.queue.length > 0 && !hasNewPushes, holdsPop);
     const waitsForApplication = unreadBytes > outputBytesMax || (upstream?.undeliveredPop ?? 0) !== 0;
     const inputShare = waitsForApplication ? PIPELINE_SHARE : READ_AHEAD_SHARE;
     const mustPause =

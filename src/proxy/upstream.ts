@@ -161,6 +161,7 @@ export class Upstream implements LinkListener, StateListener {
   /** How long faults have held up the commands. After a lost link, only the reply to `stalledUpTo` resets it. */
   private stalledMs = 0;
   private stalledUpTo = 0;
+  private isApplicationSlow = false;
   /** How long ago a healthy node began an attempt to resume that failed, or 0. */
   private refusedMs = 0;
   private problem = '';
@@ -302,8 +303,10 @@ export class Upstream implements LinkListener, StateListener {
     queue.copyTo(link.output, queue.received, this.sent);
   }
 
-  setPaused(isPaused: boolean): void {
-    this.link?.setPaused(isPaused && this.phase === 'ready');
+  /** Stops reading replies while the application is slow, or a pop is held. Only the first also stops the timeout. */
+  setPaused(isApplicationSlow: boolean, holdsPop: boolean): void {
+    this.isApplicationSlow = isApplicationSlow;
+    this.link?.setPaused((isApplicationSlow || holdsPop) && this.phase === 'ready');
   }
 
   /** Cancels the blocking command. Returns true once there is nothing more to wait for before `close`. */
@@ -771,7 +774,7 @@ export class Upstream implements LinkListener, StateListener {
     if (this.phase !== 'ready') return true;
     if (this.undeliveredPop !== 0) return this.application?.isGone === true;
     if (this.sent === this.queue.received) return true;
-    if (this.isBlocked || this.link?.isPaused === true) return false;
+    if (this.isBlocked || (this.link?.isPaused === true && this.isApplicationSlow)) return false;
     return this.failures > 0 || this.node?.status === 'failing';
   }
 

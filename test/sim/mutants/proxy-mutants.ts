@@ -43,6 +43,14 @@ export const PROXY_MUTANTS: readonly Mutant[] = [
     replace: '',
   },
   {
+    name: 'hold-stops-deadline',
+    rule: "holding a pop doesn't extend its deadline in an outage",
+    arena: { kind: 'proxy', scenario: 'heldPopKeepsDeadline' },
+    file: 'src/proxy/upstream.ts',
+    find: ' && this.isApplicationSlow)',
+    replace: ')',
+  },
+  {
     name: 'reply-resets-deadline',
     rule: "a reply to one command doesn't extend the deadline of the next",
     arena: { kind: 'proxy', scenario: 'faultsInARow' },

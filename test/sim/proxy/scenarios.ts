@@ -249,6 +249,21 @@ export const PROXY_SCENARIOS = {
     assert.deepEqual(world.connect().ask(`INCR ${key}`), ['6']);
   },
 
+  /** A closed subscriber makes the proxy hold pops, for as long as another command is stalled. */
+  heldPopKeepsDeadline(seed: number): void {
+    const world = new ProxyWorld({ timeoutMs: 15_000 }, seed);
+    const [popper, writer, subscriber] = [world.connect(), world.connect(), world.connect()];
+    for (const each of [popper, writer]) each.ask('PING');
+    subscriber.ask('SUBSCRIBE control');
+    const used = world.machineAt(world.links[0]);
+    for (const machine of world.cluster.machines) if (machine !== used) world.cluster.crash(machine, 'kill');
+    popper.send('LPOP jobs');
+    writer.send('INCR n');
+    for (const { stream } of world.links.slice(-1)) stream.destroy();
+    world.run(19_000);
+    assert.ok(popper.isClosed || popper.replies.length > 0, 'the pop is still waiting');
+  },
+
   /** Each new link delivers one reply, and is then lost for a while. */
   faultsInARow(seed: number): void {
     const world = new ProxyWorld({ timeoutMs: 3000 }, seed);
