@@ -49,6 +49,8 @@ export interface CallSession {
 export class BlockingStream implements ClientStreamHandler {
   isEnded = false;
   private isOpen = false;
+  /** Messages wait until the node has accepted the stream, so that a stream which fails before that has run nothing. */
+  private readonly unsent: Uint8Array[] = [];
   private readonly stream: ClientStream;
   private readonly writer = new PipelineRequestWriter();
   private readonly reader = new PipelineResponseReader();
@@ -97,7 +99,7 @@ export class BlockingStream implements ClientStreamHandler {
       writer.inShard(session.shard, lookup !== 0);
     }
     writer.ofShard(id, session?.firstKey ?? EMPTY_BYTES, OperationKind.call, call);
-    this.stream.write(writer.finish());
+    this.write(writer.finish());
     return { id, outcome: this.outcomeOf(id) };
   }
 
@@ -129,7 +131,12 @@ export class BlockingStream implements ClientStreamHandler {
   private sendHeader(header: Partial<RequestHeader>): void {
     if (this.isEnded) return;
     this.writer.begin(header);
-    this.stream.write(this.writer.finish());
+    this.write(this.writer.finish());
+  }
+
+  private write(message: Uint8Array): void {
+    if (this.isOpen) this.stream.write(message);
+    else this.unsent.push(message);
   }
 
   private outcomeOf(id: number): Promise<Outcome> {
@@ -153,6 +160,7 @@ export class BlockingStream implements ClientStreamHandler {
 
   onOpen(): void {
     this.isOpen = true;
+    for (const message of this.unsent.splice(0)) this.stream.write(message);
   }
 
   onDrain(): void {

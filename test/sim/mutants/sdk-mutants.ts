@@ -53,6 +53,14 @@ export const SDK_MUTANTS: readonly Mutant[] = [
     replace: '',
   },
   {
+    name: 'blocking-call-precedes-open',
+    rule: "a blocking call isn't sent until its stream is open",
+    arena: { kind: 'sdk', scenario: 'newStreamBreaks' },
+    file: 'src/client/blocking/blocking-stream.ts',
+    find: 'if (this.isOpen) this.stream.write(message);',
+    replace: 'if (!this.isEnded) this.stream.write(message);',
+  },
+  {
     name: 'lock-waiter-stays-in-line',
     rule: 'a call that is retried for a lock holds back only the calls on its keys',
     arena: { kind: 'sdk', scenario: 'lockHoldsUpOnlyItsKey' },

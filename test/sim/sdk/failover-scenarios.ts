@@ -180,6 +180,22 @@ export function forwardedWritesStayInOrder(seed: number): Promise<void> {
   });
 }
 
+/** A client's first blocking call opens a stream, which breaks before the client hears that the node has accepted it. */
+function newStreamBreaks(seed: number): Promise<void> {
+  const world = new CacheWorld({ seed, shards: 1 });
+  return world.play(async () => {
+    for (let round = 1; round <= 16; round++) {
+      const cache = await world.connect(OPTIONS);
+      await cache.call('RPUSH', `from${round}`, 'first', 'second');
+      const moved = cache.list(`from${round}`).move(`to${round}`, { wait: '30s' });
+      await world.sleep(0.15 * round);
+      await FAULTS['a broken connection'](world, cache);
+      assert.deepEqual([await moved, await cache.call('LLEN', `to${round}`)], ['first', 1]);
+      await cache.close();
+    }
+  });
+}
+
 /** A lock stays for as long as its transaction's primary shard has no majority. */
 export function lockHoldsUpOnlyItsKey(seed: number): Promise<void> {
   const world = new TransactionWorld(seed, 5, 5_000);
@@ -327,6 +343,7 @@ export const SDK_SCENARIOS = {
   popsAfterPause: (seed: number) => interrupt(seed, 'blocking pops and moves', 'a long pause of their node'),
   forwardedWritesStayInOrder,
   lockHoldsUpOnlyItsKey,
+  newStreamBreaks,
   ordered: (seed: number) =>
     interrupt(seed, 'calls on keys that cross-shard writes share', 'a broken connection'),
   popAfterDeadline: (seed: number) => abandonedPops(seed, 'deadline'),

@@ -16,6 +16,8 @@ test("a call that is retried for a lock doesn't hold up its shard's other keys",
 test('BL9 a pop whose deadline passes after its node has died has an unknown outcome, and loses nothing', () =>
   SDK_SCENARIOS.popAfterDeadline(1));
 
+test('BL9 a move runs once if its stream breaks while it opens', () => SDK_SCENARIOS.newStreamBreaks(2));
+
 test('BL9 a pop that is aborted after its node has died loses nothing', () => SDK_SCENARIOS.popAfterAbort(1));
 
 test('BL9 a pop whose client is closed after its node has died loses nothing', () =>
