@@ -60,7 +60,8 @@ export class LinkPool {
     this.openAnother(now);
     if (this.isOpening) return null;
     // An unresponsive node is better than no node.
-    return leader?.state === 'open' ? leader : null;
+    const last = leader ?? present;
+    return last?.state === 'open' && !last.isRetired ? last : null;
   }
 
   /** Like `choose`, but returns a stream to one of the `avoided` addresses only if no other is usable or about to open. */
@@ -118,7 +119,7 @@ export class LinkPool {
       if (link.state === 'opening' && now - link.openingSince >= OPEN_MS_MAX) {
         link.lose(`no connection within ${OPEN_MS_MAX} ms`);
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= silentMsMax) {
-        link.isSuspect ||= !wasBlocked;
+        if (!link.isSuspect && !wasBlocked) this.suspect(link);
       } else if (link.isSuspect && link.sentCount === 0) {
         link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered
       }
@@ -127,6 +128,12 @@ export class LinkPool {
         this.links.delete(key);
       }
     }
+  }
+
+  /** A node that is cut off from the others still accepts a new stream, so that stream must not attract its former shards. */
+  private suspect(link: NodeLink): void {
+    link.isSuspect = true;
+    this.routes.forgetLeader(link.address);
   }
 
   /**

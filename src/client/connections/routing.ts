@@ -162,6 +162,14 @@ export class RouteTable {
     }
   }
 
+  /**
+   * Stops treating the node as the leader of any shard, until a hint or a map names it again. Only a node that forwards an
+   * operation sends a hint, so nothing would correct the table if the client happened to move to the new leader.
+   */
+  forgetLeader(address: string): void {
+    for (const known of this.leaders.values()) if (this.addressOf(known.node) === address) known.node = 0;
+  }
+
   private assignSlots(shards: readonly MapShardMessage[]): boolean {
     const assigned = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
     for (const { id, firstSlot, lastSlot } of shards) assigned.fill(id, firstSlot, lastSlot + 1);

@@ -33,6 +33,23 @@ test.for([0, 1])(
     })(),
 );
 
+// The client hears of the new leader only if it moves to the third node, or gets its maps from a node that isn't cut off.
+test.for([1, 2, 3, 4, 5, 6])('a leader that is cut off delays the calls only once (seed %i)', (seed) =>
+  playing(
+    async (cache, world) => {
+      await cache.setMany(KEYS.map((key) => [key, '1']));
+      world.network.isolate(world.leaderOf(world.shardOfKey('a')).nodeId);
+      let delayed = 0;
+      for (let i = 0; i < 10; i++) {
+        if ((await world.timeOf(cache.set('a', String(i)))) > 500) delayed++;
+        await world.sleep(300);
+      }
+      expect([delayed, await cache.get('a', { as: 'string' })]).toEqual([1, '9']);
+    },
+    { seed },
+  )(),
+);
+
 test(
   'a short deadline, full memory or the loss of a leader does not open a breaker',
   playing(async (cache, world) => {
