@@ -17,6 +17,11 @@ import type { SubmitStep } from './step-runner.js';
 
 /** How long a leader waits for a transaction's coordinator before resolving the transaction itself. */
 export const RESOLVE_AFTER_MS = 1500;
+/**
+ * How long a new leader waits for the coordinator of a part that it has inherited. That part has already held its locks
+ * during the election, and a node that fails is often both the leader and the coordinator.
+ */
+const INHERITED_RESOLVE_AFTER_MS = RESOLVE_AFTER_MS / 3;
 const POLL_MS = 100;
 /** A prepared part that reaches this age wasn't resolved on the first try, and is reported as stuck. */
 const STUCK_AFTER_MS = 2 * RESOLVE_AFTER_MS;
@@ -43,12 +48,15 @@ export interface StuckPart {
 interface Watched {
   readonly shard: GroupId;
   readonly sinceMs: MonoMs;
+  readonly dueMs: MonoMs;
   readonly part: PreparedPart | null;
   isAsking: boolean;
 }
 
 export class TransactionResolver {
   private watched = new Map<string, Watched>();
+  /** The replicas that didn't lead at the last poll. */
+  private readonly followers = new WeakSet<object>();
   private resolved = { committed: 0, aborted: 0 };
   private polledAtMs: MonoMs = -Infinity;
 
@@ -75,13 +83,18 @@ export class TransactionResolver {
     this.polledAtMs = nowMs;
     const former = this.watched;
     if (former.size > 0) this.watched = new Map();
-    for (const { group, serves, machine } of this.deps.replicas())
-      if (machine.transactions?.isUsed === true && serves)
-        this.pollShard(group, machine.transactions, former, nowMs);
+    for (const replica of this.deps.replicas()) {
+      const { group, serves, machine } = replica;
+      const isNewLeader = serves && this.followers.delete(replica);
+      if (!serves) this.followers.add(replica);
+      else if (machine.transactions?.isUsed === true)
+        this.pollShard(group, isNewLeader, machine.transactions, former, nowMs);
+    }
   }
 
   private pollShard(
     shard: GroupId,
+    isNewLeader: boolean,
     transactions: ShardTransactions,
     former: ReadonlyMap<string, Watched>,
     nowMs: MonoMs,
@@ -91,10 +104,11 @@ export class TransactionResolver {
       // Each round of `prepare` requests replaces the part. A new part shows that the node running the transaction is
       // alive, and so does that node's announcement that it is waiting. The timeout then restarts.
       const isWaiting = part !== null && known?.isAsking !== true && this.deps.busy.isWaiting(part.id);
+      const dueMs = nowMs + (isNewLeader && !isWaiting ? INHERITED_RESOLVE_AFTER_MS : RESOLVE_AFTER_MS);
       const watched =
-        known?.part === part && !isWaiting ? known : { shard, sinceMs: nowMs, part, isAsking: false };
+        known?.part === part && !isWaiting ? known : { shard, sinceMs: nowMs, dueMs, part, isAsking: false };
       this.watched.set(key, watched);
-      return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;
+      return watched.isAsking || nowMs < watched.dueMs ? null : watched;
     };
     for (const [key, part] of transactions.prepared) {
       const watched = dueOf(`${shard} part ${key}`, part);

@@ -4,6 +4,8 @@ import { TRANSACTION_SCENARIOS as scenarios } from './scenarios.js';
 
 test('E231 if a coordinator dies at any step, its transaction is applied fully or not at all, and no lock remains after 5 s', () =>
   scenarios.coordinatorDies(1));
+test("E231 a new leader doesn't start the whole wait for a dead coordinator again", () =>
+  scenarios.newLeaderResolves(1));
 test('E231 locks are held for as long as the primary shard has no majority', () =>
   scenarios.primaryLosesMajority(1));
 test('E231 a lock delays only the commands on its key, and later commands on their connections', () =>

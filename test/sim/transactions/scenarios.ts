@@ -5,6 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { must } from '../../../src/base/index.js';
+import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
 import { Op } from '../../../src/protocol/index.js';
 import { multi, script, type RespRequest } from '../../../chaos/workloads/workload.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
@@ -56,6 +57,17 @@ function coordinatorDies(seed: number): void {
       }
     }
   }
+}
+
+function newLeaderResolves(seed: number): void {
+  const world = new TransactionWorld(seed);
+  const coordinator = world.leaderOf(PARTICIPANT);
+  world.sendUntil(coordinator, INCREMENT, 'prepared');
+  world.cluster.crash(coordinator, 'kill');
+  world.stepUntil('elected', RESOLVED_MS, () => world.cluster.leaders(PARTICIPANT).length > 0);
+  assert.ok(world.isLocked);
+  world.run(RESOLVE_AFTER_MS - 100);
+  assert.ok(!world.isLocked);
 }
 
 function primaryLosesMajority(seed: number): void {
@@ -343,6 +355,7 @@ export const TRANSACTION_SCENARIOS = {
   splitAmongSlowTransactions,
   coordinatorStops,
   coordinatorDies,
+  newLeaderResolves,
   primaryLosesMajority,
   othersPass,
   primaryMerges,
