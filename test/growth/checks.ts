@@ -10,6 +10,8 @@ const REPLICAS = 3;
 const ERROR = /Error(: |\(['"])/;
 /** redis-py replaces some codes with class names. */
 const RETRYABLE = /TRYAGAIN|CLUSTERDOWN|OUTCOMEUNKNOWN/i;
+/** The proxy closes a subscriber whose node has died, because it may have missed messages. Celery's worker has one. */
+const CLOSED = /ConnectionError: Connection closed by server/;
 
 function check(name: string, holds: string, problems: readonly (string | false)[]): Check {
   return { name, holds, problems: firstFew(problems.filter((problem) => problem !== false)) };
@@ -71,12 +73,16 @@ export interface JobRecord {
   readonly repeated: ReadonlySet<number>;
   readonly failed: ReadonlySet<number>;
   readonly errors: ReadonlySet<string>;
+  /** Those of `errors` that the producer wrote. */
+  readonly producerErrors: ReadonlySet<string>;
   readonly restarts: number;
 }
 
 /** `leftovers` are the keys that still list waiting, running or failed jobs. */
 export function checkJobs(record: JobRecord, leftovers: readonly string[]): Check {
-  const { library, added, acknowledged, ran, repeated, failed, errors, restarts } = record;
+  const { library, added, acknowledged, ran, repeated, failed, errors, producerErrors, restarts } = record;
+  const isAllowed = (line: string): boolean =>
+    RETRYABLE.test(line) || (CLOSED.test(line) && !producerErrors.has(line));
   return check(
     library,
     `all ${added} jobs ran, ${repeated.size} more than once, and none failed; ${restarts} client restarts`,
@@ -86,7 +92,7 @@ export function checkJobs(record: JobRecord, leftovers: readonly string[]): Chec
       failed.size > 0 && `${failed.size} jobs failed`,
       ...leftovers.map((key) => `${key} still has jobs`),
       // A producer retries after any error, which an application wouldn't.
-      ...[...errors].filter((line) => ERROR.test(line) && !RETRYABLE.test(line)),
+      ...[...errors].filter((line) => ERROR.test(line) && !isAllowed(line)),
     ],
   );
 }

@@ -59,11 +59,15 @@ test('lost, failed, rejected and leftover jobs are problems, and retryable error
     repeated: new Set([1]),
     failed: new Set(),
     errors,
+    producerErrors: new Set(),
     restarts: 1,
   };
   expect(checkJobs(good, []).problems).toEqual([]);
   expect(checkJobs(good, ['unacked']).problems).toHaveLength(1);
+  const closed = new Set(['redis.exceptions.ConnectionError: Connection closed by server.']);
+  expect(checkJobs({ ...good, errors: closed }, []).problems).toEqual([]);
   for (const change of [
+    { errors: closed, producerErrors: closed },
     { acknowledged: 1 },
     { ran: new Set([1]) },
     { failed: new Set([0]) },

@@ -23,6 +23,7 @@ export class JobQueue {
   readonly failed = new Set<number>();
   /** The distinct lines that the producer and the worker wrote to standard error. */
   readonly errors = new Set<string>();
+  readonly producerErrors = new Set<string>();
   lastRunMs = 0;
   onAcknowledged = (): void => undefined;
   private readonly unacknowledged = new Set<number>();
@@ -112,7 +113,7 @@ class Driver {
   }
 
   private start(): ChildProcessWithoutNullStreams {
-    const { library, stallMs, errors } = this.queue;
+    const { library, stallMs, errors, producerErrors } = this.queue;
     const { interpreter, driver, database } = QUEUE_LIBRARIES[library];
     const words = [driver, library, this.role, `redis://127.0.0.1:${this.port}/${database}`];
     const env = {
@@ -128,7 +129,9 @@ class Driver {
       else this.queue.record(word, Number(job));
     });
     createInterface({ input: child.stderr }).on('line', (line) => {
-      if (errors.size < ERRORS_MAX) errors.add(line);
+      if (errors.size >= ERRORS_MAX) return;
+      errors.add(line);
+      if (this.role === 'produce') producerErrors.add(line);
     });
     child.once('exit', () => void pace(RESTART_MS, undefined, { ref: false }).then(() => this.restart()));
     return child;
