@@ -114,6 +114,7 @@ export class RequestDispatcher {
   private readonly releaseTimer: SingleTimer;
   /** What `releaseTimer` will send, by session and shard. */
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
+  private sessionTurn = 0;
   private isTurnScheduled = false;
   private readonly runTurn = (): void => this.turn();
   /** Set while no node accepts the login. Calls then fail immediately. */
@@ -430,15 +431,14 @@ export class RequestDispatcher {
     );
   }
 
+  /** The nodes take turns. A stream without operations in flight stays usable even if its node has stopped responding. */
   private askForSession(now: MonoMs): void {
     const { sessions } = this.queues;
     if (!sessions.isWanted(now)) return;
-    for (const link of this.links) {
-      if (!link.isUsable || link.isFull) continue;
-      sessions.onAsked(now);
-      link.askForSession();
-      return;
-    }
+    const links = [...this.links].filter(({ isUsable, isFull }) => isUsable && !isFull);
+    if (links.length === 0) return;
+    sessions.onAsked(now);
+    links[this.sessionTurn++ % links.length]?.askForSession();
   }
 
   // Responses

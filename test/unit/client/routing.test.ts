@@ -25,6 +25,20 @@ describe('routing', () => {
     for (const shard of [1, 2, 3]) expect(world.cluster.node(shard).keysSeen()).toEqual([keyOf(shard)]);
   });
 
+  it.for([1, 2, 3])("asks another node for a session if node %i doesn't respond", async (silent) => {
+    const world = new ClientWorld();
+    const client = await world.client({ sessions: true, breaker: true });
+    for (const shard of [1, 2, 3]) outcomeOf(client.set(keyOf(shard), 'v'));
+    await world.run(world.cluster.lifetimeMs);
+    const leader = (silent % 3) + 1;
+    world.cluster.node(silent).isSilent = true;
+    world.cluster.publish(world.cluster.mapOf(1, 2, [leader, leader, leader]));
+    await world.run(20);
+    const outcome = outcomeOf(client.set('k', 'v'));
+    await world.run(1000);
+    expect(outcome.code).toBe('ok');
+  });
+
   it('sends the calls of one turn as one message per node', async () => {
     const world = new ClientWorld();
     const client = await world.client();
