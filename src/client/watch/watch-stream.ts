@@ -99,8 +99,7 @@ export class WatchStream {
   /** Starts the stream, or resumes it after `close`. `address` defaults to the node that sent the shard map. */
   open(address = this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
-    const addresses = this.deps.dispatcher.addresses();
-    this.address = address || (addresses[this.turn++ % addresses.length] as string);
+    this.address = address || this.nextAddress();
     const stream = this.deps.transport.openWatch(this.address, {
       onOpen: () => undefined,
       onDrain: () => undefined,
@@ -147,6 +146,13 @@ export class WatchStream {
     this.cancelTimer = null;
     this.stream?.close();
     this.stream = null;
+  }
+
+  /** Skips the last address, unless it is the only one. */
+  private nextAddress(): string {
+    const addresses = this.deps.dispatcher.addresses();
+    if (addresses[this.turn % addresses.length] === this.address) this.turn++;
+    return addresses[this.turn++ % addresses.length] as string;
   }
 
   private probeRegularly(): void {

@@ -51,6 +51,19 @@ test.for([1, 2, 3, 4, 5, 6])('a leader that is cut off delays the calls only onc
 );
 
 test(
+  'a watch does not return to the node that it has just left',
+  playing(async (_, world) => {
+    const [first] = world.cluster.machines;
+    const cache = await world.connect({ endpoints: [first!.settings.grpc] });
+    world.network.isolate(first!.nodeId);
+    await world.sleep(3000);
+    const watches = Array.from({ length: 12 }, () => cache.watch({ key: 'a' }).ready());
+    expect(await world.timeOf(Promise.all(watches))).toBeLessThan(2500);
+    await Promise.all(watches);
+  }),
+);
+
+test(
   'a short deadline, full memory or the loss of a leader does not open a breaker',
   playing(async (cache, world) => {
     cache.on('unavailable', () => events.push('unavailable'));
