@@ -243,6 +243,32 @@ function pipelineServesBlocked(seed: number): void {
   assert.deepEqual(blocked(), [`[${C} job]`]);
 }
 
+/** Each commit takes two round trips, because the client's node leads none of the shards. */
+function mixedPipeline(seed: number): void {
+  const world = new TransactionWorld(seed, 5);
+  world.set('rebalance', 'manual');
+  const leaders = [PARTICIPANT, 2, PRIMARY].map((shard) => world.leaderOf(shard));
+  const via = must(
+    world.cluster.machines.find((machine) => !leaders.includes(machine)),
+    'node',
+  );
+  // All other delays of a pipeline add up to less than this.
+  const roundTripMs = 60;
+  world.network.setQuality({ delayMs: [roundTripMs / 2, roundTripMs / 2] });
+  const roundTripsOf = (commands: RespRequest): number => {
+    const startMs = world.loop.now();
+    for (const reply of sendRedis(world, via, commands)()) assert.match(reply, /^(OK|QUEUED|0|\[[0OK ]+\])$/);
+    // The simulated client needs half a round trip to connect, and one for its pipeline.
+    return Math.floor((world.loop.now() - startMs) / roundTripMs - 1.5);
+  };
+  const dels = times(5, (i) => ['DEL', `{${A}}${i}`, `{${C}}${i}`]);
+  const sets = times(5, (i) => ['SET', `{${B}}${i}`, 'x']);
+  const pairs = dels.flatMap((del, i) => [del, must(sets[i], 'SET')]);
+  // The node's first requests to a shard may take longer.
+  roundTripsOf(pairs);
+  assert.deepEqual([pairs, [...dels, ...sets], multi(...pairs)].map(roundTripsOf), [30, 6, 4]);
+}
+
 export const BATCH_SCENARIOS = {
   logEntries,
   hotKeys,
@@ -254,4 +280,5 @@ export const BATCH_SCENARIOS = {
   batchLosesLeader,
   batchStaysInDoubt,
   pipelineServesBlocked,
+  mixedPipeline,
 } as const;

@@ -18,6 +18,8 @@ test("E354 the requests of a batch whose outcome is unknown time out, and aren't
   scenarios.batchStaysInDoubt(1));
 test('E355 a blocked client is served between a cross-shard push and a pipelined removal', () =>
   scenarios.pipelineServesBlocked(1));
+test('X11 a pipeline that mixes cross-shard and single-shard writes waits only for its commits', () =>
+  scenarios.mixedPipeline(1));
 test("E356 requests on the same keys stay in batches while they wait for other nodes' batches", () =>
   scenarios.hotKeysOnSlowNetwork(1));
 test('E356 if the keys stay locked, each request gets the error that it would get alone', () =>
