@@ -15,7 +15,8 @@
  * (memory-ceiling.ts), or it is rejected with `LOW_MEMORY`.
  *
  * A write waits in these cases:
- * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
+ * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items. This wait lasts
+ *   up to `LONG_WAIT_MS`, and ends with `OVERLOADED`, because the shard is slow and not full.
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
  * - A long-running entry is only partly applied. Its writes so far are counted twice (as applied and as in flight) and
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
@@ -24,7 +25,7 @@
  * - The shard's budget may be about to grow, for one of three reasons. The node may have memory that no shard uses. A
  *   placement may keep all keys of a prefix or database in this shard, and such a shard takes memory from caches. Or a
  *   transfer of slots between shards (a slot migration) may have temporarily reduced the budgets. This wait lasts up to
- *   `BUDGET_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
+ *   `LONG_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
  *
  * Invariants:
  * - A connection's commands stay in order, so a waiting write blocks the commands after it.
@@ -66,10 +67,10 @@ import {
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
 /**
- * How long a write waits for the budget to grow. Raising a budget takes two round trips between the nodes and the
- * coordinator, because other shards must shrink first.
+ * How long a write waits for evictions that are under way, or for the budget to grow. Raising a budget takes two round
+ * trips between the nodes and the coordinator, because other shards must shrink first.
  */
-const BUDGET_WAIT_MS = 3000;
+const LONG_WAIT_MS = 3000;
 /** The limit on the total size of waiting writes. It is large enough for several values of the default maximum size. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
@@ -155,7 +156,7 @@ export class WriteAdmission implements CommandSink {
   /** Whether a restore or a copy is the cluster's only writer, and the node has room for more of it. */
   isLoading = false;
   /**
-   * The last budget version under which a write waited the whole `BUDGET_WAIT_MS` without getting enough memory. Later
+   * The last budget version under which a write waited the whole `LONG_WAIT_MS` without getting enough memory. Later
    * writes don't wait for a larger budget until the version changes.
    */
   private finalBudgetVersion = 0;
@@ -509,8 +510,12 @@ export class WriteAdmission implements CommandSink {
     if (this.mayPassWhileFull()) return 'admitted';
     // Only a checkpoint or an earlier leader's entries are in the way.
     if (fits) return 'OVERLOADED';
+    const mayWaitLonger = nowMs - sinceMs < LONG_WAIT_MS;
+    // A new leader starts to evict once it knows the shard's size.
+    if (!isEvictionOver && !growth.isEstimate && (reservations.evictionsInFlight > 0 || !isSettled))
+      return mayWaitLonger && !this.isQueueFull ? 'waits' : 'OVERLOADED';
     if (this.mayBudgetGrow) {
-      if (nowMs - sinceMs < BUDGET_WAIT_MS) return this.isQueueFull ? 'OVERLOADED' : 'waits';
+      if (mayWaitLonger) return this.isQueueFull ? 'OVERLOADED' : 'waits';
       this.finalBudgetVersion = budget.version;
     }
     if (isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0) return 'SHARD_FULL';

@@ -273,6 +273,24 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['0: ok', '1: ok', '3: 1']);
   });
 
+  it.each([
+    [2 * ADMISSION_WAIT_MS, '1: ok'],
+    [3 * ADMISSION_WAIT_MS, '1: rejected OVERLOADED'],
+  ])('does not call a cache full whose evictions take %i ms', (delayMs, outcome) => {
+    const count = 8 * EVICT_COUNT_MAX;
+    const shard = new Shard(count * ITEM_BYTES, 'lru', 0, [1, 2, 3]);
+    for (let i = 0; i < count; i++) shard.set(i, `k${String(i).padStart(4, '0')}`, 'v'.repeat(79));
+    for (let i = 0; i < 20; i++) shard.settle();
+    expect([shard.told().length, shard.t.kv.itemCount]).toEqual([count, count]);
+    shard.set(1, 'large', 'x'.repeat(count * ITEM_BYTES - 1000));
+    shard.t.turn();
+    shard.t.world.run(delayMs);
+    shard.t.replica.tick(false);
+    shard.t.turn();
+    for (let i = 0; i < 20; i++) shard.settle();
+    expect(shard.told()).toEqual([outcome]);
+  });
+
   it('fails with OUT_OF_MEMORY immediately under policy none, and deletes free memory', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.fill(2);
