@@ -69,6 +69,14 @@ export class Batch {
     return this.kind === 'string' || this.kind === 'appended' || this.kind === 'script';
   }
 
+  /**
+   * An upper bound on the charge for each byte of long arguments. A small tree is charged two pages beyond its records, and a
+   * sorted set has two trees.
+   */
+  get chargeRatioMax(): number {
+    return this.isString ? 2 : this.kind === 'zset' ? 5 : 3;
+  }
+
   describe(): string {
     const values = this.isString ? 'values' : `${this.elementCount} elements`;
     return `#${this.id} (${this.kind}, keys of ${this.keyBytes} B, ${values} of ${this.elementBytes} B)`;

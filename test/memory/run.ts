@@ -20,7 +20,7 @@ const SHARDS = 4;
 const LIMIT_ABOVE_BOUND_BYTES = 16 * MIB;
 /** Without eviction, the data grows to this part of the shards' budgets. Writes may be rejected from 90%. */
 const FULL_RATIO = 0.88;
-/** A generous estimate of what an argument costs beyond its bytes. It only decides how often the size is measured. */
+/** A generous estimate of what an argument costs beyond its bytes. With too low an estimate, the run would overfill the shards. */
 const ARGUMENT_OVERHEAD_BYTES = 48;
 const ROUND_BYTES_MAX = 2 * MIB;
 const ROUND_COMMANDS_MAX = 600;
@@ -125,7 +125,7 @@ export class MemoryRun {
     if (mayWrite && (this.batches.length === 0 || prng.chance(0.7))) {
       const batch = new Batch(++this.batchCount, prng, this.pool, options.memoryMaxBytes / 128);
       this.batches.push(batch);
-      await this.write(batch.write(), (0.1 + prng.unit()) * options.memoryMaxBytes);
+      await this.write(batch, batch.write(), (0.1 + prng.unit()) * options.memoryMaxBytes);
       return `wrote ${batch.describe()}`;
     }
     if (this.batches.length === 0 || prng.chance(0.03)) {
@@ -137,7 +137,7 @@ export class MemoryRun {
     const batch = prng.chance(0.7) ? largest : prng.pick(this.batches);
     const every = prng.pick([2, 4, 10, 50]);
     if (batch.isString && mayWrite && prng.chance(0.4)) {
-      await this.write(batch.resize(), options.memoryMaxBytes);
+      await this.write(batch, batch.resize(), options.memoryMaxBytes);
       return `resized ${batch.describe()}`;
     }
     if (!batch.isString && prng.chance(0.4)) {
@@ -151,7 +151,7 @@ export class MemoryRun {
   }
 
   /** Sends writes until they have `bytesMax` bytes or, without eviction, until memory is nearly full. */
-  private async write(commands: Iterable<Command>, bytesMax: number): Promise<void> {
+  private async write(batch: Batch, commands: Iterable<Command>, bytesMax: number): Promise<void> {
     const { eviction, memoryMaxBytes } = this.options;
     const endBytes = this.writtenBytes + bytesMax;
     let argumentsLeft = memoryMaxBytes / BYTES_PER_ARGUMENT;
@@ -159,10 +159,14 @@ export class MemoryRun {
     for (const round of this.roundsOf(commands)) {
       const words = round.flat();
       const bytes = bytesOf(words);
-      const costBytes = 2 * bytes + ARGUMENT_OVERHEAD_BYTES * words.length;
+      const costBytes = batch.chargeRatioMax * bytes + ARGUMENT_OVERHEAD_BYTES * words.length;
       if (roomBytes < costBytes) roomBytes = FULL_RATIO * this.usableBytes - (await this.dataBytes());
       if (roomBytes < costBytes) return;
-      await this.send(round);
+      await this.send(round).catch(async (error: unknown) => {
+        const data = `${mib(await this.dataBytes())} of ${mib(this.usableBytes)} MiB`;
+        this.options.note(`a write to ${batch.describe()} failed, with data of ${data}`);
+        throw error;
+      });
       roomBytes -= costBytes;
       this.writtenBytes += bytes;
       argumentsLeft -= words.length;
