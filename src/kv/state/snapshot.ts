@@ -105,6 +105,8 @@ const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
 const HAS_TYPE = 2 ** 31;
+/** An item's version, expiry and two lengths. */
+const ITEM_HEAD_BYTES = 22;
 const LONG_RECORD = 255;
 /**
  * The maximum number of cold items in a chunk. Each needs a disk read, and nothing else runs while a chunk is being
@@ -238,8 +240,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private coldItemCount = 0;
   private isCanceled = false;
   private readonly reader = new ByteReader(new Uint8Array(0));
-  /** A view of the reader's chunk, with which items are copied and hashed a word at a time. */
-  private view: DataView | null = null;
+  /** A view of the reader's chunk, with which items are read, copied and hashed a word at a time. */
+  private view: DataView = new DataView(EMPTY_BYTES.buffer);
   private readonly item = new Item();
   /**
    * The large collection whose records are being read into `item`, and the expected record count of each of its trees.
@@ -441,11 +443,13 @@ export class KvSnapshotLoader implements SnapshotLoader {
   }
 
   private readItem(reader: ByteReader, state: ShardState): void {
-    const { item } = this;
-    item.version = reader.u64();
-    item.expiryMs = reader.u64();
-    const keyLength = reader.u16();
-    let valueLength = reader.u32();
+    const { item, view } = this;
+    const at = reader.position;
+    reader.skip(ITEM_HEAD_BYTES);
+    item.version = safeIntegerAt(view, at);
+    item.expiryMs = safeIntegerAt(view, at + 8);
+    const keyLength = view.getUint16(at + 16);
+    let valueLength = view.getUint32(at + 18);
     const type = valueLength < HAS_TYPE ? STRING_TYPE : reader.u8();
     if (valueLength >= HAS_TYPE) {
       valueLength -= HAS_TYPE;
@@ -466,9 +470,15 @@ export class KvSnapshotLoader implements SnapshotLoader {
       return this.readLongString(reader, state);
     }
     reader.skip(valueLength);
-    item.setKey(reader.buffer, start, start + keyLength);
-    item.setValue(reader.buffer, start + keyLength, reader.position);
-    item.valueView = this.view;
+    // Storing a reference to the chunk calls into the garbage collector, so it is done once for all of its items.
+    if (item.valueView !== view) {
+      item.setKey(reader.buffer, 0, 0);
+      item.setValue(reader.buffer, 0, 0);
+      item.valueView = view;
+    }
+    item.keyStart = start;
+    item.keyEnd = item.valueStart = start + keyLength;
+    item.valueEnd = reader.position;
     item.type = type;
     if (type === STRING_TYPE || valueLength > 0) return this.addItem(state, item);
     rejectIf(item.isCold, 'a large collection on disk');
@@ -675,6 +685,14 @@ function encodeRecord(w: ByteWriter, { bytes, start, end }: RecordView): void {
   w.u8(Math.min(end - start, LONG_RECORD));
   if (end - start >= LONG_RECORD) w.u32(end - start);
   w.bytes(bytes, start, end);
+}
+
+/** Like `ByteReader.u64`. */
+function safeIntegerAt(view: DataView, at: number): number {
+  const high = view.getUint32(at);
+  rejectIf(high > 0x1fffff, 'an integer is above 2^53');
+  const low = view.getUint32(at + 4);
+  return high === 0 ? low : high * 2 ** 32 + low;
 }
 
 function rejectIf(condition: boolean, what: string): void {

@@ -335,7 +335,7 @@ export class CompactTable implements Table, UntidyTable {
     const { digest, index, unindexed } = this;
     const { expiryMs } = item;
     const hash = item.hash | 0;
-    digest.ofItem(item);
+    digest.ofLoadedItem(item);
     this.count(digest);
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);

@@ -109,6 +109,8 @@ export const PRIME_A = 0x9e3779b1;
 export const PRIME_B = 0x85ebca77;
 export const PRIME_C = 0xc2b2ae3d;
 export const PRIME_D = 0x27d4eb2f;
+const SEED_A = 0x243f6a88;
+const SEED_B = 0x85a308d3 | 0;
 const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
 
 /**
@@ -139,8 +141,8 @@ export class Digest {
   }
 
   begin(): void {
-    this.a = 0x243f6a88;
-    this.b = 0x85a308d3 | 0;
+    this.a = SEED_A;
+    this.b = SEED_B;
   }
 
   word(word: number): void {
@@ -212,6 +214,40 @@ export class Digest {
     const wordsEnd = valueEnd - ((valueEnd - valueStart) & 3);
     this.wholeWords(valueBytes, valueStart, wordsEnd);
     this.tail(valueBytes, wordsEnd, valueEnd);
+    this.end();
+  }
+
+  /**
+   * The same digest as `ofItem`, but faster for a short key and value in one buffer, as in a snapshot. It keeps the lanes
+   * in local variables, because a dozen calls would cost more than the mixing.
+   */
+  ofLoadedItem(item: DigestedItem): void {
+    const { version, expiryMs, keyStart, keyEnd, valueStart, valueEnd, type, valueView: view } = item;
+    const isShort = keyEnd - keyStart < STRIPED_BYTES_MIN && valueEnd - valueStart < STRIPED_BYTES_MIN;
+    if (!isShort || view === null || item.keyBytes !== item.valueBytes || item.forest !== null)
+      return this.ofItem(item);
+    let a = SEED_A;
+    let b = SEED_B;
+    let word = (version / 2 ** 32) | 0;
+    b = mixB(b, word, (a = mixA(a, word)));
+    b = mixB(b, version | 0, (a = mixA(a, version | 0)));
+    word = (expiryMs / 2 ** 32) | 0;
+    b = mixB(b, word, (a = mixA(a, word)));
+    b = mixB(b, expiryMs | 0, (a = mixA(a, expiryMs | 0)));
+    for (let field = 0; field < 2; field++) {
+      let at = field === 0 ? keyStart : valueStart;
+      const end = field === 0 ? keyEnd : valueEnd;
+      b = mixB(b, end - at, (a = mixA(a, end - at)));
+      if (field === 1 && type !== 0) b = mixB(b, type, (a = mixA(a, type)));
+      for (; at + 4 <= end; at += 4) {
+        word = view.getInt32(at, true);
+        b = mixB(b, word, (a = mixA(a, word)));
+      }
+      for (word = 0; at < end; at++) word = (word << 8) | view.getUint8(at);
+      b = mixB(b, word, (a = mixA(a, word)));
+    }
+    this.a = a;
+    this.b = b;
     this.end();
   }
 

@@ -173,6 +173,17 @@ export class PageIndex {
     this.itemCount++;
   }
 
+  /** Adds `count` items to a page. They are pairs of a hash and a position, starting at `pairs[2 * first]`. */
+  insertAll(page: number, pairs: Int32Array, first: number, count: number): void {
+    this.openPage(page);
+    const needed = Math.max(this.count + count, this.capacity === 0 ? this.firstCount() : 0);
+    if (needed > this.capacity) this.resize(classFor(needed), needed);
+    for (let at = 2 * first, end = at + 2 * count; at < end; at += 2)
+      this.append((pairs[at] as number) & 0xff, pairs[at + 1] as number);
+    this.directory.setShape(page, this.count, this.size);
+    this.itemCount += count;
+  }
+
   /**
    * The item count to size the open page's first block for. After `expect`, this is a likely lower bound for the page's
    * final count: the mean minus one standard deviation. About five out of six pages end up with at least that many
@@ -180,7 +191,7 @@ export class PageIndex {
    */
   private firstCount(): number {
     if (this.itemCount >= this.expected) return 1;
-    const mean = this.expected / 2 ** this.directory.levelOf(this.page);
+    const mean = this.expected / (1 << this.directory.levelOf(this.page));
     return Math.max(1, Math.floor(mean - Math.sqrt(mean)));
   }
 

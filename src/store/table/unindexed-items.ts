@@ -7,8 +7,13 @@ import type { PageIndex } from './page-index.js';
 
 /** A bucket covers 512 pages, which fit in the CPU cache. */
 const BUCKET_PAGE_BITS = 9;
+const BUCKET_PAGES = 1 << BUCKET_PAGE_BITS;
 /** Indexing a full bucket takes less than a millisecond. */
 const BUCKET_ITEMS_MAX = 4096;
+/** Scratch space of `indexBucket`: each item's page, the items in the order of their pages, and where each page begins. */
+const pages = new Uint16Array(BUCKET_ITEMS_MAX);
+const sorted = new Int32Array(2 * BUCKET_ITEMS_MAX);
+const offsets = new Uint16Array(BUCKET_PAGES + 1);
 
 export class UnindexedItems {
   /** Each item's hash and position. */
@@ -52,13 +57,31 @@ export class UnindexedItems {
     this.left = 0;
   }
 
+  /** Sorts the bucket by page, so that each page is opened once, and grows at most once. */
   private indexBucket(bucket: number): void {
-    const { index } = this;
     const words = this.buckets[bucket] as Int32Array;
-    for (let at = 0, end = 2 * (this.counts[bucket] as number); at < end; at += 2) {
-      index.open(words[at] as number);
-      index.insert(words[at] as number, words[at + 1] as number);
-    }
+    const count = this.counts[bucket] as number;
+    if (count === 0) return;
     this.counts[bucket] = 0;
+    const { index } = this;
+    const { directory } = index;
+    const firstPage = bucket << BUCKET_PAGE_BITS;
+    offsets.fill(0);
+    for (let i = 0; i < count; i++) {
+      const page = (pages[i] = directory.pageOf(words[2 * i] as number) - firstPage);
+      offsets[page] = (offsets[page] as number) + 1;
+    }
+    for (let page = 0, end = 0; page <= BUCKET_PAGES; page++) offsets[page] = end += offsets[page] as number;
+    for (let i = count - 1; i >= 0; i--) {
+      const page = pages[i] as number;
+      const to = (offsets[page] = (offsets[page] as number) - 1);
+      sorted[2 * to] = words[2 * i] as number;
+      sorted[2 * to + 1] = words[2 * i + 1] as number;
+    }
+    for (let page = 0; page < BUCKET_PAGES; page++) {
+      const first = offsets[page] as number;
+      const end = offsets[page + 1] as number;
+      if (first < end) index.insertAll(firstPage + page, sorted, first, end - first);
+    }
   }
 }

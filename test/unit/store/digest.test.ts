@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { Digest, DIGEST_BLOCK_BYTES } from '../../../src/store/table/hashing.js';
+import { Item } from '../../../src/store/table/item.js';
 
 function digestOf(bytes: Uint8Array, start = 0, end = bytes.length): string {
   const digest = new Digest();
@@ -98,4 +99,22 @@ test('the digest depends on where one field ends and the next begins', () => {
   };
   expect(of([1, 2], [3])).not.toBe(of([1], [2, 3]));
   expect(of([], [0])).not.toBe(of([0], []));
+});
+
+test('a loaded item has the same digest as any other, for every length of a short key and value', () => {
+  const bytes = Uint8Array.from({ length: 150 }, (_, i) => i * 151 + 7);
+  const [loaded, other, item] = [new Digest(), new Digest(), new Item()];
+  for (let keyLength = 0; keyLength <= 68; keyLength++) {
+    for (let valueLength = 0; valueLength <= 68; valueLength++) {
+      item.version = 3 ** (keyLength % 33);
+      item.expiryMs = 5 ** (valueLength % 22) - 1;
+      item.setKey(bytes, 3, 3 + keyLength);
+      item.setValue(bytes, item.keyEnd, item.keyEnd + valueLength);
+      item.type = (keyLength + valueLength) % 3;
+      other.ofItem(item);
+      item.valueView = new DataView(bytes.buffer);
+      loaded.ofLoadedItem(item);
+      expect([loaded.a, loaded.b]).toEqual([other.a, other.b]);
+    }
+  }
 });
