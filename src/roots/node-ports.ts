@@ -163,7 +163,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     readMachineFile: (path, done) => nodeFiles.readAll(path, done),
     crc32,
     createSha1,
-    compressor: loadFastCompressor(),
+    compressor: loadFastCompressor(plan.compressesInBackground),
     peers: createTcpPeers({
       crc32,
       logger: logger.child({ component: 'links' }),

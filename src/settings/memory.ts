@@ -48,7 +48,7 @@ const INPUT_BYTES_MAX = 256 * MIB;
 /**
  * At or above this `memory.max`, garbage fits into the 15% that the process may use beyond the setting. The node then
  * limits neither the size of V8's young generation nor the memory in dead buffers (unused buffers that V8 hasn't freed
- * yet).
+ * yet), and compresses checkpoints in the background.
  */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
@@ -78,6 +78,8 @@ export interface MemoryPlan {
   readonly keepsYoungGenerationSmall: boolean;
   /** Whether V8's old generation may grow more between collections, which saves CPU time. */
   readonly collectsOldGenerationRarely: boolean;
+  /** Whether checkpoints are compressed in the thread pool, which relieves the event loop but takes memory. */
+  readonly compressesInBackground: boolean;
   /** How much buffer memory may grow before dead buffers are collected. Infinity leaves it to V8. */
   readonly deadBufferBytesMax: number;
 }
@@ -97,6 +99,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
       clientBytesMax: Infinity,
       keepsYoungGenerationSmall: false,
       collectsOldGenerationRarely: true,
+      compressesInBackground: true,
       deadBufferBytesMax: Infinity,
     };
   const divided = FIXED_BYTES + memoryMax * GROWING_RATIO;
@@ -111,6 +114,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     clientBytesMax: Math.floor(divided / 2),
     keepsYoungGenerationSmall: isTight,
     collectsOldGenerationRarely: memoryMax >= RARE_COLLECTIONS_FROM_BYTES,
+    compressesInBackground: !isTight,
     deadBufferBytesMax: isTight ? Math.floor(divided / 8) : Infinity,
   };
 }

@@ -1,6 +1,6 @@
 /**
  * LZ4 frames that are compatible with the `lz4` tool. Blocks are handled by lz4js, which works everywhere. If the
- * optional lz4-napi package is installed, it is used to compress checkpoints off the event loop and to decompress them
+ * optional lz4-napi package is installed, it handles the blocks instead, and can compress checkpoints off the event loop
  * (docs/decisions/0008-snapshots-and-disks.md#decision-compression).
  *
  * Frames are untrusted. Every length is checked against the available bytes, and memory is allocated based on the size
@@ -86,16 +86,13 @@ export const lz4Compressor: Compressor = {
 };
 
 /**
- * Returns `lz4Compressor`. If lz4-napi is installed and has a binary for this machine, the result also has
- * `compressInBackground` and a faster `decompress`.
+ * Returns `lz4Compressor`. If lz4-napi is installed and has a binary for this machine, the result is faster, and
+ * with `usesThreadPool` it also has `compressInBackground`. That costs about 70 MiB, because each thread has a heap of
+ * its own, whose blocks are freed only by a garbage collection.
  */
-export function loadFastCompressor(): Compressor {
-  let native: { compress(plain: Uint8Array): Promise<Buffer>; uncompressSync(block: Uint8Array): Buffer };
-  try {
-    native = createRequire(import.meta.url)('lz4-napi') as typeof native;
-  } catch {
-    return lz4Compressor;
-  }
+export function loadFastCompressor(usesThreadPool: boolean): Compressor {
+  const native = loadNative();
+  if (native === null) return lz4Compressor;
   const compress = async (plain: Uint8Array): Promise<Uint8Array> => {
     try {
       const block = (await native.compress(plain)).subarray(4); // skip the uncompressed length
@@ -107,8 +104,16 @@ export function loadFastCompressor(): Compressor {
       return lz4Compressor.compress(plain).slice();
     }
   };
-  return {
-    ...lz4Compressor,
+  const onEventLoop: Compressor = {
+    compress(plain) {
+      if (plain.length > COMPRESSED_BYTES_MAX) return lz4Compressor.compress(plain);
+      const block = native
+        .compressSync(Buffer.from(plain.buffer, plain.byteOffset, plain.length))
+        .subarray(4);
+      const frame = packedScratch.take(frameBytesMax(plain));
+      if (block.length < plain.length) frame.set(block, FIRST_BLOCK_AT);
+      return writeFrame(frame, plain, block.length);
+    },
     decompress(packed, plainBytes) {
       const block = onlyBlockOf(packed, plainBytes);
       try {
@@ -119,11 +124,37 @@ export function loadFastCompressor(): Compressor {
       }
       return lz4Compressor.decompress(packed, plainBytes);
     },
+  };
+  if (!usesThreadPool) return onEventLoop;
+  return {
+    ...onEventLoop,
     compressInBackground(chunks, done) {
       // The callback runs outside the promise chain, so that an error in it is an uncaught exception.
       void Promise.all(chunks.map(compress)).then((frames) => process.nextTick(done, frames));
     },
   };
+}
+
+interface NativeLz4 {
+  compress(plain: Uint8Array): Promise<Buffer>;
+  compressSync(plain: Buffer): Buffer;
+  uncompressSync(block: Uint8Array): Buffer;
+}
+
+/**
+ * lz4-napi has its own allocator, mimalloc, which reads its options from the environment when it is loaded. By default, it
+ * keeps the memory that each of the pool's threads has freed, which adds another 100 MiB while checkpoints are written.
+ */
+function loadNative(): NativeLz4 | null {
+  const isSet = 'MIMALLOC_PURGE_DELAY' in process.env;
+  if (!isSet) process.env['MIMALLOC_PURGE_DELAY'] = '0';
+  try {
+    return createRequire(import.meta.url)('lz4-napi') as NativeLz4;
+  } catch {
+    return null;
+  } finally {
+    if (!isSet) delete process.env['MIMALLOC_PURGE_DELAY'];
+  }
 }
 
 /**

@@ -14,7 +14,7 @@ import { CONFIGURATION, StorageWorld } from './harness.js';
 
 const hasTool = spawnSync('lz4', ['--version']).status === 0;
 const NO_TOOL = 'needs the lz4 tool (Debian: apt-get install lz4)';
-const fastCompressor = loadFastCompressor();
+const fastCompressor = loadFastCompressor(true);
 const NO_NATIVE = 'needs the optional package lz4-napi';
 
 function sample(prng: Prng, bytes: number): Uint8Array {
@@ -55,7 +55,15 @@ describe('LZ4', () => {
       expect(Buffer.compare(lz4Compressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
       expect(Buffer.compare(fastCompressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
       expect(native.decompressFrameSync(Buffer.from(lz4Compressor.compress(plain))).equals(plain)).toBe(true);
+      const packed = fastCompressor.compress(plain);
+      expect(Buffer.compare(packed, frames[i] as Uint8Array)).toBe(0);
     });
+  });
+
+  it('compresses in the thread pool only if asked to, and leaves the environment unchanged', () => {
+    const before = { ...process.env };
+    expect(loadFastCompressor(false).compressInBackground).toBeUndefined();
+    expect(process.env).toEqual(before);
   });
 
   it.each([
