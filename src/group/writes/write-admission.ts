@@ -67,7 +67,7 @@ import {
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
 /**
- * How long a write waits for evictions that are under way, or for the budget to grow. Raising a budget takes two round
+ * How long a write waits for evictions that are in flight, or for the budget to grow. Raising a budget takes two round
  * trips between the nodes and the coordinator, because other shards must shrink first.
  */
 const LONG_WAIT_MS = 3000;
@@ -557,6 +557,7 @@ export class WriteAdmission implements CommandSink {
 
   private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
     const node = reason === 'LOW_MEMORY' ? this.ceiling.node : 0;
+    if (reason === 'OVERLOADED') this.host.metrics.overloaded('log').inc();
     // The node that is low on memory reports that itself.
     if (isLackOfMemory(reason) && node === 0) this.rejectedAtMs = this.host.clock.monoMs();
     (batch.sinks[i] as CommandSink).onRejected(

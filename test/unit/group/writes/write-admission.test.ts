@@ -289,6 +289,7 @@ describe('a write that does not fit', () => {
     shard.t.turn();
     for (let i = 0; i < 20; i++) shard.settle();
     expect(shard.told()).toEqual([outcome]);
+    expect(shard.t.host.metrics.overloaded('log').value).toBe(outcome === '1: ok' ? 0 : 1);
   });
 
   it('fails with OUT_OF_MEMORY immediately under policy none, and deletes free memory', () => {
