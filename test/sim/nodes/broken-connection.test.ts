@@ -44,7 +44,7 @@ test('clients of two nodes without a link write to each shard, in order, while i
 });
 
 test("a command that waits for a lock doesn't hold up other clients when the direct link is back", () => {
-  const world = new TransactionWorld(1, 5, 5_000);
+  const world = new TransactionWorld(2, 5, 5_000);
   const { participantOnly, primaryOnly: lost } = world.separate();
   world.sendUntil(lost[0] as Machine, INCREMENT, 'decided');
   for (const machine of lost) world.cluster.crash(machine, 'kill');
@@ -53,6 +53,8 @@ test("a command that waits for a lock doesn't hold up other clients when the dir
   const via = participantOnly.find((machine) => machine !== leader) as Machine;
   world.network.cut(via.nodeId, leader.nodeId);
   world.run(15_000);
+  // The coordinator may have moved the leadership, and the command would then not be relayed.
+  expect(world.leaderOf(PARTICIPANT).nodeId).toBe(leader.nodeId);
   const waiting = sendRedis(world, via, [['INCR', A]]);
   world.run(100);
   world.network.heal();
