@@ -26,7 +26,7 @@ export interface ProcessMemory {
   /** The container's limit, or the server's part of the machine's memory. */
   limitBytes(): number;
   residentBytes(): number;
-  /** Starts a full garbage collection in this process, which runs in small steps. */
+  /** Releases what earlier garbage collections in this process have freed, and starts a full one, which runs in small steps. */
   collectGarbage(): void;
 }
 

@@ -87,8 +87,8 @@ export const lz4Compressor: Compressor = {
 
 /**
  * Returns `lz4Compressor`. If lz4-napi is installed and has a binary for this machine, the result is faster, and
- * with `usesThreadPool` it also has `compressInBackground`. That costs about 70 MiB, because each thread has a heap of
- * its own, whose blocks are freed only by a garbage collection.
+ * with `usesThreadPool` it also has `compressInBackground`. That costs memory, because each thread has a heap of its
+ * own, whose blocks are freed only after a full garbage collection, once that thread compresses again.
  */
 export function loadFastCompressor(usesThreadPool: boolean): Compressor {
   const native = loadNative();
@@ -143,7 +143,7 @@ interface NativeLz4 {
 
 /**
  * lz4-napi has its own allocator, mimalloc, which reads its options from the environment when it is loaded. By default, it
- * keeps the memory that each of the pool's threads has freed, which adds another 100 MiB while checkpoints are written.
+ * keeps the memory that each of the pool's threads has freed, which can break the node's memory bound.
  */
 function loadNative(): NativeLz4 | null {
   const isSet = 'MIMALLOC_PURGE_DELAY' in process.env;

@@ -1,6 +1,7 @@
 /** Tunes V8's garbage collector, so that a node stays within its memory limit and returns memory when it is idle. */
 import v8 from 'node:v8';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
+import { trimNativeHeap } from './native-heap.js';
 
 import type { ArenaRecycler, DroppedArena } from '../../ports/index.js';
 
@@ -127,11 +128,17 @@ export class IdleTime {
     this.leastBytes = Infinity;
     return true;
   }
+
+  /** Whether the node has just become idle, and has no collection to wait for. Read it after each call of `isDue`. */
+  get hasSettled(): boolean {
+    return this.idleChecks === IDLE_CHECKS;
+  }
 }
 
 /**
  * Makes V8 return memory after a burst of work. By default it collects garbage only while the program allocates, so an
- * idle node would keep its garbage and a 32 MiB young generation for minutes.
+ * idle node would keep its garbage and a 32 MiB young generation for minutes. Afterward, the C library returns the memory
+ * of the buffers that were freed.
  *
  * This applies for the rest of the process's life. With `shrinksHeap`, each idle collection also shrinks the heap. Pass
  * false if the young generation isn't allowed to grow (see `keepYoungGenerationSmall`).
@@ -154,7 +161,7 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
       if (shrinksHeap) v8.setFlagsFromString('--optimize-for-size');
       triggerMarking();
       if (shrinksHeap) v8.setFlagsFromString('--no-optimize-for-size');
-    }
+    } else if (idleTime.hasSettled) trimNativeHeap();
     last = now;
   });
 }

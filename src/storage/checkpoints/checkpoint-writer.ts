@@ -98,6 +98,11 @@ const GARBAGE_SHARE_URGENT = 1 / 20;
 const WAIT_MS = 50;
 /** A large frame is passed to the file in pieces of this size. */
 const PIECE_BYTES = 2 * 1024 * 1024;
+/**
+ * Only the bytes after these are compressed in the background. The threads that do it keep memory for the life of the
+ * process, which would be more than the data of a small shard.
+ */
+const BACKGROUND_FROM_BYTES = 64 * 1024 * 1024;
 
 /**
  * Writes the file's contents, compressing frames while earlier frames are being written. A slice has at least one
@@ -224,6 +229,8 @@ class BodyWriter {
     const untilMs = clock.monoMs() + Math.min(SLICE_MS_MAX, SLICE_MS + garbageMs);
     const [out, last] = this.buffers;
     out.reset();
+    const isInBackground =
+      compressor.compressInBackground !== undefined && this.plainBytes >= BACKGROUND_FROM_BYTES;
     for (let left = SLICE_FRAMES_MAX; left > 0; left--) {
       const plain = this.source.next(this.deps.chunkBytes);
       if (plain === null) {
@@ -236,8 +243,7 @@ class BodyWriter {
         this.largePlain = plain;
         break;
       }
-      if (compressor.compressInBackground === undefined)
-        this.addFrame(out, plain, compressor.compress(plain));
+      if (!isInBackground) this.addFrame(out, plain, compressor.compress(plain));
       else {
         // Copy the chunk, because the source reuses its memory.
         const at = this.chunkBuffer.length;

@@ -147,8 +147,8 @@ describe('the image', () => {
 
   it('has the `quorate` command, and the parts that are loaded on first use', async (context) => {
     expect(await compose.exec('n2', 'quorate', 'get', 'last')).toMatchObject({ code: 0, out: 'n3' });
-    // Without the first package, a node would silently compress more slowly.
-    const imports = `require('lz4-napi'); require('@aws-sdk/client-s3'); import('./dist/chaos/harness.js')`;
+    // Without the first two packages, a node would silently compress more slowly, and keep more memory.
+    const imports = `require('lz4-napi'); require('koffi'); require('@aws-sdk/client-s3'); import('./dist/chaos/harness.js')`;
     expect(await compose.exec('n1', 'node', '-e', imports)).toMatchObject({ code: 0, err: '' });
     const http = await compose.publish('n1', 7700);
     const page = await (await fetch(`http://${http}/`)).text();

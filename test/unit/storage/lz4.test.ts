@@ -9,6 +9,7 @@ import { systemClock, systemTimers } from '../../../src/adapters/index.js';
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { loadFastCompressor, lz4Compressor } from '../../../src/adapters/disk/lz4.js';
 import { nodeFiles } from '../../../src/adapters/disk/node-files.js';
+import type { Compressor } from '../../../src/ports/index.js';
 import { openCheckpoints } from '../../../src/storage/index.js';
 import { CONFIGURATION, StorageWorld } from './harness.js';
 
@@ -138,6 +139,11 @@ describe('LZ4', () => {
       if (!hasTool) context.skip(NO_TOOL);
       const directory = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
       onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+      let backgroundBytes = 0;
+      const compressInBackground: Compressor['compressInBackground'] = (plain, done) => {
+        for (const chunk of plain) backgroundBytes += chunk.length;
+        fastCompressor.compressInBackground?.(plain, done);
+      };
       const store = openCheckpoints({
         ...new StorageWorld().ports,
         clock: systemClock,
@@ -146,11 +152,14 @@ describe('LZ4', () => {
         directory,
         files: nodeFiles,
         crc32,
-        compressor: name === 'lz4js' ? lz4Compressor : fastCompressor,
+        compressor: name === 'lz4js' ? lz4Compressor : { ...fastCompressor, compressInBackground },
       });
       const prng = new Prng(5);
       const sizes = [70_000, 100, 260_000, 1_500_000, ...Array<number>(40).fill(50_000)];
-      const chunks = sizes.map((bytes) => sample(prng, bytes));
+      const samples = sizes.map((bytes) => sample(prng, bytes));
+      // lz4-napi changes to the thread pool among the second samples.
+      const filler = Array<Uint8Array>(name === 'lz4js' ? 0 : 240).fill(new Uint8Array(256 * 1024));
+      const chunks = [...samples, ...filler, ...samples.slice(4), ...samples];
       const reused = new Uint8Array(Math.max(...sizes));
       let at = 0;
       const meta = { group: 1, index: 9, term: 2, configuration: CONFIGURATION, stateHash: 'ff' };
@@ -164,9 +173,11 @@ describe('LZ4', () => {
       await new Promise<void>((resolve, reject) =>
         store.write(meta, source, (error) => (error ? reject(error) : resolve())),
       );
-      const read = spawnSync('lz4', ['-d', '-c', `${directory}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e7 });
+      const read = spawnSync('lz4', ['-d', '-c', `${directory}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e8 });
       expect(read.status).toBe(0);
       expect(Buffer.compare(read.stdout, Buffer.concat(chunks))).toBe(0);
+      expect(backgroundBytes > 0).toBe(name === 'lz4-napi');
+      expect(backgroundBytes).toBeLessThan(4_000_000);
     },
   );
 });

@@ -32,3 +32,14 @@ test('a light load that only refills the young generation causes no collection u
   dueAt(idleTime, 10, 0, 60 * MIB);
   expect(idleTime.isDue(0.05, 130 * MIB, true)).toBe(true);
 });
+
+test('the node settles once after each burst of work, and only after the collection if there is one', () => {
+  const idleTime = new IdleTime();
+  const settledAt = (busyShare: number, bytes: number): number[] =>
+    [...Array(20).keys()].filter(() => !idleTime.isDue(busyShare, bytes) && idleTime.hasSettled);
+  expect(settledAt(0.9, 100 * MIB)).toEqual([]);
+  expect(settledAt(0, 100 * MIB)).toEqual([7]);
+  expect(settledAt(0, 100 * MIB)).toEqual([]);
+  expect(settledAt(0.9, 101 * MIB)).toEqual([]);
+  expect(settledAt(0, 101 * MIB)).toEqual([3]);
+});
