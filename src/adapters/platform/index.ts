@@ -22,4 +22,5 @@ export {
   requestStop,
   SHARING_OUTPUT,
   STOP_SIGNALS,
+  GLIBC_FILE,
 } from './processes.js';

@@ -81,3 +81,6 @@ export function quoteArgument(word: string): string {
   if (/^[\w@%+=:,./-]+$/.test(text)) return text;
   return IS_WINDOWS ? `"${text}"` : `'${text.replaceAll("'", `'\\''`)}'`;
 }
+
+/** The name under which a process loads glibc, or null if this operating system never has it. */
+export const GLIBC_FILE = IS_LINUX ? 'libc.so.6' : null;

@@ -1,5 +1,6 @@
 /** Returns the C library's free memory to the operating system (docs/decisions/0011-budgets.md#memory-outside-the-tables). */
 import { createRequire } from 'node:module';
+import { GLIBC_FILE } from '../platform/index.js';
 
 type MallocTrim = (keptBytes: number) => number;
 
@@ -23,10 +24,10 @@ export function trimNativeHeap(): boolean {
 }
 
 function loadMallocTrim(): MallocTrim | null {
-  if (process.platform !== 'linux') return null;
+  if (GLIBC_FILE === null) return null;
   try {
     const koffi = createRequire(import.meta.url)('koffi') as Koffi;
-    return koffi.load('libc.so.6').func('int malloc_trim(size_t)');
+    return koffi.load(GLIBC_FILE).func('int malloc_trim(size_t)');
   } catch {
     return null;
   }
