@@ -79,6 +79,9 @@ function sweepStale() {
   }
 }
 
+/** Keeps the installed package small. Names stay, so stack traces are readable. */
+const COMPACT = { minifyWhitespace: true, lineLimit: 200 };
+
 /** How `quorate.js` imports the server. */
 const SERVER = './roots/server.js';
 
@@ -94,6 +97,7 @@ function bundleCli(entry, directory) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
+    ...COMPACT,
     external: [...EXTERNAL_PACKAGES, SERVER],
     banner: { js: REQUIRE },
     legalComments: 'none', // full licenses are in a separate file
@@ -151,6 +155,7 @@ function buildChaos(directory) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
+    ...COMPACT,
     external: EXTERNAL_PACKAGES,
     banner: { js: REQUIRE },
     legalComments: 'none',
@@ -175,6 +180,7 @@ function buildReflection(directory) {
     platform: 'node',
     format: 'cjs',
     target: 'node20',
+    ...COMPACT,
     // @grpc/reflection reads its definitions from `../../proto`.
     define: { __dirname: 'libraryDirectory' },
     banner: { js: `'use strict';\nconst libraryDirectory = __dirname + '/src/implementations';` },

@@ -10,7 +10,7 @@ import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
 /** In `npm run check -- coverage`, a probe may precede the object. */
-const VERSION_MAX = /KNOWN_VERSIONS = (?:\(\$hits.*?, )?\{\s*min: \w+,\s*max: \w+/;
+const VERSION_MAX = /KNOWN_VERSIONS\s*=\s*(?:\(\$hits[^{]*?,\s*)?\{\s*min:\s*\w+,\s*max:\s*\w+/;
 
 /** Creates the build in `directory`, and returns the script to run. */
 export function makeNewerBuild(directory: string): string {
