@@ -62,9 +62,7 @@ export class Call<T> implements ClientOperation {
     return mapped;
   }
 
-  /**
-   * Makes this write fail immediately, without retries, if memory or the disk is full (`ClientOperation.isOptional`).
-   */
+  /** Makes this write give up early if the shard is full or overloaded (`ClientOperation.isOptional`). */
   asOptional(): this {
     this.isOptional = true;
     return this;

@@ -76,7 +76,7 @@ export interface ClientOperation {
   readonly traceParent?: string;
   /**
    * True if the write isn't essential to the caller. If memory or the disk is full, the write fails immediately instead
-   * of being retried until its deadline.
+   * of being retried until its deadline. If the shard is slow, it fails once there is no time for another whole attempt.
    */
   readonly isOptional?: boolean;
   /** True if the application has set no deadline. The operation then waits for long requests, unless it is a get. */

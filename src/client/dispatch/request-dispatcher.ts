@@ -552,7 +552,7 @@ export class RequestDispatcher {
       this.routes.noteRejection(queue.shard, link.address, leaderNode);
     }
     const now = this.ports.clock.monoMs();
-    const failure = queues.onRejected(pendingIndex, reason, error);
+    const failure = queues.onRejected(pendingIndex, reason, error, now);
     // An operation that is rerouted to the shard's leader doesn't delay this queue.
     const needsNoPause = reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS';
     if (failure !== null || queues.queueOf(pendingIndex) !== queue || needsNoPause) return failure;

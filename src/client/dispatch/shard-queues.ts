@@ -65,6 +65,9 @@ import {
   type OperationList,
 } from './operation-table.js';
 
+/** With less time left, a write to a slow shard would probably still be waiting there at its deadline. */
+const WHOLE_ATTEMPT_MS = 2500;
+
 /**
  * A shard's queues. Only the main one is ordered.
  * - `replica` has the reads that any replica can serve.
@@ -527,7 +530,12 @@ export class ShardQueues<Stream> {
   /**
    * A server rejected the operation. Returns null if it will be retried, and otherwise the error to release it with.
    */
-  onRejected(pendingIndex: number, reason: ErrorReason, error: QuorateError): QuorateError | null {
+  onRejected(
+    pendingIndex: number,
+    reason: ErrorReason,
+    error: QuorateError,
+    now: MonoMs,
+  ): QuorateError | null {
     const { table } = this;
     const queue = this.queueOf(pendingIndex);
     const session = table.sessionOf(pendingIndex);
@@ -539,6 +547,7 @@ export class ShardQueues<Stream> {
     if (isUnknown && session === null) return withoutSession(error);
     const isForSession = session !== null && (reason === 'SESSION_EXPIRED' || reason === 'SEVERAL_SHARDS');
     if (!isUnknown && !isForSession && !mayRepeat(table.operation(pendingIndex), reason)) return error;
+    if (!isUnknown && this.givesUp(pendingIndex, reason, now)) return error;
     table.setRejection(pendingIndex, doubt ?? error);
     if (!isUnknown && isUnordered(queue)) this.leaveSession(pendingIndex, queue);
     if (queue.lane === Lane.main) {
@@ -554,6 +563,16 @@ export class ShardQueues<Stream> {
     const isNew = next !== queue && this.barriers.length === 0;
     this.moveBack(pendingIndex, queue, next, isNew ? next.fresh : next.rejected);
     return null;
+  }
+
+  /** Whether an optional write that a slow shard hasn't run ends now, while its outcome is known. */
+  private givesUp(pendingIndex: number, reason: ErrorReason, now: MonoMs): boolean {
+    const { table } = this;
+    if (table.operation(pendingIndex).isOptional !== true) return false;
+    const hasTimedOut = reason === 'NOT_APPLIED' && this.doubtOf(pendingIndex) !== null;
+    return (
+      (reason === 'OVERLOADED' || hasTimedOut) && table.deadlineOf(pendingIndex) - now < WHOLE_ATTEMPT_MS
+    );
   }
 
   /**

@@ -66,15 +66,20 @@ export function markerScopeOf(marker: string, namespacePrefix: string): string {
   return marker.slice(0, marker.indexOf(':', MARKER_PREFIX.length) + 1) || MARKER_PREFIX;
 }
 
-/** Returns the tags' current generations, and makes sure that their markers live for at least `ttlMs`. */
+/**
+ * Returns the tags' current generations, and makes sure that their markers live for at least `ttlMs`. For `isOptional`, see
+ * `Call.asOptional`.
+ */
 export async function takeGenerations(
   deps: ClientDeps,
   tags: readonly string[],
   ttlMs: number,
   options: CallOptions,
+  isOptional = false,
 ): Promise<StoredTag[]> {
   if (tags.length === 0) return [];
-  const run = <T>(call: Call<T>): Promise<T> => deps.runner.run('tag', options, () => call.asOptional());
+  const run = <T>(call: Call<T>): Promise<T> =>
+    deps.runner.run('tag', options, () => (isOptional ? call.asOptional() : call));
   // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
   const expiry = ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * ttlMs) };
   const take = async (name: string): Promise<StoredTag> => {

@@ -231,7 +231,7 @@ export class Loading {
           continue;
         }
       } catch (error) {
-        if (!isFull(error) && !this.maySkipCluster(policy, error)) throw error;
+        if (!cannotStore(error) && !this.maySkipCluster(policy, error)) throw error;
         return this.loadOnly(request, seen.value, error);
       }
       return this.loadAndStore(request, seen, lease);
@@ -284,9 +284,9 @@ export class Loading {
       try {
         const neededMs =
           Math.max(lifetime.freshMs + lifetime.staleMs, policy.negativeTtlMs) + policy.loadTimeoutMs;
-        tags = await takeGenerations(deps, policy.tags, neededMs, policy.call);
+        tags = await takeGenerations(deps, policy.tags, neededMs, policy.call, true);
       } catch (error) {
-        if (!isFull(error) && !this.maySkipCluster(policy, error)) throw error;
+        if (!cannotStore(error) && !this.maySkipCluster(policy, error)) throw error;
         return await this.loadOnly(request, seen.value, error);
       }
       // If the requests so far were slow, the lease could expire while the loader runs, and another process would start
@@ -365,6 +365,14 @@ export class Loading {
     const shared = coded === null ? NO_VALUE : coder.share(value, coded);
     return { value: shared, beganAt, coded, isNothing: value === undefined || value === null };
   }
+}
+
+/** Whether the shard is too full or too slow for a write. The client's own limit on pending calls doesn't count. */
+function cannotStore(error: unknown): boolean {
+  if (!QuorateError.is(error)) return false;
+  const { lastReason = error.code, pendingCount } = error.details;
+  if (isFull(error) || error.code === 'NOT_APPLIED') return true;
+  return lastReason === 'OVERLOADED' && pendingCount === undefined;
 }
 
 function waitMsOf({ waitMs, loadTimeoutMs }: Policy): number {

@@ -1,5 +1,6 @@
 /** Client behavior while the cluster is unavailable, on real nodes in simulated time. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { WriteAdmission } from '../../../src/group/writes/write-admission.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
@@ -88,6 +89,77 @@ test(
     expect(await world.timeOf(loaded)).toBeLessThan(2500);
     expect(await loaded).toBe('value');
   }),
+);
+
+/** For the next `forMs`, makes the writes to the key's shard wait as they do for evictions, and fail after `waitMs`. */
+async function slowEvictions(world: CacheWorld, key: string, forMs: number, waitMs = 3000): Promise<void> {
+  world.set('memory.maxItems', '1000');
+  await world.sleep(3000);
+  interface Admission {
+    readonly replica: { readonly group: number };
+    readonly host: { readonly clock: { monoMs(): number } };
+    fitsNow(this: Admission): boolean;
+    decideByBudget(this: Admission, item: { sinceMs: number }): string;
+  }
+  const prototype = WriteAdmission.prototype as unknown as Admission;
+  const [shard, endMs] = [world.shardOfKey(key), world.loop.now() + forMs];
+  onTestFinished(() => void vi.restoreAllMocks());
+  vi.spyOn(prototype, 'fitsNow').mockReturnValue(false);
+  vi.spyOn(prototype, 'decideByBudget').mockImplementation(function (this: Admission, { sinceMs }) {
+    if (this.replica.group !== shard || world.loop.now() >= endMs) return 'admitted';
+    return this.host.clock.monoMs() - sinceMs < waitMs ? 'waits' : 'OVERLOADED';
+  });
+}
+
+test.for([
+  { slow: 'a', waitMs: 3000 },
+  { slow: 'a', waitMs: 0 },
+  { slow: 'quorate:tag:t', waitMs: 3000 },
+])('getOrLoad calls its loader if writes to $slow wait $waitMs ms in vain', ({ slow, waitMs }) =>
+  playing(async (cache, world) => {
+    await slowEvictions(world, slow, Infinity, waitMs);
+    const errors: unknown[] = [];
+    cache.on('notStored', ({ error }) => errors.push(error));
+    expect(await cache.getOrLoad('a', () => 'value', { tags: ['t'] })).toBe('value');
+    expect(errors).toMatchObject([{ code: waitMs === 0 ? 'OVERLOADED' : 'NOT_APPLIED' }]);
+  })(),
+);
+
+test(
+  'a short overload does not keep getOrLoad from storing its value',
+  playing(async (cache, world) => {
+    await slowEvictions(world, 'a', 300, 0);
+    await cache.getOrLoad('a', () => 'first');
+    expect(await cache.getOrLoad('a', () => 'second')).toBe('first');
+  }),
+);
+
+test(
+  "a write with tags is retried until its deadline, unlike a loader's",
+  playing(async (cache, world) => {
+    await slowEvictions(world, 'quorate:tag:t', 3500);
+    const rows = cache.namespace('rows', { tags: ['t'] });
+    await rows.set('a', 1);
+    expect(await rows.get('a')).toBe(1);
+  }),
+);
+
+// The other shard's lock is resolved as abandoned during the wait, which aborts the attempt.
+test.for([
+  { slow: 'a', forMs: 2500 },
+  { slow: 'b', forMs: 2500 },
+  { slow: 'a', forMs: 3500 },
+  { slow: 'b', forMs: 3500 },
+])('a cross-shard transaction runs once after evictions delay $slow by $forMs ms', ({ slow, forMs }) =>
+  playing(async (cache, world) => {
+    expect(world.shardOfKey('a')).not.toBe(world.shardOfKey('b'));
+    await slowEvictions(world, slow, forMs);
+    const script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])";
+    const done = cache.call('EVAL', script, 2, 'a', 'b');
+    expect(await world.timeOf(done)).toBeGreaterThan(forMs - 100);
+    expect(await done).toBe(1);
+    expect(await cache.getMany(['a', 'b'], { as: 'string' })).toEqual(['1', '1']);
+  })(),
 );
 
 test(

@@ -91,7 +91,7 @@ class Client {
   }
 
   reject(pendingIndex: number, reason: ErrorReason = 'UNAVAILABLE'): QuorateError | null {
-    return this.queues.onRejected(pendingIndex, reason, new QuorateError(reason, 'rejected'));
+    return this.queues.onRejected(pendingIndex, reason, new QuorateError(reason, 'rejected'), this.now);
   }
 }
 
