@@ -37,7 +37,8 @@ export async function measureShapes(context: BenchContext, scale: number): Promi
     const measure = async ({ client, pid }: Server): Promise<Figures> => {
       const load = async (from: number): Promise<[counted: number, resident: number]> => {
         await client.callEach(from, from + count, commandOf);
-        await sleep(SETTLE_MS);
+        // A node frees the buffers of its last checkpoint only after 10 s or so. They are as large as the data here.
+        await sleep(SHRINK_MS);
         return [await client.info('memory', 'used_memory'), residentBytesOf(pid)];
       };
       const [before, after] = [await load(0), await load(count)];
