@@ -101,6 +101,8 @@ export class Sessions {
   private sessionsA = 0;
   private sessionsB = 0;
   private readonly digest = new Digest();
+  /** The digest of `encodeFloors`, or null if that has changed. It changes rarely, but every entry needs it. */
+  private floorsDigest: { readonly a: number; readonly b: number } | null = null;
   /** The current command's session, unless it has been dropped. */
   private current: Session | null = null;
   private isCurrentTaking = false;
@@ -118,13 +120,19 @@ export class Sessions {
 
   /** The sum of the digests of the floors, all sessions and the unacknowledged pops, in two lanes. */
   sums(): { a: number; b: number } {
-    const { digest, pops } = this;
+    const { pops } = this;
+    const { a, b } = (this.floorsDigest ??= this.hashFloors());
+    return { a: (a + this.sessionsA + pops.sumA) >>> 0, b: (b + this.sessionsB + pops.sumB) >>> 0 };
+  }
+
+  private hashFloors(): { a: number; b: number } {
+    const { digest } = this;
     const floors = this.encodeFloors();
+    if (floors.length === 0) return { a: 0, b: 0 };
     digest.begin();
     digest.bytes(floors, 0, floors.length);
     digest.end();
-    const [a, b] = floors.length === 0 ? [0, 0] : [digest.a, digest.b];
-    return { a: (a + this.sessionsA + pops.sumA) >>> 0, b: (b + this.sessionsB + pops.sumB) >>> 0 };
+    return { a: digest.a, b: digest.b };
   }
 
   /** The number of open sessions. */
@@ -188,7 +196,10 @@ export class Sessions {
     const usage = this.usages.get(usageKey(kind, owner)) ?? new Usage();
     const session = new Session(kind, number, grantedMs, owner, usage);
     this.byNumber.set(number, session);
-    this.latestMs = Math.max(this.latestMs, grantedMs);
+    if (grantedMs > this.latestMs) {
+      this.latestMs = grantedMs;
+      this.floorsDigest = null;
+    }
     session.begin(this.digest);
     this.addTotals(session, 1);
     this.countOpen(session, 1);
@@ -378,6 +389,7 @@ export class Sessions {
     const key = closedKey(kind, owner, SessionState.closed);
     if (grantedMs > (this.ownerFloors.get(key) ?? this.floorMs)) this.ownerFloors.set(key, grantedMs);
     this.latestMs = Math.max(this.latestMs, grantedMs);
+    this.floorsDigest = null;
   }
 
   /** The owners' floors for one kind of session. */
@@ -390,6 +402,7 @@ export class Sessions {
   onTime(beforeMs: number, nowMs: number): void {
     const ticks = Math.floor(nowMs / TICK_MS) - Math.floor(beforeMs / TICK_MS);
     if (ticks === 0 || this.latestMs <= this.floorMs) return;
+    this.floorsDigest = null;
     for (let left = Math.min(ticks, TICKS_PER_ENTRY_MAX); left > 0; left--) {
       this.tick++;
       if (this.nextFloors.push(this.latestMs) > LIFETIME_TICKS)
@@ -413,6 +426,7 @@ export class Sessions {
   expireUpTo(floorMs: number): void {
     if (floorMs <= this.floorMs) return;
     this.floorMs = floorMs;
+    this.floorsDigest = null;
     if (floorMs >= this.latestMs) this.nextFloors = [];
     for (const session of this.byNumber.values()) if (session.grantedMs <= floorMs) this.remove(session);
     for (const [key, grantedMs] of this.ownerFloors) if (grantedMs <= floorMs) this.ownerFloors.delete(key);
@@ -450,6 +464,7 @@ export class Sessions {
 
   /** @throws ShortBytesError */
   restoreFloors(r: ByteReader): void {
+    this.floorsDigest = null;
     [this.floorMs, this.latestMs, this.tick] = [r.u64(), r.u64(), r.u64()];
     for (let left = r.u64(); left > 0; left--) this.nextFloors.push(r.u64());
     while (r.remaining > 0) this.ownerFloors.set(r.u64(), r.u64());

@@ -1,7 +1,8 @@
 /** A write that is retried in its session gets its original reply and changes nothing. Sessions use bounded memory. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { ByteReader, ByteWriter, copyBytes } from '../../../../src/base/index.js';
 import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/protocol/command-encoding.js';
+import { SessionKind } from '../../../../src/protocol/index.js';
 import { SESSION_WINDOW } from '../../../../src/kv/index.js';
 import { Sessions } from '../../../../src/kv/sessions/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';
@@ -210,6 +211,39 @@ describe('a snapshot', () => {
     changed[changed.length - 1] = (changed[changed.length - 1] as number) ^ 1;
     expect(() => loadedFrom(chunks.map((chunk, i) => (i === at ? changed : chunk)))).toThrow(RangeError);
     expect(() => loadedFrom([...chunks, sessions])).toThrow('sessions come after items');
+  });
+});
+
+describe('the hash of the floors', () => {
+  it('is computed once per tick, and not for every entry', () => {
+    const d = new KvDriver();
+    d.run(incr(1));
+    const encodeFloors = vi.spyOn(Sessions.prototype, 'encodeFloors');
+    for (let sequence = 2; sequence <= 101; sequence++) {
+      d.nowMs += 100;
+      d.run(incr(sequence, sequence));
+    }
+    expect(encodeFloors).toHaveBeenCalledTimes(2);
+    encodeFloors.mockRestore();
+  });
+
+  it('follows every change', () => {
+    const grant = (session: number) => ({ session, grantedMs: 100 * session, owner: 1 });
+    const changes: ((sessions: Sessions) => void)[] = [
+      (sessions) => sessions.add(SessionKind.client, grant(2)),
+      (sessions) => sessions.onTime(1, 5_001),
+      (sessions) => sessions.raiseOwnerFloor(SessionKind.client, grant(1)),
+      (sessions) => sessions.expireUpTo(50),
+      (sessions) => sessions.restoreFloors(new ByteReader(new Uint8Array(32))),
+    ];
+    const hashed = new Sessions();
+    for (const [i, change] of changes.entries()) {
+      hashed.sums();
+      change(hashed);
+      const unhashed = new Sessions();
+      for (const earlier of changes.slice(0, i + 1)) earlier(unhashed);
+      expect(hashed.sums()).toEqual(unhashed.sums());
+    }
   });
 });
 
