@@ -129,15 +129,20 @@ class AddOptions {
     return at + 1;
   }
 
-  /** The number of entries to trim. */
+  /** Trims without consulting the groups, and returns the number of removed entries. */
+  trim(stream: Stream): number {
+    const excess = this.excessOf(stream);
+    return this.isApproximate ? stream.trimWholeBlocks(excess) : stream.trim(excess);
+  }
+
+  /** The most entries that may be trimmed. */
   excessOf(stream: Stream): number {
     if (this.strategy === 'none') return 0;
     const { size } = stream;
     const excess =
       this.strategy === 'minid' ? stream.indexOf(this.minId) : Math.max(0, size - this.lengthMax);
     if (!this.isApproximate) return excess;
-    const allowed = Math.min(excess, this.limit < 0 ? TRIM_LIMIT_DEFAULT : this.limit || excess);
-    return this.consultsGroups ? allowed : stream.countInWholeBlocks(allowed);
+    return Math.min(excess, this.limit < 0 ? TRIM_LIMIT_DEFAULT : this.limit || excess);
   }
 
   /** Parses the arguments of IDMP or IDMPAUTO, and returns the index of the last one. */
@@ -206,9 +211,7 @@ function runXadd(c: CommandContext): RemainingWork {
   if (options.producerAt !== 0) return addPausing(c);
   const stream = c.open(1, STREAM);
   if (!append(c, options, stream, fieldsAt)) return;
-  const excess = options.excessOf(stream);
-  stream.trim(excess);
-  c.save(stream, excess > 0 ? EventName['xadd xtrim'] : EventName.xadd);
+  c.save(stream, options.trim(stream) > 0 ? EventName['xadd xtrim'] : EventName.xadd);
 }
 
 /** Writes XADD's reply, and returns whether the entry was added. */
@@ -260,10 +263,11 @@ function chargeOfProducer(args: Arguments): number {
 
 /** Returns the number of removed entries. */
 function* trim(c: CommandContext, own: AddOptions, stream: Stream): Pausable<number> {
+  if (!own.consultsGroups) return own.trim(stream);
   const { size } = stream;
   const excess = own.excessOf(stream);
-  if (excess === 0 || !own.consultsGroups) stream.trim(excess);
-  else if (own.policy === 'delref') yield* trimWithReferences(c, stream, excess);
+  if (excess === 0) return 0;
+  if (own.policy === 'delref') yield* trimWithReferences(c, stream, excess);
   else
     yield* trimAcknowledged(c, stream, excess, own.strategy === 'minid' ? stream.indexOf(own.minId) : size);
   return size - stream.size;
@@ -283,10 +287,9 @@ function runXtrim(c: CommandContext): RemainingWork {
   if (options.consultsGroups) return allOrNothing(c, trimPausing(c));
   const stream = findStream(c, 1);
   if (stream === null) return putInt(c.out, 0);
-  const excess = options.excessOf(stream);
-  stream.trim(excess);
+  const removedCount = options.trim(stream);
   c.save(stream, EventName.xtrim);
-  putInt(c.out, excess);
+  putInt(c.out, removedCount);
 }
 
 function* runXdel(c: CommandContext): Pausable<void> {

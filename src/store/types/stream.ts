@@ -59,7 +59,7 @@ export class Stream extends Collection {
   readonly producers = new StreamProducers(this.tagged, this.shown);
   private removedCount = 0;
   private nextNumber = 0;
-  /** A lower bound that saves most XADDs from measuring the first block (stream-blocks.ts). It changes no result. */
+  /** A lower bound that saves most trims from measuring the first block (stream-blocks.ts). It changes no result. */
   private firstBlockLengthMin = 0;
   /** Whether the stored head omits the last ID, which then comes from the last entry. */
   private isLastIdImplied = false;
@@ -176,27 +176,29 @@ export class Stream extends Collection {
     this.appendRecord(id, w);
   }
 
-  /** Removes consecutive entries, by default the oldest, in about the same time for any number of them. */
-  trim(count: number, from = 0): void {
+  /** Removes consecutive entries, by default the oldest, in about the same time for any number of them. Returns `count`. */
+  trim(count: number, from = 0): number {
     if (count > 0) this.remove(from, from + count);
+    return count;
   }
 
   /**
-   * How many of the oldest `count` entries trimming with `~` removes: those in whole blocks, or all of them if they are
-   * too many to measure.
+   * Trims as with `~`. Of the oldest `count` entries, removes those in whole blocks, or all of them if they are too many
+   * to measure. Returns the number of removed entries.
    */
-  countInWholeBlocks(count: number): number {
-    if (count === this.size) return count;
+  trimWholeBlocks(count: number): number {
+    if (count === this.size) return this.trim(count);
     if (count === 0 || count < this.firstBlockLengthMin) return 0;
     const { entries, work } = this;
     const stepsLeftMin = work.stepsLeft - BLOCKS_STEPS_MAX;
     let whole = 0;
     let length = 0;
-    while (whole < count && whole + (length = blockLengthAt(entries, whole, work)) <= count) {
-      if (work.stepsLeft < stepsLeftMin) return count;
+    while (whole + (length = blockLengthAt(entries, whole, work)) <= count) {
+      if (work.stepsLeft < stepsLeftMin) return this.trim(count);
       whole += length;
     }
-    if (whole === 0 && this.isChanged) {
+    if (whole > 0) this.remove(0, whole, length);
+    else if (this.isChanged) {
       this.firstBlockLengthMin = length;
       this.writeHead();
     }
@@ -382,10 +384,10 @@ export class Stream extends Collection {
     if (!this.isLastIdImplied) this.writeHead();
   }
 
-  private remove(from: number, to: number): void {
+  private remove(from: number, to: number, firstBlockLengthMin = 0): void {
     this.entries.remove(from, to, this.shownId);
     this.removedCount += to - from;
-    this.firstBlockLengthMin = 0;
+    this.firstBlockLengthMin = firstBlockLengthMin;
     this.writeHead();
   }
 

@@ -1,9 +1,10 @@
 /** What recordings can't show about streams: time, sizes, limits and failures. */
 import { readFileSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 
 import { ByteWriter, encodeUtf8, fromHex, toHex, withWallClock } from '../../../../src/base/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
+import { StreamEntries } from '../../../../src/store/types/stream-entries.js';
 import { RecordCursor, StreamId } from '../../../../src/store/types/stream-id.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
@@ -110,6 +111,17 @@ describe('trimming', () => {
     }
     expect(restarted.kv.stateHash()).toBe(d.kv.stateHash());
     expect(d.do('xlen s')).toBeLessThan(40n);
+  });
+
+  test('with ~ does not measure the next block again while it is too long to remove', () => {
+    const d = withStreams(['s'], 1000);
+    expect(d.do('xtrim s maxlen ~ 900')).toBe(100n);
+    const open = vi.spyOn(StreamEntries.prototype, 'open');
+    expect(d.do('xtrim s maxlen ~ 801')).toBe(0n);
+    expect(open).not.toHaveBeenCalled();
+    expect(d.do('xtrim s maxlen ~ 800')).toBe(100n);
+    expect(open).toHaveBeenCalled();
+    open.mockRestore();
   });
 
   test('and destroying a group take few steps, whatever they remove', () => {
