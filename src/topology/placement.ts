@@ -3,6 +3,7 @@
  * shard whose replicas change. The coordinator executes each relocation as one joint membership change.
  */
 import { count, assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
+import { Copysets } from './copysets.js';
 import { FailureDomains, fairShares, NodePool, type Domain } from './failure-domains.js';
 import { buildRing, OpenRing, type Ring } from './ring.js';
 import { balance, shortestPath, transferAll, type NodeFilter, type TransferGraph } from './transfer-graph.js';
@@ -95,8 +96,9 @@ export function planFirstPlacement(
 //
 // Two replicas of a shard are never placed on the same machine, even if that leaves the shard with too few replicas.
 //
-// The hash ring (ring.ts) picks the node for each new replica, preferring nodes that are below their share. Nodes and
-// shards are numbered from 0 here, in id order, so that the result doesn't depend on the input order.
+// A new replica goes to a node that is below its share, if there is one. Among those, it prefers the nodes that already
+// share shards with the other replicas (copysets.ts), and otherwise the hash ring (ring.ts) picks one. Nodes and shards
+// are numbered from 0 here, in id order, so that the result doesn't depend on the input order.
 
 /** Shares are sums of fractions, so a share this close to an integer is treated as that integer. */
 const ROUNDING = 1e-6;
@@ -125,6 +127,7 @@ class Placement {
   private readonly nodes: readonly PlacementNode[];
   private readonly shards: readonly PlacedShard[];
   private lazyRing: Ring | null = null;
+  private lazyCopysets: Copysets | null = null;
   private readonly domains: FailureDomains;
   private readonly accepts: boolean[];
   private readonly acceptingNodes: number[];
@@ -196,7 +199,7 @@ class Placement {
       const sharesLeast: NodeFilter = (node) =>
         this.isApart(members, node) && this.domains.sharing(members, node) === least;
       for (const ring of rings) {
-        const node = ring.first(this.groupOf(shard), sharesLeast);
+        const node = this.pick(shard, members, ring, sharesLeast);
         if (node < 0) continue;
         this.add(shard, node);
         return true;
@@ -284,8 +287,22 @@ class Placement {
   }
 
   /**
-   * Moves replicas directly from nodes that match `gives` to nodes that match `receives`. The ring picks the target.
+   * Picks one of the ring's open nodes for a replica that joins those on `others`, or returns -1 if `accepts` rejects
+   * them all. If no copyset can be reused, a node without replicas is best, because it belongs to no other one.
    */
+  private pick(shard: number, others: readonly number[], ring: OpenRing, accepts: NodeFilter): number {
+    const group = this.groupOf(shard);
+    // Without room for two separate copysets, every node shares shards with nearly all others anyway.
+    if (others.length === 0 || this.acceptingNodes.length < 2 * this.replicas)
+      return ring.first(group, accepts);
+    this.lazyCopysets ??= new Copysets(this.nodes.length, this.members);
+    const isOpen: NodeFilter = (node) => this.accepts[node] === true && ring.isOpen(node);
+    let node = this.lazyCopysets.partnerOf(others, (partner) => isOpen(partner) && accepts(partner));
+    if (node < 0) node = ring.first(group, (empty) => this.load(empty) === 0 && accepts(empty));
+    return node < 0 ? ring.first(group, accepts) : node;
+  }
+
+  /** Moves replicas directly from nodes that match `gives` to nodes that match `receives`. */
   private moveDirectly(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
     const surplus = (node: number): number => this.load(node) - this.high(node);
     const givers = this.acceptingNodes.filter(gives).sort((a, b) => surplus(b) - surplus(a) || a - b);
@@ -299,7 +316,8 @@ class Placement {
         let to = this.replacement(shard, from, allowed, pool, receives);
         if (to < 0) continue;
         const isReturn = (this.before[shard] as number[]).includes(to);
-        if (!isReturn) to = ring.first(this.groupOf(shard), this.sharesNoMore(shard, from));
+        if (!isReturn)
+          to = this.pick(shard, this.othersOf(shard, from), ring, this.sharesNoMore(shard, from));
         assert(to >= 0, 'the ring has every node that the pool has');
         this.replace(shard, from, to);
         moves++;
@@ -345,7 +363,7 @@ class Placement {
       const sharesNoMore = this.sharesNoMore(shard, from);
       return before.find((to) => this.accepts[to] && sharesNoMore(to) && isFound(to)) ?? -1;
     }
-    const others = (this.members[shard] as number[]).filter((node) => node !== from);
+    const others = this.othersOf(shard, from);
     return pool.find(
       others,
       this.domains.sharing(others, from),
@@ -354,8 +372,7 @@ class Placement {
   }
 
   private sharesNoMore(shard: number, from: number): (to: number) => boolean {
-    const members = this.members[shard] as number[];
-    const others = members.filter((node) => node !== from);
+    const others = this.othersOf(shard, from);
     const sharing = this.domains.sharing(others, from);
     return (to) => to !== from && this.isApart(others, to) && this.domains.sharing(others, to) <= sharing;
   }
@@ -417,7 +434,9 @@ class Placement {
   }
 
   private add(shard: number, node: number): void {
-    (this.members[shard] as number[]).push(node);
+    const members = this.members[shard] as number[];
+    this.lazyCopysets?.count(node, members, 1);
+    members.push(node);
     this.on(node).add(shard);
     this.changed.add(shard);
   }
@@ -425,6 +444,7 @@ class Placement {
   private remove(shard: number, node: number): void {
     const members = this.members[shard] as number[];
     members.splice(members.indexOf(node), 1);
+    this.lazyCopysets?.count(node, members, -1);
     this.on(node).delete(shard);
     this.changed.add(shard);
   }
@@ -432,6 +452,10 @@ class Placement {
   private replace(shard: number, from: number, to: number): void {
     this.remove(shard, from);
     this.add(shard, to);
+  }
+
+  private othersOf(shard: number, node: number): number[] {
+    return (this.members[shard] as number[]).filter((other) => other !== node);
   }
 
   private on(node: number): Set<number> {

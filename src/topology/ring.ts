@@ -101,7 +101,7 @@ export class OpenRing {
   constructor(
     private ring: Ring,
     private numbers: readonly number[],
-    private readonly isOpen: (node: number) => boolean,
+    readonly isOpen: (node: number) => boolean,
   ) {}
 
   /** The first open node after the shard's position for which `accepts` returns true, or -1 if there is none. */

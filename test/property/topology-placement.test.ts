@@ -1,7 +1,8 @@
 /** Goal: the initial placement is complete and even for every cluster size. Method: many seeded random sizes. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../src/base/index.js';
-import { planFirstPlacement } from '../../src/topology/index.js';
+import { SHARED_SHARDS_MAX } from '../../src/topology/copysets.js';
+import { planFirstPlacement, planRelocations, type PlacedShard } from '../../src/topology/index.js';
 import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
@@ -73,4 +74,43 @@ test('a large cluster is planned quickly', () => {
       ).values(),
     ),
   ).toBeLessThanOrEqual(1);
+});
+
+function zonedNodes(count: number, zones: number) {
+  return Array.from({ length: count }, (_, i) => ({
+    id: i + 1,
+    role: 'takes' as const,
+    labels: zones === 0 ? [] : [`zone=${i % zones}`],
+  }));
+}
+
+/** For each node, the number of nodes that it shares a shard with. */
+function peerCounts(ids: readonly number[], plan: readonly (readonly number[])[]): number[] {
+  return ids.map((id) => new Set(plan.filter((members) => members.includes(id)).flat()).size - 1);
+}
+
+test.each([
+  [6, 0],
+  [9, 3],
+  [48, 0],
+  [48, 3],
+])('%i nodes in %i zones form separate sets of three, at once or shard by shard', (count, zones) => {
+  const nodes = zonedNodes(count, zones);
+  const ids = nodes.map(({ id }) => id);
+  const shards: PlacedShard[] = [];
+  for (let id = 1; id <= 2 * count; id++) {
+    const { relocations } = planRelocations(nodes, [...shards, { id, nodes: [] }], 3, 'balance');
+    expect(relocations.map(({ group }) => group)).toEqual([id]);
+    shards.push({ id, nodes: relocations[0]?.add ?? [] });
+  }
+  for (const plan of [planFirstPlacement(nodes, 2 * count, 3), shards.map((shard) => shard.nodes)])
+    expect(peerCounts(ids, plan)).toEqual(ids.map(() => 2));
+});
+
+test('a node with many shards shares them with many nodes', () => {
+  const nodes = zonedNodes(30, 0);
+  const ids = nodes.map(({ id }) => id);
+  const replicasPerNode = 64;
+  const plan = planFirstPlacement(nodes, (30 * replicasPerNode) / 3, 3);
+  expect(Math.min(...peerCounts(ids, plan))).toBeGreaterThan(replicasPerNode / SHARED_SHARDS_MAX);
 });
