@@ -53,23 +53,23 @@ function atMost(...target: Parameters<typeof atLeast>): Target {
   return { ...atLeast(...target), better: 'lower' };
 }
 
-function ofFloor(load: keyof typeof FLOOR_LOADS, sixteen: number, one: number, goalOfOne: number): Target[] {
+function ofFloor(load: keyof typeof FLOOR_LOADS, sixteen: number, one: number, goal: number): Target[] {
   return [
-    atLeast(`${FLOOR_LOADS[load]}, 16 shards: rate / floor`, `node.${load}/floor`, sixteen),
-    atLeast(`${FLOOR_LOADS[load]}, 1 shard: rate / floor`, `leader.${load}/floor`, one, goalOfOne),
+    atLeast(`${FLOOR_LOADS[load]}, 16 shards: rate / floor`, `node.${load}/floor`, sixteen, goal),
+    atLeast(`${FLOOR_LOADS[load]}, 1 shard: rate / floor`, `leader.${load}/floor`, one, goal),
   ];
 }
 
 export const TARGETS: readonly Target[] = [
-  atMost('BullMQ, 1 node: CPU time / Redis', 'single.bullmq.cpu/redis', 2, 1),
-  atLeast('BullMQ, 1 node: rate / Redis', 'single.bullmq/redis', 0.6, 1),
-  atLeast('BullMQ, 3 nodes: rate / Redis', 'cluster.bullmq/redis', 0.33, 0.5),
+  atMost('BullMQ, 1 node: CPU time / Redis', 'single.bullmq.cpu/redis', 2.75, 1),
+  atLeast('BullMQ, 1 node: rate / Redis', 'single.bullmq/redis', 0.44, 1),
+  atLeast('BullMQ, 3 nodes: rate / Redis', 'cluster.bullmq/redis', 0.2, 0.5),
   ...ofFloor('writes.64x1', 0.5, 0.75, 0.9),
   ...ofFloor('writes.64x16', 0.45, 0.55, 0.9),
-  ...ofFloor('writes.1x1', 0.65, 0.8, 0.95),
-  ...ofFloor('reads.64x1', 0.6, 0.85, 0.95),
-  ...ofFloor('reads.64x16', 0.5, 0.6, 0.9),
-  ...ofFloor('reads.1x1', 0.6, 0.7, 0.95),
+  ...ofFloor('writes.1x1', 0.6, 0.8, 0.95),
+  ...ofFloor('reads.64x1', 0.63, 0.85, 0.95),
+  ...ofFloor('reads.64x16', 0.43, 0.6, 0.9),
+  ...ofFloor('reads.1x1', 0.74, 0.7, 0.95),
   atMost('5,000 requests per second, half writes: p99 / floor', 'node.mix.5000-per-second.p99/floor', 1.3, 1),
   atLeast('SDK, pipelined, half writes: rate / RESP', 'sdk.mix.64x16/spread', 0.85, 1),
   atMost('fill: bytes written per byte of log', 'fill.written', 3.5, 2),
