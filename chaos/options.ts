@@ -10,7 +10,7 @@ import type { ChaosOptions } from './evidence.js';
 
 export const HELP = `npm run chaos -- [options]
   --nodes N        number of nodes in the cluster (default 5)
-  --shards N       initial number of shards (default 16)
+  --shards N       initial number of shards (default: 4 for each CPU core, and at most 16)
   --minutes N      how long to inject faults (default 5)
   --seed N         random seed (default: random, and printed); timing still varies between runs
   --faults LIST    ${FAULTS.join(',')} (default: all; loss requires root and nft), or none

@@ -2,6 +2,7 @@
  * One chaos run. It starts a real cluster, runs clients that record every reply, and injects faults. It then heals all
  * faults, reads everything once more, shuts down gracefully, and checks the results (chaos/verdict/check-run.ts).
  */
+import { availableParallelism } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { META_GROUP, Prng } from '../src/base/index.js';
@@ -55,6 +56,11 @@ import { socketsOf, Watch } from './watch.js';
 const RESP_WORKERS = 40;
 const SDK_WORKERS = 24;
 /**
+ * The initial number of shards. Each gets ten writes per second from `pulse`, which never slows down, so too many
+ * shards saturate a small machine, and its overload is then reported as an outage.
+ */
+const SHARDS = Math.min(16, 4 * availableParallelism());
+/**
  * The number of near cache readers. Each connects to a different node first, and uses circuit breakers, as clients do
  * by default.
  */
@@ -98,7 +104,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     options.nodes,
     note,
     serversFor(sandbox, options, access),
-    options.shards,
+    options.shards ?? SHARDS,
   );
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
@@ -138,7 +144,12 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const attempts = new Attempts();
   const prng = new Prng(options.seed);
   const bank = options.workloads.includes('bank') ? new Bank(context, prng.stream('bank')) : null;
-  await bank?.open();
+  // Any time without a write counts as an outage, so this can't wait for the bank.
+  const pulsing = attempts.run('a client', pulse(context, ranges));
+  await bank?.open().catch((error: unknown) => {
+    context.isOver = true;
+    throw error;
+  });
   const watch = new Watch(
     { addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs },
     access.createControl(),
@@ -164,7 +175,6 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     near.run(),
     watcher.run(),
     ...workersOf(context, prng, options).map((worker) => worker.run()),
-    pulse(context, ranges),
     ...cluster.respAddresses.map((_, node) =>
       new ImpatientReader(context, tagsOf(ranges), prng.stream(`reader ${node}`), node).run(),
     ),
@@ -184,7 +194,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     cluster.settle().then(() => true),
   );
   context.isOver = true;
-  await Promise.all(clients);
+  await Promise.all([...clients, pulsing]);
   const durationMs = nowMs();
   watch.end();
   await watching;
