@@ -147,14 +147,20 @@ export interface Attempt extends StepOptions {
  * How an attempt ended. With any kind except `done` and `unknown`, nothing was applied.
  * - `done`: `results` has the result of each request.
  * - `unknown`: it may have committed, and `result` is the failure.
- * - `failed`: `result` is the error, and `shard` is where it came from.
+ * - `failed`: `result` is the error, and `shard` is where it came from. With `isLost`, only the reply to a `prepare` was
+ *   lost, so a retry may succeed.
  * - `conflict`: a retry may succeed. See `Attempt.isLong`.
  * - `stale`: `shard` no longer serves the request's keys.
  */
 export type Outcome =
   | { readonly kind: 'done'; readonly results: readonly Uint8Array[] }
   | { readonly kind: 'unknown'; readonly result: Uint8Array }
-  | { readonly kind: 'failed'; readonly result: Uint8Array; readonly shard?: GroupId }
+  | {
+      readonly kind: 'failed';
+      readonly result: Uint8Array;
+      readonly shard?: GroupId;
+      readonly isLost?: boolean;
+    }
   | { readonly kind: 'conflict'; readonly isLong: boolean }
   | { readonly kind: 'stale'; readonly shard: GroupId };
 
@@ -600,8 +606,10 @@ function* collect(
   let failure: Outcome | null = null;
   for (const [at, { shard }] of parts.entries()) {
     const reply = replies[at] as Uint8Array;
-    if (reply[0] !== Tag.array && (failure === null || failure.kind === 'conflict'))
-      failure = failureOf(reply, shard, round, hasWaited);
+    if (reply[0] === Tag.array || (failure !== null && failure.kind !== 'conflict')) continue;
+    failure = failureOf(reply, shard, round, hasWaited);
+    if (failure.kind === 'failed' && hasReason(reply, 'OUTCOME_UNKNOWN'))
+      failure = { ...failure, isLost: true };
   }
   if (failure !== null) return failure;
   if (replies.includes(DROPPED_REPLY)) return TOO_LARGE;

@@ -364,7 +364,10 @@ export class TransactionRunner {
       } else if (outcome.kind === 'failed' && !isBatch && isNotStored(outcome.result)) {
         member.queue.session?.in(outcome.shard as GroupId).onNoRoom();
         this.finish(member, null);
-      } else if (outcome.kind === 'unknown' || (outcome.kind === 'failed' && !isBatch)) {
+      } else if (
+        outcome.kind === 'unknown' ||
+        (outcome.kind === 'failed' && !isBatch && !this.mayRetry(member, outcome))
+      ) {
         for (const each of members) this.fail(each, outcome.result);
       } else {
         // Attempts that take locks can fail any number of times, so their long replies must not keep moving the deadline.
@@ -375,6 +378,10 @@ export class TransactionRunner {
         for (const each of members) this.finish(each, null);
       }
     });
+  }
+
+  private mayRetry(member: ClientMember, { isLost }: Outcome & { readonly kind: 'failed' }): boolean {
+    return isLost === true && this.deadlineOf(member) - this.deps.now() >= TIME_LEFT_MS_MIN;
   }
 
   private taggedOf(requests: readonly HeldRequest[]): TaggedRequest[] | undefined {

@@ -29,6 +29,8 @@ test("E231 a dead coordinator's waiting transactions don't take the lock in turn
   scenarios.coordinatorDiesWithWaiters(1));
 test("E231 a transaction that has timed out doesn't take the lock that it waited for", () =>
   scenarios.waiterTimesOut(1));
+test('E231 a transaction is tried again if the outcome of a prepare is lost before the deadline', () =>
+  scenarios.coordinatorDiskStalls(1));
 test('E231 a node that stops leaves no locks', () => scenarios.coordinatorStops(1));
 test('E234 conflicting transactions over many shards complete on a slow network', () =>
   scenarios.slowNetwork(1));

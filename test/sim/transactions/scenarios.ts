@@ -125,6 +125,21 @@ function waiterTimesOut(seed: number): void {
   assert.ok(!world.isLocked, 'an aborted transaction took the lock');
 }
 
+/** To send a command to a shard's new leader, a node gives up the writes in its own replica, whose outcome stays unknown. */
+function coordinatorDiskStalls(seed: number): void {
+  for (const request of BOTH_FORMS) {
+    const world = new TransactionWorld(seed, 3, 20_000);
+    const coordinator = world.leaderOf(PARTICIPANT);
+    coordinator.disk.slowSyncFactor = 1_000_000;
+    const replies = sendRedis(world, coordinator, request);
+    world.run(2_000);
+    sendRedis(world, coordinator, [['SET', NEAR_A, 'x']]);
+    world.run(10_000);
+    assert.doesNotMatch(must(replies().at(-1), 'reply'), /^[A-Z]+ /);
+    assert.deepEqual(world.counts(), [1, 1]);
+  }
+}
+
 function primaryMerges(seed: number): void {
   const world = new TransactionWorld(seed, 5);
   const lost = world.separate().participantOnly;
@@ -351,6 +366,7 @@ export const TRANSACTION_SCENARIOS = {
   ...BATCH_SCENARIOS,
   coordinatorDiesWithWaiters,
   waiterTimesOut,
+  coordinatorDiskStalls,
   slowNetwork,
   splitAmongSlowTransactions,
   coordinatorStops,
