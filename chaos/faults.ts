@@ -332,7 +332,7 @@ export class Nemesis {
     const endMs = performance.now() + prng.between(...(kind === 'partial' ? CUT_PAIR_MS : CUT_MS));
     do {
       for (const pair of pairs) cluster.links.cut(...pair);
-      await sleep(kind === 'flap' ? prng.between(...FLAP_MS) : endMs - performance.now());
+      await sleep(kind === 'flap' ? prng.between(...FLAP_MS) : Math.max(0, endMs - performance.now()));
       for (const pair of pairs) cluster.links.heal(...pair);
       if (kind === 'flap') await sleep(prng.between(...FLAP_MS));
     } while (performance.now() < endMs);

@@ -1,5 +1,5 @@
 /** Checks that calls through the proxy ran exactly once (chaos/workloads/numbered-calls.ts). */
-import { during, type Span } from '../report/outages.js';
+import { during, lengthOf, type Span } from '../report/outages.js';
 import type { CallCounts, FailedCall } from '../workloads/numbered-calls.js';
 import { firstFew, type Check } from './check.js';
 
@@ -29,14 +29,17 @@ export function checkCalls(
   const isExcused = (call: FailedCall): boolean =>
     faults.some(({ kind }) => EXCUSED_ERRORS[kind]?.test(call.text)) ||
     (TIMEOUT_ERRORS.test(call.text) && coveredMs(call, outages) >= REQUEST_TIMEOUT_MS);
+  const unexcused = failures.filter((call) => !isExcused(call));
   const problems = [
     calls === failures.length && 'no call succeeded',
     duplicated > 0 && `${duplicated} calls ran more than once`,
     lost > 0 && `${lost} calls were lost, or ran only in part`,
     wrongReplies > 0 && `${wrongReplies} calls got a wrong reply`,
-    ...[...countByText(failures.filter((call) => !isExcused(call)))].map(
-      ([text, count]) => `${count} calls failed with ${text}`,
-    ),
+    ...[...countByText(unexcused)].map(([text, count]) => {
+      const first = unexcused.find((call) => call.text === text) as FailedCall;
+      const [from, took] = [first.fromMs, lengthOf(first)].map((ms) => (ms / 1000).toFixed(1));
+      return `${count} calls failed with ${text}; the first started at ${from} s and took ${took} s`;
+    }),
   ];
   return {
     name: client,

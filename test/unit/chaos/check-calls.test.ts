@@ -46,7 +46,9 @@ test.each([1_048, 1_049, 1_050, 1_051])('call %i must run once and get its own r
 
 test('an error needs a fault that explains it, and never excuses half a transaction', async () => {
   const error = new ReplyError('MISCONF full');
-  expect(await problemsWith(2, () => error)).toEqual(['1 calls failed with MISCONF full']);
+  expect(await problemsWith(2, () => error)).toEqual([
+    expect.stringMatching(/^1 calls failed with MISCONF full; the first started at /),
+  ]);
   expect(await problemsWith(2, () => error, 'disk-full')).toEqual([]);
   expect(await problemsWith(2, ([first = []], run) => run(first) && error, 'disk-full')).toHaveLength(1);
 });
