@@ -33,7 +33,7 @@ import {
 } from './copies/read-only.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary } from './copies/copy-counts.js';
-import { HistoryLost, historyLostWithChoices } from './copies/source-history.js';
+import { HistoryLost, historyLostWithChoices, LOST_HISTORY } from './copies/source-history.js';
 import type { DatabaseChoice } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 import { splitAhead, type ExpectedData } from './split-ahead.js';
@@ -189,6 +189,8 @@ async function stopFollowing(
   isFollowed: boolean,
 ): Promise<HistoryLost> {
   const record = async (): Promise<void> => {
+    // A restarted follower may no longer see the loss, for example if the source has merged the shard that had it.
+    await setCopyNote(admin, 'history', LOST_HISTORY);
     const [stop, earlier] = [`following has stopped because ${message}`, await copyNoteOf(admin, 'problems')];
     if (earlier?.startsWith(stop) !== true)
       await setCopyNote(admin, 'problems', earlier === null ? stop : `${stop}; ${earlier}`);
@@ -238,8 +240,6 @@ class Following {
         await this.attempt(signal);
       } catch (error) {
         if (error instanceof Promoted) return;
-        // The source may continue the stored history, which is older, and a restarted follower would then accept it.
-        if (error instanceof HistoryLost) await claim.storeHistory(source.history).catch(() => undefined);
         if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;

@@ -4,6 +4,9 @@
  */
 import { QuorateError } from '../../base/errors/index.js';
 
+/** A history that no source continues. */
+export const LOST_HISTORY = 'lost';
+
 /** The source can't show that it continues the history that was copied. Nothing that was read from it since is written. */
 export class HistoryLost extends QuorateError {
   constructor(source: string, next = 'check the source; a new import copies it as it is now') {

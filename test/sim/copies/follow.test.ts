@@ -278,6 +278,8 @@ test('I7 a follower stops if its source loses writes, also after a restart, unti
     for (const machine of cluster.machines) cluster.start(machine);
     const stopped = { code: 3, err: expect.stringContaining('config reset readOnly.history') as string };
     expect(await follower.ended).toMatchObject(stopped);
+    // No source continues this history, so the stop doesn't depend on shards that a merge could remove.
+    expect((await world.run('config get readOnly.history')).out).toContain('lost');
     await source.clear();
     expect(await follow(world, 'elsewhere-rewound', ' --replace --yes').ended).toMatchObject(stopped);
     expect((await world.run('status')).out.match(/following has stopped/g)).toHaveLength(1);
