@@ -467,6 +467,16 @@ it('the audit trail records actions, rejections and selected commands with their
   expect(JSON.stringify([admin, access, server.access.table])).not.toMatch(/secret|value/);
 });
 
+it.each([
+  ['#!lua name=lib\nlocal token = "secret"', '#!lua name=lib'],
+  ['#!lua name=lib\\nlocal token = "secret"', '#!lua name=lib'],
+  ['local token = "secret"', '(redacted)'],
+])('the audit trail gets no code of the library %j', (code, shown) => {
+  const server = new Server();
+  server.askAndWait(server.admin, multibulk('FUNCTION', 'LOAD', 'REPLACE', code));
+  expect(server.auditFiles.lines.admin).toMatchObject([{ details: ['REPLACE', shown] }]);
+});
+
 it('neither padding nor a flood of rejections hides anything from the audit trail', () => {
   const server = new Server();
   const client = server.app(`${'on '.repeat(1000)}role=monitor`);

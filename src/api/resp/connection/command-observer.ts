@@ -298,10 +298,11 @@ function argumentsOf(action: string, args: Arguments): string[] {
   return details;
 }
 
-/** The audit trail isn't encrypted, so it gets only a function library's first line, which has its name. */
+/** The audit trail isn't encrypted, so it gets only a function library's engine and name, even if the library is invalid. */
 function withoutCode(action: string, at: number, text: string): string {
   if (action === 'function|restore' && at === 2) return '(redacted)';
-  return action === 'function|load' ? text.replace(/\n.*/s, '') : text;
+  if (action !== 'function|load') return text;
+  return /^(replace$|#!\w+ +name=\w+)/i.exec(text)?.[0] ?? '(redacted)';
 }
 
 const ERROR = '-'.charCodeAt(0);
