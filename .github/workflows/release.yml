@@ -39,6 +39,19 @@ jobs:
           package-manager-cache: false
       - id: check
         run: npm run release -- check --tag "$GITHUB_REF_NAME" --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      # Otherwise a moved tag would replace the version's image, while npm keeps its earlier packages.
+      - name: Check that npm has both names, and doesn't have this version
+        run: |
+          for name in quorate @quorate/client; do
+            if ! versions=$(npm view "$name" versions --json); then
+              echo "::error::npm has no package $name; see CONTRIBUTING.md#before-the-first-release"
+              exit 1
+            fi
+            if grep --quiet --fixed-strings "\"${GITHUB_REF_NAME#v}\"" <<< "$versions"; then
+              echo "::error::$name ${GITHUB_REF_NAME#v} is already published; re-run only the failed jobs, or use a new version"
+              exit 1
+            fi
+          done
 
   credentials:
     needs: check
@@ -47,7 +60,6 @@ jobs:
     environment: release
     permissions: {}
     env:
-      NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
       REGISTRY: ${{ needs.check.outputs.registry }}
       REGISTRY_USERNAME: ${{ secrets.REGISTRY_USERNAME }}
       REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
@@ -55,16 +67,12 @@ jobs:
       - name: Check that the secrets exist
         run: |
           status=0
-          for name in NPM_TOKEN REGISTRY_USERNAME REGISTRY_PASSWORD; do
+          for name in REGISTRY_USERNAME REGISTRY_PASSWORD; do
             [ -z "${!name}" ] || continue
             echo "::error::the environment 'release' has no secret $name; see CONTRIBUTING.md#before-the-first-release"
             status=1
           done
           exit "$status"
-      - name: Check that npm accepts NPM_TOKEN
-        run: |
-          npm config set "$(npm config get registry | cut -d: -f2-):_authToken" "$NPM_TOKEN"
-          npm whoami
       - name: Check that the image's registry accepts REGISTRY_USERNAME and REGISTRY_PASSWORD
         run: docker login --username "$REGISTRY_USERNAME" --password-stdin "$REGISTRY" <<< "$REGISTRY_PASSWORD"
 
@@ -156,13 +164,16 @@ jobs:
         with:
           name: release
       - run: sha256sum --check SHA256SUMS
+      # npm trusts this workflow, so there is no token. An earlier attempt may have failed after its upload was accepted.
       - run: |
-          npm config set "$(npm config get registry | cut -d: -f2-):_authToken" "$NPM_TOKEN"
-          npm publish "./$ARCHIVE-${GITHUB_REF_NAME#v}.tgz" --provenance --access public --tag "$CHANNEL" --ignore-scripts
+          file="./$ARCHIVE-${GITHUB_REF_NAME#v}.tgz"
+          id=$(tar -xOzf "$file" package/package.json | jq --raw-output '.name + "@" + .version')
+          integrity="sha512-$(openssl dgst -sha512 -binary "$file" | base64 --wrap=0)"
+          [ "$(npm view "$id" dist.integrity || true)" != "$integrity" ] || exit 0
+          npm publish "$file" --provenance --access public --tag "$CHANNEL" --ignore-scripts
         env:
           ARCHIVE: ${{ matrix.archive }}
           CHANNEL: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   # A maintainer reviews the notes, and publishes the draft.
   draft:

@@ -3,10 +3,12 @@ import { parse } from 'yaml';
 
 import { CHART_DIRECTORY } from './versions.js';
 
-const MANIFESTS = ['package.json', 'packages/client/package.json'];
+/** Each manifest's `repository.directory`, from which npm resolves the links of the package's README. */
+const MANIFESTS = { 'package.json': undefined, 'packages/client/package.json': 'packages/client' };
 const CHART_VALUES = `${CHART_DIRECTORY}/values.yaml`;
 /** Sentences that a release makes untrue. The packages contain the pages, so they can't be corrected afterward. */
-const UNPUBLISHED = /\b(isn't|no image is)\s+published\b/i;
+const UNPUBLISHED =
+  /\b((isn't|no image is)\s+published|(has\s+not|nothing\s+has)\s+been\s+released|until\s+version\s+\S+\s+is\s+released)\b/i;
 const NO_CONTACT = /doesn't\s+have\s+a\s+security\s+contact/;
 
 /** Returns the text of a file, given its path from the repository's root. */
@@ -25,15 +27,19 @@ export function publicationProblems(
 ): string[] {
   const problems: string[] = [];
   const url = `git+${repository}.git`;
-  for (const file of MANIFESTS) {
-    if ((JSON.parse(read(file)) as { repository?: { url?: string } }).repository?.url !== url)
+  for (const [file, directory] of Object.entries(MANIFESTS)) {
+    const found = (JSON.parse(read(file)) as { repository?: { url?: string; directory?: string } })
+      .repository;
+    if (found?.url !== url)
       problems.push(`${file}: set repository.url to ${url}, or npm will reject the provenance`);
+    if (directory !== undefined && found?.directory !== directory)
+      problems.push(`${file}: set repository.directory to ${directory}, or its README's links will break`);
   }
   if (publishedImage(read).registry === undefined)
     problems.push(`${CHART_VALUES}: set image.repository to the image's full name, as REGISTRY/OWNER/NAME`);
   if (NO_CONTACT.test(read('SECURITY.md'))) problems.push('SECURITY.md: name a security contact');
   for (const page of pages.filter((file) => UNPUBLISHED.test(read(file))))
-    problems.push(`${page}: it says that nothing is published; say how to install from the registry`);
+    problems.push(`${page}: it says that nothing is released or published; correct it`);
   const headings = read('CHANGELOG.md').matchAll(/^## \[?([\w.-]+)/gm);
   if (![...headings].some(([, name]) => name === version))
     problems.push(`CHANGELOG.md: move the unreleased changes under the heading "## ${version}"`);

@@ -1,7 +1,7 @@
 # Default values for the Quorate chart. See docs/operations/kubernetes.md in the Quorate repository.
 
 image:
-  # Build the image from the repository's Dockerfile, and push it to a registry that your cluster can pull from.
+  # The image that the repository's Dockerfile builds, in a registry that your cluster can pull from.
   repository: quorate
   # The default is the chart's appVersion.
   tag: ''

@@ -6,9 +6,10 @@ import { publicationProblems, publishedImage } from '../../../scripts/release/pu
 const VALUES = 'deploy/helm/quorate/values.yaml';
 const RELEASE = { version: '1.2.0', repository: 'https://example.org/owner/name', pages: ['README.md'] };
 const MANIFEST = JSON.stringify({ repository: { url: 'git+https://example.org/owner/name.git' } });
+const CLIENT_MANIFEST = MANIFEST.replace('}', ',"directory":"packages/client"}');
 const COMPLETE: Readonly<Record<string, string>> = {
   'package.json': MANIFEST,
-  'packages/client/package.json': MANIFEST,
+  'packages/client/package.json': CLIENT_MANIFEST,
   [VALUES]: 'image: { repository: registry.example.org:5000/owner/quorate }',
   'SECURITY.md': 'Write to security@example.org.',
   'README.md': 'Run `npm install quorate`.',
@@ -26,13 +27,17 @@ it('accepts a repository in which everything is filled in', () => {
 
 it.each([
   ['package.json', '{}'],
-  ['packages/client/package.json', MANIFEST.replace('owner', 'fork')],
+  ['packages/client/package.json', CLIENT_MANIFEST.replace('owner', 'fork')],
+  ['packages/client/package.json', MANIFEST],
   [VALUES, 'image: { repository: quorate }'],
   [VALUES, 'image: { repository: owner/quorate }'],
   [VALUES, 'image: { repository: "registry.example.org/quorate:1.2.0" }'],
   ['SECURITY.md', "The project doesn't have a\nsecurity contact address yet."],
   ['README.md', "Quorate isn't published to a registry yet."],
   ['README.md', 'No image is published, so build one.'],
+  ['README.md', 'Quorate has not been released.'],
+  ['README.md', 'Nothing has been released yet.'],
+  ['README.md', 'Until version 0.1.0 is released, formats can change.'],
   ['CHANGELOG.md', '## 1.2.0-rc.1\n'],
 ])('names %s if it has %j', (changed, text) => {
   const problems = publicationProblems(RELEASE, (file) => (file === changed ? text : (COMPLETE[file] ?? '')));
