@@ -232,7 +232,7 @@ class Following {
 
   /** Resolves once the cluster has been promoted. */
   async run(signal: AbortSignal): Promise<void> {
-    const { admin, claim, source, stateFile, note } = this.deps;
+    const { admin, claim, stateFile, note } = this.deps;
     if (claim.isResumed) this.position = stateFile.positionOf(claim.former?.writer ?? 0);
     let lastFailure = '';
     for (;;) {
