@@ -186,8 +186,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'a request gets the error of an aborted attempt only if it ran alone',
     arena: scenario('failingMembers'),
     file: RUNNER,
-    find: "(outcome.kind === 'failed' && !isBatch)",
-    replace: "outcome.kind === 'failed'",
+    find: "outcome.kind === 'failed' && !isBatch && !this.mayRetry",
+    replace: "outcome.kind === 'failed' && !this.mayRetry",
   },
   {
     name: 'batch-shares-keys',
