@@ -42,7 +42,7 @@ function ownCommandLine(flags: ChaosFlags): CommandLine {
       'starting a test cluster requires Linux; on other systems, test an existing cluster with --running',
     );
   const words = [
-    ...(['nodes', 'minutes', 'seed', 'faults', 'workload', 'report'] as const).flatMap((name) =>
+    ...(['nodes', 'shards', 'minutes', 'seed', 'faults', 'workload', 'report'] as const).flatMap((name) =>
       flags[name] === undefined ? [] : [`--${name}=${flags[name]}`],
     ),
     ...(['tier', 'secure'] as const).flatMap((name) => (flags[name] === true ? [`--${name}`] : [])),

@@ -1,4 +1,5 @@
 /** Parses the command line of `npm run chaos`, and formats the command that repeats a run. */
+import { availableParallelism } from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
@@ -24,6 +25,11 @@ export const HELP = `npm run chaos -- [options]
   --help
 The exit code is 0 only if every check passed.`;
 
+/**
+ * The initial number of shards. Each gets ten writes per second from `pulse`, which never slows down, so too many
+ * shards saturate a small machine, and its overload is then reported as an outage.
+ */
+export const DEFAULT_SHARDS = Math.min(16, 4 * availableParallelism());
 /** Selects a run without faults, as a baseline for the machine. */
 export const NONE = 'none';
 const USUAL_WORKLOADS = WORKLOADS.filter((name) => name !== 'feed');
@@ -102,11 +108,10 @@ function parse(args: readonly string[]) {
 }
 
 export function repeatLine(options: CommandLine['options'], command = 'npm run chaos --'): string {
-  const { nodes, seconds, seed, faults, workloads, evicts, bug } = options;
+  const { nodes, shards = DEFAULT_SHARDS, seconds, seed, faults, workloads, evicts, bug } = options;
   return (
-    `${command} --nodes ${nodes} --minutes ${seconds / 60} --seed ${seed} ` +
+    `${command} --nodes ${nodes} --shards ${shards} --minutes ${seconds / 60} --seed ${seed} ` +
     `--faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}` +
-    (options.shards === undefined ? '' : ` --shards ${options.shards}`) +
     (evicts ? ' --evict' : '') +
     (options.hasTier === true ? ' --tier' : '') +
     (options.isSecure === true ? ' --secure' : '') +

@@ -2,7 +2,6 @@
  * One chaos run. It starts a real cluster, runs clients that record every reply, and injects faults. It then heals all
  * faults, reads everything once more, shuts down gracefully, and checks the results (chaos/verdict/check-run.ts).
  */
-import { availableParallelism } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { META_GROUP, Prng } from '../src/base/index.js';
@@ -42,6 +41,7 @@ import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis, rareKinds, type PlayedFault } from './faults.js';
 import { isEnded } from './report/run-events.js';
 import { isSlotMigrationFault } from './cluster/slot-migrations.js';
+import { DEFAULT_SHARDS } from './options.js';
 import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
@@ -55,11 +55,6 @@ import { socketsOf, Watch } from './watch.js';
  */
 const RESP_WORKERS = 40;
 const SDK_WORKERS = 24;
-/**
- * The initial number of shards. Each gets ten writes per second from `pulse`, which never slows down, so too many
- * shards saturate a small machine, and its overload is then reported as an outage.
- */
-const SHARDS = Math.min(16, 4 * availableParallelism());
 /**
  * The number of near cache readers. Each connects to a different node first, and uses circuit breakers, as clients do
  * by default.
@@ -104,7 +99,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     options.nodes,
     note,
     serversFor(sandbox, options, access),
-    options.shards ?? SHARDS,
+    options.shards ?? DEFAULT_SHARDS,
   );
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);

@@ -58,7 +58,7 @@ export interface Target {
 }
 
 export function readRunningOptions(flags: ChaosFlags, drawSeed: () => number): RunningOptions {
-  for (const name of ['nodes', 'tier', 'secure'] as const)
+  for (const name of ['nodes', 'shards', 'tier', 'secure'] as const)
     if (flags[name] !== undefined) throw new UsageError(`--${name} can't be used with a running cluster`);
   return {
     seconds: 60 * numberOf(flags.minutes ?? '5', 0.1, 600, 'minutes'),

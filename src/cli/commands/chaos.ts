@@ -39,6 +39,7 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
     .option('--seed <NUMBER>', 'seed for choosing faults and requests (default: random)')
     .option('--report <DIR>', 'directory for the report (default: data/chaos)')
     .option('--nodes <COUNT>', 'size of the temporary cluster, from 3 to 9 (default: 5)')
+    .option('--shards <COUNT>', 'shards of the temporary cluster (default: 4 for each CPU core, at most 16)')
     .option('--secure', 'enable TLS, users and encryption at rest in the temporary cluster')
     .option('--tier', 'keep most keys of the temporary cluster in the cold tier');
   // Only command-line flags select a running cluster. Otherwise, an address left in an environment variable could send

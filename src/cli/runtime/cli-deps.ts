@@ -100,7 +100,7 @@ export interface Platform {
 /** The options of `quorate chaos`, exactly as typed. The harness validates them. */
 export type ChaosFlags = Readonly<
   Partial<
-    Record<'nodes' | 'minutes' | 'seed' | 'faults' | 'workload' | 'report', string> &
+    Record<'nodes' | 'shards' | 'minutes' | 'seed' | 'faults' | 'workload' | 'report', string> &
       Record<'tier' | 'secure', boolean>
   >
 >;

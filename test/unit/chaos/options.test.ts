@@ -28,7 +28,9 @@ test('without options, everything is enabled and the seed is random', () => {
 });
 
 test('the command line that repeats a run parses to the original options', () => {
-  const options = read('--nodes 3 --minutes 0.5 --seed 9 --faults kill --workload set,feed --evict')?.options;
+  const options = read(
+    '--nodes 3 --shards 5 --minutes 0.5 --seed 9 --faults kill --workload set,feed --evict',
+  )?.options;
   expect(options).toMatchObject({
     nodes: 3,
     seconds: 30,
@@ -39,6 +41,10 @@ test('the command line that repeats a run parses to the original options', () =>
   });
   const line = repeatLine(options as CommandLine['options']);
   expect(read(line.replace('npm run chaos -- ', ''))?.options).toEqual(options);
+});
+
+test('the command line that repeats a run has the default number of shards, which depends on the machine', () => {
+  expect(repeatLine(read('')?.options as CommandLine['options'])).toMatch(/ --shards \d+ /);
 });
 
 test('a run without faults can be requested', () => {
