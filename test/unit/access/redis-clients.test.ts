@@ -477,6 +477,21 @@ it.each([
   expect(server.auditFiles.lines.admin).toMatchObject([{ details: ['REPLACE', shown] }]);
 });
 
+it.each([
+  [
+    ['secret', 'REPLACE'],
+    ['(redacted)', 'REPLACE'],
+  ],
+  [
+    ['REPLACE', 'secret'],
+    ['REPLACE', '(redacted)'],
+  ],
+])('the audit trail gets no payload of FUNCTION RESTORE %j', (words, details) => {
+  const server = new Server();
+  server.askAndWait(server.admin, multibulk('FUNCTION', 'RESTORE', ...words));
+  expect(server.auditFiles.lines.admin).toMatchObject([{ details }]);
+});
+
 it('neither padding nor a flood of rejections hides anything from the audit trail', () => {
   const server = new Server();
   const client = server.app(`${'on '.repeat(1000)}role=monitor`);

@@ -291,7 +291,7 @@ function argumentsOf(action: string, args: Arguments): string[] {
   ) {
     const isRule = action === 'acl|setuser' && at > 2;
     const text = detailOf(args, at, isRule ? room : undefined);
-    const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : withoutCode(action, at, text);
+    const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : withoutCode(action, text);
     details.push(shown);
     room -= shown.length + 1;
   }
@@ -299,8 +299,8 @@ function argumentsOf(action: string, args: Arguments): string[] {
 }
 
 /** The audit trail isn't encrypted, so it gets only a function library's engine and name, even if the library is invalid. */
-function withoutCode(action: string, at: number, text: string): string {
-  if (action === 'function|restore' && at === 2) return '(redacted)';
+function withoutCode(action: string, text: string): string {
+  if (action === 'function|restore') return /^(append|flush|replace)$/i.test(text) ? text : '(redacted)';
   if (action !== 'function|load') return text;
   return /^(replace$|#!\w+ +name=\w+)/i.exec(text)?.[0] ?? '(redacted)';
 }
