@@ -366,12 +366,14 @@ export class TransactionRunner {
         this.finish(member, null);
       } else if (
         outcome.kind === 'unknown' ||
-        (outcome.kind === 'failed' && !isBatch && !this.mayRetry(member, outcome))
+        (outcome.kind === 'failed' && !isBatch && !this.mayRetry(member, outcome, extendedMs))
       ) {
         for (const each of members) this.fail(each, outcome.result);
       } else {
-        // Attempts that take locks can fail any number of times, so their long replies must not keep moving the deadline.
-        if (attempt.isOrdered && extendedMs > 0) this.shortenDeadline(first, extendedMs);
+        // Attempts that take locks or lose a reply can fail any number of times, so their long replies must not keep
+        // moving the deadline.
+        if ((attempt.isOrdered || outcome.kind === 'failed') && extendedMs > 0)
+          this.shortenDeadline(first, extendedMs);
         this.prepareRetry(requests, views, isRead, outcome);
         if (outcome.kind === 'failed' && slowShard !== null && sameKeysIn.includes(slowShard))
           this.failAfterWait(members, outcome.result);
@@ -380,8 +382,12 @@ export class TransactionRunner {
     });
   }
 
-  private mayRetry(member: ClientMember, { isLost }: Outcome & { readonly kind: 'failed' }): boolean {
-    return isLost === true && this.deadlineOf(member) - this.deps.now() >= TIME_LEFT_MS_MIN;
+  private mayRetry(
+    member: ClientMember,
+    { isLost }: Outcome & { readonly kind: 'failed' },
+    extendedMs: number,
+  ): boolean {
+    return isLost === true && this.deadlineOf(member) - extendedMs - this.deps.now() >= TIME_LEFT_MS_MIN;
   }
 
   private taggedOf(requests: readonly HeldRequest[]): TaggedRequest[] | undefined {
