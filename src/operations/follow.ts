@@ -145,9 +145,10 @@ async function follow(
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
   const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
   await claim.check();
+  if (claim.history === LOST_HISTORY) throw historyLostWithChoices(source.name);
   if (claim.history !== null)
     await source.continueFrom(claim.history).catch(async (error: unknown) => {
-      throw error instanceof HistoryLost ? await stopFollowing(admin, source, error, claim.isResumed) : error;
+      throw error instanceof HistoryLost ? await stopFollowing(deps, error, claim.isResumed) : error;
     });
   if (!claim.isResumed) await splitAhead(admin, await deps.measure(), onProgress);
 
@@ -161,8 +162,7 @@ async function follow(
       (signal) => following.run(signal),
     );
   } catch (error) {
-    if (error instanceof HistoryLost && claim.token !== 0)
-      throw await stopFollowing(admin, source, error, true);
+    if (error instanceof HistoryLost && claim.token !== 0) throw await stopFollowing(deps, error, true);
     const explained = await claim.explain(error);
     if (claim.isUnused && claim.former === null) stateFile.remove();
     throw explained;
@@ -183,20 +183,38 @@ async function follow(
  * cause too, unless the cluster follows another source.
  */
 async function stopFollowing(
-  admin: AdminClient,
-  { name }: Source,
+  {
+    admin,
+    source,
+    onProgress,
+  }: Pick<FollowingDeps, 'admin' | 'source'> & { readonly onProgress: OnProgress },
   { message }: HistoryLost,
   isFollowed: boolean,
 ): Promise<HistoryLost> {
-  const record = async (): Promise<void> => {
-    // A restarted follower may no longer see the loss, for example if the source has merged the shard that had it.
-    await setCopyNote(admin, 'history', LOST_HISTORY);
-    const [stop, earlier] = [`following has stopped because ${message}`, await copyNoteOf(admin, 'problems')];
-    if (earlier?.startsWith(stop) !== true)
-      await setCopyNote(admin, 'problems', earlier === null ? stop : `${stop}; ${earlier}`);
-  };
-  if (isFollowed) await record().catch(() => undefined);
-  return historyLostWithChoices(name);
+  if (isFollowed) await storeStop(admin, `following has stopped because ${message}`, notesTo(onProgress));
+  return historyLostWithChoices(source.name);
+}
+
+/**
+ * Retries while the cluster is unavailable. A restarted follower might not see the loss, because the stored history is
+ * behind the copy, or because the source has since merged the shard that lost data.
+ */
+async function storeStop(admin: AdminClient, stop: string, note: (line: string) => void): Promise<void> {
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      await setCopyNote(admin, 'history', LOST_HISTORY);
+      const earlier = await copyNoteOf(admin, 'problems');
+      if (earlier?.startsWith(stop) !== true)
+        await setCopyNote(admin, 'problems', earlier === null ? stop : `${stop}; ${earlier}`);
+      return;
+    } catch (error) {
+      if (!QuorateError.is(error)) throw error;
+      const warning = `${stop}, but the cluster hasn't stored that (${error.message}). Don't restart this command: it could delete keys that the source has lost`;
+      if (FINAL.has(error.code)) return note(warning);
+      if (isFirst) note(`${warning}; retrying`);
+      await admin.ports.sleep(RETRY_MS);
+    }
+  }
 }
 
 function isoTimeOf(wallMs: number): string | null {

@@ -4,7 +4,7 @@
  */
 import { QuorateError } from '../../base/errors/index.js';
 
-/** A history that no source continues. */
+/** Replaces the stored history once a follower has stopped. */
 export const LOST_HISTORY = 'lost';
 
 /** The source can't show that it continues the history that was copied. Nothing that was read from it since is written. */

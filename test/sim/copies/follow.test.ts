@@ -292,6 +292,24 @@ test('I7 a follower stops if its source loses writes, also after a restart, unti
   });
 });
 
+test('I7 a follower does not exit before its unavailable cluster has stored the stop', () => {
+  const world = new FollowingWorld(11, 1, { sync: false });
+  return world.play(async (source) => {
+    await world.write(source, many(20, 'a', '1'));
+    const follower = follow(world, 'unavailable');
+    await untilComplete(world, follower);
+    world.source.loop.afterEvent = () => undefined;
+    const [from, to] = [world.source.cluster, world.target.cluster];
+    for (const machine of to.machines) to.crash(machine, 'kill');
+    for (const machine of from.machines) from.crash(machine, 'power');
+    for (const machine of from.machines) from.start(machine);
+    await world.until(() => follower.notes.some((note) => note.includes("hasn't stored that")));
+    for (const machine of to.machines) to.start(machine);
+    expect(await follower.ended).toMatchObject({ code: 3 });
+    expect((await world.run('config get readOnly.history')).out).toContain('lost');
+  });
+});
+
 test('I7 a follower that is restarted with --replace does not copy another cluster over its keys', () => {
   const world = new FollowingWorld(12, 1);
   return world.play(async (_source, target) => {
