@@ -145,7 +145,12 @@ async function follow(
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
   const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
   await claim.check();
-  if (claim.history === LOST_HISTORY) throw historyLostWithChoices(source.name);
+  if (claim.history === LOST_HISTORY) {
+    const lost = historyLostWithChoices(source.name);
+    // The previous follower may have died before it stored the reason.
+    if (claim.isResumed) await storeStopReason(admin, stopReasonOf(lost));
+    throw lost;
+  }
   if (claim.history !== null)
     await source.continueFrom(claim.history).catch(async (error: unknown) => {
       throw error instanceof HistoryLost ? await stopFollowing(deps, error, claim.isResumed) : error;
@@ -188,10 +193,10 @@ async function stopFollowing(
     source,
     onProgress,
   }: Pick<FollowingDeps, 'admin' | 'source'> & { readonly onProgress: OnProgress },
-  { message }: HistoryLost,
+  lost: HistoryLost,
   isFollowed: boolean,
 ): Promise<HistoryLost> {
-  if (isFollowed) await storeStop(admin, `following has stopped because ${message}`, notesTo(onProgress));
+  if (isFollowed) await storeStop(admin, stopReasonOf(lost), notesTo(onProgress));
   return historyLostWithChoices(source.name);
 }
 
@@ -203,10 +208,7 @@ async function storeStop(admin: AdminClient, stop: string, note: (line: string) 
   for (let isFirst = true; ; isFirst = false) {
     try {
       await setCopyNote(admin, 'history', LOST_HISTORY);
-      const earlier = await copyNoteOf(admin, 'problems');
-      if (earlier?.startsWith(stop) !== true)
-        await setCopyNote(admin, 'problems', earlier === null ? stop : `${stop}; ${earlier}`);
-      return;
+      return await storeStopReason(admin, stop);
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       const warning = `${stop}, but the cluster hasn't stored that (${error.message}). Don't restart this command: it could delete keys that the source has lost`;
@@ -215,6 +217,16 @@ async function storeStop(admin: AdminClient, stop: string, note: (line: string) 
       await admin.ports.sleep(RETRY_MS);
     }
   }
+}
+
+function stopReasonOf({ message }: HistoryLost): string {
+  return `following has stopped because ${message}`;
+}
+
+async function storeStopReason(admin: AdminClient, reason: string): Promise<void> {
+  const earlier = await copyNoteOf(admin, 'problems');
+  if (earlier?.startsWith(reason) !== true)
+    await setCopyNote(admin, 'problems', earlier === null ? reason : `${reason}; ${earlier}`);
 }
 
 function isoTimeOf(wallMs: number): string | null {

@@ -285,6 +285,12 @@ test('I7 a follower stops if its source loses writes, also after a restart, unti
     expect((await world.run('status')).out.match(/following has stopped/g)).toHaveLength(1);
     expect(await world.keysOf(target)).toEqual(copied);
 
+    // A follower that dies right after storing the stop leaves no reason.
+    await world.run('config reset readOnly.problems');
+    expect((await world.run('status')).out).not.toContain('following has stopped');
+    expect(await follow(world, 'rewound').ended).toMatchObject(stopped);
+    expect((await world.run('status')).out).toContain('following has stopped');
+
     await world.run('config reset readOnly.history');
     await untilComplete(world, follow(world, 'rewound'));
     expect(await world.keysOf(target)).toEqual({});
