@@ -2,7 +2,8 @@
  * Injects network faults between real nodes without needing root. Every node advertises 127.0.0.2, where a proxy
  * forwards connections to the node. Each node connects from its own source address (chaos/preload/own-address.ts), so
  * the proxy can identify both ends of a connection and block either direction. Blocked data isn't lost. It arrives
- * late, as it would with TCP.
+ * late, as it would with TCP. The other direction keeps working, as it does behind a service mesh. Dropping packets
+ * would stop that one too, by dropping its acknowledgments, and the nodes would notice the fault sooner.
  */
 import net from 'node:net';
 
