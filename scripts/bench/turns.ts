@@ -332,7 +332,8 @@ async function failoverTurn(round: Round, rows: readonly Row[]): Promise<void> {
       FAILOVER_MS_MAX,
       root,
     );
-    return figureSample(Math.max(...parseFailover(out)), 'ms in the worst case', 0);
+    const timesMs = parseFailover(out);
+    return figureSample(Math.max(...timesMs), `ms, the slowest of ${timesMs.length} kills`, 0);
   });
 }
 
