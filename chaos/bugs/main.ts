@@ -77,7 +77,8 @@ async function unmodifiedBuildPasses(): Promise<boolean> {
     const workloads = CLIENT_WORKLOADS.filter((name) => !(evicts && ATOMIC_WORKLOADS.includes(name)));
     // Two blackouts can fill a short run, which then has few operations and misses most kinds of faults.
     const chosen = { bug: null, faults, workloads, evicts, atLeast: { faultsOfEachKind: 2 } };
-    const failed = await failedChecks(chosen, Number(values.seed));
+    // An even seed selects quorum reads, which the builds with a bug use too.
+    const failed = await failedChecks(chosen, 2 * Number(values.seed));
     const name = evicts ? 'unmodified (--evict)' : 'unmodified';
     process.stdout.write(`${name.padEnd(21)} ${failed.length === 0 ? 'passed' : 'FAILED'}\n`);
     for (const check of failed) process.stdout.write(`  ${check.name}: ${check.problems[0]}\n`);
