@@ -144,6 +144,10 @@ async function follow(
   const stateFile = new StateFile(mode === 'merge' ? null : stateFileOf(bulk.clusterId), note, choice);
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
   const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
+  const stop = async (lost: HistoryLost): Promise<HistoryLost> => {
+    await storeStop(admin, claim, stopReasonOf(lost), note);
+    return historyLostWithChoices(source.name);
+  };
   await claim.check();
   if (claim.history === LOST_HISTORY) {
     const lost = historyLostWithChoices(source.name);
@@ -153,7 +157,7 @@ async function follow(
   }
   if (claim.history !== null)
     await source.continueFrom(claim.history).catch(async (error: unknown) => {
-      throw error instanceof HistoryLost ? await stopFollowing(deps, error, claim.isResumed) : error;
+      throw error instanceof HistoryLost ? await stop(error) : error;
     });
   if (!claim.isResumed) await splitAhead(admin, await deps.measure(), onProgress);
 
@@ -167,7 +171,7 @@ async function follow(
       (signal) => following.run(signal),
     );
   } catch (error) {
-    if (error instanceof HistoryLost && claim.token !== 0) throw await stopFollowing(deps, error, true);
+    if (error instanceof HistoryLost && claim.token !== 0) throw await stop(error);
     const explained = await claim.explain(error);
     if (claim.isUnused && claim.former === null) stateFile.remove();
     throw explained;
@@ -184,29 +188,22 @@ async function follow(
 }
 
 /**
- * Returns the error that asks the operator what to do. Nobody may be watching the process, so `quorate status` shows the
- * cause too, unless the cluster follows another source.
- */
-async function stopFollowing(
-  {
-    admin,
-    source,
-    onProgress,
-  }: Pick<FollowingDeps, 'admin' | 'source'> & { readonly onProgress: OnProgress },
-  lost: HistoryLost,
-  isFollowed: boolean,
-): Promise<HistoryLost> {
-  if (isFollowed) await storeStop(admin, stopReasonOf(lost), notesTo(onProgress));
-  return historyLostWithChoices(source.name);
-}
-
-/**
+ * Stores that following has stopped, and why, because nobody may be watching the process. Does nothing if the cluster
+ * has been promoted, or has another writer.
+ *
  * Retries while the cluster is unavailable. A restarted follower might not see the loss, because the stored history is
  * behind the copy, or because the source has since merged the shard that lost data.
  */
-async function storeStop(admin: AdminClient, stop: string, note: (line: string) => void): Promise<void> {
+async function storeStop(
+  admin: AdminClient,
+  claim: Claim,
+  stop: string,
+  note: (line: string) => void,
+): Promise<void> {
+  await claim.endReports();
   for (let isFirst = true; ; isFirst = false) {
     try {
+      if (!(await claim.isHeld())) return;
       await setCopyNote(admin, 'history', LOST_HISTORY);
       return await storeStopReason(admin, stop);
     } catch (error) {
@@ -375,7 +372,7 @@ class Following {
     const problems = counts.problemsText();
     if (problems !== this.reportedProblems) {
       this.reportedProblems = undefined;
-      await setCopyNote(admin, 'problems', problems);
+      await claim.report('problems', problems);
       this.reportedProblems = problems;
     }
     await setCopiedUpTo(admin, completeAtMs);

@@ -98,6 +98,8 @@ export class Claim {
   private target: Target | null = null;
   private writer = 0;
   private hasMarked = false;
+  private hasEndedReports = false;
+  private readonly reportsInFlight = new Set<Promise<void>>();
   private readonly sample = new KeySample();
 
   constructor(
@@ -179,10 +181,30 @@ export class Claim {
     );
   }
 
+  /** Stores a note about the running copy. Does nothing after `endReports`. */
+  async report(note: 'history' | 'problems', text: string | null): Promise<void> {
+    if (this.hasEndedReports) return;
+    const stored = setCopyNote(this.admin, note, text);
+    this.reportsInFlight.add(stored);
+    await stored.finally(() => this.reportsInFlight.delete(stored));
+  }
+
+  /** Resolves once no report is being sent or retried, so that none replaces a note that is stored afterward. */
+  async endReports(): Promise<void> {
+    this.hasEndedReports = true;
+    await Promise.allSettled(this.reportsInFlight);
+  }
+
+  /** Whether this command, or the run that it resumes, is still the cluster's writer. */
+  async isHeld(): Promise<boolean> {
+    const writer = (await readOnlyOf(this.admin))?.writer ?? 0;
+    return this.tokens.has(writer) || (this.isResumed && writer === this.former?.writer);
+  }
+
   /** The cluster keeps the history, so that it also stops a command that is run again on another machine. */
   async storeHistory(history: string | null): Promise<void> {
     if (this.writer === 0 || history === this.storedHistory) return;
-    await setCopyNote(this.admin, 'history', history);
+    await this.report('history', history);
     this.storedHistory = history;
   }
 
@@ -191,7 +213,7 @@ export class Claim {
     if (this.writer === 0 || !this.isFirstCopy) return;
     const share = keys < expectedKeys ? `, about ${Math.floor((100 * keys) / expectedKeys)}%` : '';
     const written = `${count(keys, 'key')} (${bytesText(bytes)}${share})`;
-    await setCopyNote(this.admin, 'problems', `${written} copied by ${timeText(this.bulk.wallMs)}`);
+    await this.report('problems', `${written} copied by ${timeText(this.bulk.wallMs)}`);
   }
 
   /** Reads back a sample of the written keys, and reports those that the cluster has dropped or changed. */
