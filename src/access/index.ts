@@ -24,5 +24,5 @@ export {
   type User,
   type UserTable,
 } from './user-table.js';
-export { auditedRule, describeUser, UNMATCHED_PARENTHESIS } from './user-rules.js';
+export { auditedRule, describeUser, hideSecret, UNMATCHED_PARENTHESIS } from './user-rules.js';
 export { changeTable, firstTable, type UserChange } from './table-changes.js';

@@ -89,6 +89,11 @@ export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MA
   return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
 }
 
+/** Formats a key or channel for the audit trail. If an argument is missing, a value may be in its place. */
+export function keyDetailOf(command: Command, args: Arguments, at: number): string {
+  return command.hasWholeKeys(args.count) ? detailOf(args, at) : '(redacted)';
+}
+
 /**
  * Returns those keys of the command that the audit trail chooses to record, or all of them if `trail` is null. Returns
  * null if there are no such keys.
@@ -103,7 +108,7 @@ export function sampledKeysOf(
   for (const spec of command.keys) {
     for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
       if (trail !== null && !trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
-      if ((sampled ??= []).push(detailOf(args, at)) === AUDITED_KEYS_MAX) return sampled;
+      if ((sampled ??= []).push(keyDetailOf(command, args, at)) === AUDITED_KEYS_MAX) return sampled;
     }
   }
   return sampled;

@@ -2,10 +2,18 @@
  * The permission that each control call requires on the client port, and the call's name in the audit log. A call that
  * is missing from `PERMISSIONS` causes a compile error.
  */
-import { ACTIONS, auditedRule, KeyUse, type Action, type Permissions } from '../../access/index.js';
+import {
+  ACTIONS,
+  auditedRule,
+  hideSecret,
+  KeyUse,
+  type Action,
+  type Permissions,
+} from '../../access/index.js';
 import { EMPTY_BYTES, encodeUtf8, hideLinkedPrefix } from '../../base/index.js';
 import { commandNamed, LOCKED_KEY_NAME_BYTES_MAX } from '../../kv/index.js';
 import type { BigKey, ControlFailure, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
+import { isClusterSettingName, RULE_SETTING } from '../../settings/index.js';
 
 export interface CallPermission {
   readonly action: Action;
@@ -122,7 +130,7 @@ export function describeCall(method: ControlMethod, request: object): { action: 
   const { action, rules = [], ...fields } = request as { action?: string; rules?: readonly string[] };
   const isShown = (value: unknown): boolean =>
     Array.isArray(value) ? typeof value[0] === 'number' : Boolean(value) && typeof value !== 'object';
-  const given = Object.entries(fields).filter(([, value]) => isShown(value));
+  const given = Object.entries(withoutSecrets(method, fields)).filter(([, value]) => isShown(value));
   return {
     action: action === undefined ? method : `${method}|${action}`,
     details: [
@@ -130,6 +138,15 @@ export function describeCall(method: ControlMethod, request: object): { action: 
       ...rules.map(auditedRule),
     ],
   };
+}
+
+/** A rejected call may have a password in a user's name, or as the value of a Redis setting such as `requirepass`. */
+function withoutSecrets(method: ControlMethod, fields: { name?: string; value?: string }): object {
+  const { name, value } = fields;
+  if (typeof name !== 'string') return fields;
+  if (method !== 'config') return { ...fields, name: hideSecret(name) };
+  const isKnown = isClusterSettingName(name) || name.startsWith(RULE_SETTING);
+  return isKnown ? fields : { ...fields, value: value && '(redacted)' };
 }
 
 type Response<M extends ControlMethod> = ControlMethods[M]['response'];

@@ -125,7 +125,9 @@ export class OperationGuard {
     const verdict = command.check(permissions, args, this.budget);
     if (verdict === Verdict.allowed) return null;
     if (verdict === Verdict.tooMuchWork) return TOO_MUCH_WORK;
-    const key = verdict > 0 ? args.bytes.subarray(args.start(verdict), args.end(verdict)) : EMPTY_BYTES;
+    // If an argument is missing, a value may be in the key's place.
+    const isKey = verdict > 0 && command.hasWholeKeys(args.count);
+    const key = isKey ? args.bytes.subarray(args.start(verdict), args.end(verdict)) : EMPTY_BYTES;
     this.recordDenial(request, command, key);
     return {
       reason: 'PERMISSION_DENIED',

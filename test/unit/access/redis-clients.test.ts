@@ -492,6 +492,17 @@ it.each([
   expect(server.auditFiles.lines.admin).toMatchObject([{ details }]);
 });
 
+it.each([
+  ['~*', 'data'],
+  ['~a ~b', 'access'],
+] as const)("the audit trail gets no value that is in a key's place (%s)", (keys, file) => {
+  const server = new Server();
+  server.access.audit.setRules([{ prefix: '', user: 'app', oneIn: 1 }]);
+  server.say(server.app(`${DATA} ${keys}`), 'MSET a b secret');
+  expect(server.auditFiles.lines[file]).toMatchObject([{ action: 'mset' }]);
+  expect(JSON.stringify(server.auditFiles.lines)).not.toContain('secret');
+});
+
 it('neither padding nor a flood of rejections hides anything from the audit trail', () => {
   const server = new Server();
   const client = server.app(`${'on '.repeat(1000)}role=monitor`);

@@ -17,7 +17,7 @@ import {
 import { MatchBudget, type MonoMs, type QuorateError } from '../../../base/index.js';
 import { commandNamed, Verdict, type Command } from '../../../kv/index.js';
 import { textOf, type Arguments } from '../../../protocol/index.js';
-import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
+import { ACL_TOO_MUCH_WORK, keyDetailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
 import type { ClientState } from '../client-state.js';
 import type { CommandServer, ConnectionLogin } from '../command-context.js';
 import { describeClient } from '../commands/client-list.js';
@@ -126,7 +126,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     const verdict = command.check(permissions, args);
     if (verdict === Verdict.allowed) return '';
     if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
-    const details = verdict > 0 ? [detailOf(args, verdict)] : [];
+    const details = verdict > 0 ? [keyDetailOf(command, args, verdict)] : [];
     const { rejections, audit, correlationIds } = this.deps.access;
     rejections.permission.inc();
     audit.record(
