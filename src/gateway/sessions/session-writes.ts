@@ -165,6 +165,8 @@ export class SessionWrites {
   keep(pendingIndex: number, sent: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     if (table.sessionOf(pendingIndex) === null || table.commandOf(pendingIndex) !== null) return;
+    // What was sent is the lookup, and not the write.
+    if (table.has(pendingIndex, Mark.inDoubt)) return;
     const plain = new ByteWriter(end - start);
     appendWithoutSession(plain, sent, start, end);
     table.setCommand(pendingIndex, plain.view());

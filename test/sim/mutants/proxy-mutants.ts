@@ -27,6 +27,14 @@ export const PROXY_MUTANTS: readonly Mutant[] = [
     replace: '',
   },
   {
+    name: 'lookup-resent-as-command',
+    rule: "a command that its lookup didn't find is sent again",
+    arena: { kind: 'proxy', scenario: 'ownReplicaStalls' },
+    file: 'src/gateway/sessions/session-writes.ts',
+    find: 'if (table.has(pendingIndex, Mark.inDoubt)) return;',
+    replace: '',
+  },
+  {
     name: 'proxy-hides-new-cluster',
     rule: 'a connection never moves to another cluster',
     arena: { kind: 'proxy', scenario: 'clusterRestartsEmpty' },

@@ -285,6 +285,36 @@ export const PROXY_SCENARIOS = {
     assert.ok(client.isClosed && client.replies.length > 0, `open after ${client.replies.length} replies`);
   },
 
+  /**
+   * The connection's node loses its leadership while its disk is stalled. It looks its commands up at the new leader, but
+   * has no copy of them to resend.
+   */
+  ownReplicaStalls(seed: number): void {
+    const cases = [
+      { commands: ['INCR n', 'GET n'], replies: ['1', '1', '2'] },
+      { commands: ['MULTI', 'INCR n', 'EXEC'], replies: ['OK', 'QUEUED', '[1]', '2'] },
+      { commands: ['LPOP jobs'], replies: ['a', '1'] },
+      { commands: ['BLPOP jobs 0'], replies: ['[jobs a]', '1'] },
+    ];
+    for (const { commands, replies } of cases) {
+      const world = new ProxyWorld({}, seed, undefined, { shards: 1 });
+      const client = world.connect();
+      client.ask('RPUSH jobs a b');
+      const machine = world.usedMachine;
+      assert.equal(world.leaderOf(1).nodeId, machine.nodeId);
+      const direct = world.connect(world.links.at(-1)?.address);
+      machine.disk.slowSyncFactor = 1_000_000;
+      world.network.isolate(machine.nodeId);
+      client.send(...commands);
+      world.run(1000);
+      world.network.heal();
+      world.run(500);
+      direct.send('INCR other');
+      client.send('INCR n');
+      assert.deepEqual(client.take(replies.length), replies);
+    }
+  },
+
   /** Only silence shows that a node behind a load balancer has failed. Here the next one falls silent too. */
   silentTwiceBehindBalancer(seed: number): void {
     const world = new ProxyWorld({ seeds: [BALANCER], discovers: false }, seed);
