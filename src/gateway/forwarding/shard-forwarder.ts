@@ -270,6 +270,8 @@ export class ShardForwarder {
     node: NodeId,
     take: (handle: number, command: Uint8Array, start: number, end: number) => boolean,
   ): void {
+    // The commands of this turn's frame count as sent too.
+    this.flush();
     for (const batch of [...this.batches.values()]) {
       if (batch.node !== node || batch.frame === null) continue;
       for (let i = 0; i < batch.handles.length; i++) {
