@@ -89,9 +89,17 @@ export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MA
   return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
 }
 
-/** Formats a key or channel for the audit trail. If an argument is missing, a value may be in its place. */
+/** Whether the last key of a command such as MSET lacks its value. Any of the values may then be in a key's place. */
+export function lacksValue({ keys }: Command, args: Arguments): boolean {
+  return keys.some(
+    (spec) =>
+      lastKeyAt(spec, args) === args.count - 1 && (args.count - firstKeyAt(spec, args)) % spec.step !== 0,
+  );
+}
+
+/** Formats a key or channel for the audit trail. */
 export function keyDetailOf(command: Command, args: Arguments, at: number): string {
-  return command.hasWholeKeys(args.count) ? detailOf(args, at) : '(redacted)';
+  return lacksValue(command, args) ? '(redacted)' : detailOf(args, at);
 }
 
 /**

@@ -146,7 +146,7 @@ function withoutSecrets(method: ControlMethod, fields: { name?: string; value?: 
   if (typeof name !== 'string') return fields;
   if (method !== 'config') return { ...fields, name: hideSecret(name) };
   const isKnown = isClusterSettingName(name) || name.startsWith(RULE_SETTING);
-  return isKnown ? fields : { ...fields, value: value && '(redacted)' };
+  return isKnown ? fields : { name, value: value && '(redacted)' };
 }
 
 type Response<M extends ControlMethod> = ControlMethods[M]['response'];

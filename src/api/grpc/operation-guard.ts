@@ -14,7 +14,7 @@ import {
 import { OperationKind } from '../../codec/cache/index.js';
 import { commandNamed, Verdict, type Command, type KeySpec } from '../../kv/index.js';
 import { DATABASE_COUNT, EncodedArguments, type Arguments } from '../../protocol/index.js';
-import { noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
+import { lacksValue, noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
 import type { CallerOutput, TraceLog } from '../../ports/index.js';
 import { invalid, type KeyOperation, type Rejection } from './operation.js';
 
@@ -125,8 +125,7 @@ export class OperationGuard {
     const verdict = command.check(permissions, args, this.budget);
     if (verdict === Verdict.allowed) return null;
     if (verdict === Verdict.tooMuchWork) return TOO_MUCH_WORK;
-    // If an argument is missing, a value may be in the key's place.
-    const isKey = verdict > 0 && command.hasWholeKeys(args.count);
+    const isKey = verdict > 0 && !lacksValue(command, args);
     const key = isKey ? args.bytes.subarray(args.start(verdict), args.end(verdict)) : EMPTY_BYTES;
     this.recordDenial(request, command, key);
     return {

@@ -498,8 +498,8 @@ it.each([
 ] as const)("the audit trail gets no value that is in a key's place (%s)", (keys, file) => {
   const server = new Server();
   server.access.audit.setRules([{ prefix: '', user: 'app', oneIn: 1 }]);
-  server.say(server.app(`${DATA} ${keys}`), 'MSET a b secret');
-  expect(server.auditFiles.lines[file]).toMatchObject([{ action: 'mset' }]);
+  server.say(server.app(`${DATA} ${keys}`), 'MSET a b secret', 'MSETEX 2 a b secret');
+  expect(server.auditFiles.lines[file]).toMatchObject([{ action: 'mset' }, { action: 'msetex' }]);
   expect(JSON.stringify(server.auditFiles.lines)).not.toContain('secret');
 });
 

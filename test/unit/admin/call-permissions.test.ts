@@ -12,7 +12,11 @@ it.each([
 });
 
 it.each([
-  ['config', { name: 'requirepass', value: 'secret' }, ['name=requirepass', 'value=(redacted)']],
+  [
+    'config',
+    { name: 'requirepass', value: 'secret', expected: 'old' },
+    ['name=requirepass', 'value=(redacted)'],
+  ],
   ['config', { name: 'replicas', value: '5' }, ['name=replicas', 'value=5']],
   ['config', { name: 'rule:a', value: 'ttl=1m' }, ['name=rule:a', 'value=ttl=1m']],
   ['users', { name: 'alice >secret' }, ['name=alice >(redacted)']],

@@ -10,7 +10,7 @@ import { decodeUtf8, InFlightMap, type CorrelationIds, type MonoMs } from '../..
 import type { ClusterDirectory } from '../../../topology/index.js';
 import { commandNamed, findCommandIndex, type Command, type ScriptObserver } from '../../../kv/index.js';
 import { isWord, textOf, type Arguments } from '../../../protocol/index.js';
-import { detailOf, sampledKeysOf } from '../../command-checks.js';
+import { detailOf, lacksValue, sampledKeysOf } from '../../command-checks.js';
 import { ERROR_HEAD_LENGTH } from '../../limit-hits.js';
 import type { AuditFileName, Span, TraceLog, Tracer } from '../../../ports/index.js';
 import type { ClientState } from '../client-state.js';
@@ -136,9 +136,7 @@ export class CommandObserver implements ReplyListener {
 
 /** The index of the key that the log may show, or 0. If an argument is missing, a value may be in the key's place. */
 function shownKeyAt(command: Command | undefined, args: Arguments): number {
-  return command?.fitsArity(args.count) === true && command.hasWholeKeys(args.count)
-    ? command.firstKeyIn(args)
-    : 0;
+  return command?.fitsArity(args.count) === true && !lacksValue(command, args) ? command.firstKeyIn(args) : 0;
 }
 
 /**
