@@ -43,9 +43,15 @@ export function checkCalls(
   ];
   return {
     name: client,
-    holds: `${calls - failures.length} calls ran exactly once and got the right reply, and ${failures.length} failed`,
+    holds: `${calls - failures.length} calls ran exactly once and got the right reply, and ${failures.length} failed${codesOf(failures)}`,
     problems: firstFew(problems.filter((problem) => problem !== false)),
   };
+}
+
+/** Counts the failures by their first word, so that a run that passes still shows what it has excused. */
+function codesOf(failures: readonly FailedCall[]): string {
+  const counts = countByText(failures.map((call) => ({ ...call, text: call.text.replace(/\W.*/s, '') })));
+  return counts.size === 0 ? '' : ` (${[...counts].map(([code, count]) => `${count} ${code}`).join(', ')})`;
 }
 
 /** Returns how much of the span lies in at least one of the others. */

@@ -79,3 +79,9 @@ test('no two calls share a counter, even if all of them cross slots', async () =
     });
   expect(new Set(counters).size).toBe(3_750);
 });
+
+test('the summary counts the excused errors by code', () => {
+  const failures = ['MISCONF a', 'TRYAGAIN b', 'MISCONF c'].map((text) => ({ text, fromMs: 0, untilMs: 1 }));
+  const counts = { client: 'proxy', calls: 9, duplicated: 0, lost: 0, wrongReplies: 0, failures };
+  expect(checkCalls(counts, [{ kind: 'disk-full' }]).holds).toContain('3 failed (2 MISCONF, 1 TRYAGAIN)');
+});
