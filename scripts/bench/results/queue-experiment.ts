@@ -47,7 +47,8 @@ function summaryOf({ runs }: Saved): string {
   const [quorate, redis] = [killed('quorate'), killed('redis')];
   if (quorate === undefined || redis === undefined) throw new Error(`${FILE} lacks a run with kills`);
   return `In one test, BullMQ added ${whole(quorate.acknowledged)} jobs while servers were killed ${quorate.faults} times. Redis with Sentinel and \`appendfsync always\`
-lost **${whole(redis.lost)}** acknowledged jobs, and Quorate lost **${whole(quorate.lost)}** ([the experiment](${GUIDE}#failover-experiment)).
+lost **${whole(redis.lost)}** acknowledged jobs and repeated **${whole(redis.repeated)}**. Quorate with its proxy lost **${whole(quorate.lost)}** and repeated **${whole(quorate.repeated)}**
+([the experiment](${GUIDE}#failover-experiment)).
 `;
 }
 
