@@ -37,6 +37,23 @@ export function warmSecondsOf(context: BenchContext): number {
   return Math.max(0.3, context.options.seconds / 3);
 }
 
+/**
+ * Returns the rate of the first run that lasts most of `seconds`. A shorter one can't size the measurement, because in
+ * cluster mode, redis-benchmark rounds its duration up to a multiple of 250 ms.
+ */
+async function warmUp(
+  perSecondOf: (count: number) => Promise<number>,
+  seconds: number,
+  open: number,
+): Promise<number> {
+  let perSecond = await perSecondOf(open * INITIAL_COUNT_PER_IN_FLIGHT);
+  for (;;) {
+    const count = planCount(perSecond, seconds, open);
+    perSecond = await perSecondOf(count);
+    if (count / perSecond >= 0.6 * seconds) return perSecond;
+  }
+}
+
 /** Measures a generator that takes an operation count. `run` must perform exactly that many operations. */
 async function countedRun(
   context: BenchContext,
@@ -47,11 +64,9 @@ async function countedRun(
 ): Promise<Driven> {
   const open = row.clients * row.pipeline;
   const { seconds } = context.options;
-  let expected = context.lastRates?.get(row.id);
-  if (expected === undefined) {
-    const guess = await run(open * INITIAL_COUNT_PER_IN_FLIGHT);
-    expected = (await run(planCount(guess.rate.perSecond, warmSecondsOf(context), open))).rate.perSecond;
-  }
+  const expected =
+    context.lastRates?.get(row.id) ??
+    (await warmUp(async (count) => (await run(count)).rate.perSecond, warmSecondsOf(context), open));
   const count = planCount(expected, seconds, open);
   await beforeMeasuring();
   const serverCpuBefore = cpuSecondsOf(pids);
