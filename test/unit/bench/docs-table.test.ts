@@ -44,11 +44,13 @@ it('writes the queue experiment to the README and the guide', () => {
   const root = copyOf(['README.md', 'docs/guides/queues.md', 'docs/benchmarks/queues.json']);
   const run = { fault: 'kill', faults: 7, acknowledged: 5000, repeated: 3 };
   saveExperiment(root, [
-    { ...run, system: 'quorate', lost: 1 },
+    { ...run, system: 'quorate', lost: 1, repeated: 2 },
     { ...run, system: 'redis', lost: 1234 },
   ]);
   const read = (page: string): string => readFileSync(path.join(root, page), 'utf8');
-  expect(read('README.md')).toContain('lost **1,234** acknowledged jobs, and Quorate lost **1**');
+  expect(read('README.md')).toContain(
+    'lost **1,234** acknowledged jobs and repeated **3**. Quorate with its proxy lost **1** and repeated **2**',
+  );
   expect(read('docs/guides/queues.md')).toContain('| `kill -9`, 7 times | Redis | 5,000 | **1,234** | 3 |');
 });
 
