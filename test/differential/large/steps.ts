@@ -15,7 +15,6 @@ export const ELEMENTS_MIN = 1000;
 /** The supported commands that have no step, besides those that are documented as not compared, and the reasons. */
 export const WITHOUT_STEP: Readonly<Record<string, string>> = {
   delifeq: 'only Valkey has it, and it is another name for DELEX with IFEQ',
-  sentinel: 'Redis has it only in Sentinel mode',
   session: 'only Quorate has it',
   'function|kill': 'it fails unless a function is running',
   'script|kill': 'it fails unless a script is running',

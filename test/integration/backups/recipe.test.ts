@@ -22,8 +22,9 @@ afterAll(() => sandbox.close());
 /** The commands in all blocks of a section. */
 function recipeLines(heading: string): string[] {
   const [, section = ''] =
-    new RegExp(`\n## ${heading}\n([^]*?)\n## `).exec(readFileSync('docs/operations/backups.md', 'utf8')) ??
-    [];
+    new RegExp(`\n## ${heading}\n([^]*?)(\n## |$)`).exec(
+      readFileSync('docs/operations/backups.md', 'utf8'),
+    ) ?? [];
   return [...section.matchAll(/```\n([^]*?)```/g)]
     .flatMap(([, block = '']) => block.trimEnd().split('\n'))
     .map((line) => line.replace(/\s+#.*$/, ''));
