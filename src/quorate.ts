@@ -38,25 +38,15 @@ const control: ControlClient = {
   },
 };
 
-const PAGE_MS = 2_000;
+const READINESS_MS = 2_000;
 
-async function readPage(address: string, page: string): Promise<string | null> {
-  const headers = authorization === '' ? {} : { authorization };
-  if (certificates !== null) {
-    const { readEncryptedPage } = await import('./adapters/control/index.js');
-    const text = await readEncryptedPage(certificates, `https://${address}${page}`, headers, PAGE_MS);
-    if (text !== null) return text; // otherwise, the HTTP listener may not use TLS
-  }
-  // If the user asked for TLS, credentials must not leave this machine unencrypted.
-  const maySend = certificates === null || /^(127\.[\d.]+|localhost|\[::1\]):\d+$/.test(address);
+async function isNodeReady(httpAddress: string): Promise<boolean> {
   try {
-    const reply = await fetch(`http://${address}${page}`, {
-      headers: maySend ? headers : {},
-      signal: AbortSignal.timeout(PAGE_MS),
-    });
-    return reply.ok ? await reply.text() : null;
+    const reply = await fetch(`http://${httpAddress}/readyz`, { signal: AbortSignal.timeout(READINESS_MS) });
+    await reply.text();
+    return reply.ok;
   } catch {
-    return null; // rejected, reset or timed out; callers don't need to know which
+    return false; // rejected, reset or timed out; callers don't need to know which
   }
 }
 
@@ -99,7 +89,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   printError: (line) => void process.stderr.write(`${line}\n`),
   tty: ttyOfProcess(),
   entropy: { bytes: (count) => crypto.getRandomValues(new Uint8Array(count)) },
-  readPage,
+  isNodeReady,
   readSettings: async (request) => {
     const { certificateProblem, readSettings } = await import('./adapters/index.js');
     const read = readSettings({ ...request, environment: process.env });

@@ -19,7 +19,6 @@ export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
   'popularKeys',
   'order',
   'mark',
-  'nodeLoad',
   'audit',
   'fence',
   'writeCheckpoint',

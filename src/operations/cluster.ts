@@ -231,6 +231,7 @@ function isReadOnly(method: ControlMethod, request: object): boolean {
       'advice',
       'traceClient',
       'nodeReport',
+      'nodeLoad',
     ].includes(method) ||
     ['get', 'list', 'status'].includes(action)
   );

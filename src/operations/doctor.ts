@@ -17,11 +17,12 @@ import {
   findInAccess,
   findInArchive,
   findInBackups,
+  findInFollowing,
   findLimitHits,
   findStuckTransactions,
 } from './findings/usage-findings.js';
 import { outageOf, outageOfCluster, type Outage } from './health.js';
-import { parseStatus, type Member } from './node-status.js';
+import { metricsPageAt, parseStatus } from './node-status.js';
 
 export type { FactSources } from './findings/facts.js';
 export type { Finding } from './findings/finding.js';
@@ -45,19 +46,8 @@ export async function examineCluster(sources: FactSources): Promise<Examination>
   };
 }
 
-/**
- * Returns sources that query each node at its own address. Without `metricsPageOf`, the metrics come from the node's
- * `nodeReport` call.
- */
-export function factSourcesOf(admin: AdminClient, metricsPageOf?: FactSources['metricsPageOf']): FactSources {
-  const fromReport = ({ id, grpc }: Member): Promise<string | null> =>
-    admin
-      .at(grpc)
-      .call('nodeReport', { node: id })
-      .then(
-        ({ metricsPage }) => metricsPage,
-        () => null,
-      );
+/** Returns sources that query each node at its own address. */
+export function factSourcesOf(admin: AdminClient): FactSources {
   return {
     call: admin.call.bind(admin),
     callAt: (address) => {
@@ -65,7 +55,7 @@ export function factSourcesOf(admin: AdminClient, metricsPageOf?: FactSources['m
       return client.call.bind(client);
     },
     statusOf: ({ grpc }) => admin.at(grpc).call('status', {}),
-    metricsPageOf: metricsPageOf ?? fromReport,
+    metricsPageOf: ({ grpc }) => metricsPageAt(admin, grpc),
   };
 }
 
@@ -77,6 +67,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findStuckTransactions(facts),
     ...findInBackups(facts),
     ...findInArchive(facts),
+    ...findInFollowing(facts),
     ...findInAccess(facts),
     ...findInEncryption(facts),
     ...findUnequalSettings(facts),

@@ -2,7 +2,7 @@
 import { describeLoading, QuorateError, type LoadProgress, type NodeId } from '../base/index.js';
 import type { ClusterResponse, StatusResponse } from '../ports/index.js';
 import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
-import { isAccessError, type AdminClient } from './cluster.js';
+import { isAccessError, orFailure, type AdminClient } from './cluster.js';
 
 export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
   if (json === '') return {};
@@ -63,19 +63,27 @@ export function ruleArguments(rule: PrefixRule): string {
 export interface Member {
   readonly id: NodeId;
   readonly grpc: string;
-  readonly http: string;
 }
 
 export function membersOf({ nodes }: ClusterResponse): Member[] {
   return nodes
     .filter(({ state }) => state !== 'removed')
-    .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
+    .map(({ id, addresses }) => ({ id, grpc: addresses.grpc }));
 }
 
 /** The members that one node knows about. This needs no coordinator. */
 export function membersKnownTo(status: StatusResponse): (Member & { readonly peer: string })[] {
   const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { peer: string; state: string })[] };
   return nodes.filter(({ state }) => state !== 'removed');
+}
+
+/**
+ * Returns the text of `/metrics` of the node at this gRPC address, or null if the node doesn't respond or the user may
+ * not read it. The node's HTTP listener can't be used, because it is often reachable only by Prometheus, or on loopback.
+ */
+export async function metricsPageAt(admin: AdminClient, address: string): Promise<string | null> {
+  const load = await orFailure(admin.at(address).call('nodeLoad', { samples: 0, withMetricsPage: true }));
+  return QuorateError.is(load) ? null : load.metricsPage;
 }
 
 export type NodeReply<T> =

@@ -5,7 +5,6 @@
 import { QuorateError, VERSION } from '../base/index.js';
 import { orFailure, type AdminClient } from './cluster.js';
 import { examineCluster, factSourcesOf } from './doctor.js';
-import type { FactSources } from './findings/facts.js';
 import { askEach, membersFor, parseStatus, type Member } from './node-status.js';
 import type { OnProgress } from './progress.js';
 import { count } from './text.js';
@@ -32,17 +31,13 @@ export interface SupportBundle {
 
 export async function collectSupportBundle(
   admin: AdminClient,
-  { metricsPageOf }: Partial<Pick<FactSources, 'metricsPageOf'>>,
   onProgress: OnProgress,
 ): Promise<SupportBundle> {
   const members = await membersFor(admin);
   onProgress({ kind: 'note', text: `collecting from ${count(members.length, 'node')}` });
   const directory = `quorate-support-${timeStamp()}`;
   const bundle = new Bundle();
-  await Promise.all([
-    collectOfNodes(admin, members, bundle),
-    collectOfCluster(admin, factSourcesOf(admin, metricsPageOf), bundle),
-  ]);
+  await Promise.all([collectOfNodes(admin, members, bundle), collectOfCluster(admin, bundle)]);
   await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
   const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
   return {
@@ -51,7 +46,7 @@ export async function collectSupportBundle(
   };
 }
 
-async function collectOfCluster(admin: AdminClient, sources: FactSources, bundle: Bundle): Promise<void> {
+async function collectOfCluster(admin: AdminClient, bundle: Bundle): Promise<void> {
   const events = { afterId: 0, sinceMs: 0, limit: EVENTS_MAX, kinds: [], forwarded: false };
   const cluster = admin.call('cluster', { forwarded: false, noWait: true });
   await Promise.all([
@@ -62,7 +57,7 @@ async function collectOfCluster(admin: AdminClient, sources: FactSources, bundle
       cluster.then(() => admin.call('config', { action: 'list', name: '', value: '' })),
     ),
     bundle.addJson('events.json', () => admin.call('events', events)),
-    bundle.addJson('doctor.json', async () => (await examineCluster(sources)).findings),
+    bundle.addJson('doctor.json', async () => (await examineCluster(factSourcesOf(admin))).findings),
   ]);
 }
 

@@ -4,4 +4,4 @@
  */
 export { authorizationOf } from '../grpc/channels.js';
 export { createGrpcControlClient } from '../grpc/control-client.js';
-export { createChannelCredentials, loadClientCertificates, readEncryptedPage } from '../tls/client-tls.js';
+export { createChannelCredentials, loadClientCertificates } from '../tls/client-tls.js';

@@ -1,10 +1,9 @@
 /** TLS for the CLI and the SDK: certificates from files or strings, and the clients that use them. */
 import { ChannelCredentials, credentials, type CallCredentials, type experimental } from '@grpc/grpc-js';
-import { get } from 'node:https';
 import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, connect } from 'node:tls';
 import { parseAddress, type HostPort } from '../tcp/address.js';
-import { Certificates, tlsFilesOf, watchCertificates, type TlsFiles } from './certificates.js';
+import { Certificates, watchCertificates, type TlsFiles } from './certificates.js';
 
 export interface ClientCredentials {
   readonly credentials: ChannelCredentials;
@@ -35,30 +34,6 @@ export function createClientCredentials(files: TlsFiles): ClientCredentials {
 /** Throws INVALID_ARGUMENT if the files can't be used. */
 export function loadClientCertificates({ cert = '', key = '', ca = '' }: TlsFiles): Certificates {
   return new Certificates({ cert, key, ca }, Date.now);
-}
-
-/** Fetches a page from a node's HTTPS listener. Resolves to null unless a 200 response arrives in time. */
-export function readEncryptedPage(
-  certificates: Certificates,
-  url: string,
-  headers: Readonly<Record<string, string>>,
-  timeoutMs: number,
-): Promise<string | null> {
-  return new Promise((resolve) => {
-    const request = get(
-      url,
-      { ...tlsFilesOf(certificates.loaded), headers, agent: false, timeout: timeoutMs },
-      (reply) => {
-        const parts: Buffer[] = [];
-        reply.on('data', (part: Buffer) => parts.push(part));
-        reply.on('end', () =>
-          resolve(reply.statusCode === 200 ? Buffer.concat(parts).toString('utf8') : null),
-        );
-      },
-    );
-    request.on('timeout', () => request.destroy());
-    request.on('error', () => resolve(null));
-  });
 }
 
 /** How calls are encrypted. */

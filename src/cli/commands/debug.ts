@@ -6,7 +6,7 @@ import { Option, type Command } from 'commander';
 import { QuorateError } from '../../base/errors/index.js';
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
 import { Interrupt } from '../../operations/cluster.js';
-import { askEach, membersFor, type Member } from '../../operations/node-status.js';
+import { askEach, membersFor } from '../../operations/node-status.js';
 import { collectSupportBundle, timeStamp, type SupportBundle } from '../../operations/support-bundle.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
 import {
@@ -217,10 +217,9 @@ export function defineSupportBundle(bundle: Command, { cluster }: CommandSetup):
 
 async function writeBundle(run: CommandRun, { out }: { readonly out?: string }): Promise<void> {
   const file = out ?? `quorate-support-${timeStamp()}.tar.gz`;
-  const metricsPageOf = ({ http }: Member): Promise<string | null> => run.deps.readPage(http, '/metrics');
   let bundle: SupportBundle = { files: new Map(), missing: [] };
   const bytes = await writeNewFile(file, async () => {
-    bundle = await collectSupportBundle(run, { metricsPageOf }, progressPrinter(run.deps));
+    bundle = await collectSupportBundle(run, progressPrinter(run.deps));
     return run.deps.packArchive(bundle.files);
   });
   run.print({ file, bytes, missing: bundle.missing }, [

@@ -29,12 +29,7 @@ export function define(doctor: Command, { cluster }: CommandSetup): void {
 
 /** Resolves to the exit code. */
 async function examine(run: CommandRun): Promise<number> {
-  const {
-    clusterId,
-    nodeCount,
-    outage,
-    findings: found,
-  } = await examineCluster(factSourcesOf(run, ({ http }) => run.deps.readPage(http, '/metrics')));
+  const { clusterId, nodeCount, outage, findings: found } = await examineCluster(factSourcesOf(run));
   const findings = found.map((finding) => ({
     ...finding,
     commands: finding.commands.map((command) => run.asTyped(command)),

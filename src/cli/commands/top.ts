@@ -8,6 +8,7 @@ import type { NodeId } from '../../base/index.js';
 import { fieldOf, lineOf } from '../../operations/bytes-text.js';
 import { problemsOf, shardCounterOf } from '../../operations/health.js';
 import { MetricsPage } from '../../operations/metrics-page.js';
+import { metricsPageAt } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
 import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../ports/index.js';
@@ -81,14 +82,14 @@ async function beginLoads(run: CommandRun): Promise<(frame: CommandRun) => Promi
 
 type Pages = ReadonlyMap<NodeId, PageAt>;
 
-async function readPages({ deps }: CommandRun, { nodes }: ClusterResponse): Promise<Pages> {
+async function readPages(run: CommandRun, { nodes }: ClusterResponse): Promise<Pages> {
   const pages = new Map<NodeId, PageAt>();
   const read = async (id: NodeId, address: string): Promise<void> => {
-    const page = await deps.readPage(address, '/metrics');
-    if (page !== null) pages.set(id, { atMs: deps.tty.monoMs(), metrics: new MetricsPage(page) });
+    const page = await metricsPageAt(run, address);
+    if (page !== null) pages.set(id, { atMs: run.deps.tty.monoMs(), metrics: new MetricsPage(page) });
   };
   const living = nodes.filter(({ isAlive, state }) => isAlive && state !== 'removed');
-  await Promise.all(living.map(({ id, addresses }) => read(id, addresses.http)));
+  await Promise.all(living.map(({ id, addresses }) => read(id, addresses.grpc)));
   return pages;
 }
 

@@ -64,8 +64,8 @@ export interface CliDeps {
   printError(line: string): void;
   readonly tty: Tty;
   readonly entropy: Pick<Entropy, 'bytes'>;
-  /** Fetches a page from a node's HTTP listener. Resolves to null if the node doesn't respond. */
-  readPage(address: string, path: string): Promise<string | null>;
+  /** Asks `/readyz` of a node without TLS. Resolves to false if the node doesn't respond. */
+  isNodeReady(httpAddress: string): Promise<boolean>;
   /** Loads the settings that a server started with this request would use. */
   readSettings(request: Omit<ServerRequest, 'watchParent'>): Promise<LoadResult>;
   /** Runs a node in this process, and resolves with the exit code once the node has stopped. */

@@ -18,8 +18,10 @@ export class HistoryLost extends QuorateError {
 
 /** The error for a cluster that has stored the history, and so rejects the source until the operator decides. */
 export function historyLostWithChoices(source: string): HistoryLost {
-  return new HistoryLost(
-    source,
-    'the cluster keeps its keys and stays read-only. To use them, run `quorate promote --force`. To replace them with what the source has now, run `quorate config reset readOnly.history`, and then this command again',
-  );
+  return new HistoryLost(source, lostHistoryChoices('this command'));
+}
+
+/** `follower` names the command that has stopped. */
+export function lostHistoryChoices(follower: string): string {
+  return `the cluster keeps its keys and stays read-only. To use them, run \`quorate promote --force\`. To replace them with what the source has now, run \`quorate config reset readOnly.history\`, and then ${follower} again`;
 }

@@ -1,5 +1,5 @@
 /** Findings about the cluster as a whole: its coordinator, members, plans, versions and settings. */
-import { META_GROUP, type NodeId, numbered } from '../../base/index.js';
+import { countMachines, machineOf, META_GROUP, type NodeId, numbered } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
 import { findWeakShards, namesOf, WAIT_FOR_LOADING, withoutWaitingShards } from '../health.js';
 import { loadingOf, parseStatus } from '../node-status.js';
@@ -110,16 +110,19 @@ function* checkSettings(
   { nodes, replicas }: ClusterResponse,
   settings: Facts['settings'],
 ): Iterable<Finding> {
-  const members = nodes.filter(({ state }) => state === 'up').length;
-  if (members < replicas) {
-    const next = 'start more nodes with --join';
-    const what = `each shard should have ${count(replicas, 'replica')}, but the cluster has only ${count(members, 'node')}`;
-    yield notice('too_few_nodes', what, next);
+  const members = nodes.filter(({ state }) => state === 'up');
+  const machines = countMachines(members);
+  // The nodes of a server with `--processes` can hold only one replica of a shard between them.
+  const unit = machines < members.length ? 'server' : 'node';
+  const startMore = `start more ${unit}s with --join`;
+  if (machines < replicas) {
+    const what = `each shard should have ${count(replicas, 'replica')}, but the cluster has only ${count(machines, unit)}`;
+    yield notice('too_few_nodes', what, startMore);
   }
   if (replicas < SAFE_REPLICAS) {
     const next =
-      members < SAFE_REPLICAS
-        ? 'start more nodes with --join. Once there are three, raise the number of replicas'
+      machines < SAFE_REPLICAS
+        ? `${startMore}. Once there are three, raise the number of replicas`
         : 'there are enough nodes, so raise the number of replicas';
     const what = `with ${count(replicas, 'replica')} per shard, the cluster can't survive a node failure`;
     yield notice('too_few_replicas', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
@@ -378,9 +381,15 @@ function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | nu
 }
 
 /** The advice to add a node first, if `node remove` would be rejected because too few nodes would remain. */
-function replacementFirst({ id }: NodeInfo, { nodes, replicas }: ClusterResponse): string {
-  const others = nodes.filter((other) => other.state === 'up' && other.id !== id).length;
-  return others < replicas ? 'start a replacement with --join and then ' : '';
+function replacementFirst({ id }: NodeInfo, cluster: ClusterResponse): string {
+  return isNeeded(cluster, id) ? 'start a replacement with --join and then ' : '';
+}
+
+/** Whether too few machines would remain if the node left, together with the other processes of its server. */
+export function isNeeded({ nodes, replicas }: ClusterResponse, id: NodeId): boolean {
+  const own = machineOf(nodes.find((node) => node.id === id)?.labels, id);
+  const others = nodes.filter((node) => node.state === 'up' && machineOf(node.labels, node.id) !== own);
+  return countMachines(others) < replicas;
 }
 
 function removal({ id }: NodeInfo): string {

@@ -84,6 +84,8 @@ export const FINDING_KINDS = [
   'prefix_conflicts',
   'backup_old',
   'archive_behind',
+  'follower_stopped',
+  'follower_behind',
   'restore_unfinished',
   'certificate_expires',
   'certificates_unusable',

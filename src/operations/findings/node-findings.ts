@@ -15,7 +15,7 @@ import {
   secretProblemsOf,
 } from '../node-status.js';
 import { bytesText, count, durationText } from '../text.js';
-import { addressTaken } from './cluster-findings.js';
+import { addressTaken, isNeeded } from './cluster-findings.js';
 import { nodesText, replicasOn, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 import { linksOf, type Link } from './link-findings.js';
@@ -28,7 +28,7 @@ const EVENT_LOOP_DELAY_MS_MAX = 200;
 const SLOW_WRITES_MIN = 3;
 const SLOW_WRITES_RATIO = 0.01;
 
-const CHECK_DISK = 'check what else is using the disk; if the disk is failing, drain the node';
+const CHECK_DISK = 'check what else is using the disk; if the disk is failing';
 const CORRECT_ADDRESS = 'start the expected node at that address, or restart with the correct address';
 
 export function findInNodes(facts: Facts): Finding[] {
@@ -55,7 +55,7 @@ export function findInNodes(facts: Facts): Finding[] {
     if (metrics === null) return found;
     return [
       ...found,
-      ...checkDisk(id, metrics),
+      ...checkDisk(id, metrics, cluster),
       ...checkErasure(id, metrics),
       ...checkClock(id, metrics, links),
       ...checkReplicas(node, metrics),
@@ -183,8 +183,8 @@ function checkStatus(
     );
   }
   if (metrics === null) {
-    const next = "its disk and clock can't be checked; make its HTTP listener reachable from this machine";
-    found.push(notice('metrics_missing', `node ${id}'s metrics are not available from this machine`, next));
+    const what = `node ${id} didn't return its metrics, so its disk, memory and clock weren't checked`;
+    found.push(notice('metrics_missing', what, 'check again, as a user with the monitor or admin role'));
   }
   return found;
 }
@@ -229,7 +229,7 @@ function* checkRecent(
     yield notice(
       'log_slow',
       `node ${id}: its disk is slow: ${slowLogWrites} of its ${logWrites} log writes in the last minute took longer than ${SLOW_LOG_WRITE_MS} ms`,
-      `${CHECK_DISK}. To watch its log writes`,
+      `${CHECK_DISK}, ${drainAdvice(id, cluster)}. To watch its log writes`,
       'quorate top',
     );
   }
@@ -355,11 +355,7 @@ function drainAdvice(id: NodeInfo['id'], cluster: ClusterResponse | null): strin
   return `${first}drain the node and replace the disk`;
 }
 
-function isNeeded({ nodes, replicas }: ClusterResponse, id: NodeInfo['id']): boolean {
-  return nodes.filter((node) => node.state === 'up' && node.id !== id).length < replicas;
-}
-
-function* checkDisk(id: number, metrics: MetricsPage): Iterable<Finding> {
+function* checkDisk(id: number, metrics: MetricsPage, cluster: ClusterResponse | null): Iterable<Finding> {
   const free = metrics.sum('disk_free_bytes');
   const reserve = metrics.sum('disk_reserve_bytes');
   const space = `only ${bytesText(free)} of disk space is free`;
@@ -381,7 +377,7 @@ function* checkDisk(id: number, metrics: MetricsPage): Iterable<Finding> {
     yield problem(
       'log_stalled',
       `node ${id}: its disk is not responding`,
-      CHECK_DISK,
+      `${CHECK_DISK}, ${drainAdvice(id, cluster)}`,
       `quorate node drain ${id}`,
     );
   if (metrics.sum('storage_in_memory') > 0) {
@@ -416,11 +412,15 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
     resets.length > 0
       ? "raise or reset the cluster's memory limits"
       : 'restart the nodes with a higher --memory-max, or add nodes with --join';
+  const isEvicting = (settings.get('eviction.policy') ?? 'none') !== 'none';
   const [full, leaders] = total(({ metrics }) => metrics?.sum('shards_out_of_memory'));
   if (full > 0) {
     const what = `the cluster is rejecting writes: memory is full in ${count(full, 'shard')}, led by ${leaders}`;
     if (resets.length > 0) yield problem('memory_full', what, more, ...resets);
-    else {
+    else if (isEvicting) {
+      const next = `${more}. Eviction is on, but the policy or the prefix rules protect the remaining keys`;
+      yield problem('memory_full', what, next, 'quorate config get eviction.policy', 'quorate rules list');
+    } else {
       const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
       yield problem('memory_full', what, next, 'quorate config set eviction.policy lru');
     }
@@ -429,7 +429,14 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
   if (evicted > 0) {
     const what = `${evictors}: ${count(evicted, 'key')} evicted in the last minute to free memory`;
     const next = `if you need to keep every key, ${more}. To reject writes instead of evicting keys`;
-    yield notice('keys_evicted', what, next, 'quorate config set eviction.policy none');
+    yield isEvicting
+      ? notice('keys_evicted', what, next, 'quorate config set eviction.policy none')
+      : notice(
+          'keys_evicted',
+          what,
+          `${next}, set the prefix rules again without --evict`,
+          'quorate rules list',
+        );
   }
 }
 

@@ -7,8 +7,9 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import type { StuckTransaction } from '../../ports/index.js';
-import { RESTART_REASONS } from '../../settings/index.js';
+import { parseReadOnly, RESTART_REASONS } from '../../settings/index.js';
 import { lineOf } from '../bytes-text.js';
+import { LOST_HISTORY, lostHistoryChoices } from '../copies/source-history.js';
 import { continueRestore, describeRestore } from '../health.js';
 import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count, durationText, shellWord } from '../text.js';
@@ -110,6 +111,28 @@ export function findInArchive({ cluster }: Facts): Finding[] {
       `the archive in ${archive.target} has had no new restore point for ${durationText(archiveLagMs)}, so that period can't be restored`,
       'check that `quorate backup archive` is running, and read its output; the target may be full or slow. ' +
         "If you don't expect an archive: quorate config set archive.lagMsMax off",
+    ),
+  ];
+}
+
+/** The same as in the alert `QuorateFollowerBehind`. */
+const FOLLOW_LAG_MS_MAX = 60_000;
+
+/** Checks a cluster that `quorate follow` or `quorate import --follow` keeps up to date. */
+export function findInFollowing({ settings, nodes }: Facts): Finding[] {
+  const readOnly = parseReadOnly(settings.get('readOnly') ?? 'off');
+  if (readOnly === null || readOnly.writer === 0) return [];
+  if (settings.get('readOnly.history') === LOST_HISTORY) {
+    const what = 'this cluster no longer follows its source, because the source may have lost data';
+    return [problem('follower_stopped', what, lostHistoryChoices('the command that followed it'))];
+  }
+  const lagMs = 1000 * Math.max(0, ...nodes.map(({ metrics }) => metrics?.max('follow_lag_seconds') ?? 0));
+  if (lagMs <= FOLLOW_LAG_MS_MAX) return [];
+  return [
+    problem(
+      'follower_behind',
+      `this cluster is ${durationText(lagMs)} behind the source that it follows`,
+      'check that `quorate follow` or `quorate import --follow` is running, and can reach both the source and this cluster',
     ),
   ];
 }

@@ -5269,7 +5269,7 @@ export const CONTROL_SERVICE = {
   /** Nodes only, used by Verify. Mark asks the shard's leader for a log index at which to compare the replicas (the mark). Audit asks each replica's node for its state hash at that index. */
   mark: { path: '/quorate.v1.Control/Mark', request: MARK_REQUEST, response: MARK_RESPONSE },
   audit: { path: '/quorate.v1.Control/Audit', request: AUDIT_REQUEST, response: AUDIT_RESPONSE },
-  /** Nodes only, used by the HTTP API. Returns this node's recent load and how much data it holds. */
+  /** Returns this node's recent load, how much data it holds, and its metrics. Not forwarded. */
   nodeLoad: { path: '/quorate.v1.Control/NodeLoad', request: NODE_LOAD_REQUEST, response: NODE_LOAD_RESPONSE },
   /** Nodes only. Stops a replica that failed a consistency check. See docs/decisions/0060-replicas-check-each-other.md. */
   fence: { path: '/quorate.v1.Control/Fence', request: FENCE_REQUEST, response: FENCE_RESPONSE },

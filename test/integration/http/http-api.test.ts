@@ -202,11 +202,10 @@ describe('administration', () => {
     const served = new Set(
       api.operations.map(({ path }) => /^\/v1\/admin\/([^/]+)/.exec(path)?.[1]?.replaceAll('-', '')),
     );
+    // `/v1/load` has the results of `nodeLoad` for all nodes.
+    const withoutRoute = [...NODE_ONLY_CALLS, ...BACKUP_METHODS, 'hello', 'nodeLoad'];
     for (const method of Object.keys(CONTROL_CALLS) as ControlMethod[])
-      expect([method, served.has(method.toLowerCase())]).toEqual([
-        method,
-        !NODE_ONLY_CALLS.has(method) && !BACKUP_METHODS.includes(method) && method !== 'hello',
-      ]);
+      expect([method, served.has(method.toLowerCase())]).toEqual([method, !withoutRoute.includes(method)]);
   });
 
   it('responds as the OpenAPI document specifies', async () => {

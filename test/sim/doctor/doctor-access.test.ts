@@ -25,6 +25,25 @@ test('finding no_users, login_optional, tls_off: the cluster is secured step by 
   await world.untilGone();
 });
 
+test('finding metrics_missing: a user with the monitor role can check everything, without the HTTP port', async () => {
+  const world = await DoctorWorld.settled(2, 10);
+  world.accepted.add('login_optional');
+  world.hidden.add('n2:7700');
+  expect(world.ask(['ACL', 'SETUSER', 'ops', 'on', '>secret', '+quorate|status'])).toEqual([
+    expect.stringContaining('OK'),
+  ]);
+  vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
+  await world.json('user add watcher --role monitor');
+  world.run(1_000);
+  vi.stubEnv('QUORATE_USER', 'ops');
+  vi.stubEnv('QUORATE_PASSWORD', 'secret');
+  expect((await world.find('metrics_missing')).next).toContain('monitor');
+  vi.stubEnv('QUORATE_USER', 'watcher');
+  await world.untilGone('metrics_missing');
+  world.restart(world.three[1], { log: { ...world.three[1].settings.log, sync: false } });
+  expect((await world.find('log_not_synced')).what).toMatch(/^node 2: /);
+});
+
 test('finding recovery_on: the node is started without it', async () => {
   const world = await DoctorWorld.settled(2, 36);
   world.restart(world.three[1], { auth: { adminPasswordFile: '', recovery: true } });

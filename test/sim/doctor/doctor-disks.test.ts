@@ -95,6 +95,22 @@ test('finding log_stalled: a disk stalls and then recovers', async () => {
   await world.untilGone('log_stalled');
 });
 
+test('finding log_stalled: a disk stays stalled, so another node joins and the node is drained', async () => {
+  const world = await DoctorWorld.settled(2, 24);
+  const { disk, nodeId } = world.three[1];
+  disk.hold = () => true;
+  world.write();
+  const finding = await world.find('log_stalled', 100);
+  expect(finding.next).toContain('start another node with --join, then drain the node');
+  world.cluster.add();
+  world.run(10_000);
+  await world.follow(finding);
+  expect(world.look()?.nodes.find(({ id }) => id === nodeId)).toMatchObject({
+    state: 'drained',
+    replicas: 0,
+  });
+});
+
 test('finding log_slow: it ends when the disk is fast again', async () => {
   const world = await DoctorWorld.settled(2, 25);
   const [, second] = world.three;

@@ -132,14 +132,6 @@ test('finding node_not_ready: the node becomes ready once it has loaded its repl
   await world.untilGone();
 });
 
-test('finding metrics_missing: its HTTP listener is opened to this machine', async () => {
-  const world = await DoctorWorld.settled(2, 10);
-  world.hidden.add('n2:7700');
-  expect((await world.find('metrics_missing')).next).toContain('HTTP listener');
-  world.hidden.clear();
-  await world.untilGone();
-});
-
 test('finding wrong_address: the node is started with the correct address to join', async () => {
   const world = await DoctorWorld.settled(2, 11);
   const [, second, third] = world.three;

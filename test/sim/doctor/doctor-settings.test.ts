@@ -61,6 +61,36 @@ test('finding keys_evicted: an operator who needs every key can reject writes in
   expect(fill(world, 200)).toBeGreaterThan(50);
 });
 
+test('finding memory_full: eviction is not advised if it is on, and the keys are protected', async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 40 } });
+  world.set('eviction.policy', 'lru');
+  await world.json('rules set key:* --evict never');
+  world.run(40_000);
+  expect(fill(world, 200)).toBeGreaterThan(50);
+  const finding = await world.find('memory_full');
+  expect(finding.next).toContain('protect the remaining keys');
+  expect(finding.commands.join()).not.toContain('config set');
+  await world.follow(finding);
+  for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 1_000 } });
+  world.run(40_000);
+  expect(fill(world, 200)).toBe(0);
+});
+
+test('finding keys_evicted: if only a rule evicts keys, the advice is to change the rule', async () => {
+  const world = await DoctorWorld.settled(2, 3);
+  await world.json('rules set key:* --evict lru --yes');
+  world.set('memory.maxItems', '40');
+  world.run(40_000);
+  expect(fill(world, 200)).toBe(0);
+  const finding = await world.find('keys_evicted');
+  expect(finding.next).toMatch(/without --evict$/);
+  await world.follow(finding);
+  await world.json('rules set key:* --max-memory 1gb');
+  world.run(5_000);
+  expect(fill(world, 200)).toBeGreaterThan(50);
+});
+
 test('finding settings_differ: the nodes are started with the same values', async () => {
   const world = await DoctorWorld.settled(2, 4, { reads: 'quorum' });
   const [, second] = world.three;

@@ -38,6 +38,7 @@ import type { ClusterTruth } from '../checks/cluster-truth.js';
 import { SimColdDisk } from './cold-disk.js';
 import { SIM_LOG_SIZES, SimDisk } from './disk.js';
 import { WORLD, type Owner, type SimLoop } from './loop.js';
+import { pageOf } from './metrics-page.js';
 import type { SimNetwork } from './network.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from './ports.js';
 import { FakeHasher, MemoryAuditFiles } from '../../support/access.js';
@@ -270,7 +271,7 @@ export class SimCluster {
         authenticator: null,
         nodeCallServer: control.nodeCalls,
         controlClient: control.client,
-        renderMetrics: (done) => done('', 'text/plain'),
+        renderMetrics: (done) => done(pageOf(metrics), 'text/plain'),
         allowLists: { set: () => undefined },
         passwords: new FakeHasher(timers),
         auditFiles: this.auditFiles,

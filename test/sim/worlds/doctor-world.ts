@@ -1,9 +1,8 @@
 /**
  * A simulated cluster, and an operator who runs `quorate doctor` and its suggested commands verbatim. This uses the
- * real CLI, with only its network, clock and metrics pages simulated.
+ * real CLI, with only its network and clock simulated.
  */
 import { authorizationOf } from '../../../src/adapters/grpc/channels.js';
-import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';
 import type { NodeStatus } from '../../../src/membership/node-status.js';
@@ -13,6 +12,7 @@ import { runCommand, type RanCommand } from '../../support/clients/command-line.
 import { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
+import { pageOf } from '../world/metrics-page.js';
 
 const COMMAND_MS_MAX = 200_000;
 const NOTICED_MS_MAX = 120_000;
@@ -68,14 +68,12 @@ export class DoctorWorld extends PlainWorld {
     const [, ...words] = command.split(' ').map((word) => word.replace(/^'(.*)'$/, '$1'));
     const endMs = this.loop.now() + COMMAND_MS_MAX;
     const tty = { monoMs: () => this.loop.now(), sleep: (ms: number) => this.sleep(ms), ...this.tty };
-    const readPage = (address: string): Promise<string | null> => Promise.resolve(this.pageAt(address));
     this.outside.authorization = '';
     const useLogin: CliDeps['useLogin'] = (login) => {
       this.outside.authorization = authorizationOf(login);
       return Promise.resolve();
     };
     const ran = runCommand(words, this.control, tty, {
-      readPage,
       useLogin,
       recoverMeta: this.recoverMeta,
       ...this.deps,
@@ -187,35 +185,10 @@ export class DoctorWorld extends PlainWorld {
     const machine = this.cluster.machines.find(
       ({ life, settings }) => life !== null && settings.http === address,
     );
-    return this.hidden.has(address) || !machine?.life ? null : pageOf(machine.life.metrics);
+    return machine?.life ? pageOf(machine.life.metrics) : null;
   }
 }
 
 function readinessOf(status: NodeStatus | null): string | null {
   return status?.ready === true ? null : (status?.missing.join() ?? 'it is down');
-}
-
-/** Formats counters, gauges and histogram buckets in the Prometheus text format. */
-function pageOf(metrics: MetricsRegistry): string {
-  const lines: string[] = [];
-  const add = (name: string, labels: Readonly<Record<string, string>>, value: number): void => {
-    const text = Object.entries(labels).map(([label, of]) => `${label}="${of}"`);
-    lines.push(`quorate_${name}${text.length === 0 ? '' : `{${text.join()}}`} ${value}`);
-  };
-  for (const { name, cells, read } of metrics.list()) {
-    for (const { labels, value } of read?.() ?? []) add(name, labels, value);
-    for (const { labels, cell } of cells) {
-      if (cell instanceof Counter) {
-        add(name, labels, cell.value);
-        continue;
-      }
-      let below = 0;
-      for (const [i, bound] of cell.bounds.entries()) {
-        below += cell.counts[i] ?? 0;
-        add(`${name}_bucket`, { ...labels, le: String(bound) }, below);
-      }
-      add(`${name}_bucket`, { ...labels, le: '+Inf' }, cell.count);
-    }
-  }
-  return lines.join('\n');
 }

@@ -57,7 +57,7 @@ export async function runCommand(
     input: () => null,
     connect: () => Promise.reject(new Error('not supported by this fake')),
     hasReader: () => true,
-    readPage: () => Promise.resolve(null),
+    isNodeReady: () => Promise.resolve(false),
     readSettings: ({ flags }) =>
       Promise.resolve(loadSettings({ flags, environment: {}, file: null, stored: null })),
     runServer: () => Promise.resolve(0),

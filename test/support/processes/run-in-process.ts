@@ -9,11 +9,5 @@ import { runCommand, type RanCommand } from '../clients/command-line.js';
 export function runInProcess(...words: string[]): Promise<RanCommand> {
   const control = createGrpcControlClient();
   const { monoMs, sleep } = ttyOfProcess();
-  return runCommand(words, control, { monoMs, sleep }, { readPage }).finally(() => control.close());
-}
-
-function readPage(address: string, page: string): Promise<string | null> {
-  return fetch(`http://${address}${page}`, { headers: { connection: 'close' } })
-    .then((reply) => (reply.ok ? reply.text() : null))
-    .catch(() => null);
+  return runCommand(words, control, { monoMs, sleep }).finally(() => control.close());
 }

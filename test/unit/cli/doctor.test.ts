@@ -1,6 +1,7 @@
 /** `quorate doctor`: each problem is reported once, with the command that fixes it. */
 import { describe, expect, it } from 'vitest';
 
+import { MACHINE_LABEL } from '../../../src/base/index.js';
 import { diagnose } from '../../../src/operations/doctor.js';
 import type { Facts, NodeFacts } from '../../../src/operations/findings/facts.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
@@ -313,6 +314,40 @@ describe('a node', () => {
   });
 });
 
+describe('servers with several processes', () => {
+  const clusterOf = (replicas: number, ...machines: string[]): Facts['cluster'] =>
+    makeCluster({
+      replicas,
+      nodes: machines.map((name, i) =>
+        makeNode(i + 1, { labels: [`${MACHINE_LABEL}${name}`], isAlive: name !== 'lost' }),
+      ),
+    });
+  const adviceOn = (kind: string, facts: Facts): string[] =>
+    diagnose(facts).flatMap((finding) => (finding.kind === kind ? finding.next : []));
+
+  it('count once when more replicas are advised', () => {
+    expect(adviceOn('too_few_replicas', makeFacts('', { cluster: clusterOf(1, 'a', 'a', 'a') }))).toEqual([
+      expect.stringMatching(/^start more servers with --join/),
+    ]);
+    expect(adviceOn('too_few_replicas', makeFacts('', { cluster: clusterOf(1, 'a', 'b', 'c') }))).toEqual([
+      expect.stringMatching(/^there are enough nodes/),
+    ]);
+    expect(adviceOn('too_few_nodes', makeFacts('', { cluster: clusterOf(3, 'a', 'a', 'b') }))).toHaveLength(
+      1,
+    );
+  });
+
+  it('need a replacement before they are removed, unless enough other servers remain', () => {
+    const needsReplacement = (...others: string[]): boolean[] => {
+      const cluster = clusterOf(3, 'a', 'b', 'lost', 'lost', ...others);
+      const facts = makeFacts('', { cluster, nodes: silent(makeFacts(), 3) });
+      return adviceOn('node_down', facts).map((next) => next.includes('start a replacement'));
+    };
+    expect(needsReplacement('a', 'b')).toEqual([true, true]);
+    expect(needsReplacement('c')).toEqual([false, false]);
+  });
+});
+
 describe('the command', () => {
   const run = (isAlive: boolean, ...words: string[]): ReturnType<typeof runCommand> => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isAlive })];
@@ -321,10 +356,10 @@ describe('the command', () => {
         const isSilent = !isAlive && address.startsWith('n3');
         return isSilent ? { code: 'UNAVAILABLE', message: 'gone' } : makeStatus(Number(address[1]));
       }
+      if (method === 'nodeLoad') return { metricsPage: SOUND_PAGE };
       return method === 'config' ? { settings: [], state: new Uint8Array() } : makeCluster({ nodes });
     });
-    const readPage = (): Promise<string> => Promise.resolve(SOUND_PAGE);
-    return runCommand(['doctor', '--endpoint', 'n1:1', ...words], control, {}, { readPage });
+    return runCommand(['doctor', '--endpoint', 'n1:1', ...words], control);
   };
 
   it('exits with 0 if nothing is wrong, and otherwise with 1 and ready-to-run commands', async () => {

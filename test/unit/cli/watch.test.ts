@@ -197,14 +197,13 @@ describe('top', () => {
   });
 
   it('refreshes once per second', async () => {
-    const control = new FakeCluster(() =>
-      makeCluster({ nodes: [makeNode(1), makeNode(2, { isAlive: false })] }),
-    );
     let gets = 0;
-    const deps = {
-      hasReader: readerOf(2),
-      readPage: () => Promise.resolve(`quorate_requests_total{operation="get"} ${(gets += 50)}`),
-    };
+    const control = new FakeCluster(({ method }) =>
+      method === 'nodeLoad'
+        ? { metricsPage: `quorate_requests_total{operation="get"} ${(gets += 50)}` }
+        : makeCluster({ nodes: [makeNode(1), makeNode(2, { isAlive: false })] }),
+    );
+    const deps = { hasReader: readerOf(2) };
     const { code, out } = await runCommand(['top', '--json'], control, {}, deps);
     const looks = out
       .trimEnd()

@@ -179,7 +179,7 @@ function supportBundleRoute(): Route {
       try {
         const { runOperation, collectSupportBundle } = await import('../operations.js');
         const { files } = await runOperation(call, BUNDLE_CALL_MS, (admin) =>
-          collectSupportBundle(admin, {}, ignoreProgress),
+          collectSupportBundle(admin, ignoreProgress),
         );
         const body = await new Promise<Uint8Array | Error>((resolve) =>
           diagnostics.packArchive(files, resolve),

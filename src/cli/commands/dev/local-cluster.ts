@@ -272,7 +272,7 @@ class LocalCluster {
       if (!QuorateError.is(error)) throw error;
       if (!isAccessError(error)) return null; // not listening yet, or still starting
       // Access was denied, so users have been added since the cluster was created. Use `/readyz`, which needs no login.
-      const ready = (await this.deps.readPage(node.addresses.http, '/readyz')) !== null;
+      const ready = await this.deps.isNodeReady(node.addresses.http);
       return { clusterId: 'unknown', nodeId: node.number, ready, missing: [], json: '{}' };
     }
   }
