@@ -38,16 +38,31 @@ function sampleProcess(): Registry {
   return register;
 }
 
-/** prom-client's process sampling can't be stopped, so it is enabled only for a node that owns its process. */
+/**
+ * Renders one page at a time, so that many callers can't take over the event loop. Those who arrive in the meantime
+ * share the next page. prom-client's process sampling can't be stopped, so it is enabled only for a node that owns its
+ * process.
+ */
 export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = true } = {}): RenderMetrics {
   const processMetrics = ownsProcess ? (sampledProcess ??= sampleProcess()) : new Registry();
-  return (done) => {
+  const waiting: Parameters<RenderMetrics>[0][] = [];
+  let isRendering = false;
+  const renderNext = (): void => {
+    const callers = waiting.splice(0);
+    isRendering = callers.length > 0;
+    if (!isRendering) return;
     const ours = new Registry();
     for (const family of metrics.list()) ours.registerMetric(asPromMetric(family));
-    formatInSlices([ours, processMetrics]).then(
-      (whole) => done(whole, ours.contentType),
-      (error: unknown) => done(`# metrics could not be rendered: ${String(error)}\n`, ours.contentType),
-    );
+    void formatInSlices([ours, processMetrics])
+      .catch((error: unknown) => `# metrics could not be rendered: ${String(error)}\n`)
+      .then((page) => {
+        renderNext();
+        for (const done of callers) done(page, ours.contentType);
+      });
+  };
+  return (done) => {
+    waiting.push(done);
+    if (!isRendering) renderNext();
   };
 }
 

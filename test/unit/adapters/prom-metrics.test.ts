@@ -37,6 +37,18 @@ describe('the metrics page', () => {
     expect(await text()).toContain('quorate_late_total 1');
   });
 
+  it('renders one more page for all callers who arrive during a page', async () => {
+    const metrics = new MetricsRegistry();
+    let reads = 0;
+    metrics.gaugeValue('reads', 'Reads.', () => ++reads);
+    const renderer = createPromRenderer(metrics, { ownsProcess: false });
+    const pages = await Promise.all(Array.from({ length: 100 }, () => new Promise<string>(renderer)));
+    expect(pages.map((page) => Number(/^quorate_reads (\d+)/m.exec(page)?.[1]))).toEqual([
+      1,
+      ...Array<number>(99).fill(2),
+    ]);
+  });
+
   it('lets other work run between two slow metrics', async () => {
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
