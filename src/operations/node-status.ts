@@ -81,8 +81,13 @@ export function membersKnownTo(status: StatusResponse): (Member & { readonly pee
  * Returns the text of `/metrics` of the node at this gRPC address, or null if the node doesn't respond or the user may
  * not read it. The node's HTTP listener can't be used, because it is often reachable only by Prometheus, or on loopback.
  */
-export async function metricsPageAt(admin: AdminClient, address: string): Promise<string | null> {
-  const load = await orFailure(admin.at(address).call('nodeLoad', { samples: 0, withMetricsPage: true }));
+export async function metricsPageAt(
+  admin: AdminClient,
+  address: string,
+  deadlineMs?: number,
+): Promise<string | null> {
+  const request = { samples: 0, withMetricsPage: true };
+  const load = await orFailure(admin.at(address).call('nodeLoad', request, deadlineMs));
   return QuorateError.is(load) ? null : load.metricsPage;
 }
 

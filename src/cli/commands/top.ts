@@ -61,6 +61,8 @@ export function define(top: Command, { cluster }: CommandSetup): void {
 }
 
 const EVERY_MS = 1_000;
+/** Each refresh waits for all nodes, so one that doesn't respond must not take the command's whole timeout. */
+const PAGE_MS_MAX = 2_000;
 
 /** Resolves to the exit code, after Ctrl-C. */
 async function watch(run: CommandRun, { keys, limit, once = false }: TopOptions): Promise<number | void> {
@@ -85,7 +87,7 @@ type Pages = ReadonlyMap<NodeId, PageAt>;
 async function readPages(run: CommandRun, { nodes }: ClusterResponse): Promise<Pages> {
   const pages = new Map<NodeId, PageAt>();
   const read = async (id: NodeId, address: string): Promise<void> => {
-    const page = await metricsPageAt(run, address);
+    const page = await metricsPageAt(run, address, PAGE_MS_MAX);
     if (page !== null) pages.set(id, { atMs: run.deps.tty.monoMs(), metrics: new MetricsPage(page) });
   };
   const living = nodes.filter(({ isAlive, state }) => isAlive && state !== 'removed');

@@ -381,8 +381,15 @@ function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | nu
 }
 
 /** The advice to add a node first, if `node remove` would be rejected because too few nodes would remain. */
-function replacementFirst({ id }: NodeInfo, cluster: ClusterResponse): string {
-  return isNeeded(cluster, id) ? 'start a replacement with --join and then ' : '';
+function replacementFirst({ id, labels }: NodeInfo, cluster: ClusterResponse): string {
+  const canTakeOver = (other: NodeInfo): boolean =>
+    other.state === 'up' &&
+    other.isAlive &&
+    other.id !== id &&
+    machineOf(other.labels, other.id) === machineOf(labels, id);
+  return isNeeded(cluster, id) && !cluster.nodes.some(canTakeOver)
+    ? 'start a replacement with --join and then '
+    : '';
 }
 
 /** Whether too few machines would remain if the node left, together with the other processes of its server. */

@@ -84,6 +84,7 @@ export const FINDING_KINDS = [
   'prefix_conflicts',
   'backup_old',
   'archive_behind',
+  'copy_unfinished',
   'follower_stopped',
   'follower_behind',
   'restore_unfinished',

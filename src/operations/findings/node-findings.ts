@@ -12,6 +12,7 @@ import {
   diskFailuresOf,
   loadingOf,
   membersKnownTo,
+  ruleReportsOf,
   secretProblemsOf,
 } from '../node-status.js';
 import { bytesText, count, durationText } from '../text.js';
@@ -418,7 +419,7 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
     const what = `the cluster is rejecting writes: memory is full in ${count(full, 'shard')}, led by ${leaders}`;
     if (resets.length > 0) yield problem('memory_full', what, more, ...resets);
     else if (isEvicting) {
-      const next = `${more}. Eviction is on, but the policy or the prefix rules protect the remaining keys`;
+      const next = `${more}. If you have just turned on eviction, check again in a minute. Otherwise, the policy or the prefix rules protect the remaining keys`;
       yield problem('memory_full', what, next, 'quorate config get eviction.policy', 'quorate rules list');
     } else {
       const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
@@ -429,7 +430,9 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
   if (evicted > 0) {
     const what = `${evictors}: ${count(evicted, 'key')} evicted in the last minute to free memory`;
     const next = `if you need to keep every key, ${more}. To reject writes instead of evicting keys`;
-    yield isEvicting
+    const rules = ruleReportsOf(nodes.map(({ status }) => status));
+    const hasEvictingRule = rules.some(({ evict }) => evict !== null && evict !== 'never');
+    yield isEvicting || !hasEvictingRule
       ? notice('keys_evicted', what, next, 'quorate config set eviction.policy none')
       : notice(
           'keys_evicted',

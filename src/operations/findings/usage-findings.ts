@@ -118,21 +118,28 @@ export function findInArchive({ cluster }: Facts): Finding[] {
 /** The same as in the alert `QuorateFollowerBehind`. */
 const FOLLOW_LAG_MS_MAX = 60_000;
 
-/** Checks a cluster that `quorate follow` or `quorate import --follow` keeps up to date. */
-export function findInFollowing({ settings, nodes }: Facts): Finding[] {
+/** Checks a cluster that `quorate import` or `quorate follow` is copying into. */
+export function findInFollowing({ cluster, settings, nodes }: Facts): Finding[] {
   const readOnly = parseReadOnly(settings.get('readOnly') ?? 'off');
-  if (readOnly === null || readOnly.writer === 0) return [];
+  if (cluster === null || readOnly === null || readOnly.writer === 0) return [];
   if (settings.get('readOnly.history') === LOST_HISTORY) {
     const what = 'this cluster no longer follows its source, because the source may have lost data';
     return [problem('follower_stopped', what, lostHistoryChoices('the command that followed it'))];
   }
-  const lagMs = 1000 * Math.max(0, ...nodes.map(({ metrics }) => metrics?.max('follow_lag_seconds') ?? 0));
+  if (cluster.copiedUpToMs === 0) {
+    const next = 'if the command that makes the copy is no longer running, run it again';
+    return [notice('copy_unfinished', `the cluster is read-only: ${cluster.readOnly}`, next)];
+  }
+  // A node that is cut off would measure the lag of its own view.
+  const coordinator = nodes.find(({ id }) => id === cluster.coordinator);
+  const lagMs = 1000 * (coordinator?.metrics?.max('follow_lag_seconds') ?? 0);
   if (lagMs <= FOLLOW_LAG_MS_MAX) return [];
   return [
     problem(
       'follower_behind',
       `this cluster is ${durationText(lagMs)} behind the source that it follows`,
-      'check that `quorate follow` or `quorate import --follow` is running, and can reach both the source and this cluster',
+      'check that `quorate follow` or `quorate import --follow` is running, and can reach both the source and this cluster. ' +
+        'If it has to rescan a Redis that reports no changes, it stays this far behind until you promote the cluster',
     ),
   ];
 }

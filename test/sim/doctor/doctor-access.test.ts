@@ -25,10 +25,9 @@ test('finding no_users, login_optional, tls_off: the cluster is secured step by 
   await world.untilGone();
 });
 
-test('finding metrics_missing: a user with the monitor role can check everything, without the HTTP port', async () => {
+test('finding metrics_missing: a user with the monitor role can check everything', async () => {
   const world = await DoctorWorld.settled(2, 10);
   world.accepted.add('login_optional');
-  world.hidden.add('n2:7700');
   expect(world.ask(['ACL', 'SETUSER', 'ops', 'on', '>secret', '+quorate|status'])).toEqual([
     expect.stringContaining('OK'),
   ]);

@@ -3,9 +3,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import type { Finding } from '../../../src/operations/findings/finding.js';
+import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
+import { stateOf } from '../../support/clients/cluster-keys.js';
 import { FollowingWorld, type SimulatedCommand } from '../worlds/following-world.js';
 
+/** The simulated standby is one node without users or TLS. */
+const USUAL_KINDS: readonly FindingKind[] = ['no_users', 'tls_off', 'too_few_replicas'];
 const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-doctor-following-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 
@@ -16,10 +19,26 @@ async function follow(world: FollowingWorld, stateFile: string): Promise<Simulat
   return follower;
 }
 
-async function problemsOf(world: FollowingWorld): Promise<Finding[]> {
+async function findingsOf(world: FollowingWorld): Promise<Finding[]> {
   const { findings } = JSON.parse((await world.run('doctor --json')).out) as { findings: Finding[] };
-  return findings.filter(({ kind, severity }) => severity === 'problem' && kind !== 'no_users');
+  return findings.filter(({ kind }) => !USUAL_KINDS.includes(kind));
 }
+
+test('finding copy_unfinished: the follower that died during its first copy is started again', () => {
+  const world = new FollowingWorld(2, 1);
+  return world.play(async (source) => {
+    await world.write(
+      source,
+      Array.from({ length: 2_000 }, (_, i) => stateOf(`key:${i}`, 'x')),
+    );
+    const killed = world.start(`follow source:1 --state-file ${path.join(directory, 'unfinished')}`);
+    while (!(await world.run('config get readOnly')).out.includes('follows')) await world.target.sleep(2);
+    killed.kill();
+    expect(await findingsOf(world)).toMatchObject([{ kind: 'copy_unfinished', severity: 'notice' }]);
+    await follow(world, 'unfinished');
+    await world.until(async () => (await findingsOf(world)).length === 0);
+  });
+});
 
 test('finding follower_behind: the follower is started again', () => {
   const world = new FollowingWorld(1, 1);
@@ -27,12 +46,12 @@ test('finding follower_behind: the follower is started again', () => {
     await source.set('a', 1);
     const follower = await follow(world, 'behind');
     await world.target.sleep(70_000);
-    expect(await problemsOf(world)).toEqual([]);
+    expect(await findingsOf(world)).toEqual([]);
     follower.kill();
     await world.target.sleep(70_000);
-    expect(await problemsOf(world)).toMatchObject([{ kind: 'follower_behind' }]);
+    expect(await findingsOf(world)).toMatchObject([{ kind: 'follower_behind' }]);
     await follow(world, 'behind');
-    await world.until(async () => (await problemsOf(world)).length === 0);
+    await world.until(async () => (await findingsOf(world)).length === 0);
   });
 });
 
@@ -48,12 +67,12 @@ test.each(['promote --force', 'config reset readOnly.history'])(
       for (const machine of cluster.machines) cluster.crash(machine, 'power');
       for (const machine of cluster.machines) cluster.start(machine);
       await follower.ended;
-      expect(await problemsOf(world)).toMatchObject([
+      expect(await findingsOf(world)).toMatchObject([
         { kind: 'follower_stopped', next: expect.stringContaining(`\`quorate ${choice}\``) as string },
       ]);
       await world.run(`${choice} --yes`);
       if (choice.startsWith('config')) await follow(world, choice.replaceAll(' ', '-'));
-      expect(await problemsOf(world)).toEqual([]);
+      expect(await findingsOf(world)).toEqual([]);
     });
   },
 );

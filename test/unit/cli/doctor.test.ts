@@ -346,6 +346,14 @@ describe('servers with several processes', () => {
     expect(needsReplacement('a', 'b')).toEqual([true, true]);
     expect(needsReplacement('c')).toEqual([false, false]);
   });
+
+  it('need no replacement for one lost process', () => {
+    const nodes = ['a', 'b', 'c', 'c'].map((name, i) =>
+      makeNode(i + 1, { labels: [`${MACHINE_LABEL}${name}`], isAlive: i !== 2 }),
+    );
+    const facts = makeFacts('', { cluster: makeCluster({ nodes }), nodes: silent(makeFacts(), 3) });
+    expect(adviceOn('node_down', facts)).toEqual([expect.stringMatching(/permanently lost, remove node 3$/)]);
+  });
 });
 
 describe('the command', () => {
