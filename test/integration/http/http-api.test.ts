@@ -202,10 +202,11 @@ describe('administration', () => {
     const served = new Set(
       api.operations.map(({ path }) => /^\/v1\/admin\/([^/]+)/.exec(path)?.[1]?.replaceAll('-', '')),
     );
-    // `/v1/load` has the results of `nodeLoad` for all nodes.
-    const withoutRoute = [...NODE_ONLY_CALLS, ...BACKUP_METHODS, 'hello', 'nodeLoad'];
     for (const method of Object.keys(CONTROL_CALLS) as ControlMethod[])
-      expect([method, served.has(method.toLowerCase())]).toEqual([method, !withoutRoute.includes(method)]);
+      expect([method, served.has(method.toLowerCase())]).toEqual([
+        method,
+        !NODE_ONLY_CALLS.has(method) && !BACKUP_METHODS.includes(method) && method !== 'hello',
+      ]);
   });
 
   it('responds as the OpenAPI document specifies', async () => {
@@ -216,6 +217,9 @@ describe('administration', () => {
         nodeId: atNode,
         json: { nodeId: atNode },
       });
+    expect((await api.call('nodeLoad', { atNode: 2, withMetricsPage: true })).body).toMatchObject({
+      metricsPage: expect.stringContaining('quorate_disk_free_bytes') as string,
+    });
     expect((await api.call('checkpoint', { body: { group: 1, timeoutMs: 60_000 } })).body).toMatchObject({
       group: 1,
     });

@@ -23,7 +23,7 @@ import { ADMIN_SUMMARIES, FIELD_DESCRIPTIONS } from './admin-texts.js';
 export const ADMIN_PATH = '/v1/admin/';
 
 /** Calls that concern a single node. The `atNode` parameter selects the node. */
-const PER_NODE_CALLS: readonly ControlMethod[] = ['status', 'traceKey'];
+const PER_NODE_CALLS: readonly ControlMethod[] = ['status', 'traceKey', 'nodeLoad'];
 const AT_NODE = 'The node to query. Default: the node that receives the request.';
 
 type Fields = Record<string, unknown>;

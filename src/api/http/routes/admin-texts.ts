@@ -36,6 +36,7 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   status: 'Read the status of a node and its replicas',
   'top-keys': 'List the most frequently used keys and the largest keys',
   'log-level': "Read a node's log levels (GET), or change them temporarily (POST)",
+  'node-load': "Read a node's recent load, how much data it holds, and its metrics",
   'node-report': "Read a node's version, settings, metrics and recent log lines",
   'place/list': 'List the prefixes and databases that are placed in one shard',
   'place/add': 'Keep the keys of a prefix or a database in one shard',
