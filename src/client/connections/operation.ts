@@ -240,11 +240,19 @@ export function supersededError(rejection: QuorateError): QuorateError {
 
 /**
  * The error for an operation whose deadline passed while it was waiting to be sent. `rejection` is why the last attempt
- * failed, if there was one. `unreachable` is why no node can be reached, or empty if one can.
+ * failed, if there was one. `unreachable` is why no node can be reached, or empty if one can. `isHeld` is true if the
+ * operation was waiting for an earlier one on its keys.
  */
-export function notSentInTime(rejection: QuorateError | null, unreachable = ''): QuorateError {
+export function notSentInTime(
+  rejection: QuorateError | null,
+  unreachable = '',
+  isHeld = false,
+): QuorateError {
   if (rejection === null) {
-    return deadlinePassed('before the operation could be sent', unreachable);
+    const when = isHeld
+      ? 'while waiting for earlier calls on the same keys'
+      : 'before the operation could be sent';
+    return deadlinePassed(when, unreachable);
   }
   if (rejection.code === 'OUTCOME_UNKNOWN' || rejection.code === 'UNAUTHENTICATED') return rejection;
   return new QuorateError(

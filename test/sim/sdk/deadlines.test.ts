@@ -120,3 +120,17 @@ test.for(['miss', 'stale'] as const)('with %s, the fallback completes within the
     expect(await calls).toEqual([undefined, 'loaded']);
   })(),
 );
+
+test(
+  'a call that times out behind a cross-shard write on its key says so',
+  playing(async (cache, world) => {
+    const write = (): Promise<unknown> => cache.eval('return 1', { keys: ['a', 'b'] });
+    await write();
+    pauseAll(world);
+    void write().catch(() => undefined);
+    await expect(cache.increment('a', 1, { deadline: 200 })).rejects.toMatchObject({
+      code: 'DEADLINE_EXCEEDED',
+      message: 'the deadline passed while waiting for earlier calls on the same keys',
+    });
+  }),
+);
