@@ -120,17 +120,18 @@ export class CommandReplies {
     return why !== null;
   }
 
-  /** Fails a command that couldn't be sent in time. */
+  /** Fails a command that couldn't be sent in time. Its shard may have a leader that rejected it, or that this node can't reach. */
   failUnsent(pendingIndex: number): void {
     const { table, busy } = this.deps;
     const handle = table.handleOf(pendingIndex);
-    const connection = table.queueOf(pendingIndex).session?.shards.get(table.shardOf(pendingIndex));
+    const shard = table.shardOf(pendingIndex);
+    const connection = table.queueOf(pendingIndex).session?.shards.get(shard);
     if (connection ? table.lacksRoomForReply(pendingIndex) : table.has(pendingIndex, Mark.waitsForClient))
       this.failUnread(handle);
     else if (table.has(pendingIndex, Mark.waitsForRoom) || connection?.lacksRoom === true)
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
-    else if (busy.has(table.shardOf(pendingIndex))) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);
-    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(pendingIndex)} has no leader`);
+    else if (busy.has(shard)) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);
+    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `timed out waiting for a leader of shard ${shard}`);
   }
 
   /** Fails a command that timed out while waiting for room for its reply. */
