@@ -1,4 +1,4 @@
-/** The client libraries of the failover run. Each gets its addresses, and no other option. */
+/** The client libraries of the failover run. Each gets its addresses, and no other option unless the run asks. */
 import { spawn, spawnSync } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
@@ -23,8 +23,8 @@ export function whyClientIsMissing(): string | null {
   return status === 0 ? null : 'redis-py is not installed (apt-get install python3-redis)';
 }
 
-export async function startSdk(endpoints: readonly string[]): Promise<Client> {
-  const cache = await connect({ endpoints });
+export async function startSdk(endpoints: readonly string[], deadlineMs?: number): Promise<Client> {
+  const cache = await connect(deadlineMs === undefined ? { endpoints } : { endpoints, deadline: deadlineMs });
   return { send: sendWithSdk(cache), close: () => void cache.close() };
 }
 

@@ -32,6 +32,8 @@ export interface FailoverOptions {
   readonly faults: number;
   /** If false, the Redis clients use a load balancer, and the SDK is left out. */
   readonly usesProxy: boolean;
+  /** Replaces the default request timeout of the nodes, and the SDK's default deadline. */
+  readonly timeoutMs?: number;
   readonly note: (line: string) => void;
 }
 
@@ -51,7 +53,9 @@ interface Application {
 }
 
 export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): Promise<FailoverOutcome> {
-  const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
+  const { timeoutMs } = options;
+  const settings = timeoutMs === undefined ? [] : ['--limits-request-timeout-ms', String(timeoutMs)];
+  const servers = { program: sandbox.program, settings, access: OPEN_ACCESS };
   const cluster = await ChaosCluster.begin(sandbox, NODES.length, options.note, servers, FIRST_SHARDS);
   const balancer = await Balancer.start(portOf(cluster, 1));
   // In every other stage, half of the transactions and scripts cross shards. The other faults find a whole pipeline of writes
@@ -77,7 +81,8 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
           : connectionsOf(proxy, cluster),
       );
     }
-    if (options.usesProxy) add('sdk', await startSdk(cluster.grpcAddresses), () => shardsLedBy(cluster));
+    if (options.usesProxy)
+      add('sdk', await startSdk(cluster.grpcAddresses, timeoutMs), () => shardsLedBy(cluster));
     await runStages(cluster, balancer, applications, options);
     await cluster.settle();
     const splits = shardsWithSlots((await clusterOf(cluster)).shards).length - FIRST_SHARDS;

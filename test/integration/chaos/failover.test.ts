@@ -1,4 +1,8 @@
-/** A short run of `npm run e2e -- failover`. .ci/nightly runs it at full size. */
+/**
+ * A short run of `npm run e2e -- failover`. A call on a hot key takes up to 50 round trips, so whether it meets the default
+ * deadline depends on how busy the machine is. test/sim/sdk/hot-keys.test.ts checks that deadline in simulated time, and
+ * .ci/nightly in the full run, which has the machine to itself.
+ */
 import { expect, it, onTestFinished } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
@@ -10,15 +14,20 @@ it('the SDK, and ioredis and redis-py behind the proxy, run each call once while
   if (missing !== null) context.skip(missing);
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
+  const notes: string[] = [];
   const outcome = await runFailovers(sandbox, {
     calls: 1_000,
     faults: 3,
     usesProxy: true,
-    note: () => undefined,
+    timeoutMs: 60_000,
+    note: (line) => notes.push(`${performance.now().toFixed(0)} ms: ${line}`),
   });
   const flawless = { calls: 1_000, duplicated: 0, lost: 0, wrongReplies: 0 };
   expect(outcome).toMatchObject({ clients: [flawless, flawless, flawless], splits: 1 });
-  expect(outcome.clients.flatMap(({ failures }) => failures)).toEqual([]);
+  expect(
+    outcome.clients.flatMap(({ failures }) => failures),
+    notes.join('\n'),
+  ).toEqual([]);
   for (const { hits, crossing, calls } of outcome.clients) {
     expect(hits).toBeGreaterThan(0);
     expect(crossing).toBeGreaterThanOrEqual(CROSSING_RATIO_MIN * calls);

@@ -3,9 +3,19 @@ import { expect, test } from 'vitest';
 
 import type { Reply } from '../../../chaos/clients/resp-client.js';
 import { NumberedCalls, sendWithSdk } from '../../../chaos/workloads/numbered-calls.js';
+import { META_GROUP } from '../../../src/base/index.js';
+import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
+import { splitting } from '../slot-migrations/requests.js';
+import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 
 const [CALLS, CALLERS] = [400, 50];
+const FAULT_MS = 4_000;
+const ROUND_TRIP_MS = 20;
+/** How long the slowest call takes without a fault, because it waits for the earlier calls on its list. */
+const QUEUE_ROUND_TRIPS = 50;
+/** What a fault may add. Most of it is the time until the shards release the locks of the failed node's transactions. */
+const RECOVERY_MS_MAX = RESOLVE_AFTER_MS + 750;
 
 test('cross-shard calls on hot keys share log entries, and outlast a failover with the default deadline', async () => {
   const world = new CacheWorld({ requestTimeoutMs: 5_000 });
@@ -35,3 +45,59 @@ test('cross-shard calls on hot keys share log entries, and outlast a failover wi
     expect(counts.failures).toEqual([]);
   });
 });
+
+/** The failover run's faults. Clients still reach a node that is cut off. */
+const FAULTS = {
+  async kill(world, machine) {
+    world.cluster.crash(machine, 'kill');
+    await world.sleep(1_000);
+    world.cluster.start(machine);
+  },
+  async pause(world, machine) {
+    world.cluster.pause(machine);
+    await world.sleep(FAULT_MS);
+    world.cluster.resume(machine);
+  },
+  async partition(world, machine) {
+    for (const other of world.cluster.machines)
+      if (other !== machine) world.network.cut(machine.nodeId, other.nodeId);
+    await world.sleep(FAULT_MS);
+    world.network.heal();
+  },
+} satisfies Record<string, (world: CacheWorld, machine: Machine) => Promise<void>>;
+
+const STAGES = [1, 2].flatMap((shard) =>
+  (['kill', 'pause', 'partition'] as const).map((fault) => ({ fault, shard })),
+);
+
+test.for(STAGES)(
+  "during a split, no call waits out a $fault of shard $shard's leader",
+  ({ fault, shard }) => {
+    const world = new CacheWorld({ shards: 2, requestTimeoutMs: 5_000 });
+    world.network.setQuality({ delayMs: [ROUND_TRIP_MS * 0.4, ROUND_TRIP_MS * 0.6] });
+    return world.play(async () => {
+      const clients = await Promise.all(
+        ['a', 'b', 'c'].map(async (name) => ({
+          cache: await world.connect(),
+          calls: new NumberedCalls(name, (number) => number % 8 < 4),
+        })),
+      );
+      const split = { ...splitting(1), dryRun: false, forwarded: false };
+      world.cluster.call(world.leaderOf(META_GROUP), 'manage', split, () => undefined);
+      let longestMs = 0;
+      const callers = clients.flatMap(({ cache, calls }) =>
+        Array.from({ length: CALLERS }, async () => {
+          while (calls.started < CALLS)
+            longestMs = Math.max(longestMs, await world.timeOf(calls.call(sendWithSdk(cache))));
+        }),
+      );
+      while (clients.every(({ calls }) => calls.finished < 2 * CALLERS)) await world.sleep(1);
+      await Promise.all([FAULTS[fault](world, world.leaderOf(shard)), ...callers]);
+      for (const { cache, calls } of clients) {
+        const counts = await calls.audit(([name = '', ...words]) => cache.call<Reply>(name, ...words));
+        expect(counts).toMatchObject({ duplicated: 0, lost: 0, wrongReplies: 0, failures: [] });
+      }
+      expect(longestMs).toBeLessThan(RECOVERY_MS_MAX + QUEUE_ROUND_TRIPS * ROUND_TRIP_MS);
+    });
+  },
+);
