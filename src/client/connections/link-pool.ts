@@ -185,7 +185,7 @@ export class LinkPool {
 
   /**
    * Opens one more stream, unless one was opened a moment ago. It prefers the address that sent the map, then the
-   * address with the fewest failures.
+   * address with the fewest failures. A node that is cut off still sends maps, so it loses that preference once it is suspect.
    */
   private openAnother(now: MonoMs): void {
     for (const { state, openingSince } of this.links.values()) {
@@ -198,7 +198,7 @@ export class LinkPool {
       const link = this.linkTo(addresses[(first + i) % addresses.length] as string);
       if (!link.mayOpen(now)) continue;
       if (best === null || link.failures < best.failures) best = link;
-      if (link.address === this.mapAddress) {
+      if (link.address === this.mapAddress && !link.wasSuspect) {
         best = link;
         break;
       }

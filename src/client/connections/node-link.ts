@@ -70,6 +70,8 @@ export class NodeLink {
   parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
+  /** An earlier stream was closed while the node was suspect, and the node has sent nothing since. */
+  wasSuspect = false;
   /** The stream gets no more operations (see `LinkPool.retire`). */
   isRetired = false;
   /** The stream's buffer is full. */
@@ -138,7 +140,7 @@ export class NodeLink {
       onMessage: (bytes) => {
         if (!isCurrent()) return;
         this.failures = 0;
-        this.isSuspect = false;
+        this.isSuspect = this.wasSuspect = false;
         this.waitingSince = this.ports.clock.monoMs();
         this.owner.onMessage(this, bytes);
       },
@@ -168,6 +170,7 @@ export class NodeLink {
     this.stream = null;
     this.parts = new ReplyParts();
     this.state = 'idle';
+    this.wasSuspect ||= this.isSuspect;
     this.isSuspect = false;
   }
 

@@ -179,6 +179,21 @@ describe('silent nodes', () => {
     expect(world.cluster.node(1).seen).toHaveLength(2);
   });
 
+  it.for([2, 3])(
+    'a read tries every node before it returns to the one that sends its maps (%i is silent too)',
+    async (other) => {
+      const world = new ClientWorld();
+      world.cluster.map = world.cluster.mapOf(1, 1, [1]);
+      const client = await world.client({ endpoints: [world.cluster.node(1).address] });
+      outcomeOf(client.get('warm'));
+      await world.run(20);
+      for (const node of [1, other]) world.cluster.node(node).isSilent = true;
+      const read = outcomeOf(client.get('k'));
+      await world.run(5000);
+      expect([read.state, world.cluster.node(1).keysSeen()]).toEqual(['ok', ['warm', 'k']]);
+    },
+  );
+
   it('a read waits behind a write of its shard, whatever the node does', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).isSilent = true;
