@@ -240,17 +240,17 @@ export function supersededError(rejection: QuorateError): QuorateError {
 
 /**
  * The error for an operation whose deadline passed while it was waiting to be sent. `rejection` is why the last attempt
- * failed, if there was one. `unreachable` is why no node can be reached, or empty if one can. `isHeld` is true if the
- * operation was waiting for an earlier one on its keys.
+ * failed, if there was one. `unreachable` is why no node can be reached, or empty if one can. `wasHeld` is true if the
+ * operation has had to wait for an earlier one on its keys.
  */
 export function notSentInTime(
   rejection: QuorateError | null,
   unreachable = '',
-  isHeld = false,
+  wasHeld = false,
 ): QuorateError {
   if (rejection === null) {
-    const when = isHeld
-      ? 'while waiting for earlier calls on the same keys'
+    const when = wasHeld
+      ? 'after waiting for earlier calls on its keys'
       : 'before the operation could be sent';
     return deadlinePassed(when, unreachable);
   }

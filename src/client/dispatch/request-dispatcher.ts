@@ -625,12 +625,13 @@ export class RequestDispatcher {
     const next = table.visitDue(now, (pendingIndex) => {
       if (queues.renewDeadline(pendingIndex, now)) return;
       if (this.isReplyArriving(pendingIndex)) return table.setDeadline(pendingIndex, now + CHECK_STREAMS_MS);
-      const place = table.placeOf(pendingIndex);
+      const wasSent = table.placeOf(pendingIndex) === Place.sent;
+      const wasHeld = queues.wasHeld(pendingIndex);
       const rejection = table.rejectionOf(pendingIndex) ?? this.loginRejection;
       const address = queues.queueOf(pendingIndex).stream?.address ?? '';
       const operation = this.abandon(pendingIndex);
-      if (place === Place.sent) operation.onFailure(noReplyInTime(operation, address));
-      else operation.onFailure(notSentInTime(rejection, this.whyUnreachable, place === Place.held));
+      if (wasSent) operation.onFailure(noReplyInTime(operation, address));
+      else operation.onFailure(notSentInTime(rejection, this.whyUnreachable, wasHeld));
     });
     this.deadlineTimer.fireBy(Math.max(next, now + SWEEP_MS_MIN));
     this.scheduleTurn();

@@ -163,6 +163,8 @@ export class ShardQueues<Stream> {
   private sendableUpTo = Infinity;
   /** The pending operations that have ever been held or unordered. While there are none, no key has to be looked up. */
   private readonly outOfLine = new Set<number>();
+  /** Those of them that have been held. */
+  private readonly onceHeld = new Set<number>();
   /** The held operations, by the operation that they wait for. Some may have ended since. */
   private readonly waiters = new Map<number, Set<number>>();
 
@@ -357,8 +359,13 @@ export class ShardQueues<Stream> {
       : table.findEarlierOnKeys(pendingIndex, (other) => !isAhead(other));
     if (earlier === NO_INDEX) return false;
     waiters.set(earlier, (waiters.get(earlier) ?? new Set<number>()).add(pendingIndex));
+    this.onceHeld.add(pendingIndex);
     this.move(pendingIndex, queue, Place.held);
     return true;
+  }
+
+  wasHeld(pendingIndex: number): boolean {
+    return this.onceHeld.has(pendingIndex);
   }
 
   /** Returns an operation below this number that is held or has stepped aside, or `NO_INDEX`. */
@@ -415,7 +422,8 @@ export class ShardQueues<Stream> {
     const rejection = table.rejectionOf(pendingIndex);
     if (rejection !== null && !table.isInDoubt(pendingIndex) && this.isSuperseded(pendingIndex))
       return supersededError(rejection);
-    return this.renewDeadline(pendingIndex, now) ? null : notSentInTime(rejection);
+    if (this.renewDeadline(pendingIndex, now)) return null;
+    return notSentInTime(rejection, '', this.wasHeld(pendingIndex));
   }
 
   /** Returns false if the operation's deadline has passed. The default deadline restarts while its shard is busy. */
@@ -509,7 +517,7 @@ export class ShardQueues<Stream> {
       this.markSuperseded(pendingIndex, queue);
     if (place === Place.sent) this.removeSent(pendingIndex, queue, operation);
     else table.remove(listOf(queue, place), pendingIndex);
-    if (this.outOfLine.size > 0) this.outOfLine.delete(pendingIndex);
+    if (this.outOfLine.size > 0 && this.outOfLine.delete(pendingIndex)) this.onceHeld.delete(pendingIndex);
     if (this.waiters.size > 0) this.wakeWaitersOf(pendingIndex);
     if (queue.isLosingKeys) this.markReady(queue);
     if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();

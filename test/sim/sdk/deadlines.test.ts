@@ -121,16 +121,16 @@ test.for(['miss', 'stale'] as const)('with %s, the fallback completes within the
   })(),
 );
 
-test(
-  'a call that times out behind a cross-shard write on its key says so',
-  playing(async (cache, world) => {
-    const write = (): Promise<unknown> => cache.eval('return 1', { keys: ['a', 'b'] });
-    await write();
-    pauseAll(world);
-    void write().catch(() => undefined);
-    await expect(cache.increment('a', 1, { deadline: 200 })).rejects.toMatchObject({
-      code: 'DEADLINE_EXCEEDED',
-      message: 'the deadline passed while waiting for earlier calls on the same keys',
-    });
-  }),
+test.for([200, 5000])(
+  'calls that time out behind a cross-shard write on their key after %i ms say so',
+  (deadline) =>
+    playing(async (cache, world) => {
+      const write = (): Promise<unknown> => cache.eval('return 1', { keys: ['a', 'b'] });
+      await write();
+      pauseAll(world);
+      void write().catch(() => undefined);
+      const calls = [1, 2, 3].map(() => cache.increment('a', 1, { deadline }).catch(String));
+      for (const error of await Promise.all(calls))
+        expect(error).toMatch(/the deadline passed after waiting for earlier calls on its keys/);
+    })(),
 );
