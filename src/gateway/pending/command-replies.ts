@@ -131,7 +131,7 @@ export class CommandReplies {
     else if (table.has(pendingIndex, Mark.waitsForRoom) || connection?.lacksRoom === true)
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
     else if (busy.has(shard)) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);
-    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `timed out waiting for a leader of shard ${shard}`);
+    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `no leader of shard ${shard} took the command in time`);
   }
 
   /** Fails a command that timed out while waiting for room for its reply. */
