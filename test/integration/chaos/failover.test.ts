@@ -3,7 +3,7 @@
  * deadline depends on how busy the machine is. test/sim/sdk/hot-keys.test.ts checks that deadline in simulated time, and
  * .ci/nightly in the full run, which has the machine to itself.
  */
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFailed, onTestFinished } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { whyClientIsMissing } from '../../failover/clients.js';
@@ -15,6 +15,7 @@ it('the SDK, and ioredis and redis-py behind the proxy, run each call once while
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
   const notes: string[] = [];
+  onTestFailed(() => console.log(notes.join('\n')));
   const outcome = await runFailovers(sandbox, {
     calls: 1_000,
     faults: 3,
@@ -24,10 +25,7 @@ it('the SDK, and ioredis and redis-py behind the proxy, run each call once while
   });
   const flawless = { calls: 1_000, duplicated: 0, lost: 0, wrongReplies: 0 };
   expect(outcome).toMatchObject({ clients: [flawless, flawless, flawless], splits: 1 });
-  expect(
-    outcome.clients.flatMap(({ failures }) => failures),
-    notes.join('\n'),
-  ).toEqual([]);
+  expect(outcome.clients.flatMap(({ failures }) => failures)).toEqual([]);
   for (const { hits, crossing, calls } of outcome.clients) {
     expect(hits).toBeGreaterThan(0);
     expect(crossing).toBeGreaterThanOrEqual(CROSSING_RATIO_MIN * calls);

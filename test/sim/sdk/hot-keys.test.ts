@@ -4,8 +4,8 @@ import { expect, test } from 'vitest';
 import type { Reply } from '../../../chaos/clients/resp-client.js';
 import { NumberedCalls, sendWithSdk } from '../../../chaos/workloads/numbered-calls.js';
 import { META_GROUP } from '../../../src/base/index.js';
-import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
 import { splitting } from '../slot-migrations/requests.js';
+import { currentStep } from '../slot-migrations/steps.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 
@@ -15,7 +15,7 @@ const ROUND_TRIP_MS = 20;
 /** How long the slowest call takes without a fault, because it waits for the earlier calls on its list. */
 const QUEUE_ROUND_TRIPS = 50;
 /** What a fault may add. Most of it is the time until the shards release the locks of the failed node's transactions. */
-const RECOVERY_MS_MAX = RESOLVE_AFTER_MS + 750;
+const RECOVERY_MS_MAX = 2_250;
 
 test('cross-shard calls on hot keys share log entries, and outlast a failover with the default deadline', async () => {
   const world = new CacheWorld({ requestTimeoutMs: 5_000 });
@@ -50,7 +50,7 @@ test('cross-shard calls on hot keys share log entries, and outlast a failover wi
 const FAULTS = {
   async kill(world, machine) {
     world.cluster.crash(machine, 'kill');
-    await world.sleep(1_000);
+    await world.sleep(FAULT_MS);
     world.cluster.start(machine);
   },
   async pause(world, machine) {
@@ -91,12 +91,15 @@ test.for(STAGES)(
             longestMs = Math.max(longestMs, await world.timeOf(calls.call(sendWithSdk(cache))));
         }),
       );
-      while (clients.every(({ calls }) => calls.finished < 2 * CALLERS)) await world.sleep(1);
+      while (currentStep(world.checkers) !== 'sealed') await world.sleep(0.5);
+      for (const { calls } of clients) expect(calls.started).toBeLessThan(CALLS);
       await Promise.all([FAULTS[fault](world, world.leaderOf(shard)), ...callers]);
       for (const { cache, calls } of clients) {
         const counts = await calls.audit(([name = '', ...words]) => cache.call<Reply>(name, ...words));
         expect(counts).toMatchObject({ duplicated: 0, lost: 0, wrongReplies: 0, failures: [] });
       }
+      while (currentStep(world.checkers) !== null) await world.sleep(100);
+      expect(world.checkers.truth.state?.shards).toHaveLength(3);
       expect(longestMs).toBeLessThan(RECOVERY_MS_MAX + QUEUE_ROUND_TRIPS * ROUND_TRIP_MS);
     });
   },
