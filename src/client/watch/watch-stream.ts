@@ -58,6 +58,8 @@ export class WatchStream {
   private stream: ClientStream | null = null;
   private cancelTimer: CancelTimer | null = null;
   private address = '';
+  /** The addresses that the stream has left since all shards last responded. */
+  private readonly left = new Set<string>();
   private turn: number;
   /**
    * The number of streams lost since the last response. `rejections` counts those that failed with one of
@@ -96,8 +98,8 @@ export class WatchStream {
     return this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId;
   }
 
-  /** Starts the stream, or resumes it after `close`. `address` defaults to the node that sent the shard map. */
-  open(address = this.deps.dispatcher.mapAddress): void {
+  /** Starts the stream, or resumes it after `close`. `address` defaults to the last one, or to the node that sent the shard map. */
+  open(address = this.address || this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
     this.address = address || this.nextAddress();
     const stream = this.deps.transport.openWatch(this.address, {
@@ -148,11 +150,14 @@ export class WatchStream {
     this.stream = null;
   }
 
-  /** Skips the last address, unless it is the only one. */
+  /** Tries all other addresses before it goes back to one. */
   private nextAddress(): string {
-    const addresses = this.deps.dispatcher.addresses();
-    if (addresses[this.turn % addresses.length] === this.address) this.turn++;
-    return addresses[this.turn++ % addresses.length] as string;
+    const { left } = this;
+    const others = this.deps.dispatcher.addresses().filter((address) => address !== this.address);
+    if (others.every((address) => left.has(address))) left.clear();
+    left.add(this.address);
+    const untried = others.filter((address) => !left.has(address));
+    return untried[this.turn++ % untried.length] ?? this.address;
   }
 
   private probeRegularly(): void {
@@ -189,6 +194,7 @@ export class WatchStream {
     if (response.probe === 0 || stream !== this.stream) return;
     // All shards have responded. Clear the whole set, because the node's list of shards may differ from this client's.
     this.silent.clear();
+    this.left.clear();
     this.owner.onComplete?.(response.probe - 1);
   }
 

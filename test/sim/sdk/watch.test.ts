@@ -325,3 +325,23 @@ test.for([
     ).toBe(outcome);
   })(),
 );
+
+test('a watch tries every node before it goes back to one', () => {
+  const world = new CacheWorld();
+  return world.play(async () => {
+    const opened = new Map<string, string[]>();
+    for (const name of ['a', 'b', 'c', 'd', 'e', 'f']) {
+      const transport = world.network.cacheTransport(world.loop.owner());
+      const openWatch = transport.openWatch.bind(transport);
+      opened.set(name, []);
+      transport.openWatch = (address, handler) => (
+        opened.get(name)?.push(address),
+        openWatch(address, handler)
+      );
+      await (await world.connect({}, { transport })).watch().ready();
+    }
+    for (const machine of world.cluster.machines) world.cluster.pause(machine);
+    await world.sleep(10_000);
+    for (const addresses of opened.values()) expect(new Set(addresses.slice(0, 3)).size).toBe(3);
+  });
+});
