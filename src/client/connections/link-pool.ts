@@ -3,7 +3,7 @@
  * leader, then any open stream (every node serves every key), then whichever stream opens first.
  *
  * The addresses that nodes advertise may not be reachable from the client, as with container addresses seen from the
- * host. So the client also uses its configured endpoints, starting with the one that sent the shard map. If a stream
+ * host. So the client also uses its configured endpoints, usually first the one that sent the shard map. If a stream
  * hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also tries another address. It keeps retrying the leader's
  * address in the background.
  */
@@ -185,7 +185,8 @@ export class LinkPool {
 
   /**
    * Opens one more stream, unless one was opened a moment ago. It prefers the address that sent the map, then the
-   * address with the fewest failures. A node that is cut off still sends maps, so it loses that preference once it is suspect.
+   * address with the fewest recent failures. A node that is cut off still sends maps, so it loses that preference once it
+   * has been suspect.
    */
   private openAnother(now: MonoMs): void {
     for (const { state, openingSince } of this.links.values()) {
@@ -197,7 +198,7 @@ export class LinkPool {
     for (let i = 0; i < addresses.length; i++) {
       const link = this.linkTo(addresses[(first + i) % addresses.length] as string);
       if (!link.mayOpen(now)) continue;
-      if (best === null || link.failures < best.failures) best = link;
+      if (best === null || link.recentFailures(now) < best.recentFailures(now)) best = link;
       if (link.address === this.mapAddress && !link.wasSuspect) {
         best = link;
         break;

@@ -15,6 +15,7 @@ import { SendWindows, type InFlight } from './send-windows.js';
 const BATCH_OPERATIONS_MAX = 1024;
 const BATCH_BYTES_MAX = 256 * 1024;
 const REOPEN_BACKOFF = new Backoff(20, 1000);
+const FAILURES_COUNT_FOR_MS = 10_000;
 /**
  * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
  * difference between the two.
@@ -70,8 +71,9 @@ export class NodeLink {
   parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
-  /** An earlier stream was closed while the node was suspect, and the node has sent nothing since. */
+  /** An earlier stream was closed while the node was suspect, and no later stream has had a response. */
   wasSuspect = false;
+  private hasOpened = false;
   /** The stream gets no more operations (see `LinkPool.retire`). */
   isRetired = false;
   /** The stream's buffer is full. */
@@ -119,6 +121,11 @@ export class NodeLink {
     if (this.windows.remove(inFlight, bytes, isRead(operation))) this.owner.onRoom(this);
   }
 
+  /** `failures`, or 0 if they are old and the address has worked before, since the node has probably recovered. */
+  recentFailures(now: MonoMs): number {
+    return this.hasOpened && now - this.retryAt > FAILURES_COUNT_FOR_MS ? 0 : this.failures;
+  }
+
   mayOpen(now: MonoMs): boolean {
     return this.state === 'idle' && now >= this.retryAt;
   }
@@ -135,6 +142,7 @@ export class NodeLink {
       onOpen: () => {
         if (!isCurrent()) return;
         this.state = 'open';
+        this.hasOpened = true;
         this.owner.onRoom(this);
       },
       onMessage: (bytes) => {

@@ -194,6 +194,29 @@ describe('silent nodes', () => {
     },
   );
 
+  it("a node's failures of long ago don't keep a read on the silent nodes", async () => {
+    const { world, client } = await oneShard();
+    const lead = async (version: number, node: number): Promise<void> => {
+      world.cluster.publish(world.cluster.mapOf(1, version, [node]));
+      await world.run(20);
+      outcomeOf(client.get('warm'));
+      await world.run(20);
+    };
+    await lead(2, 2);
+    world.cluster.node(2).crash();
+    for (let i = 0; i < 30; i++) {
+      outcomeOf(client.get('warm'));
+      await world.run(200);
+    }
+    await lead(3, 1);
+    world.cluster.node(2).isUp = true;
+    await world.run(60_000);
+    for (const node of [1, 3]) world.cluster.node(node).isSilent = true;
+    const read = outcomeOf(client.get('k'));
+    await world.run(3000);
+    expect(read.state).toBe('ok');
+  });
+
   it('a read waits behind a write of its shard, whatever the node does', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).isSilent = true;
