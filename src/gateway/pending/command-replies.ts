@@ -120,7 +120,7 @@ export class CommandReplies {
     return why !== null;
   }
 
-  /** Fails a command that couldn't be sent in time. Its shard may have a leader that rejected it, or that this node can't reach. */
+  /** Fails a command that couldn't be sent in time. Its shard may have a leader that is new, or that this node can't reach. */
   failUnsent(pendingIndex: number): void {
     const { table, busy } = this.deps;
     const handle = table.handleOf(pendingIndex);

@@ -13,7 +13,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   OUTCOME_UNKNOWN: 'OUTCOMEUNKNOWN the command may or may not have been applied; read before repeating it',
   NOT_LEADER: 'CLUSTERDOWN the shard is changing its leader; nothing was applied',
   SHARD_NOT_LOCAL: 'CLUSTERDOWN this node does not serve the shard; nothing was applied',
-  SHARD_LEADER_UNKNOWN: "CLUSTERDOWN the shard's leader was not reached; nothing was applied",
+  SHARD_LEADER_UNKNOWN: "CLUSTERDOWN the shard's leader was not reached in time; nothing was applied",
   STALE_MAP: 'CLUSTERDOWN the shard map has changed; nothing was applied',
   OVERLOADED: 'TRYAGAIN the node is overloaded; nothing was applied',
   OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory'.",
