@@ -4,7 +4,7 @@
  */
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 
 import {
   createNodes,
@@ -24,10 +24,11 @@ beforeAll(async () => {
   nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 4);
 });
-afterAll(async () => {
-  for (const client of clients) await client.disconnect();
-  await sandbox.close();
+// A node-redis Cluster client that is destroyed while it follows a failover leaves a rejection unhandled.
+afterEach(async () => {
+  for (const client of clients.splice(0)) await client.disconnect();
 });
+afterAll(() => sandbox.close());
 
 function nodeAt(index: number): ServerNode {
   const node = nodes[index];
