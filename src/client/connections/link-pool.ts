@@ -186,12 +186,13 @@ export class LinkPool {
   /**
    * Opens one more stream, unless one was opened a moment ago. It prefers the address that sent the map, then the
    * address with the fewest recent failures. A node that is cut off still sends maps, so it loses that preference once it
-   * has been suspect.
+   * has been suspect. It gets it back while another stream is slow to open, since it may be the only reachable address.
    */
   private openAnother(now: MonoMs): void {
     for (const { state, openingSince } of this.links.values()) {
       if (state === 'opening' && now - openingSince < TRY_NEXT_ADDRESS_MS) return;
     }
+    const { isOpening } = this;
     const addresses = this.addresses();
     const first = this.turn++;
     let best: NodeLink | null = null;
@@ -199,7 +200,7 @@ export class LinkPool {
       const link = this.linkTo(addresses[(first + i) % addresses.length] as string);
       if (!link.mayOpen(now)) continue;
       if (best === null || link.recentFailures(now) < best.recentFailures(now)) best = link;
-      if (link.address === this.mapAddress && !link.wasSuspect) {
+      if (link.address === this.mapAddress && (isOpening || !link.wasSuspect)) {
         best = link;
         break;
       }
@@ -214,5 +215,9 @@ export class LinkPool {
 
 /** Whether the stream is likely to open in a moment. A reachable address responds within a round trip or two. */
 function isWorthWaitingFor(link: NodeLink, now: MonoMs): boolean {
-  return link.state === 'opening' && link.failures === 0 && now - link.openingSince < TRY_NEXT_ADDRESS_MS;
+  return (
+    link.state === 'opening' &&
+    link.recentFailures(now) === 0 &&
+    now - link.openingSince < TRY_NEXT_ADDRESS_MS
+  );
 }

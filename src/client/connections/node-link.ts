@@ -51,7 +51,7 @@ export type LinkState = 'idle' | 'opening' | 'open';
 export class NodeLink {
   state: LinkState = 'idle';
   /** The number of consecutive streams that closed before any message arrived. */
-  failures = 0;
+  private failures = 0;
   /** An idle stream isn't opened before this time. */
   retryAt: MonoMs = 0;
   /** When the current attempt to open the stream started. */

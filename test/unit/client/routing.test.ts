@@ -237,6 +237,25 @@ describe('when the advertised addresses are unreachable', () => {
     expect(world.cluster.node(2).seen.length).toBeGreaterThan(0);
   });
 
+  it.for([1, 2, 3])(
+    'a read returns to the endpoint after a stall, however many nodes there are (seed %i)',
+    async (seed) => {
+      const world = new ClientWorld(seed, 30);
+      const node = world.cluster.node(1);
+      world.cluster.outsideAddresses.set(ENDPOINT, node);
+      world.cluster.advertised = 'lost';
+      const client = await world.client({ endpoints: [ENDPOINT] });
+      outcomeOf(client.get(keyOf(1)));
+      await world.run(3000);
+      node.isSilent = true;
+      const read = outcomeOf(client.get(keyOf(1)));
+      await world.run(900);
+      node.isSilent = false;
+      await world.run(1000);
+      expect(read.state).toBe('ok');
+    },
+  );
+
   it('any-replica reads do not wait for an unreachable replica', async () => {
     const world = new ClientWorld();
     world.cluster.outsideAddresses.set(ENDPOINT, world.cluster.node(1));
