@@ -58,7 +58,9 @@ export class WatchStream {
   private stream: ClientStream | null = null;
   private cancelTimer: CancelTimer | null = null;
   private address = '';
-  /** The addresses that the stream has left since all shards last responded. */
+  /** Whether the latest stream was neither accepted nor refused. */
+  private isConnecting = false;
+  /** The addresses that the stream has left since all shards last responded, oldest first. */
   private readonly left = new Set<string>();
   private turn: number;
   /**
@@ -102,14 +104,19 @@ export class WatchStream {
   open(address = this.address || this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
     this.address = address || this.nextAddress();
+    this.isConnecting = true;
     const stream = this.deps.transport.openWatch(this.address, {
-      onOpen: () => undefined,
+      onOpen: () => {
+        if (stream === this.stream) this.isConnecting = false;
+      },
       onDrain: () => undefined,
       onMessage: (bytes) => {
         if (stream === this.stream) this.onResponse(bytes, stream);
       },
       onEnd: (failure) => {
-        if (stream === this.stream) this.onLost(failure);
+        if (stream !== this.stream) return;
+        this.isConnecting = false;
+        this.onLost(failure);
       },
     });
     this.stream = stream;
@@ -150,14 +157,22 @@ export class WatchStream {
     this.stream = null;
   }
 
-  /** Tries all other addresses before it goes back to one. */
+  /**
+   * Returns an address that hasn't been tried, or else the one that was left longest ago. After an attempt to connect has
+   * timed out, it returns the address that sent the shard map, which may be the only reachable one.
+   */
   private nextAddress(): string {
     const { left } = this;
-    const others = this.deps.dispatcher.addresses().filter((address) => address !== this.address);
-    if (others.every((address) => left.has(address))) left.clear();
+    const { dispatcher } = this.deps;
+    const addresses = dispatcher.addresses();
+    left.delete(this.address);
     left.add(this.address);
-    const untried = others.filter((address) => !left.has(address));
-    return untried[this.turn++ % untried.length] ?? this.address;
+    for (const address of left) if (!addresses.includes(address)) left.delete(address);
+    const { mapAddress } = dispatcher;
+    if (this.isConnecting && mapAddress !== this.address && addresses.includes(mapAddress)) return mapAddress;
+    const untried = addresses.filter((address) => !left.has(address));
+    const [oldest = this.address] = left;
+    return untried[this.turn++ % untried.length] ?? oldest;
   }
 
   private probeRegularly(): void {

@@ -326,7 +326,7 @@ test.for([
   })(),
 );
 
-test('a watch tries every node before it goes back to one', () => {
+test('a watch tries every other node each time before it goes back to one', () => {
   const world = new CacheWorld();
   return world.play(async () => {
     const opened = new Map<string, string[]>();
@@ -340,8 +340,35 @@ test('a watch tries every node before it goes back to one', () => {
       );
       await (await world.connect({}, { transport })).watch().ready();
     }
-    for (const machine of world.cluster.machines) world.cluster.pause(machine);
-    await world.sleep(10_000);
-    for (const addresses of opened.values()) expect(new Set(addresses.slice(0, 3)).size).toBe(3);
+    for (const { nodeId } of world.cluster.machines) world.network.isolate(nodeId);
+    await world.sleep(30_000);
+    for (const addresses of opened.values()) {
+      const round = addresses.slice(0, 3);
+      expect(new Set(round).size).toBe(3);
+      expect(addresses.slice(3, 9)).toEqual([...round, ...round]);
+    }
+  });
+});
+
+test('a watch returns to its only reachable address after it has tried one other', () => {
+  const world = new CacheWorld();
+  return world.play(async () => {
+    const endpoint = world.cluster.machines[0]!.settings.grpc;
+    const transport = world.network.cacheTransport(world.loop.owner());
+    const openWatch = transport.openWatch.bind(transport);
+    const opened: string[] = [];
+    let breakStream = (): void => undefined;
+    transport.openWatch = (address, handler) => {
+      opened.push(address);
+      if (address !== endpoint) return { write: () => true, close: () => undefined };
+      breakStream = () => handler.onEnd({ code: 'UNAVAILABLE', message: 'connection reset' });
+      return openWatch(address, handler);
+    };
+    const cache = await world.connect({ endpoints: [endpoint] }, { transport });
+    const { read } = await started(cache, {});
+    breakStream();
+    await cache.set('a', 1);
+    expect((await read()).map(describeEvent)).toEqual(['set a']);
+    expect(opened.map((address) => address === endpoint)).toEqual([true, false, true]);
   });
 });
