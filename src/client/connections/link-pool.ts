@@ -186,13 +186,14 @@ export class LinkPool {
   /**
    * Opens one more stream, unless one was opened a moment ago. It prefers the address that sent the map, then the
    * address with the fewest recent failures. A node that is cut off still sends maps, so it loses that preference once it
-   * has been suspect. It gets it back while another stream is slow to open, since it may be the only reachable address.
+   * has been suspect. An endpoint that no node advertises may be the only reachable address, so it gets the
+   * preference back while another stream is slow to open.
    */
   private openAnother(now: MonoMs): void {
     for (const { state, openingSince } of this.links.values()) {
       if (state === 'opening' && now - openingSince < TRY_NEXT_ADDRESS_MS) return;
     }
-    const { isOpening } = this;
+    const mayBeOnlyAddress = this.isOpening && !this.routes.isNodeAddress(this.mapAddress);
     const addresses = this.addresses();
     const first = this.turn++;
     let best: NodeLink | null = null;
@@ -200,7 +201,7 @@ export class LinkPool {
       const link = this.linkTo(addresses[(first + i) % addresses.length] as string);
       if (!link.mayOpen(now)) continue;
       if (best === null || link.recentFailures(now) < best.recentFailures(now)) best = link;
-      if (link.address === this.mapAddress && (isOpening || !link.wasSuspect)) {
+      if (link.address === this.mapAddress && (mayBeOnlyAddress || !link.wasSuspect)) {
         best = link;
         break;
       }

@@ -158,8 +158,8 @@ export class WatchStream {
   }
 
   /**
-   * Returns an address that hasn't been tried, or else the one that was left longest ago. After an attempt to connect has
-   * timed out, it returns the address that sent the shard map, which may be the only reachable one.
+   * Returns an address that hasn't been tried, or else the one that was left longest ago. If the shard map came from an
+   * endpoint that no node advertises, that may be the only reachable address, so it is next whenever connecting times out.
    */
   private nextAddress(): string {
     const { left } = this;
@@ -169,7 +169,8 @@ export class WatchStream {
     left.add(this.address);
     for (const address of left) if (!addresses.includes(address)) left.delete(address);
     const { mapAddress } = dispatcher;
-    if (this.isConnecting && mapAddress !== this.address && addresses.includes(mapAddress)) return mapAddress;
+    const mayBeOnlyAddress = addresses.includes(mapAddress) && !dispatcher.routes.isNodeAddress(mapAddress);
+    if (this.isConnecting && mayBeOnlyAddress && mapAddress !== this.address) return mapAddress;
     const untried = addresses.filter((address) => !left.has(address));
     const [oldest = this.address] = left;
     return untried[this.turn++ % untried.length] ?? oldest;

@@ -353,8 +353,10 @@ test('a watch tries every other node each time before it goes back to one', () =
 test('a watch returns to its only reachable address after it has tried one other', () => {
   const world = new CacheWorld();
   return world.play(async () => {
-    const endpoint = world.cluster.machines[0]!.settings.grpc;
-    const transport = world.network.cacheTransport(world.loop.owner());
+    const endpoint = 'balancer:7600';
+    const transport = world.network.cacheTransport(world.loop.owner(), (address) =>
+      address === endpoint ? world.cluster.machines[0]!.settings.grpc : address,
+    );
     const openWatch = transport.openWatch.bind(transport);
     const opened: string[] = [];
     let breakStream = (): void => undefined;
@@ -370,5 +372,25 @@ test('a watch returns to its only reachable address after it has tried one other
     await cache.set('a', 1);
     expect((await read()).map(describeEvent)).toEqual(['set a']);
     expect(opened.map((address) => address === endpoint)).toEqual([true, false, true]);
+  });
+});
+
+test('a watch reaches a healthy node although its endpoint and another node are unreachable', () => {
+  const world = new CacheWorld();
+  return world.play(async () => {
+    const [endpoint = '', , healthy] = world.cluster.machines.map(({ settings }) => settings.grpc);
+    for (let client = 0; client < 16; client++) {
+      const transport = world.network.cacheTransport(world.loop.owner());
+      const openWatch = transport.openWatch.bind(transport);
+      const opened: string[] = [];
+      transport.openWatch = (address, handler) => {
+        opened.push(address);
+        return address === healthy
+          ? openWatch(address, handler)
+          : { write: () => true, close: () => undefined };
+      };
+      await started(await world.connect({ endpoints: [endpoint] }, { transport }), {});
+      expect(opened).toEqual([...new Set(opened)]);
+    }
   });
 });

@@ -194,6 +194,22 @@ describe('silent nodes', () => {
     },
   );
 
+  it.for([2, 5, 9])('a read finds node %i although all others are silent or unreachable', async (healthy) => {
+    const world = new ClientWorld(1, 9);
+    const { cluster } = world;
+    cluster.map = cluster.mapOf(1, 1, [1]);
+    cluster.advertised = 'lost';
+    for (const node of [cluster.node(1), cluster.node(healthy)])
+      cluster.outsideAddresses.set(node.address, node);
+    const client = await world.client({ endpoints: [cluster.node(1).address] });
+    outcomeOf(client.get('warm'));
+    await world.run(20);
+    cluster.node(1).isSilent = true;
+    const read = outcomeOf(client.get('k'));
+    await world.run(2200);
+    expect(read.state).toBe('ok');
+  });
+
   it("a node's failures of long ago don't keep a read on the silent nodes", async () => {
     const { world, client } = await oneShard();
     const lead = async (version: number, node: number): Promise<void> => {
