@@ -159,7 +159,7 @@ export class WatchStream {
 
   /**
    * Returns an address that hasn't been tried, or else the one that was left longest ago. If the shard map came from an
-   * endpoint that no node advertises, that may be the only reachable address, so it is next whenever connecting times out.
+   * endpoint that no node advertises, only such endpoints may be reachable, so one is next whenever connecting times out.
    */
   private nextAddress(): string {
     const { left } = this;
@@ -169,10 +169,13 @@ export class WatchStream {
     left.add(this.address);
     for (const address of left) if (!addresses.includes(address)) left.delete(address);
     const { mapAddress } = dispatcher;
-    const mayBeOnlyAddress = addresses.includes(mapAddress) && !dispatcher.routes.isNodeAddress(mapAddress);
-    if (this.isConnecting && mayBeOnlyAddress && mapAddress !== this.address) return mapAddress;
-    const untried = addresses.filter((address) => !left.has(address));
-    const [oldest = this.address] = left;
+    const mayNeedEndpoint = addresses.includes(mapAddress) && !dispatcher.routes.isNodeAddress(mapAddress);
+    const candidates =
+      this.isConnecting && mayNeedEndpoint && mapAddress !== this.address
+        ? addresses.filter((address) => !dispatcher.routes.isNodeAddress(address))
+        : addresses;
+    const untried = candidates.filter((address) => !left.has(address));
+    const oldest = [...left].find((address) => candidates.includes(address)) ?? this.address;
     return untried[this.turn++ % untried.length] ?? oldest;
   }
 

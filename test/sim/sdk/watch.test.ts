@@ -394,3 +394,29 @@ test('a watch reaches a healthy node although its endpoint and another node are 
     }
   });
 });
+
+test('a watch tries its second endpoint before it returns to the silent first one', () => {
+  const world = new CacheWorld();
+  return world.play(async () => {
+    const endpoints = ['first:7600', 'second:7600'];
+    for (let client = 0; client < 16; client++) {
+      const transport = world.network.cacheTransport(
+        world.loop.owner(),
+        (address) => world.cluster.machines[endpoints.indexOf(address)]?.settings.grpc ?? address,
+      );
+      const openWatch = transport.openWatch.bind(transport);
+      const opened: string[] = [];
+      transport.openWatch = (address, handler) => {
+        opened.push(address);
+        if (!endpoints.includes(address)) return { write: () => true, close: () => undefined };
+        return openWatch(
+          address,
+          address === opened[0] ? { ...handler, onMessage: () => undefined } : handler,
+        );
+      };
+      await started(await world.connect({ endpoints }, { transport }), {});
+      expect(opened).toEqual([...new Set(opened)]);
+      expect(opened.length).toBeLessThanOrEqual(3);
+    }
+  });
+});
