@@ -2,10 +2,8 @@
  * Runs a member of a group of npm scripts (groups.mjs): `node scripts/run.mjs GROUP [MEMBER] [OPTIONS]`. It imports only
  * Node's own modules, so that it works in a fresh clone.
  */
-import { spawn } from 'node:child_process';
-import os from 'node:os';
-
 import { GROUPS } from './groups.mjs';
+import { runChild } from './run-child.mjs';
 
 function describe(group) {
   const rows = Object.entries(GROUPS[group]).map(([name, { about }]) => [
@@ -16,20 +14,8 @@ function describe(group) {
   return rows.map(([command, about]) => `${command.padEnd(width)}  ${about}`).join('\n');
 }
 
-/** Resolves to the exit code. This process outlives the step, which may have to clean up after a signal. */
 function runStep(step) {
-  const child =
-    typeof step === 'string'
-      ? spawn(step, { stdio: 'inherit', shell: true })
-      : spawn(process.execPath, step, { stdio: 'inherit' });
-  // The terminal sends Ctrl-C to the child too.
-  process.removeAllListeners('SIGINT').on('SIGINT', () => {});
-  process.removeAllListeners('SIGTERM').on('SIGTERM', () => child.kill('SIGTERM'));
-  return new Promise((resolve, reject) => {
-    child
-      .on('error', reject)
-      .on('exit', (code, signal) => resolve(code ?? 128 + os.constants.signals[signal]));
-  });
+  return typeof step === 'string' ? runChild(step, [], { shell: true }) : runChild(process.execPath, step);
 }
 
 async function main(group, ...words) {

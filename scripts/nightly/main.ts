@@ -2,6 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { Command, InvalidArgumentError, Option } from 'commander';
 
+import { SKIPPED_EXIT_CODE } from '../run-child.mjs';
 import { nightly, type Host, type Request } from './nightly.js';
 import { SCHEDULE } from './parts.js';
 import { PART_MINUTES_MAX } from './progress.js';
@@ -49,7 +50,8 @@ Environment:
   GUARD_BASE         the commit that performance is compared with (default: a week old)
 
 The run needs an otherwise idle machine, and a checkout with full history. A part may take
-${PART_MINUTES_MAX} minutes. Progress is saved in ${DIRECTORY}.`,
+${PART_MINUTES_MAX} minutes. Progress is saved in ${DIRECTORY}. The exit code is ${SKIPPED_EXIT_CODE} if no part has failed,
+but one was skipped because the machine lacks a tool or a permission.`,
   )
   .parse();
 
@@ -77,7 +79,8 @@ const host: Host = {
   async run(steps, seed) {
     const shell = { environment: { ...environment, QUORATE_TEST_SEED: String(seed) }, print: console.log };
     // Two commands that run at the same time would otherwise both build.
-    return (await runSteps(['node scripts/build.mjs --if-needed'], shell)) && runSteps(steps, shell);
+    const built = await runSteps(['node scripts/build.mjs --if-needed'], shell);
+    return built === 'passed' ? runSteps(steps, shell) : built;
   },
 };
 

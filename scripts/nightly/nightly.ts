@@ -1,6 +1,7 @@
 /** Starts or continues a nightly run. Everything that touches the machine is in `Host`, so tests can use fake parts. */
 import path from 'node:path';
 
+import { SKIPPED_EXIT_CODE } from '../run-child.mjs';
 import { partsOf, type Schedule, type Step } from './parts.js';
 import {
   describePart,
@@ -12,6 +13,7 @@ import {
   type Progress,
   type Result,
 } from './progress.js';
+import type { StepOutcome } from './shell.js';
 
 export interface Host {
   /** Where each tier's progress is saved. */
@@ -21,8 +23,8 @@ export interface Host {
   commit(): string;
   /** Installs the tools. Returns whether it succeeded. */
   install(): boolean;
-  /** Runs all steps, even after a failure. Resolves to whether all of them succeeded. */
-  run(steps: readonly Step[], seed: number): Promise<boolean>;
+  /** Runs all steps, even after a failure. */
+  run(steps: readonly Step[], seed: number): Promise<StepOutcome>;
   print(line: string): void;
 }
 
@@ -57,7 +59,7 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
   if (request.status) {
     if (saved === null) say(`no run is recorded; ${command} starts one`);
     else for (const line of summary(schedule, saved)) say(line);
-    return saved !== null && isFinished(schedule, saved) ? 0 : 1;
+    return saved === null ? 1 : exitCodeOf(saved, partsIn(schedule, saved));
   }
 
   const next = newRun(schedule, request, saved, host.nowMs());
@@ -98,10 +100,10 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
     record(part, { outcome: 'started', commit, seconds: 0 });
     say(`starting ${part}`);
     const startedMs = host.nowMs();
-    const hasSucceeded = await host.run(steps[part] ?? [], progress.seed);
+    const outcome = await host.run(steps[part] ?? [], progress.seed);
     const seconds = Math.round((host.nowMs() - startedMs) / 1000);
     record(part, {
-      outcome: outcomeOf(hasSucceeded, seconds),
+      outcome: outcome === 'passed' && seconds > PART_MINUTES_MAX * 60 ? 'slow' : outcome,
       // If the checkout changed in the meantime, the part has tested neither commit.
       commit: host.commit() === commit ? commit : `${commit.replace(/-dirty$/, '')}-dirty`,
       seconds,
@@ -110,15 +112,18 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
   }
 
   for (const line of summary(schedule, progress, isNamed ? parts : undefined)) say(line);
-  if (isNamed ? parts.every((part) => hasPassed(progress, part)) : isFinished(schedule, progress)) return 0;
+  const exitCode = exitCodeOf(progress, isNamed ? parts : partsIn(schedule, progress));
+  if (exitCode !== 1) return exitCode;
   if (!isOtherRun) say(`after a fix, ${command} runs only the parts that haven't passed`);
   say(`to repeat a part in any checkout, run: QUORATE_TEST_SEED=${progress.seed} .ci/nightly PART`);
   return 1;
 }
 
-function outcomeOf(hasSucceeded: boolean, seconds: number): Result['outcome'] {
-  if (!hasSucceeded) return 'failed';
-  return seconds > PART_MINUTES_MAX * 60 ? 'slow' : 'passed';
+/** A skipped part is neither a pass nor a failure: the run can end without it, but it doesn't count for a release. */
+function exitCodeOf(progress: Progress, parts: readonly string[]): number {
+  const others = parts.filter((part) => !hasPassed(progress, part));
+  if (others.length === 0) return 0;
+  return others.every((part) => progress.results[part]?.outcome === 'skipped') ? SKIPPED_EXIT_CODE : 1;
 }
 
 /**
@@ -140,7 +145,7 @@ function partsIn(schedule: Schedule, { turn, results }: Progress): string[] {
 }
 
 function isFinished(schedule: Schedule, progress: Progress): boolean {
-  return partsIn(schedule, progress).every((part) => hasPassed(progress, part));
+  return exitCodeOf(progress, partsIn(schedule, progress)) !== 1;
 }
 
 function describeRun({ turns }: Schedule, { seed, turn }: Progress): string {

@@ -7,6 +7,7 @@ export const PART_MINUTES_MAX = 40;
 const OUTCOMES = {
   passed: 'passed',
   failed: 'FAILED',
+  skipped: 'SKIPPED: this machine lacks something, which the output of the part names',
   slow: `TOO SLOW: it passed, but a part may take only ${PART_MINUTES_MAX} minutes; split it`,
   started: 'started, but has not finished',
 };

@@ -6,7 +6,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { nightly, type Host, type Request } from '../../../scripts/nightly/nightly.js';
 import type { Schedule, Step } from '../../../scripts/nightly/parts.js';
-import { runSteps } from '../../../scripts/nightly/shell.js';
+import { runSteps, type StepOutcome } from '../../../scripts/nightly/shell.js';
 import { skipWithout } from '../../support/platforms/features.js';
 
 const SCHEDULE: Schedule = {
@@ -22,6 +22,7 @@ class FakeHost implements Host {
   head = 'c1';
   hasTools = true;
   during: (part: string) => boolean | Promise<boolean> = () => true;
+  skipped = '';
   ran = '';
   seeds = new Set<number>();
   output = '';
@@ -35,11 +36,12 @@ class FakeHost implements Host {
   install = (): boolean => this.hasTools;
   print = (line: string): void => void (this.output += `${line}\n`);
 
-  run(steps: readonly Step[], seed: number): Promise<boolean> {
+  async run(steps: readonly Step[], seed: number): Promise<StepOutcome> {
     this.ran += steps.join('');
     this.seeds.add(seed);
     this.timeMs += MINUTE_MS;
-    return Promise.resolve(this.during(steps.join('')));
+    if (steps.join('') === this.skipped) return 'skipped';
+    return (await this.during(steps.join(''))) ? 'passed' : 'failed';
   }
 
   /** Returns the exit code, and the parts that ran. */
@@ -184,6 +186,19 @@ it('a run fails if a part is too slow, or if a tool is missing', async () => {
   expect(await host.nightly()).toEqual([1, '']);
 });
 
+it("a skipped part isn't a pass, hides no failure, and doesn't stop the rotation", async () => {
+  const host = new FakeHost();
+  host.skipped = 'a';
+  host.during = (part) => part !== 'b';
+  expect(await host.nightly()).toEqual([1, 'abx']);
+  host.during = () => true;
+  expect(await host.nightly()).toEqual([77, 'ab']);
+  expect(host.output).toMatch(/a +c1 .*SKIPPED[^]*2 of 3 parts have passed/);
+  expect(await host.nightly({ status: true })).toEqual([77, '']);
+  expect(await host.nightly()).toEqual([77, 'aby']);
+  expect(await host.nightly({ parts: ['a'] })).toEqual([77, 'a']);
+});
+
 it('a part fails if any of its commands fails, and still runs the others', async (context) => {
   skipWithout('a Unix shell', context);
   const lines: string[] = [];
@@ -191,9 +206,11 @@ it('a part fails if any of its commands fails, and still runs the others', async
     environment: { ...process.env, QUORATE_TEST_SEED: '7' },
     print: (text: string) => void lines.push(...text.split('\n')),
   };
-  expect(await runSteps(['true', ['true', 'true']], shell)).toBe(true);
-  expect(await runSteps([['false', 'true']], shell)).toBe(false);
-  expect(await runSteps([['true', 'false']], shell)).toBe(false);
-  expect(await runSteps(['false', ['echo $((seed + 1))', 'true']], shell)).toBe(false);
+  expect(await runSteps(['true', ['true', 'true']], shell)).toBe('passed');
+  expect(await runSteps([['false', 'true']], shell)).toBe('failed');
+  expect(await runSteps([['true', 'false']], shell)).toBe('failed');
+  expect(await runSteps(['true', 'exit 77'], shell)).toBe('skipped');
+  expect(await runSteps(['exit 77', 'false'], shell)).toBe('failed');
+  expect(await runSteps(['false', ['echo $((seed + 1))', 'true']], shell)).toBe('failed');
   expect(lines.at(-1)).toBe('8');
 });
