@@ -88,7 +88,7 @@ const TURNS: readonly Parts[] = [
     'chaos-migrations': [
       'npm run chaos -- --seed $seed --minutes 10 --report data/chaos-migrations --faults split,merge,move-slots,kill,partition,coordinator --workload register,counter,transaction,cas,set,ttl,steady,large,queue,proxy,bank,append,backup',
     ],
-    coverage: ['QUORATE_TEST_SIM_NODE=$(from_conda_forge nodejs=26)/node npm run check -- coverage'],
+    coverage: ['QUORATE_TEST_SIM_NODE=$(image_node)/node npm run check -- coverage'],
   },
   {
     'chaos-tier': ['npm run chaos -- long --seed $seed --run tier'],

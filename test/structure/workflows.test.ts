@@ -140,4 +140,6 @@ it('test the same versions of Node.js as .ci/runtimes, from the oldest supported
   expect(manifest.engines.node).toBe(`>=${versions[0]}`);
   const ofImage = [...read('Dockerfile').matchAll(/^FROM node:(\d+)/gm)].map(([, version]) => version);
   expect(new Set(ofImage)).toEqual(new Set([versions.at(-1)]));
+  const ofOtherJobs = files.flatMap((file) => [...read(file).matchAll(/node-version: '(.*)'/g)]);
+  expect(new Set(ofOtherJobs.map(([, version]) => version))).toEqual(new Set(ofImage));
 });
