@@ -3,13 +3,14 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
 import type { Finding } from '../../src/operations/findings/finding.js';
+import type { Verdict } from '../../src/operations/verdict.js';
 import { isOver } from '../../src/operations/plans.js';
-import { problemsOf, shardsWithSlots } from '../../src/operations/health.js';
+import { shardsWithSlots } from '../../src/operations/health.js';
 import { describeLimit } from '../../src/operations/limit-text.js';
-import type { ResponseOf } from '../data/api.js';
+import { may, type ResponseOf } from '../data/api.js';
 import { useCell } from '../data/cell.js';
 import { compact, count, latency, NONE, percent, sentence, size, sum, wholePercent } from '../data/format.js';
-import { streamProblem, useCluster, useFollowed, useLoad, type Load } from '../data/live.js';
+import { streamProblem, useCluster, useFollowed, useLoad, type Followed, type Load } from '../data/live.js';
 import { useOutage } from '../data/outage.js';
 import { linkTo } from '../data/place.js';
 import { Badge, Card, Empty, Loaded, Marked, Meter, Notice, type Tone } from '../parts/basics.js';
@@ -22,11 +23,38 @@ import { Charts } from './overview-charts.js';
 const DOCTOR_NODES_MAX = 50;
 const PROBLEMS_SHOWN_MAX = 4;
 
+/** The response of `/v1/doctor`. */
+type Examination = Verdict & { readonly findings: readonly Finding[] };
+
+const HEALTH_TONES: Readonly<Record<Verdict['health'], Tone>> = {
+  healthy: 'good',
+  unknown: 'warning',
+  degraded: 'warning',
+  failing: 'bad',
+};
+const SEVERITY_TONES: Readonly<Record<Finding['severity'], Tone>> = {
+  problem: 'bad',
+  unknown: 'warning',
+  notice: 'plain',
+};
+
 export function OverviewPage(): VNode {
   const load = useLoad();
+  const [isAsked, setAsked] = useState(false);
+  const nodeCount = (load.data?.nodes.length ?? 0) + (load.data?.silent.length ?? 0);
+  const isLarge = nodeCount > DOCTOR_NODES_MAX;
+  const whyUnchecked = !may('quorate|metrics')
+    ? 'the checks need the permission +quorate|metrics'
+    : isLarge && !isAsked
+      ? 'in a cluster of this size, the checks run only on request'
+      : '';
+  const doctor = useFollowed<Examination>(whyUnchecked === '' && nodeCount > 0 ? 'doctor' : null);
+  const toggle = isLarge && (
+    <button onClick={() => setAsked(!isAsked)}>{isAsked ? 'Stop' : 'Check all nodes'}</button>
+  );
   return (
     <>
-      <Health />
+      <Health doctor={doctor} whyUnchecked={whyUnchecked || (load.error?.message ?? '')} />
       <Loaded from={load}>
         {(data) => (
           <>
@@ -40,7 +68,7 @@ export function OverviewPage(): VNode {
             <FirstLimit />
             <Charts load={data} />
             <div class="columns">
-              <Doctor isLarge={data.nodes.length + data.silent.length > DOCTOR_NODES_MAX} />
+              <Doctor doctor={doctor} whyUnchecked={whyUnchecked} toggle={toggle} />
               <Advice />
             </div>
           </>
@@ -50,46 +78,55 @@ export function OverviewPage(): VNode {
   );
 }
 
-function Health(): VNode | null {
+interface DoctorProps {
+  readonly doctor: Followed<Examination>;
+  /** Why the doctor doesn't run, or an empty string if it does. */
+  readonly whyUnchecked: string;
+}
+
+function Health({ doctor, whyUnchecked }: DoctorProps): VNode | null {
   const { data: cluster, error } = useCluster();
   const outage = useOutage();
   const silent = useLoad().data?.silent.map(({ id }) => id) ?? [];
   const isStale = useCell(streamProblem) !== '';
   if (outage !== null) return null; // `Frame` already shows the outage
-  if (error)
-    return (
-      <Notice tone="bad">
-        <b>The cluster's state is unknown.</b> {sentence(error.message)}.
-      </Notice>
-    );
-  if (cluster === undefined) return null;
-  const members = cluster.nodes
-    .filter(({ state }) => state !== 'removed')
-    .map((node) => ({ ...node, isAlive: node.isAlive && !silent.includes(node.id) }));
-  const problems = problemsOf({ ...cluster, nodes: members });
-  const plans = cluster.plans.filter((plan) => !isOver(plan));
+  if (cluster === undefined && error === undefined) return null;
+  const members = cluster?.nodes.filter(({ state }) => state !== 'removed') ?? [];
+  const upCount = members.filter(({ id, isAlive }) => isAlive && !silent.includes(id)).length;
+  const plans = cluster?.plans.filter((plan) => !isOver(plan)) ?? [];
+  const whyUnknown = whyUnchecked || (doctor.error?.message ?? '');
+  // The verdict is refreshed less often than the nodes, and takes longer while one of them hangs.
+  const isOutdated = doctor.data?.health === 'healthy' && (upCount < members.length || error !== undefined);
+  const verdict = whyUnknown === '' && !isOutdated ? doctor.data : undefined;
+  const problems = verdict?.findings.filter(({ severity }) => severity !== 'notice') ?? [];
   const [tone, headline]: [Tone, string] = isStale
     ? ['warning', 'Last known state']
-    : cluster.restore?.closesCluster === true
-      ? ['bad', "Unavailable: a restore hasn't finished"]
-      : problems.length > 0 || cluster.readOnly !== ''
-        ? ['warning', 'All keys are available, but the cluster needs attention']
-        : ['good', 'All nodes and shards are healthy'];
+    : whyUnknown !== ''
+      ? ['warning', `Health unknown: ${whyUnknown}`]
+      : verdict === undefined
+        ? ['plain', 'Checking the cluster…']
+        : [HEALTH_TONES[verdict.health], verdict.headline];
   return (
     <Notice tone={tone}>
       <div class="headline">
         <b>{headline}</b>
-        <a href={linkTo('nodes')}>
-          {members.filter(({ isAlive }) => isAlive).length} of {count(members.length, 'node')} up
-        </a>
-        <a href={linkTo('shards')}>
-          {count(shardsWithSlots(cluster).length, 'shard')} × {count(cluster.replicas, 'replica')}
-        </a>
-        {plans.length > 0 && <a href={linkTo('moves')}>{count(plans.length, 'plan')} in progress</a>}
+        {cluster && !error && (
+          <>
+            <a href={linkTo('nodes')}>
+              {upCount} of {count(members.length, 'node')} up
+            </a>
+            <a href={linkTo('shards')}>
+              {count(shardsWithSlots(cluster).length, 'shard')} × {count(cluster.replicas, 'replica')}
+            </a>
+            {plans.length > 0 && <a href={linkTo('moves')}>{count(plans.length, 'plan')} in progress</a>}
+          </>
+        )}
       </div>
-      {cluster.readOnly && <p>Clients can't write because the cluster is read-only: {cluster.readOnly}</p>}
-      {problems.slice(0, PROBLEMS_SHOWN_MAX).map((problem) => (
-        <p key={problem}>{sentence(problem)}</p>
+      {cluster?.readOnly && <p>Clients can't write because the cluster is read-only: {cluster.readOnly}</p>}
+      {problems.slice(0, PROBLEMS_SHOWN_MAX).map(({ what }) => (
+        <p key={what}>
+          <Marked text={sentence(what)} />
+        </p>
       ))}
       {problems.length > PROBLEMS_SHOWN_MAX && <p>… and {problems.length - PROBLEMS_SHOWN_MAX} more</p>}
     </Notice>
@@ -193,33 +230,25 @@ function Figure({
   );
 }
 
-function Doctor({ isLarge }: { isLarge: boolean }): VNode {
-  const [isAsked, setAsked] = useState(false);
+function Doctor({ doctor, whyUnchecked, toggle }: DoctorProps & { toggle: ComponentChildren }): VNode {
   const { data: advised } = useFollowed<ResponseOf<'advice'>>('advice');
   const isAdvice = ({ kind }: Finding): boolean =>
     advised?.advice.some((item) => item.kind === kind) === true;
-  const doctor = useFollowed<{ findings: readonly Finding[] }>(isLarge && !isAsked ? null : 'doctor');
   return (
-    <Card
-      title="Doctor"
-      hint="Problems and the commands that fix them"
-      actions={
-        isLarge && <button onClick={() => setAsked(!isAsked)}>{isAsked ? 'Stop' : 'Check all nodes'}</button>
-      }
-    >
-      {isLarge && !isAsked ? (
-        <Empty>In a cluster of this size, the doctor only runs on request.</Empty>
+    <Card title="Doctor" hint="Problems and the commands that fix them" actions={toggle}>
+      {whyUnchecked !== '' ? (
+        <Empty>{sentence(whyUnchecked)}.</Empty>
       ) : (
         <Loaded from={doctor}>
           {({ findings }) => (
             <Remedies
               empty="No problems found."
               items={findings
-                .filter((finding) => !isAdvice(finding))
+                .filter((finding) => finding.severity !== 'notice' || !isAdvice(finding))
                 .map((finding) => ({
                   ...finding,
                   label: finding.severity,
-                  tone: finding.severity === 'problem' ? 'bad' : 'plain',
+                  tone: SEVERITY_TONES[finding.severity],
                 }))}
             />
           )}

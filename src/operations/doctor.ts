@@ -1,14 +1,16 @@
 /**
- * Implements `quorate doctor`: collects facts from all nodes, and reports every problem with the commands that fix it.
- * It changes nothing.
+ * Examines a cluster for `quorate doctor`, `quorate status` and the console: collects facts from all nodes, and reports
+ * every problem with the commands that fix it. It changes nothing.
  */
+import type { ClusterResponse } from '../ports/index.js';
 import type { AdminClient } from './cluster.js';
 import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
 import { findIdleCores } from './findings/cpu-findings.js';
 import { collectFacts, isExpectedNode, type Facts, type FactSources } from './findings/facts.js';
-import type { Finding } from './findings/finding.js';
+import { SEVERITIES, type Finding } from './findings/finding.js';
 import { findInLinks } from './findings/link-findings.js';
 import { findInEncryption, findInNodes } from './findings/node-findings.js';
+import { findUnchecked } from './findings/unchecked-findings.js';
 import {
   findAdvice,
   findFailingCommands,
@@ -21,15 +23,15 @@ import {
   findLimitHits,
   findStuckTransactions,
 } from './findings/usage-findings.js';
+import { verdictOf, type Verdict } from './verdict.js';
 import { outageOf, outageOfCluster, type Outage } from './health.js';
 import { metricsPageAt, parseStatus } from './node-status.js';
 
 export type { FactSources } from './findings/facts.js';
 export type { Finding } from './findings/finding.js';
 
-export interface Examination {
-  readonly clusterId: string;
-  readonly nodeCount: number;
+export interface Examination extends Verdict {
+  readonly facts: Facts;
   /** Null if every shard is available. */
   readonly outage: Outage | null;
   /** Most severe first. */
@@ -38,24 +40,21 @@ export interface Examination {
 
 export async function examineCluster(sources: FactSources): Promise<Examination> {
   const facts = await collectFacts(sources);
-  return {
-    clusterId: facts.clusterId,
-    nodeCount: facts.nodes.length,
-    outage: findOutage(facts),
-    findings: diagnose(facts),
-  };
+  const [outage, findings] = [findOutage(facts), diagnose(facts)];
+  return { ...verdictOf(findings, outage, Boolean(facts.cluster?.readOnly)), facts, outage, findings };
 }
 
 /** Returns sources that query each node at its own address. */
-export function factSourcesOf(admin: AdminClient): FactSources {
+export function factSourcesOf(admin: AdminClient, checkTimeoutMs?: number): FactSources {
   return {
+    checkTimeoutMs,
     call: admin.call.bind(admin),
     callAt: (address) => {
       const client = admin.at(address);
       return client.call.bind(client);
     },
-    statusOf: ({ grpc }) => admin.at(grpc).call('status', {}),
-    metricsPageOf: ({ grpc }) => metricsPageAt(admin, grpc),
+    statusOf: ({ grpc }) => admin.at(grpc).call('status', {}, checkTimeoutMs),
+    metricsPageOf: ({ grpc }) => metricsPageAt(admin, grpc, checkTimeoutMs),
   };
 }
 
@@ -80,15 +79,24 @@ export function diagnose(facts: Facts): Finding[] {
     ...findAdvice(facts),
   ];
   found.push(...findFailingCommands(facts, found));
-  return [
-    ...found.filter(({ severity }) => severity === 'problem'),
-    ...found.filter(({ severity }) => severity === 'notice'),
-  ];
+  found.push(...findUnchecked(facts, found));
+  return SEVERITIES.flatMap((severity) => found.filter((finding) => finding.severity === severity));
+}
+
+/** The problems that the coordinator's response shows by itself. They are too few for a verdict. */
+export function problemsKnownTo(cluster: ClusterResponse): Finding[] {
+  const nodes = cluster.nodes
+    .filter(({ state, isAlive }) => state !== 'removed' && !isAlive)
+    .map(({ id, addresses }) => ({ id, address: addresses.grpc, status: null, metrics: null }));
+  const { clusterId } = cluster;
+  const facts = { clusterId, cluster, nodes, settings: new Map(), advice: [], stuck: [], unchecked: [] };
+  return diagnose(facts).filter(({ severity }) => severity === 'problem');
 }
 
 function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
-  const status = nodes.find((node) => isExpectedNode(node, clusterId))?.status ?? null;
+  const running = nodes.filter((node) => isExpectedNode(node, clusterId));
+  const status = (running.find(({ id }) => id === cluster?.coordinator) ?? running[0])?.status ?? null;
   if (cluster !== null) return outageOfCluster(cluster, [], status === null ? {} : parseStatus(status));
-  const down = nodes.filter((node) => !isExpectedNode(node, clusterId)).map(({ id }) => id);
+  const down = nodes.filter((node) => !running.includes(node)).map(({ id }) => id);
   return status === null ? null : outageOf(parseStatus(status), down);
 }

@@ -1,9 +1,9 @@
 /**
- * Pure functions that find a cluster's problems from one node's response. The command line, `quorate doctor` and the
- * web console share them.
+ * Pure functions that find weak and unavailable shards in one node's response. The findings (findings/) and the web
+ * console share them.
  */
 import { hasSlots, numbered } from '../base/index.js';
-import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../ports/index.js';
+import type { ClusterResponse, RestoreState, ShardInfo } from '../ports/index.js';
 import { count, rangesText } from './text.js';
 
 /**
@@ -84,38 +84,6 @@ export function namesOf(shards: readonly ShardInfo[]): string | null {
   return names.length === 0 ? null : names.join(' and ');
 }
 
-/** `loading` describes the nodes that are loading their data, and `known` is any node's status. */
-export function problemsOf(
-  cluster: ClusterResponse,
-  loading: ReadonlyMap<number, string> = new Map(),
-  known: KnownCluster = {},
-): string[] {
-  const { nodes, plans, replicas, restore } = cluster;
-  const members = nodes.filter(({ state }) => state !== 'removed');
-  const weak = findWeakShards(withoutWaitingShards(cluster, known));
-  const [lost, leaderless, few] = [namesOf(weak.lost), namesOf(weak.leaderless), namesOf(weak.short)];
-  return [
-    ...(restore
-      ? [`${describeRestore(restore)}; if it is no longer running, resume it: ${continueRestore(restore)}`]
-      : []),
-    ...loading.values(),
-    ...members.filter(({ id, isAlive }) => !isAlive && !loading.has(id)).map(deadNode),
-    ...(lost === null
-      ? []
-      : [
-          `${lost}: too few replicas are alive for a quorum; restart their nodes, or see quorate shard recover --help`,
-        ]),
-    ...(leaderless === null ? [] : [`${leaderless}: no leader at the moment`]),
-    ...(few === null ? [] : [`${few}: fewer than ${count(replicas, 'replica')} alive`]),
-    ...members
-      .filter(({ state }) => state === 'joining')
-      .map(({ id }) => `node ${id} is waiting to be admitted: quorate node add ${id}`),
-    ...plans
-      .filter(({ state }) => state === 'paused')
-      .map(({ id }) => `plan ${id} is paused: quorate plan resume ${id}`),
-  ];
-}
-
 /** A shard that waits for a node to load its data needs no other explanation, and no repair. */
 export function withoutWaitingShards(
   cluster: ClusterResponse,
@@ -125,10 +93,6 @@ export function withoutWaitingShards(
     ...cluster,
     shards: cluster.shards.filter(({ id }) => waitingShards?.shards.includes(id) !== true),
   };
-}
-
-function deadNode({ id, addresses, replicas }: NodeInfo): string {
-  return `node ${id} (${addresses.grpc}) is not responding; it has ${count(replicas, 'replica')}`;
 }
 
 export function describeRestore({

@@ -1,148 +1,106 @@
-/** `quorate status`: shows a one-line summary of the cluster, its problems, nodes, shards and running plans. */
+/** `quorate status`: shows the verdict on the cluster's health, its problems, nodes, shards and running plans. */
 import type { Command } from 'commander';
 
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { isInMemory } from '../../base/index.js';
-import { isAccessError, orFailure } from '../../operations/cluster.js';
-import { outageOf, outageOfCluster, problemsOf, shardsWithSlots } from '../../operations/health.js';
+import { examineCluster, factSourcesOf, type Examination } from '../../operations/doctor.js';
+import { describeClusterEncryption, encryptionOf } from '../../operations/encryption-status.js';
+import { shardsWithSlots } from '../../operations/health.js';
 import { describeLimit } from '../../operations/limit-text.js';
-import { loadingOf, membersKnownTo, parseStatus } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { count, durationText } from '../../operations/text.js';
-import type { ClusterResponse, StatusResponse } from '../../ports/index.js';
+import type { ClusterResponse } from '../../ports/index.js';
 import {
   describeNodes,
   describeOutage,
   describeShards,
-  describeStatus,
   planData,
   progressLine,
+  SEVERITY_MARKS,
 } from '../output/cluster-text.js';
 import { alignColumns, indent } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { EXIT } from '../runtime/exit-codes.js';
-import { describeClusterEncryption, encryptionOf } from '../../operations/encryption-status.js';
+import { EXIT_BY_HEALTH, HEALTH_EXITS_HELP } from '../runtime/exit-codes.js';
+
+const HELP = `
+Makes the checks of quorate doctor, but waits only two seconds for each node unless you pass --timeout.
+Don't use it as a probe: /healthz and /readyz say whether one node should be restarted or get requests.
+To inspect a single node, even before it has joined a cluster, use quorate node show.`;
 
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster
     .define(status, showStatus, {
       examples: ['quorate status --watch', "quorate status --json | jq '.problems'"],
       watches: true,
+      exitHelp: HEALTH_EXITS_HELP,
     })
-    .addHelpText(
-      'after',
-      '\nTo inspect a single node, even before it has joined a cluster, use quorate node show.',
-    );
+    .addHelpText('after', HELP);
 }
 
 /** The shard table is omitted if there are more shards than this. */
 const SHARDS_SHOWN = 32;
-/** How long to wait when checking whether a node is up. */
-const PROBE_MS = 3_000;
-/** The first limit and the encryption come from all nodes. If one hangs, the status is shown without it after this time. */
-const LIMIT_MS = 1_000;
+/** A node that hangs delays the output by at most this time. */
+const CHECK_TIMEOUT_MS = 2_000;
 
-/** The errors that a cluster returns when it has no coordinator. */
-const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
-  'NOT_INITIALIZED',
-  'SHARD_LEADER_UNKNOWN',
-  'UNAVAILABLE',
-  'DEADLINE_EXCEEDED',
-  'OUTCOME_UNKNOWN',
-]);
-
+/** Resolves to the exit code. */
 async function showStatus(run: CommandRun): Promise<number> {
-  let reply: ClusterResponse;
-  try {
-    reply = await run.call('cluster', { forwarded: false, noWait: true });
-  } catch (error) {
-    if (!QuorateError.is(error) || !NO_COORDINATOR.has(error.code)) throw error;
-    return showWithoutCoordinator(run, error);
-  }
-  const storage = isInMemory(reply.clusterId) ? 'memory' : 'disk';
-  const [advised, statuses] = await Promise.all([
-    orFailure(run.call('advice', {}, LIMIT_MS)),
-    askStatuses(run, reply),
+  const examination = await examineCluster(factSourcesOf(run, run.options.timeout ?? CHECK_TIMEOUT_MS));
+  const { health, headline, outage, facts } = examination;
+  const findings = examination.findings.filter(({ severity }) => severity !== 'notice');
+  const { data, lines } =
+    facts.cluster === null ? viewWithoutCoordinator(facts) : viewOf(facts.cluster, facts, run);
+  run.print({ ...data, health, headline, problems: findings.map(({ what }) => what) }, [
+    ...(outage === null ? [headline] : describeOutage(outage)),
+    ...findings.map(({ severity, what }) => `${SEVERITY_MARKS[severity]} ${what}`),
+    ...(findings.length === 0 ? [] : [`run \`${run.asTyped('quorate doctor')}\` to see what to do`, '']),
+    ...lines,
   ]);
-  const encryption = statuses.map(({ id, status }) => encryptionOf(id, status));
-  const loading = loadingNodes(statuses);
-  const coordinator = statuses.find(({ status }) => status?.nodeId === reply.coordinator)?.status ?? null;
-  const known = coordinator === null ? {} : parseStatus(coordinator);
-  const outage = outageOfCluster(reply, [], known);
-  const problems = problemsOf(reply, loading, known);
-  const firstLimit = QuorateError.is(advised) ? null : (advised.firstLimit ?? null);
-  run.print({ ...reply, storage, plans: reply.plans.map(planData), problems, firstLimit, encryption }, [
-    ...(outage === null ? [] : describeOutage(outage)),
-    summary(reply),
-    ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
-    ...describeClusterEncryption(encryption),
-    ...(firstLimit === null ? [] : [`first limit: ${describeLimit(firstLimit)}`]),
-    ...describeReadOnly(reply, Date.now()),
-    ...problems.map((problem) => `! ${problem}`),
-    ...describeCluster(reply, run.deps.tty.width),
-  ]);
-  return EXIT.done;
+  return EXIT_BY_HEALTH[health];
 }
 
-interface AskedNode {
-  readonly id: number;
-  readonly status: StatusResponse | null;
+/** The same content for `--json` and as text. */
+interface View {
+  readonly data: object;
+  readonly lines: readonly string[];
 }
 
-/** Also asks the nodes that seem to be down, because they may be loading their data. */
-function askStatuses(run: CommandRun, { nodes }: ClusterResponse): Promise<AskedNode[]> {
-  const members = nodes.filter(({ state }) => state !== 'removed');
-  return Promise.all(
-    members.map(async ({ id, addresses }) => {
-      const status = await orFailure(run.at(addresses.grpc).call('status', {}, LIMIT_MS));
-      return { id, status: QuorateError.is(status) ? null : status };
-    }),
-  );
+function viewOf(
+  cluster: ClusterResponse,
+  { nodes, firstLimit }: Examination['facts'],
+  run: CommandRun,
+): View {
+  const storage = isInMemory(cluster.clusterId) ? 'memory' : 'disk';
+  const encryption = nodes.map(({ id, status }) => encryptionOf(id, status));
+  return {
+    data: {
+      ...cluster,
+      storage,
+      plans: cluster.plans.map(planData),
+      firstLimit: firstLimit ?? null,
+      encryption,
+    },
+    lines: [
+      summary(cluster),
+      ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
+      ...describeClusterEncryption(encryption),
+      ...(firstLimit ? [`first limit: ${describeLimit(firstLimit)}`] : []),
+      ...describeReadOnly(cluster, Date.now()),
+      ...describeCluster(cluster, run.deps.tty.width),
+    ],
+  };
 }
 
-function loadingNodes(nodes: readonly AskedNode[]): Map<number, string> {
-  const loading = new Map<number, string>();
-  for (const { id, status } of nodes) {
-    const text = loadingOf(id, status);
-    if (text !== null) loading.set(id, text);
-  }
-  return loading;
-}
-
-/**
- * Shows the status when there is no coordinator. It checks which nodes are up, and describes the outage. If all shards
- * are still available, it instead prints the queried node's own status and throws `error`.
- */
-async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Promise<number> {
-  const status = await run.call('status', {}, PROBE_MS).catch(() => Promise.reject(error));
-  const nodes = await Promise.all(
-    membersKnownTo(status).map(async ({ id, grpc }) => ({
-      id,
-      address: grpc,
-      isAlive: id === status.nodeId || (await replies(run, id, grpc)),
-    })),
-  );
-  const down = nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id);
-  const outage = outageOf(parseStatus(status), down);
-  if (outage === null) {
-    run.printLines(describeStatus(status));
-    throw error;
-  }
+function viewWithoutCoordinator({ clusterId, nodes: asked }: Examination['facts']): View {
+  const nodes = asked.map(({ id, address, status }) => ({ id, address, isAlive: status?.nodeId === id }));
   const rows = nodes.map(({ id, isAlive, address }) => [String(id), isAlive ? 'yes' : 'NO', address]);
-  run.print({ error: { code: error.code, message: outage.headline, next: outage.next }, nodes }, [
-    ...describeOutage(outage),
-    '',
-    `cluster ${status.clusterId}: no coordinator; as seen by node ${status.nodeId}`,
-    '',
-    ...alignColumns([['node', 'alive', 'address'], ...rows]),
-  ]);
-  return EXIT.failed;
-}
-
-async function replies(run: CommandRun, id: number, address: string): Promise<boolean> {
-  const status = await orFailure(run.at(address).call('status', {}, PROBE_MS));
-  return QuorateError.is(status) ? isAccessError(status) : status.nodeId === id;
+  return {
+    data: { clusterId, nodes },
+    lines: [
+      `cluster ${clusterId}: no coordinator`,
+      '',
+      ...alignColumns([['node', 'alive', 'address'], ...rows]),
+    ],
+  };
 }
 
 function summary({

@@ -6,7 +6,8 @@ import type { Command } from 'commander';
 
 import type { NodeId } from '../../base/index.js';
 import { fieldOf, lineOf } from '../../operations/bytes-text.js';
-import { problemsOf, shardCounterOf } from '../../operations/health.js';
+import { problemsKnownTo } from '../../operations/doctor.js';
+import { shardCounterOf } from '../../operations/health.js';
 import { MetricsPage } from '../../operations/metrics-page.js';
 import { metricsPageAt } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
@@ -101,7 +102,7 @@ function show(run: CommandRun, reply: ClusterResponse, before: Pages, now: Pages
   loads.sort((a, b) => a.id - b.id);
   const ids = reply.nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
   const plans = reply.plans.filter((plan) => !isOver(plan));
-  const problems = problemsOf(reply);
+  const problems = problemsKnownTo(reply).map(({ what }) => what);
   const rate = loads.reduce((sum, load) => sum + load.operationsPerSecond, 0);
   run.print({ clusterId: reply.clusterId, nodes: loads, plans: plans.map(planData), problems }, [
     `${rate} ops/s, ${count(ids.length, 'node')}, ${count(plans.length, 'plan')} running`,

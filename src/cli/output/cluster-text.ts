@@ -303,3 +303,6 @@ function cell(value: unknown): string {
 export function describeOutage({ headline, effect, next }: Outage): string[] {
   return [headline, `  ${effect}`, `  next: ${next}`];
 }
+
+/** What a finding's line starts with. */
+export const SEVERITY_MARKS = { problem: '!', unknown: '?', notice: '-' } as const;

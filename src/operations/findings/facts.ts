@@ -11,8 +11,14 @@ import {
   type RecentCounts,
   type SlotRange,
 } from '../../base/index.js';
-import type { Advice, ClusterResponse, StatusResponse, StuckTransaction } from '../../ports/index.js';
-import { orFailure, type AdminClient } from '../cluster.js';
+import type {
+  Advice,
+  ClusterResponse,
+  LimitUsage,
+  StatusResponse,
+  StuckTransaction,
+} from '../../ports/index.js';
+import { isAccessError, orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
 import {
   addressProblemsOf,
@@ -58,7 +64,10 @@ export interface Facts {
   /** The cluster settings by name. Empty if there is no coordinator. */
   readonly settings: ReadonlyMap<string, string>;
   readonly advice: readonly Advice[];
+  readonly firstLimit?: LimitUsage | undefined;
   readonly stuck: readonly StuckTransaction[];
+  /** Describes each check of the whole cluster whose facts are missing or incomplete. */
+  readonly unchecked: readonly string[];
 }
 
 /**
@@ -71,6 +80,8 @@ export interface FactSources extends Pick<AdminClient, 'call'> {
   metricsPageOf(member: Member): Promise<string | null>;
   /** Returns `call` for the node at this gRPC address. */
   readonly callAt?: ((address: string) => AdminClient['call']) | undefined;
+  /** The timeout of the calls without which there is still a result. By default, it is that of `call`. */
+  readonly checkTimeoutMs?: number | undefined;
 }
 
 export async function collectFacts(sources: FactSources): Promise<Facts> {
@@ -81,7 +92,8 @@ export async function collectFacts(sources: FactSources): Promise<Facts> {
     (node) => isExpectedNode(node, facts.clusterId) && reportOf(node).coordinator === node.id,
   );
   if (coordinator === undefined) return facts;
-  return (await orNull(collectThrough({ ...sources, call: sources.callAt(coordinator.address) }))) ?? facts;
+  const call = sources.callAt(coordinator.address);
+  return valueOf(await orFailure(collectThrough({ ...sources, call }))) ?? facts;
 }
 
 async function collectThrough(sources: FactSources): Promise<Facts> {
@@ -92,22 +104,42 @@ async function collectThrough(sources: FactSources): Promise<Facts> {
     );
     throw new QuorateError('NOT_INITIALIZED', `the node hasn't joined a cluster yet${problems.join('')}`);
   }
-  const cluster = await orNull(sources.call('cluster', { forwarded: false, noWait: true }));
-  const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));
+  const reply = await orFailure(sources.call('cluster', { forwarded: false, noWait: true }));
+  // These errors don't mean that there is no coordinator.
+  if (QuorateError.is(reply) && (isAccessError(reply) || reply.code === 'WRONG_CLUSTER')) throw reply;
+  const cluster = QuorateError.is(reply) ? null : reply;
   const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
-  const [nodes, advised, transactions] = await Promise.all([
+  const { checkTimeoutMs } = sources;
+  const [nodes, config, advised, transactions] = await Promise.all([
     Promise.all(members.map((member) => askNode(sources, member))),
-    orNull(sources.call('advice', {})),
-    orNull(sources.call('transactions', { forwarded: false })),
+    cluster && orFailure(sources.call('config', { action: 'list', name: '', value: '' }, checkTimeoutMs)),
+    orFailure(sources.call('advice', {}, checkTimeoutMs)),
+    orFailure(sources.call('transactions', { forwarded: false }, checkTimeoutMs)),
   ]);
   return {
     clusterId: asked.clusterId,
     cluster,
     nodes,
-    advice: advised?.advice ?? [],
-    stuck: transactions?.stuck ?? [],
-    settings: new Map(config?.settings.map(({ name, value }) => [name, value])),
+    advice: valueOf(advised)?.advice ?? [],
+    firstLimit: valueOf(advised)?.firstLimit,
+    stuck: valueOf(transactions)?.stuck ?? [],
+    settings: new Map(valueOf(config)?.settings.map(({ name, value }) => [name, value])),
+    unchecked: [
+      ...describeGap("the shards' sizes", advised),
+      ...describeGap('locked keys', transactions),
+      // No other problem depends on the settings, so a user who may not read them can still check most clusters.
+      ...(QuorateError.is(config) && cluster?.readOnly !== '' ? describeGap('following', config) : []),
+    ],
   };
+}
+
+function describeGap(
+  subject: string,
+  reply: { readonly silentNodes: readonly NodeId[] } | QuorateError,
+): string[] {
+  if (QuorateError.is(reply)) return [`${subject} (${reply.message})`];
+  const { silentNodes } = reply;
+  return silentNodes.length === 0 ? [] : [`${subject} (no response from ${nodesText(silentNodes)})`];
 }
 
 async function askNode(sources: FactSources, member: Member): Promise<NodeFacts> {
@@ -123,8 +155,7 @@ async function askNode(sources: FactSources, member: Member): Promise<NodeFacts>
   return { id, address: grpc, status: null, isLate, metrics };
 }
 
-async function orNull<T>(reply: Promise<T>): Promise<T | null> {
-  const result = await orFailure(reply);
+function valueOf<T>(result: T | QuorateError): T | null {
   return QuorateError.is(result) ? null : result;
 }
 

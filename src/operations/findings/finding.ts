@@ -42,6 +42,7 @@ export const FINDING_KINDS = [
   'recovery_on',
   'audit_lost',
   'metrics_missing',
+  'checks_incomplete',
   'disk_failing',
   'disk_full',
   'disk_nearly_full',
@@ -93,13 +94,15 @@ export const FINDING_KINDS = [
 ] as const;
 export type FindingKind = (typeof FINDING_KINDS)[number];
 
+/**
+ * Most severe first. A `problem` needs an administrator. `unknown` is a check that couldn't be made. A `notice` is a
+ * configuration choice or a temporary state that is worth knowing about.
+ */
+export const SEVERITIES = ['problem', 'unknown', 'notice'] as const;
+
 export interface Finding {
   readonly kind: FindingKind;
-  /**
-   * `problem` needs an administrator. `notice` is a configuration choice or temporary state worth
-   * knowing about.
-   */
-  readonly severity: 'problem' | 'notice';
+  readonly severity: (typeof SEVERITIES)[number];
   readonly what: string;
   /** What to do about it. The safe option comes first, and a command that may lose data is the last resort. */
   readonly next: string;
@@ -109,6 +112,10 @@ export interface Finding {
 
 export function problem(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {
   return { kind, severity: 'problem', what, next, commands };
+}
+
+export function unknown(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {
+  return { kind, severity: 'unknown', what, next, commands };
 }
 
 export function notice(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {

@@ -149,45 +149,27 @@ function checkSecret({ id, status }: NodeFacts): Finding[] {
 }
 
 function checkStatus(
-  { id, address, status, metrics }: NodeFacts,
+  { id, status }: NodeFacts,
   clusterId: string,
   cluster: ClusterResponse | null,
   isExplained: boolean,
 ): Finding[] {
-  if (status === null) {
-    const next =
-      'the other nodes heard from it a few seconds ago. If this persists, check the network between it and this machine';
-    return [
-      notice(
-        'node_unreachable',
-        `node ${id} (${address}) is not reachable from this machine`,
-        next,
-        `quorate node show --endpoint ${address}`,
-      ),
-    ];
-  }
+  if (status === null) return [];
   const member = cluster?.nodes.find((node) => node.id === id);
   if (status.clusterId !== clusterId && cluster !== null && member !== undefined)
     return [addressTaken(member, cluster, status.clusterId, status.nodeId)];
   const problems = addressProblemsOf(status);
-  const found: Finding[] = [];
   const missing = status.missing.filter((what) => ![...problems, ...secretProblemsOf(status)].includes(what));
-  if (missing.length > 0 && !isExplained && loadingOf(id, status) === null) {
-    const next = 'it becomes ready automatically once this is resolved';
-    found.push(
-      problem(
-        'node_not_ready',
-        `node ${id} is not ready: ${missing.join(', ')}`,
-        next,
-        `quorate node show ${id}`,
-      ),
-    );
-  }
-  if (metrics === null) {
-    const what = `node ${id} didn't return its metrics, so its disk, memory and clock weren't checked`;
-    found.push(notice('metrics_missing', what, 'check again, as a user with the monitor or admin role'));
-  }
-  return found;
+  if (missing.length === 0 || isExplained || loadingOf(id, status) !== null) return [];
+  const next = 'it becomes ready automatically once this is resolved';
+  return [
+    problem(
+      'node_not_ready',
+      `node ${id} is not ready: ${missing.join(', ')}`,
+      next,
+      `quorate node show ${id}`,
+    ),
+  ];
 }
 
 function checkErasure(id: number, metrics: MetricsPage): Finding[] {

@@ -239,7 +239,7 @@ class Scenario {
     return this.untilOutput<Status>('status', () => true, 'the cluster reports its status');
   }
 
-  /** Repeats `kubectl exec POD -- quorate COMMAND --json` until it succeeds with output that meets the condition. */
+  /** Repeats `kubectl exec POD -- quorate COMMAND --json` until it prints a verdict and meets the condition. */
   private async untilOutput<T>(command: string, condition: (output: T) => boolean, what: string): Promise<T> {
     let last = '';
     const isMet = async (): Promise<boolean> => {
@@ -249,7 +249,9 @@ class Scenario {
         '--json',
       );
       last = code === 0 ? out : out + err;
-      return code === 0 && condition(JSON.parse(out) as T);
+      // The exit code depends on the verdict, which isn't healthy while pods come and go.
+      const hasResult = out.includes(command === 'status' ? '"coordinator"' : '"findings"');
+      return hasResult && condition(JSON.parse(out) as T);
     };
     await this.cluster.until(isMet, what).catch((error: unknown) => {
       throw new Error(`${String(error)}\n--- quorate ${command}\n${last.replace(/\s+/g, ' ')}`);

@@ -71,7 +71,7 @@ it(
     expect([removed.code, JSON.parse(removed.out)]).toMatchObject([0, { plan: { state: 'done' } }]);
     await expect
       .poll(async () => (await sandbox.run('status', '--endpoint', at(1).grpc)).out)
-      .toMatch(/^cluster \w+: 3 nodes, 4 shards, 3 replicas per shard/);
+      .toMatch(/^cluster \w+: 3 nodes, 4 shards, 3 replicas per shard/m);
     for (let n = 0; n < KEYS; n++) expect(await client.call('GET', `k${n}`)).toBe(`v${n}`);
     client.close();
   },

@@ -106,7 +106,8 @@ describe('quorate dev', () => {
     // The dead node was probably the coordinator. `node list` waits for its successor, but `status` wouldn't.
     expect(await sandbox.run('node', 'list')).toMatchObject({ code: 0 });
     const status = await sandbox.run('status');
-    expect([status.code, status.out]).toEqual([0, expect.stringContaining(': 3 nodes, 4 shards, ')]);
+    expect(status.code).not.toBe(0);
+    expect(status.out).toContain(': 3 nodes, 4 shards, ');
 
     await dev.kill('SIGKILL');
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');

@@ -132,9 +132,9 @@ async function type(shell: Running, commands: string): Promise<void> {
 }
 
 async function showsFourNodes(): Promise<boolean> {
-  const { code, out } = await runInProcess('status', '--json', '--endpoint', withOwnPorts('127.0.0.1:7600'));
-  const { nodes } = (code === 0 ? JSON.parse(out) : { nodes: [] }) as {
-    nodes: { state: string; alive: boolean }[];
+  const { out } = await runInProcess('status', '--json', '--endpoint', withOwnPorts('127.0.0.1:7600'));
+  const { nodes = [] } = JSON.parse(out) as {
+    nodes?: { state: string; alive: boolean }[];
   };
   return nodes.filter(({ state, alive }) => state === 'up' && alive).length === 4;
 }

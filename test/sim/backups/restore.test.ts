@@ -158,7 +158,7 @@ test('H7 a restore that is killed at any step leaves the cluster empty, closed o
     isKilled = await copy.kill(RESTORE, steps);
     copy.run(500);
     const found = copy.contents(keys);
-    const { problems } = await copy.json<{ problems: string[] }>('status');
+    const { problems } = JSON.parse((await copy.quorate('status --json')).out) as { problems: string[] };
     const state = found === empty ? 'empty' : found === contents ? 'whole' : 'closed';
     seen.add(state);
     expect(problems.join().includes('is unfinished')).toBe(state === 'closed');

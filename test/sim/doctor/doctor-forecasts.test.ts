@@ -23,7 +23,7 @@ function push(world: DoctorWorld, key: string, seconds: number): void {
 }
 
 async function firstLimit(world: DoctorWorld): Promise<LimitUsage> {
-  return (await world.json<{ firstLimit: LimitUsage }>('status')).firstLimit;
+  return (JSON.parse((await world.quorate('status --json')).out) as { firstLimit: LimitUsage }).firstLimit;
 }
 
 test('finding slot_filling: a growing placement is reported with its time left, but not in its next cycle', async () => {

@@ -116,7 +116,7 @@ test('finding node_unreachable: other nodes can reach it, and the route from thi
   const world = await DoctorWorld.settled(2, 8);
   world.hidden.add('n2:7600');
   const finding = await world.find('node_unreachable');
-  expect(finding.severity).toBe('notice');
+  expect(finding.severity).toBe('unknown');
   await expect(world.follow(finding)).rejects.toThrow(/n2:7600/);
   world.hidden.clear();
   await world.follow(finding);

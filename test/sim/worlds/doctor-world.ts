@@ -22,6 +22,8 @@ const REST_MS = 5_000;
 export class DoctorWorld extends PlainWorld {
   /** Addresses that can't be reached from the administrator's machine. */
   readonly hidden = new Set<string>();
+  /** Other addresses at which that machine reaches a node, as with a forwarded port. */
+  readonly forwardedAddresses = new Map<string, string>();
   /** Findings that are expected in every simulated cluster, because it has neither users nor TLS. */
   readonly accepted = new Set<FindingKind>(['no_users', 'tls_off']);
   /** Implements the changes that `quorate recover-meta` makes to a data directory. */
@@ -162,7 +164,8 @@ export class DoctorWorld extends PlainWorld {
         );
         return;
       }
-      this.outside.call(address, method, request, deadlineMs, (...reply) => finish(() => done(...reply)));
+      const target = this.forwardedAddresses.get(address) ?? address;
+      this.outside.call(target, method, request, deadlineMs, (...reply) => finish(() => done(...reply)));
     },
   };
 

@@ -91,6 +91,16 @@ export interface Asked {
 /** A call's outcome: a response, or a failure (which has a `code`). */
 type Outcome = ClusterResponse | ManageResponse | ControlFailure | object;
 
+/** Answers the calls of `quorate status` and `quorate doctor`. The nodes that are alive have no problems of their own. */
+export function replyAs(cluster: ClusterResponse, { address, method }: Asked): Outcome {
+  const node = cluster.nodes.find(({ addresses }) => addresses.grpc === address);
+  if (node?.isAlive === false) return { code: 'UNAVAILABLE', message: 'gone' };
+  if (method === 'status')
+    return { clusterId: cluster.clusterId, nodeId: node?.id ?? 1, ready: true, missing: [], json: '' };
+  if (method === 'nodeLoad') return { metricsPage: '' };
+  return method === 'cluster' ? cluster : { settings: [], advice: [], stuck: [], silentNodes: [] };
+}
+
 export class FakeCluster implements ControlClient {
   readonly asked: Asked[] = [];
 

@@ -22,6 +22,7 @@ it.each([
     settings: new Map(),
     advice: [],
     stuck: [],
+    unchecked: [],
   });
   expect(found.map(({ next }) => /--processes (\d+)/.exec(next)?.[1])).toEqual(suggested);
 });

@@ -8,7 +8,13 @@ import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { leaseSettings } from '../../../src/node/status.js';
 import type { NodeInfo, StatusResponse } from '../../../src/ports/index.js';
 import { nodeSettingsSchema } from '../../../src/settings/index.js';
-import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-replies.js';
+import {
+  FakeCluster,
+  makeCluster,
+  makeNode,
+  makePlan,
+  replyAs,
+} from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
 const SOUND_PAGE = 'quorate_disk_free_bytes 1000\nquorate_disk_reserve_bytes 100\n';
@@ -39,6 +45,7 @@ function makeFacts(page = '', more: Partial<Facts> = {}): Facts {
     nodes,
     advice: [],
     stuck: [],
+    unchecked: [],
     settings: new Map(),
     ...more,
   };
@@ -309,8 +316,9 @@ describe('a node', () => {
       'problem: node 2 is not ready: no leader for shard 1 | quorate node show 2',
     ]);
     expect(found(withStatus(null))).toEqual([
-      'notice: node 2 (n2:1) is not reachable from this machine | quorate node show --endpoint n2:1',
+      "unknown: node 2 (n2:1) didn't respond to this machine, so it wasn't checked | quorate node show --endpoint n2:1",
     ]);
+    expect(found(withStatus(makeStatus(1)))).toEqual(found(withStatus(null)));
   });
 });
 
@@ -359,21 +367,14 @@ describe('servers with several processes', () => {
 describe('the command', () => {
   const run = (isAlive: boolean, ...words: string[]): ReturnType<typeof runCommand> => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isAlive })];
-    const control = new FakeCluster(({ method, address }) => {
-      if (method === 'status') {
-        const isSilent = !isAlive && address.startsWith('n3');
-        return isSilent ? { code: 'UNAVAILABLE', message: 'gone' } : makeStatus(Number(address[1]));
-      }
-      if (method === 'nodeLoad') return { metricsPage: SOUND_PAGE };
-      return method === 'config' ? { settings: [], state: new Uint8Array() } : makeCluster({ nodes });
-    });
+    const control = new FakeCluster((asked) => replyAs(makeCluster({ nodes }), asked));
     return runCommand(['doctor', '--endpoint', 'n1:1', ...words], control);
   };
 
   it('exits with 0 if nothing is wrong, and otherwise with 1 and ready-to-run commands', async () => {
     expect(await run(true)).toMatchObject({
       code: 0,
-      out: 'checked 3 nodes in cluster c1: no problems found\n',
+      out: 'All nodes and shards are healthy\n\nchecked 3 nodes in cluster c1: no problems found\n',
     });
     const ill = await run(false);
     expect(ill.code).toBe(1);

@@ -5,7 +5,13 @@ import { describe, expect, it } from 'vitest';
 
 import { describeLoads, loadOf } from '../../../src/cli/commands/top.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
-import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-replies.js';
+import {
+  FakeCluster,
+  makeCluster,
+  makeNode,
+  replyAs,
+  makePlan,
+} from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
 /** A reader that closes after this many refreshes. */
@@ -15,7 +21,7 @@ function readerOf(looks: number): () => boolean {
 
 describe('--watch', () => {
   it('prints a line of JSON for each output, until the reader is gone', async () => {
-    const control = new FakeCluster(() => makeCluster());
+    const control = new FakeCluster((asked) => replyAs(makeCluster(), asked));
     const { code, out } = await runCommand(
       ['status', '--watch', '--json'],
       control,
@@ -119,7 +125,9 @@ describe('a narrow terminal', () => {
   const cluster = makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] });
 
   it('gets the first columns of tables, and whole sentences', async () => {
-    const { out } = await runCommand(['status'], new FakeCluster(() => cluster), { width: 30 });
+    const { out } = await runCommand(['status'], new FakeCluster((asked) => replyAs(cluster, asked)), {
+      width: 30,
+    });
     const lines = out.split('\n');
     expect(lines).toContain('node  state  alive  address …');
     expect(lines).toContain('! node 3 (n3:1) is not responding; it has 2 replicas');
@@ -128,7 +136,7 @@ describe('a narrow terminal', () => {
   it('gets wrapped sentences when the screen is redrawn', async () => {
     const drawn: string[] = [];
     const tty = { width: 30, screen: { draw: (lines: readonly string[]) => void drawn.push(...lines) } };
-    await runCommand(['status', '--watch'], new FakeCluster(() => cluster), tty, {
+    await runCommand(['status', '--watch'], new FakeCluster((asked) => replyAs(cluster, asked)), tty, {
       hasReader: readerOf(1),
     });
     expect(drawn).toContain('! node 3 (n3:1) is not');

@@ -7,6 +7,7 @@ import { QuorateError, type MonoMs } from '../../../base/index.js';
 import { COMMANDS } from '../../../kv/index.js';
 import { orFailure } from '../../../operations/cluster.js';
 import type { FactSources } from '../../../operations/doctor.js';
+import { HEALTH_STATES, SEVERITIES } from '../../../operations/verdict.js';
 import { ClusterLoad, loadSchema, type LoadSpan } from '../cluster-load.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, demand, type Caller } from '../node-calls.js';
@@ -17,8 +18,10 @@ import { ADMIN_PATH, type AdminRoute } from './admin-routes.js';
 
 const FOLLOWED_MAX = 8;
 /** These requests are expensive, so `/v1/live` repeats them at `COSTLY_ROUNDS` times its usual interval. */
-const COSTLY = /^(doctor|advice|slot-load|prefixes|load\/hour)/;
+const COSTLY = /^(advice|slot-load|prefixes|load\/hour)/;
 const COSTLY_ROUNDS = 5;
+/** The doctor is expensive too, but the console's headline depends on it. */
+const DOCTOR_ROUNDS = 2;
 const historyField = () => ({
   history: flag('Include the samples of the last five minutes instead of only the latest one.'),
 });
@@ -127,11 +130,16 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
         }));
         const events = new EventStream(call.request, deps.timers);
         for (const { name, read } of readers)
-          repeat(call, events, name, read, () => load.intervalMs * (COSTLY.test(name) ? COSTLY_ROUNDS : 1));
+          repeat(call, events, name, read, () => load.intervalMs * roundsOf(name));
         return Promise.resolve(null);
       },
     },
   ];
+}
+
+function roundsOf(name: string): number {
+  if (name === 'doctor') return DOCTOR_ROUNDS;
+  return COSTLY.test(name) ? COSTLY_ROUNDS : 1;
 }
 
 function adminReader(call: RouteCall, admin: readonly AdminRoute[], name: string): () => Promise<object> {
@@ -182,10 +190,10 @@ export const FINDINGS_KEPT_MS = 2_000;
 const findingSchema = () =>
   object({
     kind: text('A stable identifier, such as node_down.'),
-    severity: oneOf('`problem` means that an administrator must act. `notice` is informational.', [
-      'problem',
-      'notice',
-    ]),
+    severity: oneOf(
+      "`problem` means that an administrator must act, and `unknown` that a check couldn't be made. `notice` is informational.",
+      SEVERITIES,
+    ),
     what: text('What was found.'),
     next: text('What to do about it.'),
     commands: list('The commands that fix it, in order.', text('A command.')),
@@ -201,8 +209,15 @@ function doctorRoute(findings: RecentFindings): Route {
     description: `Requires the permissions +${ACTIONS.status.name} and +${ACTIONS.metrics.name}. Reads the status and metrics of every node, and caches the findings for two seconds.`,
     responses: {
       200: {
-        description: 'The findings.',
-        body: object({ findings: list('The findings, most severe first.', findingSchema()) }),
+        description: 'The verdict and the findings.',
+        body: object({
+          health: oneOf(
+            "`unknown` means that a check couldn't be made, `degraded` that there is a problem, and `failing` that a problem affects requests.",
+            HEALTH_STATES,
+          ),
+          headline: text('The verdict in one line.'),
+          findings: list('The findings, most severe first.', findingSchema()),
+        }),
       },
     },
     serve: async (call) => jsonResponse(await findings.read(call)),
@@ -236,9 +251,7 @@ export class RecentFindings {
     const shared = recent !== undefined && clock.monoMs() < recent.untilMs ? await recent.shared : null;
     if (shared !== null) return shared;
     let isRejected = false;
-    const own = this.findingsOf(sourcesFor(caller, () => (isRejected = true))).then((findings) => ({
-      findings,
-    }));
+    const own = this.findingsOf(sourcesFor(caller, () => (isRejected = true)));
     const examination = {
       untilMs: Infinity,
       shared: own
@@ -276,7 +289,8 @@ function sourcesFor({ deps, session }: Caller, onRejected: () => void): FactSour
   };
 }
 
-async function examineLazily(sources: FactSources): Promise<readonly object[]> {
+async function examineLazily(sources: FactSources): Promise<object> {
   const { examineCluster } = await import('../../../operations/doctor.js');
-  return (await examineCluster(sources)).findings;
+  const { health, headline, findings } = await examineCluster(sources);
+  return { health, headline, findings };
 }

@@ -8,11 +8,12 @@ import {
   makeMove,
   makeNode,
   makePlan,
+  replyAs,
 } from '../../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 
 function run(words: string[], cluster: Partial<ClusterResponse> = {}): Promise<RanCommand> {
-  return runCommand(words, new FakeCluster(() => makeCluster(cluster)));
+  return runCommand(words, new FakeCluster((asked) => replyAs(makeCluster(cluster), asked)));
 }
 
 async function problemsIn(cluster: Partial<ClusterResponse>): Promise<string[]> {
@@ -37,22 +38,30 @@ describe('status', () => {
     expect(out).not.toContain('!');
   });
 
-  it("shows the queried node's status and fails if there is no coordinator", async () => {
-    const status = {
-      clusterId: 'c1',
-      nodeId: 3,
-      ready: false,
-      missing: ['no leader for the meta group'],
-      json: '',
-    };
+  it('lists the nodes that the queried node knows, and fails, if there is no coordinator', async () => {
+    const json = JSON.stringify({ nodes: [{ id: 3, grpc: 'n3:1', state: 'up' }], unserved: [] });
+    const status = { clusterId: 'c1', nodeId: 3, ready: false, missing: [], json };
     const control = new FakeCluster(({ method }) =>
       method === 'status' ? status : { code: 'SHARD_LEADER_UNKNOWN', message: 'nobody coordinates' },
     );
-    const { code, out, err } = await runCommand(['status'], control);
-    expect([code, out]).toEqual([1, expect.stringContaining('missing  no leader for the meta group')]);
-    expect(err).toMatch(/^quorate: nobody coordinates.*\n {2}next: /);
+    const { code, out } = await runCommand(['status'], control);
+    expect([code, out]).toEqual([1, expect.stringContaining('! the cluster has no coordinator')]);
+    expect(out).toMatch(/^3 +yes +n3:1$/m);
     expect(JSON.parse((await runCommand(['status', '--json'], control)).out)).toMatchObject({
-      error: { code: 'SHARD_LEADER_UNKNOWN', message: 'nobody coordinates' },
+      health: 'degraded',
+      nodes: [{ id: 3, alive: true }],
+    });
+  });
+
+  it("doesn't mistake a rejected user for a missing coordinator", async () => {
+    const control = new FakeCluster((asked) =>
+      asked.method === 'cluster'
+        ? { code: 'QUOTA_EXCEEDED', message: 'too many' }
+        : replyAs(makeCluster(), asked),
+    );
+    expect(await runCommand(['status'], control)).toMatchObject({
+      out: '',
+      err: expect.stringContaining('too many'),
     });
   });
 
@@ -74,12 +83,9 @@ describe('status', () => {
     ).toEqual([]);
   });
 
-  it('reports a dead node, and which shards are missing a replica', async () => {
+  it('reports a dead node once', async () => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })];
-    expect(await problemsIn({ nodes })).toEqual([
-      'node 3 (n3:1) is not responding; it has 2 replicas',
-      'shards 1-2: fewer than 3 replicas alive',
-    ]);
+    expect(await problemsIn({ nodes })).toEqual(['node 3 (n3:1) is not responding; it has 2 replicas']);
   });
 
   it('shows the progress of nodes that are loading, and does not advise a restart or a recovery', async () => {
@@ -87,12 +93,12 @@ describe('status', () => {
     const shards = makeCluster().shards.slice(1);
     const loading = { loadedBytes: 1, totalBytes: 4, leftSeconds: 9 };
     const waitingShards = { shards: [1, 2], why: 'node 3 is loading its data (25%, about 9 s left)' };
-    const control = new FakeCluster(({ method, address }) => {
-      const nodeId = Number(address[1]);
+    const control = new FakeCluster((asked) => {
+      const nodeId = Number(asked.address[1]);
       const json = JSON.stringify(nodeId === 2 ? { waitingShards } : { loading });
-      return method === 'status'
+      return asked.method === 'status'
         ? { clusterId: 'c1', nodeId, ready: false, missing: [], json }
-        : makeCluster({ nodes, shards });
+        : replyAs(makeCluster({ nodes, shards }), asked);
     });
     const { out } = await runCommand(['status'], control);
     expect(out).toContain(`Unavailable: ${waitingShards.why}`);
@@ -103,8 +109,8 @@ describe('status', () => {
   it('reports a lost majority before its consequences', async () => {
     const nodes = [makeNode(1), makeNode(2, { isAlive: false }), makeNode(3, { isAlive: false })];
     const shards = makeCluster().shards.map((shard) => ({ ...shard, leader: 0 }));
-    expect((await problemsIn({ nodes, shards })).slice(2)).toEqual([
-      'the meta group and shards 1-2: too few replicas are alive for a quorum; restart their nodes, or see quorate shard recover --help',
+    expect(await problemsIn({ nodes, shards })).toEqual([
+      'most replicas of the meta group are down: no response from nodes 2, 3',
     ]);
   });
 
@@ -113,15 +119,15 @@ describe('status', () => {
     const shards = [meta, { ...first, leader: 0 }, second] as never;
     const nodes = [...makeCluster().nodes, makeNode(4, { state: 'joining' })];
     expect(await problemsIn({ shards, nodes, plans: [makePlan(7, { state: 'paused' })] })).toEqual([
+      'node 4 is waiting to be admitted',
       'shard 1: no leader at the moment',
-      'node 4 is waiting to be admitted: quorate node add 4',
-      'plan 7 is paused: quorate plan resume 7',
+      'plan 7 (drain) is paused and waiting for an administrator',
     ]);
   });
 
   it('highlights problems when color is enabled', async () => {
-    const control = new FakeCluster(() =>
-      makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] }),
+    const control = new FakeCluster((asked) =>
+      replyAs(makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] }), asked),
     );
     const { out } = await runCommand(['status'], control, { emphasize: (text) => `<${text}>` });
     expect(out).toContain('<! node 3 (n3:1) is not responding');
