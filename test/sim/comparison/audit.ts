@@ -44,12 +44,12 @@ export function checkCounter(side: Side): void {
   );
 }
 
-/** The workers must have had time to empty the queues. */
-export function checkJobs(side: Side): void {
+/** Checks the jobs that were pushed from `sinceMs` on. The workers must have had time to empty the queues. */
+export function checkJobs(side: Side, sinceMs: number): void {
   const popped = side.calls.flatMap(({ reply }) => /job:[\w:]+/.exec(reply)?.[0] ?? []);
   for (const call of side.calls) {
     const { job } = call.step;
-    if (job !== undefined)
+    if (job !== undefined && call.sentMs >= sinceMs)
       checkTimes(side, call, 'it was popped', popped.filter((each) => each === job).length);
   }
 }

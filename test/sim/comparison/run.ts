@@ -46,6 +46,10 @@ class Comparison {
   private readonly longReplyBytesMax: number;
   /** The result of `fullSessions` at the end of the last fault. */
   private stranded: string[] = [];
+  /** When the cluster had recovered from the last fault. */
+  private recoveredMs = 0;
+  /** The sessions that were open then. A node that dies takes the sessions with it that it was about to close. */
+  private excusedSessions = new Set<number>();
 
   constructor(seed: number) {
     const setup = new Prng(seed).stream('setup');
@@ -93,8 +97,6 @@ class Comparison {
       if (this.hasFaults) this.faults();
       if (!this.hasFaults || prng.chance(0.4)) this.calm();
     }
-    // A node that dies takes the sessions with it that it was about to close.
-    const excused = new Set(this.hasFaults ? this.openSessions() : []);
     this.note('end');
     for (let i = 0; i < 5; i++) clients.visit();
     clients.readAll();
@@ -105,11 +107,11 @@ class Comparison {
       checkCounter(side);
       checkMessages(side);
       // A direct connection loses the pops whose replies die with its node.
-      if (side.name === 'proxied' || !this.hasFaults) checkJobs(side);
+      checkJobs(side, side.name === 'proxied' ? 0 : this.recoveredMs);
     }
     for (const connection of clients.open) connection.leave();
     this.world.run(3000);
-    const leaked = this.openSessions().filter((session) => !excused.has(session));
+    const leaked = this.openSessions().filter((session) => !this.excusedSessions.has(session));
     assert.ok(leaked.length === 0, `${new Set(leaked).size} sessions of closed clients are still open`);
     assert.equal(this.world.cluster.failure, null);
     return this.report();
@@ -158,6 +160,8 @@ class Comparison {
     this.untilAnswered();
     rules.outage = null;
     rules.isCalm = true;
+    this.recoveredMs = this.world.loop.now();
+    this.excusedSessions = new Set(this.openSessions());
     this.stranded = this.fullSessions();
     this.reconnectsMax = this.reconnects;
   }
