@@ -6,8 +6,9 @@ import type { ChaosFlags, ChaosOutcome, ChaosRequest } from '../src/cli/runtime/
 import type { ConnectOptions } from '../src/roots/sdk.js';
 import { readCommandLine, UsageError, type CommandLine } from './options.js';
 import { play } from './play.js';
-import { hasPassed, type Report } from './report/report.js';
+import type { Report } from './report/report.js';
 import { playOnRunning, readRunningOptions } from './running/play-on-running.js';
+import { exitCodeOf } from './verdict/verdict.js';
 
 /** `program` is the `quorate` script. `access` holds the certificates and credentials for a running cluster. */
 export async function runChaosCommand(
@@ -56,7 +57,7 @@ function ownCommandLine(flags: ChaosFlags): CommandLine {
 }
 
 function checked(report: Report, directory: string): ChaosOutcome {
-  const { seed, checks, unchecked = [], faults, repeat } = report;
-  const result = { passed: hasPassed(report), seed, checks, unchecked, faults, repeat, report: directory };
-  return { kind: 'checked', result };
+  const { verdict, seed, checks, unchecked = [], faults, repeat } = report;
+  const result = { ...verdict, seed, checks, unchecked, faults, repeat, report: directory };
+  return { kind: 'checked', result, exitCode: exitCodeOf(verdict) };
 }

@@ -10,12 +10,14 @@ import type { NearFindings } from './clients/near-clients.js';
 import type { WorkloadName } from './clients/workloads.js';
 import type { FaultName } from './faults.js';
 import type { FeedFindings } from './feeds/feed-readers.js';
+import type { CpuRecord } from './processes/cpu-meter.js';
 import type { ReportedFault } from './report/reported-outages.js';
 import type { AppendFindings } from './verdict/check-appends.js';
 import type { BackupFindings } from './verdict/check-backups.js';
 import type { BankFindings } from './verdict/check-bank.js';
 import type { DiskContents } from './verdict/check-disks.js';
 import type { QueueFindings } from './verdict/check-queues.js';
+import type { Delay } from './verdict/verdict.js';
 import type { CallCounts } from './workloads/numbered-calls.js';
 
 export interface ChaosOptions {
@@ -32,7 +34,7 @@ export interface ChaosOptions {
     readonly faultsOfEachKind?: number;
     readonly acknowledged?: number;
   };
-  /** Clients pause this much longer between requests at the end of the run, once no node has a fault. */
+  /** Clients pause this much longer between requests at the end of the run, once no node has a fault. The run then also ends with its last fault. */
   readonly healingPauseMs?: number;
   readonly seed: number;
   readonly faults: readonly FaultName[];
@@ -60,7 +62,7 @@ export interface Evidence {
   readonly ranges: readonly SlotRange[];
   readonly faults: readonly ReportedFault[];
   readonly watch: Pick<Watch, 'samples' | 'usage' | 'places'>;
-  /** The time from the first request until all faults were healed. */
+  /** The time from the first request until the clients stopped. */
   readonly durationMs: number;
   readonly lastReads: LastReads | null;
   readonly near: NearFindings;
@@ -90,5 +92,8 @@ export interface Evidence {
   readonly disks: readonly DiskContents[] | null;
   /** The failures that occurred during the run. After a failure, the run continues as far as it can. */
   readonly errors: readonly string[];
+  /** The steps of the cluster's recovery that succeeded, but took longer than they should. */
+  readonly slowSteps: readonly Delay[];
+  readonly cpu: CpuRecord;
   readonly logFiles: readonly string[];
 }

@@ -12,6 +12,7 @@
  */
 import { CLOCK_OFFSET_MAX_MS } from '../src/host/index.js';
 import type { ExpiryBounds } from './history/check-key-model.js';
+import { faultsExcusing } from './verdict/excuses.js';
 
 /** The tolerance for the latency of commands and their log entries. */
 const USUAL_MS = 100;
@@ -32,7 +33,7 @@ export interface Disturbance {
 export function expiryBounds(played: readonly Disturbance[]): ExpiryBounds {
   const timely = played.filter(({ kind }) => ['clock', 'slow-net', 'loss'].includes(kind));
   const earlyMs = (fromMs: number, untilMs: number): number => {
-    const on = timely.filter((fault) => fault.fromMs < untilMs && fault.untilMs + AFTERWARDS_MS > fromMs);
+    const on = faultsExcusing(timely, { fromMs, untilMs }, AFTERWARDS_MS);
     const slowedMs = (kind: string): number => {
       const lasted = on.filter((fault) => fault.kind === kind).map((f) => f.untilMs - f.fromMs);
       return lasted.length === 0 ? 0 : SLOWED_BY * (Math.max(...lasted) + AFTERWARDS_MS);

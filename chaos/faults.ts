@@ -41,15 +41,18 @@ export const FAULTS = [
   ...SLOT_MIGRATION_FAULTS,
 ] as const;
 export type FaultName = (typeof FAULTS)[number];
-/** The faults that affect only the links between nodes. */
-export const NETWORK_FAULTS: readonly FaultName[] = [
-  'partition',
-  'one-way',
-  'partial',
-  'flap',
-  'slow-net',
-  'loss',
-];
+/** The faults that end a node's process, or may end it. */
+export const PROCESS_ENDING_FAULTS: readonly string[] = [
+  'kill',
+  'power',
+  'blackout',
+  'disk-full',
+  'corrupt',
+  'restart',
+  'rolling',
+  'coordinator',
+  'exchange',
+] satisfies FaultName[];
 
 export interface PlayedFault {
   readonly kind: FaultName;

@@ -3,7 +3,7 @@
  */
 import { HELP, readCommandLine, UsageError, type CommandLine } from './options.js';
 import { play } from './play.js';
-import { hasPassed } from './report/report.js';
+import { exitCodeOf } from './verdict/verdict.js';
 
 function commandLine(): CommandLine {
   try {
@@ -18,4 +18,4 @@ function commandLine(): CommandLine {
   }
 }
 
-process.exitCode = hasPassed(await play(commandLine())) ? 0 : 1;
+process.exitCode = exitCodeOf((await play(commandLine())).verdict);

@@ -6,10 +6,9 @@
 import { parseArgs } from 'node:util';
 
 import { WORKLOADS } from './clients/workloads.js';
-import { countOfKind, FAULTS, rareKinds, type FaultName } from './faults.js';
 import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
-import { hasPassed } from './report/report.js';
+import { exitCodeOf } from './verdict/verdict.js';
 
 /** The extra arguments for each run. */
 const RUNS = new Map([
@@ -37,10 +36,4 @@ if (own === undefined) {
 const args = ['--seed', seed, '--minutes', minutes, '--report', report ?? `data/chaos-${run}`, ...own];
 const { options, directory } = readCommandLine(args, () => 0) as CommandLine;
 const outcome = await play({ options: { ...options, atLeast: { faultsOfEachKind: TIMES_MIN } }, directory });
-
-const timesOf = (kind: FaultName): number => countOfKind(outcome.faults, kind);
-const rare = rareKinds(FAULTS, outcome.faults, TIMES_MIN);
-process.stdout.write(`faults: ${FAULTS.map((kind) => `${kind} ${timesOf(kind)}`).join(', ')}\n`);
-for (const kind of rare)
-  process.stdout.write(`${kind} was injected only ${timesOf(kind)} times; expected at least ${TIMES_MIN}\n`);
-process.exitCode = hasPassed(outcome) && rare.length === 0 ? 0 : 1;
+process.exitCode = exitCodeOf(outcome.verdict);

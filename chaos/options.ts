@@ -8,6 +8,7 @@ import { ATOMIC_WORKLOADS, WORKLOADS, type WorkloadName } from './clients/worklo
 import { FAULTS, type FaultName } from './faults.js';
 import { whyNoPacketLoss } from './cluster/packet-loss.js';
 import type { ChaosOptions } from './evidence.js';
+import { VERDICT_EXIT_HELP } from './verdict/verdict.js';
 
 export const HELP = `npm run chaos -- [options]
   --nodes N        number of nodes in the cluster (default 5)
@@ -23,7 +24,7 @@ export const HELP = `npm run chaos -- [options]
                    (--faults, --workload and --evict then default to values that expose the bug)
   --report DIR     directory for the summary, timeline, history and logs (default data/chaos)
   --help
-The exit code is 0 only if every check passed.`;
+${VERDICT_EXIT_HELP}`;
 
 /**
  * The initial number of shards. Each gets ten writes per second from `pulse`, which never slows down, so too many

@@ -6,7 +6,6 @@ import { reportOf, type Report } from './report/report.js';
 import { summaryOf } from './report/summary.js';
 import { writeReport } from './report/write-report.js';
 import { runChaos } from './run.js';
-import { checkAvailability } from './verdict/check-availability.js';
 import { checkRun } from './verdict/check-run.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -49,9 +48,7 @@ export async function play({ options, directory }: CommandLine, caller: Caller =
   try {
     const run = await runChaos(sandbox, { ...options, note });
     note(`checking ${run.history.operations.length} operations`);
-    const summary = reportOf(run, checkRun(run));
-    const checks = [...summary.checks, checkAvailability(summary.ranges)];
-    const report = { ...summary, checks, repeat: repeatLine(options, command) };
+    const report = { ...reportOf(run, checkRun(run)), repeat: repeatLine(options, command) };
     publish(directory, run, report, print);
     return report;
   } finally {

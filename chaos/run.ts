@@ -10,6 +10,7 @@ import type { CacheClient } from '../src/client/index.js';
 import { connect, QuorateError, type ConnectOptions } from '../src/roots/sdk.js';
 import { toOperation } from './history/evictions.js';
 import { History } from './history/history-record.js';
+import { startCpuMeter } from './processes/cpu-meter.js';
 import { until, type Sandbox } from './processes/process-cluster.js';
 import { startProxy } from './processes/proxy-process.js';
 import { Attempts } from './attempts.js';
@@ -46,6 +47,7 @@ import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
 import { TIER_RULE } from './verdict/check-tier.js';
+import { GRACE_MS } from './verdict/excuses.js';
 import { readDisk } from './verdict/read-disks.js';
 import { socketsOf, Watch } from './watch.js';
 
@@ -73,6 +75,11 @@ const RETIRE_AFTER_MS = 40_000;
 const RETIRE_SOON_MS = 1_000;
 /** The maximum time between two faults. */
 const FAULT_MS_MAX = 3_000;
+/**
+ * The clients go on for this long after the last fault. Faults follow each other so closely that a run would otherwise
+ * have no time at which errors aren't excused.
+ */
+const CALM_MS = GRACE_MS + 5_000;
 /** The time that even a short run may add to reach its minimum counts. */
 const OVERTIME_MS = 120_000;
 export const OPERATIONS_MAX = 5_000_000;
@@ -128,6 +135,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const beganNs = process.hrtime.bigint();
   const beganMs = performance.now();
   const nowMs = (): number => performance.now() - beganMs;
+  const stopCpuMeter = startCpuMeter(nowMs);
+  // A build with a planted bug may be stuck in many steps.
+  const slowSteps = options.bug === null ? cluster.limits.tolerateSlowSteps() : [];
   const context: ClientContext = {
     history: new History(OPERATIONS_MAX),
     sdk,
@@ -188,6 +198,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     'healing',
     cluster.settle().then(() => true),
   );
+  if (isHealed !== null && options.healingPauseMs === undefined) await sleep(CALM_MS);
   context.isOver = true;
   await Promise.all([...clients, pulsing]);
   const durationMs = nowMs();
@@ -201,6 +212,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     attempts.run(what, work, timeoutMs);
   const zombies = await inspect('checking for zombie replicas', cluster.zombies(ZOMBIE_MS));
   const locks = await inspect('checking for leftover locks', cluster.locks(LOCKS_MS));
+  const cpu = stopCpuMeter();
   note('running the final reads');
   const lastReads = await inspect('running the final reads', runFinalReads(context));
   const queues = queueClients && (await inspect('reading the queues', queueClients.finish()));
@@ -257,6 +269,12 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       sockets,
       disks,
       errors,
+      slowSteps: slowSteps.map((step) => ({
+        ...step,
+        fromMs: step.fromMs - beganMs,
+        untilMs: step.untilMs - beganMs,
+      })),
+      cpu,
       logFiles: cluster.logFiles(),
     },
   };

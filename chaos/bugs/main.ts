@@ -20,7 +20,7 @@ const HELP = `npm run chaos -- bugs [options]
   --seconds N    how long each run injects faults (default 30); the unmodified build runs longer
   --seed N       seed of each bug's first run (default 1); each bug gets up to ${RUNS_MAX} runs
   --help
-The exit code is 0 only if each bug was found by a checker for its rule, and the unmodified build passed.`;
+The exit code is 0 only if each bug was found by a checker for its rule, and the unmodified build passed the safety checks.`;
 const NODES = 5;
 
 const { values } = parseArgs({
@@ -40,7 +40,8 @@ async function failedChecks(
   try {
     const seconds = Number(values.seconds);
     const run = await runChaos(sandbox, { nodes: NODES, seconds, seed, note: () => undefined, ...chosen });
-    return checkRun(run).filter(({ problems }) => problems.length > 0);
+    // Speed says nothing about whether a check finds a bug.
+    return checkRun(run).filter(({ problems, isSpeed }) => problems.length > 0 && isSpeed !== true);
   } finally {
     await sandbox.close();
   }

@@ -9,6 +9,8 @@ import { record, type ClientContext } from './workers.js';
 import { isMember, MEMBERS } from './workloads.js';
 
 const AT_ONCE = 500;
+/** Safety can't be checked without these reads, so they must also succeed on a starved machine. */
+const PATIENT = { deadline: 60_000 };
 
 export interface LastReads {
   /** For each member's key, the status that the client received when it added the member. */
@@ -34,7 +36,9 @@ async function read(context: ClientContext, keys: readonly string[]): Promise<Ma
   for (let from = 0; from < keys.length; from += AT_ONCE) {
     const page = keys.slice(from, from + AT_ONCE).map(async (key) => {
       const client = context.history.freshClient();
-      const result = await record(context, client, { op: 'get', key }, (asked) => askSdk(context.sdk, asked));
+      const result = await record(context, client, { op: 'get', key }, (asked) =>
+        askSdk(context.sdk, asked, PATIENT),
+      );
       if (result.status !== 'ok')
         throw new Error(`${key} can't be read, although all faults have been repaired`);
       if (result.output !== null) found.set(key, String(result.output));

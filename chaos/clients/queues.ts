@@ -47,6 +47,8 @@ const DISCONNECTED = Symbol('disconnected');
 
 /** A connection to a random node, which is replaced when it breaks. */
 class Client {
+  /** The position of the node that it last connected to. */
+  node = 0;
   private connection: RespConnection | null = null;
 
   constructor(
@@ -56,7 +58,11 @@ class Client {
 
   async call(...words: (string | number)[]): Promise<Reply | typeof NOT_SENT | typeof DISCONNECTED> {
     const { context, prng } = this;
-    this.connection ??= await context.connectResp(prng.pick(context.addresses())).catch(() => null);
+    if (this.connection === null) {
+      const addresses = context.addresses();
+      this.node = prng.between(1, addresses.length);
+      this.connection = await context.connectResp(addresses[this.node - 1] ?? '').catch(() => null);
+    }
     if (this.connection === null) return NOT_SENT;
     let isStuck = false;
     const timer = setTimeout(() => {
@@ -85,7 +91,7 @@ export class QueueClients {
     kind,
     pushes: new Map(),
     delivered: [],
-    interruptedTakes: 0,
+    interruptedTakes: [],
     errors: [],
     waiting: [],
     destinations: [],
@@ -134,10 +140,17 @@ export class QueueClients {
   /** Pushes one job. Returns the pause before the next request, in milliseconds. */
   private async push(found: QueueFindings, client: Client, prng: Prng): Promise<number> {
     const id = `${found.kind}-${found.pushes.size}`;
-    const push = { status: 'unknown' as HistoryStatus, callNs: this.context.nowNs(), returnNs: Infinity };
+    const list = keyOf(found.kind, prng.pick(LISTS));
+    const push = {
+      list,
+      status: 'unknown' as HistoryStatus,
+      callNs: this.context.nowNs(),
+      returnNs: Infinity,
+      deliveredNs: Infinity,
+    };
     found.pushes.set(id, push);
     const job = `${id} ${'x'.repeat(prng.below(PADDING_BYTES_MAX))}`;
-    const reply = await client.call('RPUSH', keyOf(found.kind, prng.pick(LISTS)), job);
+    const reply = await client.call('RPUSH', list, job);
     if (typeof reply === 'number') {
       push.status = 'ok';
       push.returnNs = this.context.nowNs();
@@ -158,11 +171,19 @@ export class QueueClients {
       found.kind === 'moved'
         ? ['BLMOVE', source, destinationOf(source), 'LEFT', 'RIGHT']
         : ['BLPOP', ...keys];
+    const fromMs = this.context.nowNs() / 1e6;
     const reply = await client.call(...words, BLOCK_SECONDS);
-    if (reply === DISCONNECTED) found.interruptedTakes++;
+    const returnNs = this.context.nowNs();
+    if (reply === DISCONNECTED)
+      found.interruptedTakes.push({ node: client.node, fromMs, untilMs: returnNs / 1e6 });
     if (reply instanceof ReplyError) found.errors.push(`${words[0]}: ${reply.text}`);
     if (typeof reply === 'symbol' || reply instanceof ReplyError) return AFTER_FAILURE_MS;
-    if (reply !== null) found.delivered.push(idOf(Array.isArray(reply) ? reply[1] : reply));
+    if (reply !== null) {
+      const id = idOf(Array.isArray(reply) ? reply[1] : reply);
+      found.delivered.push(id);
+      const push = found.pushes.get(id);
+      if (push !== undefined) push.deliveredNs = Math.min(push.deliveredNs, returnNs);
+    }
     return prng.chance(CONSUMER_PAUSE.chance) ? prng.below(CONSUMER_PAUSE.msMax) : 0;
   }
 

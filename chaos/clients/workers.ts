@@ -22,7 +22,7 @@ import {
   type ClientWorkload,
 } from './workloads.js';
 
-const REPLY_MS_MAX = 6_000;
+export const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
 /**
  * The backoff after a failure. If many clients retried immediately, their load would prevent a restarting node from

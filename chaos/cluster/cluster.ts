@@ -23,6 +23,7 @@ import { flipBit, oldEnoughLogs } from './bit-flips.js';
 import { ChaosNode } from './chaos-node.js';
 import { cutPower } from './durable-notes.js';
 import { Links, PROXY_HOST } from './links.js';
+import { StepLimits } from './step-limits.js';
 import { shardsWithSlots } from '../slot-ranges.js';
 import { findLocks } from '../verdict/check-locks.js';
 import { findZombies } from '../verdict/check-zombies.js';
@@ -64,16 +65,23 @@ export interface ServerKind {
   readonly access: ClusterAccess;
 }
 
+/** Whether the node's process ended in one of the ways that a corrupt disk explains. */
+function hasFoundCorruption({ hasAborted, exitCode }: ChaosNode): boolean {
+  return hasAborted || exitCode === DISK_FAILED || exitCode === REJECTED;
+}
+
 export class ChaosCluster {
   readonly links = new Links();
   /** Unexpected or unclean node exits. The run continues, but counts as failed. */
   readonly errors: string[] = [];
+  readonly limits = new StepLimits();
   private readonly control: ReturnType<ClusterAccess['createControl']>;
   /** The nodes, in the order of their positions (chaos-node.ts). Their ids are in `ids`. */
   private readonly nodes: ChaosNode[] = [];
   private readonly ids: number[] = [];
   /**
    * Positions of nodes whose disks were corrupted. These nodes may abort later, and then reject their data directory.
+   * That fault lasts until the node is replaced, because the flipped bit may stay on its disk.
    */
   private readonly corrupted = new Set<number>();
   /** Positions of nodes that are currently stopped. */
@@ -198,12 +206,13 @@ export class ChaosCluster {
 
   async stop(place: number, signal: NodeJS.Signals): Promise<void> {
     const node = this.node(place);
-    const isKnown = this.corrupted.has(place) || this.stopped.has(place);
-    if (node.running?.isEnded === true && !isKnown)
+    const wasStopped = this.stopped.has(place);
+    const isKnown = (): boolean => wasStopped || (this.corrupted.has(place) && hasFoundCorruption(node));
+    if (node.running?.isEnded === true && !isKnown())
       this.errors.push(`node ${place} exited unexpectedly with ${node.end}`);
     this.stopped.add(place);
     await node.kill(signal);
-    if (signal === 'SIGTERM' && node.exitCode !== 0 && !isKnown)
+    if (signal === 'SIGTERM' && node.exitCode !== 0 && !isKnown())
       this.errors.push(`node ${place} exited with ${node.end} during a graceful shutdown`);
   }
 
@@ -258,7 +267,11 @@ export class ChaosCluster {
     this.note(`node ${place}: flipped ${flipBit(node.directory, logs, prng) ?? 'nothing'}`);
     this.corrupted.add(place);
     await this.start(place);
-    await until(() => this.isWhole(place), `the replicas that node ${place} lost are replaced`, PLAN_MS);
+    await this.limits.until(
+      () => this.isWhole(place),
+      `the replicas that node ${place} lost are replaced`,
+      PLAN_MS,
+    );
     await this.keep(place);
   }
 
@@ -337,7 +350,7 @@ export class ChaosCluster {
     const isEmpty = async (): Promise<boolean> =>
       (await this.fetchStatus())?.nodes.some(({ id, state }) => id === node && state === 'drained') === true;
     while (performance.now() < endMs && !(await isEmpty())) await sleep(POLL_MS);
-    await until(
+    await this.limits.until(
       async () => (await this.manage({ action: 'undrain', node })) !== null,
       `node ${place} has rejoined`,
       PLAN_MS,
@@ -355,8 +368,8 @@ export class ChaosCluster {
     const isCorrupted = this.corrupted.has(place);
     await this.join(place);
     await this.remove(id);
-    await until(() => node.running?.isEnded === true, `the removed node ${id} exits`, READY_MS);
-    if (node.exitCode !== 0 && !isCorrupted)
+    await this.limits.until(() => node.running?.isEnded === true, `the removed node ${id} exits`, READY_MS);
+    if (node.exitCode !== 0 && !(isCorrupted && hasFoundCorruption(node)))
       this.errors.push(`the removed node ${id} exited with ${node.end}`);
     this.forget(node);
   }
@@ -365,7 +378,7 @@ export class ChaosCluster {
     for (const place of this.corrupted) await this.untilReady(place);
     for (const { number, running, end } of this.nodes)
       if (running?.isEnded === true) throw new Error(`node ${number} exited unexpectedly with ${end}`);
-    await until(
+    await this.limits.until(
       async () => (await Promise.all(this.nodes.map(reportsReady))).every(Boolean),
       'all nodes are ready',
       READY_MS,
@@ -375,7 +388,7 @@ export class ChaosCluster {
   /** Waits until all nodes are ready and no plan is in progress. */
   async settle(): Promise<void> {
     await this.untilAllReady();
-    await until(
+    await this.limits.until(
       async () => {
         const cluster = await this.fetchStatus();
         return cluster?.plans.every(({ state }) => state === 'done' || state === 'aborted') === true;
@@ -389,16 +402,17 @@ export class ChaosCluster {
    * Describes the nodes whose view of the cluster is still outdated after `withinMs` (chaos/verdict/check-zombies.ts).
    */
   zombies(withinMs: number): Promise<string[]> {
-    return this.lastingProblems(findZombies, withinMs);
+    return this.lastingProblems(findZombies, 'no node has outdated state', withinMs);
   }
 
   /** Describes the locks and commit records of cross-shard transactions that remain after `withinMs`. */
   locks(withinMs: number): Promise<string[]> {
-    return this.lastingProblems(findLocks, withinMs);
+    return this.lastingProblems(findLocks, 'no lock is left', withinMs);
   }
 
-  private async lastingProblems(find: typeof findZombies, withinMs: number): Promise<string[]> {
-    const endMs = performance.now() + withinMs;
+  private async lastingProblems(find: typeof findZombies, what: string, withinMs: number): Promise<string[]> {
+    const fromMs = performance.now();
+    const endMs = fromMs + this.limits.stuckAfterMs(withinMs);
     for (;;) {
       const cluster = await this.fetchStatus();
       const replies = await Promise.all(this.nodes.map((node) => this.askNode(node, 'status', {}, CALL_MS)));
@@ -409,6 +423,7 @@ export class ChaosCluster {
         cluster === null || nodes.length < this.size
           ? ["some nodes didn't report their replicas"]
           : find(nodes, cluster.shards);
+      if (found.length === 0) this.limits.noteIfSlow(what, fromMs, withinMs);
       if (found.length === 0 || performance.now() > endMs) return found;
       await sleep(POLL_MS);
     }
@@ -462,7 +477,7 @@ export class ChaosCluster {
       }
       return reportsReady(this.node(place));
     };
-    await until(isBack, `node ${place} is ready again`, READY_MS).catch(async (error: Error) => {
+    await this.limits.until(isBack, `node ${place} is ready again`, READY_MS).catch(async (error: Error) => {
       throw new Error(`${error.message}; /readyz: ${await readinessOf(this.node(place))}`, { cause: error });
     });
   }
@@ -505,7 +520,7 @@ export class ChaosCluster {
     await this.untilReady(place);
     this.replaced.delete(place);
     const address = `${PROXY_HOST}:${ports.grpc}`;
-    await until(
+    await this.limits.until(
       async () => {
         const members = (await this.fetchStatus())?.nodes ?? [];
         this.ids[place - 1] = members.find(({ addresses }) => addresses.grpc === address)?.id ?? 0;
@@ -517,12 +532,12 @@ export class ChaosCluster {
   }
 
   private async remove(node: number): Promise<void> {
-    await until(
+    await this.limits.until(
       async () => (await this.manage({ action: 'remove', node })) !== null,
       `the removal of node ${node} begins`,
       PLAN_MS,
     );
-    await until(
+    await this.limits.until(
       async () => {
         const members = (await this.fetchStatus())?.nodes;
         return members?.every(({ id, state }) => id !== node || state === 'removed') === true;

@@ -67,16 +67,20 @@ export function chooseSlotMigration(
 
 /** Returns the plan once it reaches the desired state or finishes. Returns null if the cluster no longer lists it. */
 export async function followPlan(
-  cluster: Pick<ChaosCluster, 'fetchStatus'>,
+  cluster: Pick<ChaosCluster, 'fetchStatus' | 'limits'>,
   id: number,
   isWanted?: (plan: PlanInfo) => boolean,
 ): Promise<PlanInfo | null> {
   let last: PlanInfo | undefined;
-  for (const endMs = performance.now() + SLOT_MIGRATION_MS_MAX; performance.now() < endMs;) {
+  const fromMs = performance.now();
+  while (performance.now() - fromMs < cluster.limits.stuckAfterMs(SLOT_MIGRATION_MS_MAX)) {
     const plans = (await cluster.fetchStatus())?.plans ?? [];
     const plan = plans.find((known) => known.id === id);
     if (plan === undefined && plans.some((known) => known.id > id)) return null;
-    if (plan !== undefined && (isEnded(plan) || isWanted?.(plan) === true)) return plan;
+    if (plan !== undefined && (isEnded(plan) || isWanted?.(plan) === true)) {
+      cluster.limits.noteIfSlow(`plan ${id} was ${plan.state}`, fromMs, SLOT_MIGRATION_MS_MAX);
+      return plan;
+    }
     last = plan ?? last;
     await sleep(isWanted && (last === undefined || !isWaitingSlotMigration(last)) ? POLL_MS : 5 * POLL_MS);
   }

@@ -55,6 +55,23 @@ export function maxFaultyAtOnce(
   return Math.max(0, ...counts);
 }
 
+/** The parts of the span in which at least half of these nodes had a fault. */
+export function withoutMajority(
+  nodes: readonly number[],
+  faults: readonly (Span & { readonly node: number })[],
+  span: Span,
+): Span[] {
+  const on = during(faults, span);
+  return divide(span, on).filter((part) => maxFaultyAtOnce(nodes, on, part) * 2 >= nodes.length);
+}
+
+/** Divides the span wherever one of the others starts or ends. */
+export function divide({ fromMs, untilMs }: Span, others: readonly Span[]): Span[] {
+  const times = others.flatMap((other) => [other.fromMs, other.untilMs]);
+  const inside = [...new Set(times)].filter((atMs) => atMs > fromMs && atMs < untilMs).sort((a, b) => a - b);
+  return [fromMs, ...inside].map((atMs, i) => ({ fromMs: atMs, untilMs: inside[i] ?? untilMs }));
+}
+
 /** The faults that were active at any time during the span. */
 export function during<T extends Span>(faults: readonly T[], { fromMs, untilMs }: Span): T[] {
   return faults.filter((fault) => fault.fromMs < untilMs && fault.untilMs > fromMs);

@@ -9,24 +9,23 @@ export interface ReportedFault extends Span {
   readonly node: number;
 }
 
-/** Faults that don't take out any node. They move replicas or slots, or slow down all nodes equally. */
-const AFFECTS_NO_NODE: readonly string[] = [
-  'migrate',
-  'membership',
-  'split',
-  'merge',
-  'move-slots',
-  'slow-net',
-  'transfer',
-  'checkpoint',
-  'disconnect',
-];
+/** Faults that only move replicas or slots. Clients must not notice them, so they excuse no errors. */
+const MOVES: readonly string[] = ['migrate', 'membership', 'split', 'merge', 'move-slots'];
+/** Faults that don't take out any node. */
+const AFFECTS_NO_NODE: readonly string[] = [...MOVES, 'slow-net', 'transfer', 'checkpoint', 'disconnect'];
+
+export function mayCauseErrors({ kind }: Pick<ReportedFault, 'kind'>): boolean {
+  return !MOVES.includes(kind);
+}
 
 export function affectsNode({ kind }: Pick<ReportedFault, 'kind'>): boolean {
   return !AFFECTS_NO_NODE.includes(kind);
 }
 
-/** A period in which a range accepted no writes. */
+/**
+ * A period in which a range accepted no writes. If its shard lost its majority for only a part of that time, each part is
+ * a separate outage.
+ */
 export interface Outage extends Span {
   /**
    * The shard that owned the range. While the range moves between shards, its writes depend on the source shard, the

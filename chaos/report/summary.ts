@@ -2,9 +2,10 @@
 import { describeSlots } from '../slot-ranges.js';
 import { outagesWithQuorum } from '../verdict/check-availability.js';
 import { describeCheck } from '../verdict/check.js';
+import { describeVerdict } from '../verdict/verdict.js';
 import { during, lengthOf } from './outages.js';
 import type { Outage, ReportedFault } from './reported-outages.js';
-import { hasPassed, type Report } from './report.js';
+import type { Report } from './report.js';
 
 const SHARDS_SHOWN = 3;
 
@@ -18,11 +19,8 @@ export function summaryOf(report: Report): string[] {
     .sort((a, b) => lengthOf(b) - lengthOf(a))
     .filter(({ shard }, i, all) => all.findIndex((other) => other.shard === shard) === i)
     .slice(0, SHARDS_SHOWN);
-  const failed = checks.filter(({ problems }) => problems.length > 0);
   return [
-    hasPassed(report)
-      ? `PASSED: all ${checks.length} checks passed`
-      : `FAILED: ${failed.map(({ name }) => name).join(', ')}`,
+    ...describeVerdict(report.verdict, checks),
     '',
     `run         seed ${report.seed}, ${report.nodes} nodes, ${seconds.length} s`,
     `operations  ${sum('acknowledged')} acknowledged, ${sum('rejected')} rejected, ${sum('unknown')} with an unknown outcome`,

@@ -33,6 +33,8 @@ export function writeReport(directory: string, run: Evidence, report: Report): v
     `${[...summaryOf(report), '', ...pausesOf(report), ...details].join('\n')}\n`,
   );
   writeFileSync(inDirectory('timeline.html'), timelineOf(report));
+  const verdict = { ...report.verdict, checks: report.checks };
+  writeFileSync(inDirectory('verdict.json'), `${JSON.stringify(verdict, null, 2)}\n`);
   writeFileSync(inDirectory('faults.json'), `${JSON.stringify(report.faults, null, 2)}\n`);
   writeHistory(inDirectory('history.jsonl'), run);
   for (const [i, file] of run.logFiles.entries()) copyFileSync(file, inDirectory(`logs/node-${i + 1}.log`));

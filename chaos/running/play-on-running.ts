@@ -12,6 +12,7 @@ import type { CacheClient } from '../../src/client/index.js';
 import type { ClusterResponse } from '../../src/ports/index.js';
 import { connect, type ConnectOptions } from '../../src/roots/sdk.js';
 import { History } from '../history/history-record.js';
+import { NO_CPU_RECORD } from '../processes/cpu-meter.js';
 import { until } from '../processes/process-cluster.js';
 import { Attempts } from '../attempts.js';
 import { ImpatientReader } from '../clients/impatient-reader.js';
@@ -27,7 +28,6 @@ import { reportOf, type Report } from '../report/report.js';
 import { isEnded } from '../report/run-events.js';
 import { OPERATIONS_MAX, workersOf } from '../run.js';
 import { rangesOf, shardsWithSlots, tagsOf } from '../slot-ranges.js';
-import { checkAvailability } from '../verdict/check-availability.js';
 import { checkFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/check-run.js';
 import { Watch } from '../watch.js';
 import { OUTSIDE_FAULTS, OutsideFaults, type OutsideFault } from './outside-faults.js';
@@ -93,12 +93,9 @@ export async function playOnRunning(options: RunningOptions, target: Target): Pr
   if (evidence === null || run.isInterrupted) return null;
   note(`checking ${evidence.history.operations.length} operations`);
   const errors = [...evidence.errors, ...run.leftOver.map((command) => `not undone: ${command}`)];
-  const summary = reportOf(evidence, checkFromOutside({ ...evidence, errors }));
   const { seconds, seed, faults, workloads, directory } = options;
-  const availability = faults.length === 0 ? [] : [checkAvailability(summary.ranges)];
   const report = {
-    ...summary,
-    checks: [...summary.checks, ...availability],
+    ...reportOf(evidence, checkFromOutside({ ...evidence, errors }), faults.length > 0),
     unchecked: run.unchecked,
     repeat: `${target.command} --minutes ${seconds / 60} --seed ${seed} --faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}`,
   };
@@ -228,6 +225,8 @@ class RunOnRunning {
         cluster.verify(shardsWithSlots((last ?? first).shards).map(({ id }) => id)),
       ),
       errors: attempts.errors,
+      cpu: NO_CPU_RECORD,
+      slowSteps: [],
       ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, queues: null, backups: null },
       ...{ bank: null, appends: null, proxyCalls: null, locks: null, sockets: [], disks: null, logFiles: [] },
     };
@@ -266,7 +265,7 @@ class RunOnRunning {
     if ((await cluster.setting('eviction.policy')) !== 'none')
       note('this cluster may evict keys: if its memory fills up, an evicted key looks like a lost write');
     if (faults.length === 0)
-      unchecked.push('availability: the harness does not know which faults you injected');
+      unchecked.push('availability, errors: the harness does not know which faults you injected');
     if (!faults.includes('membership') || (await cluster.setting('rebalance')) === 'auto') return faults;
     unchecked.push('fault membership: rebalance is manual, so a drained node would stay empty');
     return faults.filter((kind) => kind !== 'membership');

@@ -3,16 +3,18 @@
  * single fault within two seconds, and the summary shows both the longest outage and the longest single-fault outage. A
  * run only fails if an outage was so long that something must have been stuck.
  */
+import type { CpuRecord } from '../processes/cpu-meter.js';
 import { during, lengthOf } from '../report/outages.js';
 import type { OneFaultOutage, Outage, RangeReport, ReportedFault } from '../report/reported-outages.js';
 import { describeSlots } from '../slot-ranges.js';
-import { firstFew, type Check } from './check.js';
+import type { Check } from './check.js';
+import { speedCheck } from './verdict.js';
 
 const OUTAGE_MS_MAX = 10_000;
 
 /** The range's outages during which a majority of its shard's replicas was healthy. */
 export function outagesWithQuorum({ outages }: Pick<RangeReport, 'outages'>): Outage[] {
-  return outages.filter(({ faulty, replicas }) => faulty * 2 < replicas);
+  return outages.filter(({ faulty, replicas }) => faulty === 0 || faulty * 2 < replicas);
 }
 
 /** The longest outage from `outagesWithQuorum` that overlaps exactly one fault, or null if there is none. */
@@ -29,18 +31,19 @@ export function longestOfOneFault(
   return found.sort((a, b) => lengthOf(b.longest) - lengthOf(a.longest))[0] ?? null;
 }
 
-export function checkAvailability(ranges: readonly Omit<RangeReport, 'longest' | 'leaders'>[]): Check {
+export function checkAvailability(
+  ranges: readonly Omit<RangeReport, 'longest' | 'leaders'>[],
+  cpu: CpuRecord,
+): Check {
   const stuck = ranges.flatMap((range) =>
     outagesWithQuorum(range)
       .filter((outage) => lengthOf(outage) > OUTAGE_MS_MAX)
       .map((outage) => {
         const [seconds, fromSeconds] = [lengthOf(outage), outage.fromMs].map((ms) => Math.round(ms / 1000));
-        return `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s starting at ${fromSeconds} s, with ${outage.faulty} of its ${outage.replicas} replicas affected`;
+        const text = `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s starting at ${fromSeconds} s, with ${outage.faulty} of its ${outage.replicas} replicas affected`;
+        return { ...outage, text };
       }),
   );
-  return {
-    name: 'availability',
-    holds: `no shard was unavailable for ${OUTAGE_MS_MAX / 1000} s while a majority of its replicas were healthy`,
-    problems: firstFew(stuck),
-  };
+  const holds = `no shard was unavailable for ${OUTAGE_MS_MAX / 1000} s while a majority of its replicas were healthy`;
+  return speedCheck('availability', holds, stuck, cpu);
 }

@@ -1,17 +1,26 @@
-/** Checks that calls through the proxy ran exactly once (chaos/workloads/numbered-calls.ts). */
-import { during, lengthOf, type Span } from '../report/outages.js';
+/**
+ * Checks that numbered calls (chaos/workloads/numbered-calls.ts) ran exactly once. A call may fail only if a fault excuses
+ * that. A timeout without an excuse is a matter of speed, and any other error is one of safety.
+ */
+import type { CpuRecord } from '../processes/cpu-meter.js';
+import { lengthOf, type Span } from '../report/outages.js';
 import type { CallCounts, FailedCall } from '../workloads/numbered-calls.js';
 import { firstFew, type Check } from './check.js';
+import { excusedParts, faultsExcusing } from './excuses.js';
+import { speedCheck } from './verdict.js';
 
-/** The errors that a kind of fault may cause. A full disk rejects writes, and a wrong clock can end a session. */
+type Fault = Span & { readonly kind: string };
+
+/** The errors that a kind of fault may cause. A wrong clock may cause none (docs/decisions/0012-sessions.md#expiry). */
 const EXCUSED_ERRORS: Readonly<Record<string, RegExp>> = {
   'disk-full': /^(MISCONF|EXECABORT|TRYAGAIN) /,
-  clock: /^OUTCOMEUNKNOWN |connection was closed/,
 };
-/** The errors of a command whose shard stays unavailable. It gets them on a direct connection too. */
-const TIMEOUT_ERRORS = /^(CLUSTERDOWN|LOADING|OUTCOMEUNKNOWN|TRYAGAIN the command was not started in time)/;
-/** The default of `limits.requestTimeoutMs`. */
-const REQUEST_TIMEOUT_MS = 5_000;
+/** The codes of a call that ran out of time. Client libraries add prefixes, and redis-py makes class names of some. */
+const TIMEOUT_ERRORS = /CLUSTERDOWN|LOADING|OUTCOME_?UNKNOWN|TRYAGAIN|DEADLINE_EXCEEDED|UNAVAILABLE/i;
+/** The SDK's circuit breaker opens after timeouts. */
+const BREAKER_ERROR = /calls fail immediately until it recovers/;
+/** The default of `limits.requestTimeoutMs` and of the SDK's deadline, less the error of a timer. */
+const TIMEOUT_MS = 4_900;
 
 /** Returns the number of calls that failed with each message. */
 export function countByText(failures: readonly FailedCall[]): Map<string, number> {
@@ -20,16 +29,23 @@ export function countByText(failures: readonly FailedCall[]): Map<string, number
   return counts;
 }
 
-/** @param outages The periods in which other clients found that a shard accepted no writes. */
+function isTimeout(call: FailedCall): boolean {
+  return (TIMEOUT_ERRORS.test(call.text) && lengthOf(call) >= TIMEOUT_MS) || BREAKER_ERROR.test(call.text);
+}
+
+function isExcused(call: FailedCall, faults: readonly Fault[]): boolean {
+  return faultsExcusing(faults, call).some(({ kind }) => EXCUSED_ERRORS[kind]?.test(call.text));
+}
+
+function describeTime(call: FailedCall): string {
+  return `started at ${(call.fromMs / 1000).toFixed(1)} s and took ${(lengthOf(call) / 1000).toFixed(1)} s`;
+}
+
 export function checkCalls(
   { client, calls, duplicated, lost, wrongReplies, failures }: CallCounts,
-  faults: readonly { readonly kind: string }[] = [],
-  outages: readonly Span[] = [],
+  faults: readonly Fault[] = [],
 ): Check {
-  const isExcused = (call: FailedCall): boolean =>
-    faults.some(({ kind }) => EXCUSED_ERRORS[kind]?.test(call.text)) ||
-    (TIMEOUT_ERRORS.test(call.text) && coveredMs(call, outages) >= REQUEST_TIMEOUT_MS);
-  const unexcused = failures.filter((call) => !isExcused(call));
+  const unexcused = failures.filter((call) => !isTimeout(call) && !isExcused(call, faults));
   const problems = [
     calls === failures.length && 'no call succeeded',
     duplicated > 0 && `${duplicated} calls ran more than once`,
@@ -37,8 +53,7 @@ export function checkCalls(
     wrongReplies > 0 && `${wrongReplies} calls got a wrong reply`,
     ...[...countByText(unexcused)].map(([text, count]) => {
       const first = unexcused.find((call) => call.text === text) as FailedCall;
-      const [from, took] = [first.fromMs, lengthOf(first)].map((ms) => (ms / 1000).toFixed(1));
-      return `${count} calls failed with ${text}; the first started at ${from} s and took ${took} s`;
+      return `${count} calls failed with ${text}; the first ${describeTime(first)}`;
     }),
   ];
   return {
@@ -48,20 +63,30 @@ export function checkCalls(
   };
 }
 
+/**
+ * A call may time out if faults kept shards unavailable for its whole timeout. It would on a direct connection too.
+ *
+ * @param outages The periods in which other clients found that a shard accepted no writes.
+ */
+export function checkTimeouts(
+  { client, failures }: CallCounts,
+  cpu: CpuRecord,
+  faults: readonly Fault[] = [],
+  outages: readonly Span[] = [],
+): Check {
+  const excusedOutages = outages.flatMap((outage) => excusedParts(faults, outage));
+  const unavailableMs = (call: Span): number =>
+    excusedParts(excusedOutages, call, 0).reduce((sum, part) => sum + lengthOf(part), 0);
+  const timeouts = failures.filter(isTimeout);
+  const delays = timeouts
+    .filter((call) => !isExcused(call, faults) && unavailableMs(call) < TIMEOUT_MS)
+    .map((call) => ({ ...call, text: `a call that ${describeTime(call)} failed with ${call.text}` }));
+  const holds = `${timeouts.length} calls timed out${timeouts.length > 0 ? ', all while faults kept shards unavailable' : ''}`;
+  return speedCheck(`${client}-timeouts`, holds, delays, cpu);
+}
+
 /** Counts the failures by their first word, so that a run that passes still shows what it has excused. */
 function codesOf(failures: readonly FailedCall[]): string {
   const counts = countByText(failures.map((call) => ({ ...call, text: call.text.replace(/\W.*/s, '') })));
   return counts.size === 0 ? '' : ` (${[...counts].map(([code, count]) => `${count} ${code}`).join(', ')})`;
-}
-
-/** Returns how much of the span lies in at least one of the others. */
-function coveredMs(span: Span, others: readonly Span[]): number {
-  let totalMs = 0;
-  let countedUntilMs = span.fromMs;
-  for (const { fromMs, untilMs } of during(others, span).sort((a, b) => a.fromMs - b.fromMs)) {
-    const endMs = Math.min(untilMs, span.untilMs);
-    totalMs += Math.max(0, endMs - Math.max(fromMs, countedUntilMs));
-    countedUntilMs = Math.max(countedUntilMs, endMs);
-  }
-  return totalMs;
 }

@@ -3,6 +3,7 @@ import type { PlanInfo } from '../../src/ports/index.js';
 import type { Evidence } from '../evidence.js';
 import { expiryBounds } from '../expiry-bounds.js';
 import { availabilityOf, type Span } from '../report/outages.js';
+import { mayCauseErrors } from '../report/reported-outages.js';
 import { groupsServing, isEnded, plansOf } from '../report/run-events.js';
 import { rangeFinder, slotOf } from '../slot-ranges.js';
 import type { WatchFindings } from '../clients/key-watcher.js';
@@ -13,7 +14,7 @@ import { clientWorkloads } from '../clients/workloads.js';
 import { checkAppends } from './check-appends.js';
 import { checkBackups } from './check-backups.js';
 import { checkBank } from './check-bank.js';
-import { checkCalls } from './check-calls.js';
+import { checkCalls, checkTimeouts } from './check-calls.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
@@ -21,34 +22,29 @@ import { checkSlotMigrations } from './check-slot-migrations.js';
 import { checkKeys } from './check-keys.js';
 import { checkLocks } from './check-locks.js';
 import { checkNear } from './check-near.js';
-import { NETWORK_FAULTS } from '../faults.js';
+import { countOfKind, rareKinds } from '../faults.js';
 import { checkQueues } from './check-queues.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
 import { checkWatch } from './check-watch.js';
+import { asSpeedCheck, speedCheck } from './verdict.js';
 
 /**
  * Runs the checks. A check is omitted if its evidence couldn't be collected. `checkCourse` then fails and explains why.
  */
 export function checkRun(run: Evidence): Check[] {
-  const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options } = run;
-  const checks = [
-    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, watchedCounts(run)),
-    checkKeys(withEvictions(run), expiryBounds(run.faults)),
-    checkNear(run.near),
-  ];
+  const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options, cpu } =
+    run;
+  const checks = [checkKeys(withEvictions(run), expiryBounds(run.faults)), checkNear(run.near)];
   if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
   if (run.locks !== null) checks.push(checkLocks(run.locks));
   if (run.bank !== null) checks.push(checkBank(run.bank));
   if (run.appends !== null) checks.push(checkAppends(run.appends));
-  const canNodesDie = options.faults.some((fault) => !NETWORK_FAULTS.includes(fault));
-  if (run.queues !== null) checks.push(checkQueues(run.queues, canNodesDie));
-  if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults, outagesOf(run)));
-  if (options.evicts) checks.push(checkEvictions(run));
-  if (run.metrics) checks.push(checkTier(run.metrics));
+  if (run.queues !== null) checks.push(checkQueues(run.queues, run.faults));
+  if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults));
   if (feeds !== null) checks.push(checkFeeds(feeds));
   if (run.backups !== null) {
     const { operations } = withEvictions(run);
@@ -58,14 +54,24 @@ export function checkRun(run: Evidence): Check[] {
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
-  if (options.faults.some(isSlotMigrationFault))
-    checks.push(checkSlotMigrations(plansOf(watch.samples), run.faults));
   if (cluster !== null && disks !== null) checks.push(checkDisks(cluster.shards, disks));
   checks.push(
     checkMemory(watch.usage, memoryMaxBytes(options)),
     checkHandles(watch.usage, run.sockets),
     checkCourse(run),
   );
+
+  const amounts = [
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, watchedCounts(run)),
+  ];
+  if (options.atLeast?.faultsOfEachKind !== undefined) amounts.push(checkFaultCounts(run));
+  if (options.evicts) amounts.push(checkEvictions(run));
+  if (run.metrics) amounts.push(checkTier(run.metrics));
+  if (options.faults.some(isSlotMigrationFault))
+    amounts.push(checkSlotMigrations(plansOf(watch.samples), run.faults));
+  checks.push(...amounts.map((check) => asSpeedCheck(check, cpu)), checkRecovery(run));
+  if (run.proxyCalls !== null)
+    checks.push(checkTimeouts(run.proxyCalls, cpu, run.faults.filter(mayCauseErrors), outagesOf(run)));
   return checks;
 }
 
@@ -75,6 +81,7 @@ export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
   "bank, serializable, proxy: their keys are outside the run's key prefix",
   'locks: other clients may have transactions in progress',
   'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
+  "starvation: the nodes' machines can't be measured, so the speed checks assume that they have enough CPU",
 ];
 
 /** Keys in an existing cluster may expire a second early, because its machines' clocks may differ or be changed. */
@@ -84,10 +91,8 @@ const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
 export function checkFromOutside(run: Evidence): Check[] {
   const { history, durationMs, lastReads, zombies, differences, cluster, options } = run;
   const counts = { ...watchedCounts(run), nearHits: null };
-  const checks = [
-    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, counts),
-    checkKeys(history, OUTSIDE_EXPIRY),
-  ];
+  const enough = checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, counts);
+  const checks = [checkKeys(history, OUTSIDE_EXPIRY)];
   if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found));
@@ -95,7 +100,7 @@ export function checkFromOutside(run: Evidence): Check[] {
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
   const holds = `all ${run.faults.length} faults ended, and the run's keys are deleted`;
-  return [...checks, { ...checkCourse(run), holds }];
+  return [...checks, { ...checkCourse(run), holds }, asSpeedCheck(enough, run.cpu)];
 }
 
 function outagesOf({ history, ranges, durationMs }: Evidence): Span[] {
@@ -133,11 +138,34 @@ function evictedKeys({ evictions }: Pick<Evidence, 'evictions'>): ReadonlySet<st
   return new Set(evictions.map(({ asked }) => asked.key));
 }
 
+export function checkFaultCounts({
+  faults,
+  options,
+}: Pick<Evidence, 'faults'> & { options: Pick<Evidence['options'], 'faults' | 'atLeast'> }): Check {
+  const timesMin = options.atLeast?.faultsOfEachKind ?? 0;
+  return {
+    name: 'fault-counts',
+    holds: `every kind of fault was injected at least ${timesMin} times`,
+    problems: rareKinds(options.faults, faults, timesMin).map(
+      (kind) => `${kind} was injected only ${countOfKind(faults, kind)} times; expected at least ${timesMin}`,
+    ),
+  };
+}
+
+export function checkRecovery({ slowSteps, cpu }: Pick<Evidence, 'slowSteps' | 'cpu'>): Check {
+  return speedCheck(
+    'recovery',
+    'restarts, repairs, plans and the final cleanup all finished in time',
+    slowSteps,
+    cpu,
+  );
+}
+
 function checkZombies(zombies: readonly string[]): Check {
   return {
     name: 'zombies',
     holds:
-      'soon after the faults ended, each shard has one leader, no node runs a removed replica, and the meta group agrees',
+      'after the faults, each shard has one leader, no node runs a removed replica, and the meta group agrees',
     problems: firstFew(zombies),
   };
 }

@@ -1,9 +1,13 @@
-/** The result of one checker. A run passes if no checker reports a problem. */
+/** The result of one checker. verdict.ts combines these into a run's verdicts. */
 export interface Check {
   readonly name: string;
   /** The property that holds if there are no problems, with supporting numbers. */
   readonly holds: string;
   readonly problems: readonly string[];
+  /** Whether the result depends on the machine's speed. All other checks are safety checks. */
+  readonly isSpeed?: true;
+  /** What a speed check found while the machine was starved. */
+  readonly unmeasurable?: readonly string[];
 }
 
 /** Shortens a long list of similar problems to the first few and a count of the rest. */
@@ -12,8 +16,11 @@ export function firstFew(problems: readonly string[], countMax = 5): string[] {
   return [...problems.slice(0, countMax), `and ${problems.length - countMax} more`];
 }
 
-/** One line if the check passed, and otherwise one for each problem. */
-export function describeCheck({ name, holds, problems }: Check): string[] {
-  if (problems.length === 0) return [`  ok    ${name}: ${holds}`];
-  return problems.map((problem) => `  FAIL  ${name}: ${problem.split('\n')[0]}`);
+/** One line if the check found nothing, and otherwise one for each finding. */
+export function describeCheck({ name, holds, problems, unmeasurable = [] }: Check): string[] {
+  const lines = [
+    ...problems.map((problem) => `  FAIL  ${name}: ${problem.split('\n')[0]}`),
+    ...unmeasurable.map((text) => `  ?     ${name}: not measurable: ${text.split('\n')[0]}`),
+  ];
+  return lines.length === 0 ? [`  ok    ${name}: ${holds}`] : lines;
 }

@@ -2,7 +2,7 @@
  * Numbered INCR, LPUSH, MULTI and script calls, none of which is idempotent. A call increments a counter of its own, pushes
  * its number to a shared list, or does both. The data therefore shows how often each call ran, and what its reply had to be.
  */
-import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../src/base/index.js';
+import { encodeUtf8, QuorateError, SLOT_COUNT, slotOfKey } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
 import type { Span } from '../report/outages.js';
@@ -65,7 +65,7 @@ export class NumberedCalls {
   async call(send: SendCall, nowMs = (): number => performance.now()): Promise<boolean> {
     const number = this.started++;
     const fromMs = nowMs();
-    const reply = await send(this.requestOf(number)).catch((error: unknown) => new ReplyError(String(error)));
+    const reply = await send(this.requestOf(number)).catch((error: unknown) => new ReplyError(textOf(error)));
     this.replies[number] = reply;
     this.finished++;
     if (reply instanceof ReplyError) this.failures.push({ text: reply.text, fromMs, untilMs: nowMs() });
@@ -135,6 +135,10 @@ export class NumberedCalls {
     const keys = writes.map(([, key = '']) => key);
     return [script(SCRIPT, keys, String(number))];
   }
+}
+
+function textOf(error: unknown): string {
+  return QuorateError.is(error) ? `${error.code} ${error.message}` : String(error);
 }
 
 function halfOf(key: string): number {

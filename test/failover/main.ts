@@ -3,18 +3,22 @@ import { parseArgs } from 'node:util';
 
 import { parseInteger, UsageError } from '../../chaos/options.js';
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
-import { checkCalls, countByText } from '../../chaos/verdict/check-calls.js';
+import { countByText } from '../../chaos/verdict/check-calls.js';
+import { describeCheck } from '../../chaos/verdict/check.js';
+import { describeVerdict, exitCodeOf, VERDICT_EXIT_HELP, verdictOf } from '../../chaos/verdict/verdict.js';
 import { runMain } from '../support/processes/run-main.js';
+import { checkFailovers } from './checks.js';
 import { whyClientIsMissing } from './clients.js';
-import { CROSSING_RATIO_MIN, EXPOSED_CALLS, runFailovers } from './run.js';
+import { EXPOSED_CALLS, runFailovers } from './run.js';
 
 const HELP = `npm run e2e -- failover [options]
   --calls N   calls that ioredis, redis-py and the SDK each make (default: 200000)
   --faults N  kills, pauses and partitions in all (default: 30)
   --no-proxy  connect through a load balancer instead of quorate proxy, and leave out the SDK
   --help
-The exit code is 1 if no shard split, if less than a tenth of a client's calls crossed shards, or if a call through the
-proxy or the SDK failed, got a wrong reply or didn't run exactly once.`;
+Every call through the proxy or the SDK must run exactly once and get the right reply. A timeout fails speed, and any other
+error fails safety.
+${VERDICT_EXIT_HELP}`;
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
@@ -40,7 +44,8 @@ async function main(): Promise<number> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
     process.once(signal, () => void sandbox.close().finally(() => process.exit(130)));
   const running = runFailovers(sandbox, { calls, faults, usesProxy, note });
-  const { clients, splits } = await running.finally(() => sandbox.close());
+  const outcome = await running.finally(() => sandbox.close());
+  const { clients, splits, cpu } = outcome;
   note(`${faults} faults and ${splits} splits, ${usesProxy ? 'with' : 'without'} the proxy`);
   for (const counts of clients) {
     const { client, duplicated, lost, wrongReplies, failures, hits, crossing } = counts;
@@ -50,9 +55,10 @@ async function main(): Promise<number> {
     );
     for (const [text, count] of countByText(failures)) console.log(`  ${count} times: ${text}`);
   }
-  const hasProblems = clients.some((counts) => checkCalls(counts).problems.length > 0);
-  const crossesEnough = clients.every(({ crossing }) => crossing >= CROSSING_RATIO_MIN * calls);
-  return splits === 0 || !crossesEnough || (usesProxy && hasProblems) ? 1 : 0;
+  const checks = checkFailovers(outcome, usesProxy);
+  const verdict = verdictOf(checks, cpu);
+  console.log(['', ...checks.flatMap(describeCheck), '', ...describeVerdict(verdict, checks)].join('\n'));
+  return exitCodeOf(verdict);
 }
 
 await runMain('failover', main);

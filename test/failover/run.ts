@@ -2,10 +2,12 @@
 import { RespClient } from '../../chaos/clients/resp-client.js';
 import { OPEN_ACCESS } from '../../chaos/cluster/access.js';
 import { ChaosCluster } from '../../chaos/cluster/cluster.js';
+import { startCpuMeter, type CpuRecord } from '../../chaos/processes/cpu-meter.js';
 import { until, type Sandbox } from '../../chaos/processes/process-cluster.js';
 import { startProxy } from '../../chaos/processes/proxy-process.js';
 import { clusterOf } from '../../chaos/run.js';
 import { shardsWithSlots } from '../../chaos/slot-ranges.js';
+import type { Delay } from '../../chaos/verdict/verdict.js';
 import { NumberedCalls, type CallCounts } from '../../chaos/workloads/numbered-calls.js';
 import { Balancer } from '../support/processes/balancer.js';
 import { busiestNode, connectionsOf, failNode, NODE_FAULTS, NODES } from '../support/processes/failovers.js';
@@ -14,7 +16,9 @@ import { CALLERS, CLIENTS, startSdk, type Client } from './clients.js';
 const FIRST_SHARDS = 2;
 /** A split starts before one in this many faults. Splits thus meet every kind of fault. */
 const SPLIT_EVERY = 10;
-/** A stage that takes longer is stuck. */
+/** A stage in which no call gets a reply for this long is stuck. */
+const SILENCE_MS_MAX = 200_000;
+/** A stage that takes longer than this for each 10,000 calls of a client is slow. Every stage gets at least this time. */
 const STAGE_MS_MAX = 200_000;
 /** These calls open the connections. */
 const WARM_UP_CALLS = 2 * CALLERS;
@@ -41,6 +45,8 @@ export interface FailoverOutcome {
   /** `hits` counts the faults of a node that the client was connected to, and `crossing` the calls across shards. */
   readonly clients: readonly (CallCounts & { readonly hits: number; readonly crossing: number })[];
   readonly splits: number;
+  readonly slowSteps: readonly Delay[];
+  readonly cpu: CpuRecord;
 }
 
 interface Application {
@@ -63,6 +69,8 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
   const stageCalls = (options.calls - WARM_UP_CALLS) / options.faults;
   const crosses = (number: number): boolean =>
     number % 8 < 4 && Math.floor((number - WARM_UP_CALLS) / stageCalls) % 2 === 0;
+  const slowSteps = cluster.limits.tolerateSlowSteps();
+  const stopCpuMeter = startCpuMeter(() => performance.now());
   const applications: Application[] = [];
   const add = (name: string, client: Client, connections: Application['connections']): void =>
     void applications.push({
@@ -83,7 +91,7 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
     }
     if (options.usesProxy)
       add('sdk', await startSdk(cluster.grpcAddresses, timeoutMs), () => shardsLedBy(cluster));
-    await runStages(cluster, balancer, applications, options);
+    const slowStages = await runStages(cluster, balancer, applications, options);
     await cluster.settle();
     const splits = shardsWithSlots((await clusterOf(cluster)).shards).length - FIRST_SHARDS;
     const reader = await RespClient.connect(cluster.respAddresses[0] ?? '');
@@ -92,20 +100,24 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
       hits,
       crossing,
     }));
-    return { clients: await Promise.all(audits).finally(() => reader.close()), splits };
+    const clients = await Promise.all(audits).finally(() => reader.close());
+    return { clients, splits, slowSteps: [...slowSteps, ...slowStages], cpu: stopCpuMeter() };
   } finally {
+    stopCpuMeter();
     for (const part of [...applications.map(({ client }) => client), balancer, cluster]) part.close();
   }
 }
 
-/** Each stage has one fault and an equal share of the calls, so that every fault hits busy clients on any machine. */
+/** Each stage has one fault and an equal share of the calls, so that every fault hits busy clients on any machine. Returns the slow stages. */
 async function runStages(
   cluster: ChaosCluster,
   balancer: Balancer,
   applications: readonly Application[],
   options: FailoverOptions,
-): Promise<void> {
-  const { faults, note } = options;
+): Promise<Delay[]> {
+  const { calls, faults, note } = options;
+  const stageMsMax = STAGE_MS_MAX * Math.max(1, calls / faults / 10_000);
+  const slowStages: Delay[] = [];
   await callUpTo(applications, WARM_UP_CALLS);
   for (let stage = 0; stage < faults; stage++) {
     const fault = NODE_FAULTS[stage % NODE_FAULTS.length] ?? 'kill';
@@ -120,6 +132,7 @@ async function runStages(
     );
     for (const application of users[victim - 1] ?? []) application.hits++;
 
+    const fromMs = performance.now();
     let onDue = (): void => undefined;
     const failing = new Promise<void>((resolve) => (onDue = resolve)).then(() => {
       if (fault === 'kill') balancer.targetPort = portOf(cluster, (victim % NODES.length) + 1);
@@ -129,9 +142,17 @@ async function runStages(
       if (finished >= callsBefore(stage, options) + FAULT_AFTER_CALLS) onDue();
     });
     await Promise.all([failing, calling]);
+    const untilMs = performance.now();
+    if (untilMs - fromMs > stageMsMax)
+      slowStages.push({
+        text: `stage ${stage + 1} took ${Math.round((untilMs - fromMs) / 1000)} s`,
+        fromMs,
+        untilMs,
+      });
     const names = users[victim - 1]?.map((each) => each.calls.client).join(' and ');
     note(`${fault}: node ${victim}, used by ${names}; ${callsBefore(stage + 1, options)} calls each`);
   }
+  return slowStages;
 }
 
 /** Counts the calls in `[first, end)` that cross shards before they start. A split only adds to them. */
@@ -167,18 +188,24 @@ function callUpTo(
   count: number,
   onReply?: (finished: number) => void,
 ): Promise<void> {
+  let repliedMs = performance.now();
   const runCaller = async ({ calls, client }: Application): Promise<void> => {
     while (calls.started < count) {
       await calls.call(client.send);
+      repliedMs = performance.now();
       onReply?.(calls.finished);
     }
   };
   for (const application of applications) for (let i = 0; i < CALLERS; i++) void runCaller(application);
-  return until(
-    () => applications.every(({ calls }) => calls.finished === count),
-    `${count} calls have replies`,
-    STAGE_MS_MAX,
-  );
+  const isDone = (): boolean => {
+    const waiting = applications
+      .filter(({ calls }) => calls.finished < count)
+      .map(({ calls }) => calls.client);
+    if (waiting.length > 0 && performance.now() - repliedMs > SILENCE_MS_MAX)
+      throw new Error(`the calls of ${waiting.join(' and ')} got no reply for ${SILENCE_MS_MAX / 1000} s`);
+    return waiting.length === 0;
+  };
+  return until(isDone, `${count} calls have replies`, Infinity);
 }
 
 /** Starts to split the shard with the most slots. */

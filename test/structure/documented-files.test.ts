@@ -41,6 +41,7 @@ const ELSEWHERE = [
   'events.json',
   'missing.json',
   'faults.json',
+  'verdict.json',
   'manifest.json',
   'ID/manifest.json',
   'dist/sbom.cdx.json',

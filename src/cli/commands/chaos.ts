@@ -8,7 +8,6 @@ import { QuorateError } from '../../base/errors/index.js';
 import type { ChaosFlags } from '../runtime/cli-deps.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { EXIT } from '../runtime/exit-codes.js';
 
 const MARK = 'chaos.allowed';
 const INTERRUPTED = 130;
@@ -27,8 +26,9 @@ disconnect, migrate, membership (a drain) and split (followed by a merge). Ctrl-
 
 The workloads are register, counter, transaction, cas, set, ttl, steady and large. A temporary cluster also runs
 bank, append, queue, proxy and backup.`;
-const EXITS = `Exit codes: 0 all checks passed; 1 a check failed; 2 usage error; 3 the cluster doesn't allow chaos tests;
-4 timed out; 5 unreachable; ${INTERRUPTED} interrupted.`;
+const EXITS = `Exit codes: 0 safety and speed passed; 1 safety failed; 2 usage error; 3 the cluster doesn't allow chaos tests;
+4 timed out; 5 unreachable; 6 only speed failed; 77 safety passed, and the machine was too busy to measure speed;
+${INTERRUPTED} interrupted.`;
 
 export function define(chaos: Command, { cluster }: CommandSetup): void {
   chaos
@@ -75,7 +75,7 @@ async function play(run: CommandRun, flags: ChaosFlags, isRunning: boolean): Pro
   if (outcome.kind === 'interrupted') return INTERRUPTED;
   if (outcome.kind === 'checked') {
     run.printData(outcome.result);
-    return outcome.result.passed ? EXIT.done : EXIT.failed;
+    return outcome.exitCode;
   }
   const [code, next] =
     outcome.kind === 'usage'

@@ -118,7 +118,7 @@ export interface ChaosRequest {
 }
 
 export type ChaosOutcome =
-  | { readonly kind: 'checked'; readonly result: { readonly passed: boolean } }
+  | { readonly kind: 'checked'; readonly result: object; readonly exitCode: number }
   | { readonly kind: 'usage' | 'failed'; readonly problem: string }
   | { readonly kind: 'interrupted' };
 

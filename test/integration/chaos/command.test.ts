@@ -44,9 +44,14 @@ it('refuses to run on an unmarked cluster, and explains how to mark it', async (
 it('checks a marked cluster, reports what it could not check, and leaves no keys behind', async () => {
   await mark('on');
   const { out, err } = await quorate('chaos', '--minutes', '0.1', '--faults', 'none', '--json');
-  const { checks, unchecked } = JSON.parse(out) as { checks: Check[]; unchecked: string[] };
+  const { safety, checks, unchecked } = JSON.parse(out) as {
+    safety: string;
+    checks: Check[];
+    unchecked: string[];
+  };
+  expect(safety, out + err).toBe('passed');
   // How much gets done depends on the machine.
-  const held = checks.filter(({ name, problems }) => name !== 'enough' && problems.length === 0);
+  const held = checks.filter(({ isSpeed, problems }) => isSpeed !== true && problems.length === 0);
   expect(held.map(({ name }) => name).join(), out + err).toBe(
     'linearizable,watch,sets,zombies,replicas,plans,course',
   );

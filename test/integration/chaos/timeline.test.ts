@@ -42,10 +42,13 @@ it('shows the events of the run without external resources', async (context) => 
   const checks = [
     { name: 'sets', holds: 'all is there', problems: ['</script><b>a</b> is missing'] },
     { name: 'plans', holds: 'every plan has ended', problems: [] },
+    { name: 'enough', holds: 'enough was done', problems: [], unmeasurable: ['only 3 operations'] },
   ];
-  const page = await shown(timelineOf(madeUpReport({ checks })));
+  const verdict = { safety: 'failed', speed: 'not measurable', cores: 1 } as const;
+  const page = await shown(timelineOf(madeUpReport({ checks, verdict })));
   expect(errorIn(page)).toBe(undefined);
-  expect(page).toContain('>Failed: sets</h1>');
+  expect(page).toContain('>Safety failed, speed not measurable: sets</h1>');
+  expect(page).toContain('enough: not measurable: only 3 operations');
   expect(page).toContain('sets: &lt;/script&gt;&lt;b&gt;a&lt;/b&gt; is missing');
   expect(page).toContain('plans: every plan has ended');
   expect(page).toContain('<b>35,420</b>');

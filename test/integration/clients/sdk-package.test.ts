@@ -320,9 +320,8 @@ describe('the program', () => {
       const { checks } = JSON.parse(out) as { checks: Check[] };
       const linearizable = checks.find(({ name }) => name === 'linearizable');
       expect(linearizable?.holds, err).toMatch(/all [1-9]\d* acknowledged operations/);
-      // These two checks measure speed, and other tests are running at the same time.
-      const timed = ['enough', 'availability'];
-      expect(checks.filter(({ name, problems }) => !timed.includes(name) && problems.length > 0)).toEqual([]);
+      // Other tests are running at the same time, so only safety must pass.
+      expect(checks.filter(({ isSpeed, problems }) => isSpeed !== true && problems.length > 0)).toEqual([]);
     });
   }
 });

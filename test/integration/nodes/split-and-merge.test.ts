@@ -10,6 +10,7 @@ import { createCluster } from 'redis';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { followPlan } from '../../../chaos/cluster/slot-migrations.js';
+import { StepLimits } from '../../../chaos/cluster/step-limits.js';
 import {
   createNodes,
   Sandbox,
@@ -180,7 +181,10 @@ it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an err
     const { plan } = replied(
       await admin.ask('manage', { ...request, dryRun: false, forwarded: false }, 60_000),
     );
-    const ended = await followPlan(admin, plan?.id ?? 0);
+    const ended = await followPlan(
+      { fetchStatus: () => admin.fetchStatus(), limits: new StepLimits() },
+      plan?.id ?? 0,
+    );
     expect(ended?.state, JSON.stringify(ended)).toBe('done');
     const before = [...rounds];
     await until(

@@ -2,7 +2,8 @@
 import { expect, test } from 'vitest';
 
 import { ReplyError, type Reply } from '../../../chaos/clients/resp-client.js';
-import { checkCalls } from '../../../chaos/verdict/check-calls.js';
+import { NO_CPU_RECORD } from '../../../chaos/processes/cpu-meter.js';
+import { checkCalls, checkTimeouts } from '../../../chaos/verdict/check-calls.js';
 import { NumberedCalls } from '../../../chaos/workloads/numbered-calls.js';
 import type { Command } from '../../../chaos/workloads/workload.js';
 
@@ -29,7 +30,9 @@ async function problemsWith(flawed: number, flaw: Flaw, kind = 'kill'): Promise<
           : request.filter(({ length }) => length > 1);
       return Promise.resolve(number === flawed ? flaw(writes, run) : writes.map(run));
     });
-  return checkCalls(await calls.audit((command) => Promise.resolve(run(command))), [{ kind }]).problems;
+  return checkCalls(await calls.audit((command) => Promise.resolve(run(command))), [
+    { kind, fromMs: 0, untilMs: Infinity },
+  ]).problems;
 }
 
 test.each([1_048, 1_049, 1_050, 1_051])('call %i must run once and get its own reply', async (number) => {
@@ -53,19 +56,61 @@ test('an error needs a fault that explains it, and never excuses half a transact
   expect(await problemsWith(2, ([first = []], run) => run(first) && error, 'disk-full')).toHaveLength(1);
 });
 
-test('a call may time out only if shards were unavailable for its whole timeout', () => {
-  const problems = (text: string, ...outages: [number, number][]): number => {
-    const failures = [{ text, fromMs: 10_000, untilMs: 18_000 }];
-    const counts = { client: 'client', calls: 2, duplicated: 0, lost: 0, wrongReplies: 0, failures };
-    const spans = outages.map(([fromMs, untilMs]) => ({ fromMs, untilMs }));
-    return checkCalls(counts, [], spans).problems.length;
+function countsWith(text: string, fromMs: number, untilMs: number) {
+  return {
+    client: 'client',
+    calls: 2,
+    duplicated: 0,
+    lost: 0,
+    wrongReplies: 0,
+    failures: [{ text, fromMs, untilMs }],
   };
-  const timedOut = 'CLUSTERDOWN the shard is not available';
-  expect(problems(timedOut, [9_000, 15_000])).toBe(0);
-  expect(problems(timedOut, [15_000, 30_000], [10_000, 12_000])).toBe(0);
-  expect(problems(timedOut)).toBe(1);
-  expect(problems(timedOut, [0, 14_000], [11_000, 14_500], [17_900, 30_000])).toBe(1);
-  expect(problems('ERR syntax error', [0, 30_000])).toBe(1);
+}
+
+test('a fault excuses its errors only while it lasts, and for five seconds afterward', () => {
+  const problems = (kind: string, text: string, atMs: number): number =>
+    checkCalls(countsWith(text, atMs, atMs + 10), [{ kind, fromMs: 1_000, untilMs: 2_000 }]).problems.length;
+  for (const text of ['MISCONF full', 'TRYAGAIN the keys are locked', 'EXECABORT discarded'])
+    expect([980, 995, 6_999, 7_000, 600_000].map((atMs) => problems('disk-full', text, atMs))).toEqual([
+      1, 0, 0, 1, 1,
+    ]);
+  for (const text of ['OUTCOMEUNKNOWN it may have run', 'Error: the connection was closed'])
+    expect([1_500, 600_000].map((atMs) => problems('clock', text, atMs))).toEqual([1, 1]);
+});
+
+test('a timeout is a matter of speed, and any other error one of safety', () => {
+  const failedChecks = (text: string, tookMs: number): string[] => {
+    const counts = countsWith(text, 0, tookMs);
+    const checks = [checkCalls(counts), checkTimeouts(counts, NO_CPU_RECORD)];
+    return checks
+      .filter(({ problems }) => problems.length > 0)
+      .map(({ isSpeed }) => (isSpeed ? 'speed' : 'safety'));
+  };
+  for (const text of [
+    'CLUSTERDOWN not available',
+    "ClusterDownError('no leader')",
+    'OUTCOME_UNKNOWN no reply',
+  ]) {
+    expect(failedChecks(text, 5_000)).toEqual(['speed']);
+    expect(failedChecks(text, 100)).toEqual(['safety']);
+  }
+  expect(failedChecks('ERR syntax error', 8_000)).toEqual(['safety']);
+  expect(failedChecks('Error: the connection was closed', 8_000)).toEqual(['safety']);
+});
+
+test('a call may time out only if faults kept shards unavailable for its whole timeout', () => {
+  const problems = (faultEndMs: number, ...outages: [number, number][]): number => {
+    const counts = countsWith('CLUSTERDOWN the shard is not available', 10_000, 18_000);
+    const spans = outages.map(([fromMs, untilMs]) => ({ fromMs, untilMs }));
+    return checkTimeouts(counts, NO_CPU_RECORD, [{ kind: 'kill', fromMs: 0, untilMs: faultEndMs }], spans)
+      .problems.length;
+  };
+  expect(problems(30_000, [9_000, 15_000])).toBe(0);
+  expect(problems(30_000, [15_000, 30_000], [10_000, 12_000])).toBe(0);
+  expect(problems(30_000)).toBe(1);
+  expect(problems(30_000, [0, 14_000], [11_000, 14_500], [17_900, 30_000])).toBe(1);
+  expect(problems(10_000, [0, 30_000])).toBe(0);
+  expect(problems(9_000, [0, 30_000])).toBe(1);
 });
 
 test('no two calls share a counter, even if all of them cross slots', async () => {
@@ -83,5 +128,7 @@ test('no two calls share a counter, even if all of them cross slots', async () =
 test('the summary counts the excused errors by code', () => {
   const failures = ['MISCONF a', 'TRYAGAIN b', 'MISCONF c'].map((text) => ({ text, fromMs: 0, untilMs: 1 }));
   const counts = { client: 'proxy', calls: 9, duplicated: 0, lost: 0, wrongReplies: 0, failures };
-  expect(checkCalls(counts, [{ kind: 'disk-full' }]).holds).toContain('3 failed (2 MISCONF, 1 TRYAGAIN)');
+  expect(checkCalls(counts, [{ kind: 'disk-full', fromMs: 0, untilMs: 1 }]).holds).toContain(
+    '3 failed (2 MISCONF, 1 TRYAGAIN)',
+  );
 });

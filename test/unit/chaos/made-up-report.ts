@@ -12,6 +12,7 @@ export function madeUpReport(more: Partial<Report> = {}): Report {
     durationMs,
     faultsMs: 24_000,
     repeat: 'npm run chaos -- --seed 7',
+    verdict: { safety: 'passed', speed: 'passed', cores: 1.9 },
     checks: [{ name: 'sets', holds: 'all 12 acknowledged members are there', problems: [] }],
     seconds: Array.from({ length: SECONDS }, (_, i) => {
       const isFaulty = i >= 8 && i < 11;

@@ -2,13 +2,20 @@
 import { expect, test } from 'vitest';
 
 import { availabilityOf, during, maxFaultyAtOnce, lengthOf } from '../../../chaos/report/outages.js';
-import { hasPassed } from '../../../chaos/report/report.js';
+import { rangeReports } from '../../../chaos/report/report.js';
+import { checkAvailability } from '../../../chaos/verdict/check-availability.js';
+import { NO_CPU_RECORD } from '../../../chaos/processes/cpu-meter.js';
 import { secondsOf } from '../../../chaos/report/seconds.js';
 import { groupsServing, votersDuring, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-replies.js';
-import type { HistoryOp, HistoryStatus, RecordedOperation } from '../../../chaos/history/history-record.js';
+import type {
+  History,
+  HistoryOp,
+  HistoryStatus,
+  RecordedOperation,
+} from '../../../chaos/history/history-record.js';
 import { madeUpReport } from './made-up-report.js';
 
 function told(
@@ -164,9 +171,30 @@ test("learners don't count toward a shard's majority", () => {
   expect(votersDuring(1, samples, { fromMs: 0, untilMs: 1 })).toMatchObject([{ nodes: [1, 3] }]);
 });
 
+test('a lost majority excuses an outage only while it lasts, and for five seconds afterward', () => {
+  const places = new Map([1, 2, 3].map((node) => [node, node]));
+  const watch = { samples: [{ atMs: 0, cluster: makeCluster() }], usage: [], places };
+  const problems = (outageMs: number, ...faults: [number, number, number][]): readonly string[] => {
+    const history = { operations: [] } as unknown as History;
+    const run = { history, ranges: [{ firstSlot: 0, lastSlot: 99 }], durationMs: outageMs, watch };
+    const played = faults.map(([node, fromMs, untilMs]) => ({ kind: 'kill', node, fromMs, untilMs }));
+    return checkAvailability(rangeReports(run, played), NO_CPU_RECORD).problems;
+  };
+  expect(problems(600_000, [1, 0, 600_000], [2, 1_000, 590_000])).toEqual([]);
+  expect(problems(17_000, [1, 0, 17_000], [2, 1_000, 2_000])).toEqual([]);
+  expect(problems(600_000, [1, 0, 600_000], [2, 1_000, 2_000])).toEqual([
+    expect.stringContaining('for 593 s starting at 7 s, with 1 of its 3 replicas affected'),
+  ]);
+  expect(problems(21_000, [1, 0, 21_000], [2, 20_000, 21_000])).toEqual([
+    expect.stringContaining('for 20 s starting at 0 s'),
+  ]);
+  expect(problems(11_000, [1, 0, 5_000], [2, 5_000, 11_000])).toHaveLength(1);
+});
+
 test('the summary of a run that passed', () => {
   expect(summaryOf(madeUpReport()).join('\n')).toMatchInlineSnapshot(`
-    "PASSED: all 1 checks passed
+    "safety      PASSED
+    speed       PASSED (the machine left the run 1.90 cores on average, and is starved while it leaves less than 1.5)
 
     run         seed 7, 3 nodes, 30 s
     operations  35,420 acknowledged, 270 rejected, 60 with an unknown outcome
@@ -197,16 +225,14 @@ test('every range shows its longest pause next to the active faults', () => {
   );
 });
 
-test('a run with a problem failed, and so did one without any check', () => {
+test('the summary names the checks that failed', () => {
   const checks = [
     { name: 'sets', holds: 'all is there', problems: ['a is missing\nand its history', 'b is missing'] },
     { name: 'plans', holds: 'all ended', problems: [] },
   ];
-  const report = madeUpReport({ checks });
-  expect(hasPassed(report)).toBe(false);
+  const report = madeUpReport({ checks, verdict: { safety: 'failed', speed: 'passed', cores: null } });
   const summary = summaryOf(report);
-  expect(summary[0]).toBe('FAILED: sets');
+  expect(summary.slice(0, 2)).toEqual(['safety      FAILED: sets', 'speed       PASSED']);
   expect(summary).toContain('  FAIL  sets: a is missing');
   expect(summary).toContain('  FAIL  sets: b is missing');
-  expect(hasPassed(madeUpReport({ checks: [] }))).toBe(false);
 });

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { checkDisks, type DiskContents } from '../../../chaos/verdict/check-disks.js';
+import { checkErrors } from '../../../chaos/verdict/check-errors.js';
 import { checkFeeds } from '../../../chaos/verdict/check-feeds.js';
 import { checkSlotMigrations } from '../../../chaos/verdict/check-slot-migrations.js';
 import { checkKeys } from '../../../chaos/verdict/check-keys.js';
@@ -13,13 +14,19 @@ import { findZombies } from '../../../chaos/verdict/check-zombies.js';
 import { checkAvailability, longestOfOneFault } from '../../../chaos/verdict/check-availability.js';
 import { checkEnough } from '../../../chaos/verdict/check-enough.js';
 import { checkTier } from '../../../chaos/verdict/check-tier.js';
-import { checkCourse, checkEvictions, checkPlans } from '../../../chaos/verdict/check-run.js';
+import {
+  checkCourse,
+  checkEvictions,
+  checkFaultCounts,
+  checkPlans,
+} from '../../../chaos/verdict/check-run.js';
 import {
   History,
   type HistoryOp,
   type HistoryStatus,
   type HistoryValue,
 } from '../../../chaos/history/history-record.js';
+import { NO_CPU_RECORD } from '../../../chaos/processes/cpu-meter.js';
 import { makePlan } from '../../support/clients/cluster-replies.js';
 
 const EXPIRY = { earlyMs: 600, lateMs: 10_000 };
@@ -320,7 +327,7 @@ test('a watch that repeats a change, or leaves one out without a resync that cov
 test('a long stall of a shard is rejected if most of its replicas were healthy', () => {
   const outage = { shard: 4, fromMs: 5_000, untilMs: 15_001, replicas: 3, faulty: 1 };
   const problems = (...outages: (typeof outage)[]): readonly string[] =>
-    checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }]).problems;
+    checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }], NO_CPU_RECORD).problems;
   expect(problems({ ...outage, untilMs: 15_000 }, { ...outage, faulty: 2 })).toEqual([]);
   expect(problems(outage)).toEqual([
     'shard 4 accepted no writes to slots 0-99 for 10 s starting at 5 s, with 1 of its 3 replicas affected',
@@ -346,6 +353,32 @@ test('the longest single-fault outage is one with no other active fault and most
   expect(longestOfOneFault(shards, faults)).toEqual(found);
   expect(longestOfOneFault(shards.slice(0, 1), faults)?.fault).toEqual(kill);
   expect(longestOfOneFault(shards, [])).toBe(null);
+});
+
+test('operations may fail during a fault and for five seconds afterward, but hardly at any other time', () => {
+  const many = (count: number, atMs: number, status: HistoryStatus): Step[] =>
+    Array<Step>(count).fill({ op: 'put', output: null, status, atMs: [atMs, atMs + 1] });
+  const problems = (...steps: readonly Step[]): readonly string[] =>
+    checkErrors(historyOf(steps).operations, [{ fromMs: 20_000, untilMs: 21_000 }], 60_000, NO_CPU_RECORD)
+      .problems;
+  expect(
+    problems(...many(99, 20_000, 'fail'), ...many(99, 25_999, 'fail'), ...many(99, 19_000, 'unknown')),
+  ).toEqual([]);
+  expect(problems(...many(10, 0, 'fail'), ...many(20, 30_000, 'fail'), ...many(2_000, 30_000, 'ok'))).toEqual(
+    [],
+  );
+  expect(problems(...many(11, 26_000, 'fail'), ...many(2_000, 30_000, 'ok'))).toEqual([
+    '11 of 11 operations failed without a fault in the 10 s from 20 s',
+  ]);
+  expect(problems(...many(11, 1_000, 'unknown'))).toHaveLength(1);
+});
+
+test('a run that must inject every kind of fault is rejected if one was too rare', () => {
+  const faults = ['kill', 'kill', 'pause'].map((kind) => ({ kind, node: 1, fromMs: 0, untilMs: 1 }));
+  const options = { faults: ['kill', 'pause'], atLeast: { faultsOfEachKind: 2 } } as const;
+  expect(checkFaultCounts({ faults, options }).problems).toEqual([
+    'pause was injected only 1 times; expected at least 2',
+  ]);
 });
 
 test('a run in which every slot migration was aborted is rejected', () => {
