@@ -1,7 +1,10 @@
 /** The checks of the growth run that chaos runs don't have. ../unit/growth.test.ts makes each of them fail. */
 import type { PlacementRow, ShardInfo } from '../../src/ports/index.js';
+import type { Span } from '../../chaos/report/outages.js';
 import { shardsWithSlots } from '../../chaos/slot-ranges.js';
 import { firstFew, type Check } from '../../chaos/verdict/check.js';
+import { faultsExcusing } from '../../chaos/verdict/excuses.js';
+import type { ErrorLine } from '../libraries/queues/experiment/job-queue.js';
 import { GROWTH, LAST_NODES, SHARDS_MIN, STAGES, type Kill } from './scenario.js';
 import type { SessionWorkload } from './sessions.js';
 
@@ -72,17 +75,20 @@ export interface JobRecord {
   readonly ran: ReadonlySet<number>;
   readonly repeated: ReadonlySet<number>;
   readonly failed: ReadonlySet<number>;
-  readonly errors: ReadonlySet<string>;
-  /** Those of `errors` that the producer wrote. */
-  readonly producerErrors: ReadonlySet<string>;
+  readonly errorLines: readonly ErrorLine[];
   readonly restarts: number;
 }
 
-/** `leftovers` are the keys that still list waiting, running or failed jobs. */
-export function checkJobs(record: JobRecord, leftovers: readonly string[]): Check {
-  const { library, added, acknowledged, ran, repeated, failed, errors, producerErrors, restarts } = record;
-  const isAllowed = (line: string): boolean =>
-    RETRYABLE.test(line) || (CLOSED.test(line) && !producerErrors.has(line));
+/** `leftovers` are the keys that still list waiting, running or failed jobs. `downtimes` are the times from each kill until the node was ready again. */
+export function checkJobs(
+  record: JobRecord,
+  leftovers: readonly string[],
+  downtimes: readonly Span[],
+): Check {
+  const { library, added, acknowledged, ran, repeated, failed, errorLines, restarts } = record;
+  const isAllowed = ({ text, atMs, isFromProducer }: ErrorLine): boolean =>
+    (RETRYABLE.test(text) || (CLOSED.test(text) && !isFromProducer)) &&
+    faultsExcusing(downtimes, { fromMs: atMs, untilMs: atMs }).length > 0;
   return check(
     library,
     `all ${added} jobs ran, ${repeated.size} more than once, and none failed; ${restarts} client restarts`,
@@ -92,7 +98,9 @@ export function checkJobs(record: JobRecord, leftovers: readonly string[]): Chec
       failed.size > 0 && `${failed.size} jobs failed`,
       ...leftovers.map((key) => `${key} still has jobs`),
       // A producer retries after any error, which an application wouldn't.
-      ...[...errors].filter((line) => ERROR.test(line) && !isAllowed(line)),
+      ...new Set(
+        errorLines.filter((line) => ERROR.test(line.text) && !isAllowed(line)).map(({ text }) => text),
+      ),
     ],
   );
 }

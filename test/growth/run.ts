@@ -15,6 +15,7 @@ import { shardsWithSlots, slotOf } from '../../chaos/slot-ranges.js';
 import { checkBank } from '../../chaos/verdict/check-bank.js';
 import { checkLocks } from '../../chaos/verdict/check-locks.js';
 import { checkPlans, checkReplicas } from '../../chaos/verdict/check-run.js';
+import type { Span } from '../../chaos/report/outages.js';
 import { firstFew, type Check } from '../../chaos/verdict/check.js';
 import { JobQueue } from '../libraries/queues/experiment/job-queue.js';
 import { QUEUE_LIBRARIES } from '../libraries/queues/libraries.js';
@@ -69,6 +70,7 @@ export class GrowthRun {
   private readonly attempts = new Attempts();
   private readonly sessions = new SessionWorkload(SESSION_BYTES);
   private readonly checks: Check[] = [];
+  private readonly downtimes: Span[] = [];
   private queues: JobQueue[] = [];
 
   private constructor(
@@ -181,9 +183,11 @@ export class GrowthRun {
     const clientNode = busiestNode(await connectionsOf(this.proxy, cluster));
     const kill = chooseVictim(status, role, this.prng.shuffle(slots), clientNode);
     cluster.note(`killing node ${kill.node}: ${kill.roles.join(', ')}`);
+    const fromMs = performance.now();
     await cluster.stop(kill.node, 'SIGKILL');
     await holdFault(DOWN_MS);
     await cluster.start(kill.node);
+    this.downtimes.push({ fromMs, untilMs: performance.now() });
     return kill;
   }
 
@@ -211,7 +215,7 @@ export class GrowthRun {
       return leftovers.length === 0;
     });
     queue.stop();
-    return checkJobs(queue, leftovers);
+    return checkJobs(queue, leftovers, this.downtimes);
   }
 
   private async ask(database: number, ...words: string[]): Promise<Reply> {

@@ -49,8 +49,8 @@ test('a placement must be as narrow as expected', () => {
   ]);
 });
 
-test('lost, failed, rejected and leftover jobs are problems, and retryable errors are not', () => {
-  const errors = new Set(['ReplyError: TRYAGAIN later', "ClusterDownError('no leader')", 'a warning']);
+test('lost, failed, rejected and leftover jobs are problems, and retryable errors during a kill are not', () => {
+  const line = (text: string, atMs = 2_000, isFromProducer = false) => ({ text, atMs, isFromProducer });
   const good: JobRecord = {
     library: 'q',
     added: 2,
@@ -58,23 +58,30 @@ test('lost, failed, rejected and leftover jobs are problems, and retryable error
     ran: new Set([0, 1]),
     repeated: new Set([1]),
     failed: new Set(),
-    errors,
-    producerErrors: new Set(),
+    errorLines: [
+      line('ReplyError: TRYAGAIN later'),
+      line("ClusterDownError('no leader')"),
+      line('a warning', 0),
+    ],
     restarts: 1,
   };
-  expect(checkJobs(good, []).problems).toEqual([]);
-  expect(checkJobs(good, ['unacked']).problems).toHaveLength(1);
-  const closed = new Set(['redis.exceptions.ConnectionError: Connection closed by server.']);
-  expect(checkJobs({ ...good, errors: closed }, []).problems).toEqual([]);
+  const problems = (change: Partial<JobRecord>, leftovers: string[] = []): readonly string[] =>
+    checkJobs({ ...good, ...change }, leftovers, [{ fromMs: 1_000, untilMs: 5_000 }]).problems;
+  expect(problems({})).toEqual([]);
+  expect(problems({}, ['unacked'])).toHaveLength(1);
+  const closed = 'redis.exceptions.ConnectionError: Connection closed by server.';
+  expect(problems({ errorLines: [line(closed, 9_999)] })).toEqual([]);
   for (const change of [
-    { errors: closed, producerErrors: closed },
+    { errorLines: [line(closed, 2_000, true)] },
+    { errorLines: [line(closed), line(closed, 10_000)] },
+    { errorLines: [line('ReplyError: TRYAGAIN later', 999)] },
     { acknowledged: 1 },
     { ran: new Set([1]) },
     { failed: new Set([0]) },
-    { errors: new Set(['ReplyError: ERR Script attempted to access a non local key']) },
-    { errors: new Set(["ResponseError('OOM')"]) },
+    { errorLines: [line('ReplyError: ERR Script attempted to access a non local key')] },
+    { errorLines: [line("ResponseError('OOM')")] },
   ])
-    expect(checkJobs({ ...good, ...change }, []).problems).toHaveLength(1);
+    expect(problems(change)).toHaveLength(1);
 });
 
 test('a run fails if its kills missed, or a workload was stuck for a whole stage', () => {

@@ -13,7 +13,14 @@ import { pace } from '../../../support/real-time.mjs';
 const RESTART_MS = 500;
 /** Missing jobs count as lost once no job has run for this long. */
 export const LOST_AFTER_MS = 40_000;
-const ERRORS_MAX = 10_000;
+const ERROR_LINES_MAX = 100_000;
+
+/** A line that the producer or the worker wrote to standard error, in the time of `performance.now`. */
+export interface ErrorLine {
+  readonly text: string;
+  readonly atMs: number;
+  readonly isFromProducer: boolean;
+}
 
 export class JobQueue {
   added = 0;
@@ -21,9 +28,7 @@ export class JobQueue {
   readonly repeated = new Set<number>();
   /** The jobs that BullMQ or Celery marked as failed. */
   readonly failed = new Set<number>();
-  /** The distinct lines that the producer and the worker wrote to standard error. */
-  readonly errors = new Set<string>();
-  readonly producerErrors = new Set<string>();
+  readonly errorLines: ErrorLine[] = [];
   lastRunMs = 0;
   onAcknowledged = (): void => undefined;
   private readonly unacknowledged = new Set<number>();
@@ -42,6 +47,11 @@ export class JobQueue {
 
   get acknowledged(): number {
     return this.added - this.unacknowledged.size;
+  }
+
+  /** The distinct texts of `errorLines`. */
+  get errors(): Set<string> {
+    return new Set(this.errorLines.map(({ text }) => text));
   }
 
   /** How often the producer or the worker exited and was restarted. */
@@ -113,7 +123,7 @@ class Driver {
   }
 
   private start(): ChildProcessWithoutNullStreams {
-    const { library, stallMs, errors, producerErrors } = this.queue;
+    const { library, stallMs, errorLines } = this.queue;
     const { interpreter, driver, database } = QUEUE_LIBRARIES[library];
     const words = [driver, library, this.role, `redis://127.0.0.1:${this.port}/${database}`];
     const env = {
@@ -128,10 +138,9 @@ class Driver {
       if (word === 'ready') this.isReady = true;
       else this.queue.record(word, Number(job));
     });
-    createInterface({ input: child.stderr }).on('line', (line) => {
-      if (errors.size >= ERRORS_MAX) return;
-      errors.add(line);
-      if (this.role === 'produce') producerErrors.add(line);
+    createInterface({ input: child.stderr }).on('line', (text) => {
+      if (errorLines.length < ERROR_LINES_MAX)
+        errorLines.push({ text, atMs: performance.now(), isFromProducer: this.role === 'produce' });
     });
     child.once('exit', () => void pace(RESTART_MS, undefined, { ref: false }).then(() => this.restart()));
     return child;
