@@ -69,6 +69,7 @@ interface ChaosHarness {
 const exitCode = await runCommandLine(process.argv.slice(2), {
   readVersion: async () => (await import('./base/index.js')).VERSION,
   control,
+  createResolver: async () => new (await import('./adapters/control/index.js')).NameResolver(),
   useTls: async (files) => {
     certificates = (await import('./adapters/control/index.js')).loadClientCertificates(files);
     sdkOptions = { ...sdkOptions, tls: files as ClientTlsOptions };

@@ -3,6 +3,8 @@
  * quorate.ts) import it.
  */
 export { ClientSockets, SocketAllowLists } from './tcp/admission.js';
+export { parseAddress } from './tcp/address.js';
+export { NameResolver } from './dns/name-resolver.js';
 export { createSystemEntropy, systemClock, systemTimers } from './system.js';
 export { crc32, createSha1, passwordHasher } from './hashes.js';
 export {

@@ -111,6 +111,7 @@ function factsForDoctor({ options, view, host, monitoring, limitHits }: ClusterN
     failures: limitHits.failures.recent(),
     links: host.links.report().filter(({ node }) => members.includes(node)),
     unreachable: members.filter((id) => !view.reachability.canReach(nodeId, id)),
+    dns: ports.dnsProblems?.() ?? [],
   };
 }
 

@@ -19,6 +19,7 @@ import { dataBySlot, splitAhead, type ExpectedData } from './split-ahead.js';
 import type { SourceLibraries } from './copies/libraries.js';
 
 export type { CopyOptions } from './copies/claim.js';
+export type { HostNames } from './copies/redis/redis-connection.js';
 export type { Method, RedisServer } from './copies/redis/redis-source.js';
 export type { CopySummary } from './copies/copy-counts.js';
 export { DATABASES } from './copies/target.js';

@@ -12,6 +12,7 @@ export { ADMIN_SERVICE, BACKUP_STATUS, META_BACKUP } from './generated/control.j
 export type * from './generated/control.js';
 export * from './events.js';
 export * from './disk.js';
+export type * from './dns.js';
 export * from './listeners.js';
 export * from './logger.js';
 export type * from './diagnostics.js';

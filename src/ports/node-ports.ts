@@ -1,4 +1,5 @@
 /** All of the ports that a node is created from. */
+import type { DnsProblem } from './dns.js';
 import type { ClientMemory, Fatal, InputBudget, MetricsRegistry } from '../base/index.js';
 import type { Compressor, Crc32, CreateSha1, Encryption, PasswordHasher } from './bytes-tools.js';
 import type { Clock, Entropy, Timers } from './clock.js';
@@ -45,6 +46,8 @@ export interface NodePorts {
   readonly peers: PeerNetwork;
   /** Null on a network that only nodes can reach, such as the simulated network. */
   readonly authenticator: NodeAuthenticator | null;
+  /** Absent on a network without host names, such as the simulated network. */
+  readonly dnsProblems?: () => readonly DnsProblem[];
   readonly streams: StreamListeners;
   readonly http: HttpListeners;
   readonly rpcServer: RpcServer;

@@ -85,7 +85,10 @@ export class KnownNode implements LinkListener {
     this.problem = '';
   }
 
-  fail(problem: string, answers = false): void {
+  fail(why: string, answers = false): void {
+    const dns =
+      answers || why === NOT_RESP || why === NOT_QUORATE ? '' : this.ports.dnsProblemOf?.(this.address);
+    const problem = dns && !why.includes(dns) ? `${why}; ${dns}` : why;
     if (this.status !== 'failing')
       this.ports.logger.warn('a node is unusable', { address: this.address, why: problem });
     this.status = 'failing';

@@ -11,6 +11,8 @@ export interface ProxyPorts {
   readonly crc32: Crc32;
   readonly createSha1: CreateSha1;
   readonly connect: ConnectStream;
+  /** What is wrong with the recent DNS lookups for HOST:PORT, or an empty string. */
+  readonly dnsProblemOf?: (address: string) => string;
 }
 
 export interface ProxyOptions {

@@ -26,6 +26,7 @@ import {
   loadFastCompressor,
   machineCores,
   machineMemoryBytes,
+  NameResolver,
   nodeFiles,
   NodePort,
   openFilesLimit,
@@ -116,10 +117,11 @@ export function createAuthenticator(
     logger,
     metrics,
   }: Pick<NodePortsDeps, 'clock' | 'environment' | 'tls' | 'logger' | 'metrics'>,
+  names: NameResolver,
 ): SocketAuthenticator {
   const token = openTokenSource(settings.joinTokenFile, environment, clock);
   const deps = { clock, entropy: createSystemEntropy(), logger, metrics };
-  return new SocketAuthenticator({ ...deps, token, isLocal: isLocalNode(settings) }, tls.links);
+  return new SocketAuthenticator({ ...deps, token, isLocal: isLocalNode(settings) }, tls.links, names);
 }
 
 export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): RealNodePorts {
@@ -139,7 +141,8 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
   const after = (ms: number, run: () => void): void => void timers.after(ms, run);
   const input = new InputBudget(plan.inputBytesMax, after);
   const clientMemory = new ClientMemory(plan.clientBytesMax, input, after);
-  const authenticator = createAuthenticator(settings, deps);
+  const names = new NameResolver(logger.child({ component: 'links' }));
+  const authenticator = createAuthenticator(settings, deps, names);
   const allowLists = new SocketAllowLists({ metrics, logger });
   const admit = (listener: ListenerKind, socket: Socket): boolean =>
     (deps.admit?.(socket) ?? true) && allowLists.admit(listener, socket);
@@ -174,7 +177,9 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       port,
       tls: tls.links,
       authenticator,
+      names,
     }),
+    dnsProblems: () => names.problems(),
     authenticator,
     streams: createTcpStreams((socket, isPlain, address) => {
       const isSentinel = settings.resp.some(
@@ -203,7 +208,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       protect: tls.grpc,
     }),
     nodeCallServer: createGrpcNodeServer(port),
-    controlClient: createNodeControlClient(authenticator, tls),
+    controlClient: createNodeControlClient(authenticator, tls, names),
     renderMetrics,
     allowLists,
     passwords: passwordHasher,
@@ -223,7 +228,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
             ...deps,
             entropy,
             exportSpans:
-              tracing.endpoint === '' ? null : createOtlpExporter(tracing, clock, deps.environment),
+              tracing.endpoint === '' ? null : createOtlpExporter(tracing, clock, deps.environment, names),
             watcher: deps.requestLog,
           }),
         }),

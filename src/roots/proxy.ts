@@ -10,7 +10,9 @@ import {
   createTcpStreams,
   listenOnUnixSocket,
   loadClientCertificates,
+  NameResolver,
   onStopRequest,
+  parseAddress,
   systemClock,
   systemTimers,
   watchCertificates,
@@ -32,7 +34,8 @@ export async function runProxy(request: ProxyRequest): Promise<string> {
     const certificates = request.tls && loadClientCertificates(request.tls);
     if (certificates !== null) watchCertificates([certificates]);
     const metrics = new MetricsRegistry();
-    const connect = createStreamDialer(certificates);
+    const names = new NameResolver(logger);
+    const connect = createStreamDialer(certificates, names);
     const proxy = new RespProxy(
       {
         clock: systemClock,
@@ -43,6 +46,7 @@ export async function runProxy(request: ProxyRequest): Promise<string> {
         crc32,
         createSha1,
         connect,
+        dnsProblemOf: (address) => names.problemOf(parseAddress(address).host),
       },
       { ...PROXY_DEFAULTS, ...request.options },
     );

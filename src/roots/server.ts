@@ -26,6 +26,7 @@ import {
   lz4Compressor,
   machineMemoryBytes,
   recentMachineMemoryBytes,
+  NameResolver,
   nodeFiles,
   type NodeCertificates,
   onStopRequest,
@@ -324,13 +325,9 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
   const metrics = new MetricsRegistry();
   const certificates = loadNodeCertificates(settings, systemClock.wallMs);
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
-  const authenticator = createAuthenticator(settings, {
-    clock: systemClock,
-    environment: process.env,
-    tls,
-    logger,
-    metrics,
-  });
+  const names = new NameResolver();
+  const deps = { clock: systemClock, environment: process.env, tls, logger, metrics };
+  const authenticator = createAuthenticator(settings, deps, names);
   const ports = {
     clock: systemClock,
     timers: systemTimers,
@@ -343,7 +340,7 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
     crc32,
     compressor: lz4Compressor,
     authenticator,
-    controlClient: createNodeControlClient(authenticator, tls),
+    controlClient: createNodeControlClient(authenticator, tls, names),
   };
   return new Promise((resolve, reject) => {
     recoverMeta(ports, directory, isDry, (error, recovery) => {

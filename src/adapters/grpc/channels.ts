@@ -31,7 +31,6 @@ const MAY_REJECT = 'it may be stopping, have too many connections or not allow t
 
 const REASONS: readonly (readonly [RegExp, string])[] = [
   [/ECONNREFUSED/, 'connection refused (nothing is listening there)'],
-  [/Name resolution failed|ENOTFOUND|EAI_AGAIN/, 'host name not found'],
   [/EHOSTUNREACH|ENETUNREACH/, 'no route to host'],
   [/ETIMEDOUT/, 'connection timed out'],
   [/certificate has expired/, 'its certificate has expired'],
@@ -46,8 +45,18 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
 const OTHER_HOST = /altnames: (.+?)\.? Resolution note:/;
 const CLOSED = /Protocol error|Failed to connect|ECONNRESET|EPIPE/;
 
-/** Turns a grpc-js connection error into a short explanation. `isEncrypted` is whether the client uses TLS. */
-export function connectionFailureText(details: string, isEncrypted: boolean): string {
+const UNRESOLVED = /^Name resolution failed|waiting for name resolution/;
+
+/**
+ * Turns a grpc-js connection error into a short explanation. `isEncrypted` is whether the client uses TLS, and
+ * `dnsProblem` is from `NameResolver.problemOf`.
+ */
+export function connectionFailureText(details: string, isEncrypted: boolean, dnsProblem: string): string {
+  if (UNRESOLVED.test(details)) return dnsProblem || "DNS hasn't answered yet";
+  return reasonText(details, isEncrypted) + (dnsProblem && `; ${dnsProblem}`);
+}
+
+function reasonText(details: string, isEncrypted: boolean): string {
   if (details.startsWith('Deadline exceeded')) return 'timed out while connecting';
   const known = REASONS.find(([pattern]) => pattern.test(details));
   if (known !== undefined) return known[1];

@@ -7,18 +7,20 @@
  * received the server's headers.
  */
 import {
-  Client,
   credentials,
   logVerbosity,
   setLogVerbosity,
   status,
+  type Client,
   type ClientReadableStream,
   type ServiceError,
 } from '@grpc/grpc-js';
 import type { ErrorReason } from '../../base/index.js';
 import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../ports/index.js';
+import { NameResolver } from '../dns/name-resolver.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import { connectionFailureText, withAuthorization } from './channels.js';
+import { hostOf, openChannel } from './open-channel.js';
 import type { ClientCredentials } from '../tls/client-tls.js';
 
 const PIPELINE_PATH = '/quorate.v1.Cache/Pipeline';
@@ -34,9 +36,6 @@ const CHANNEL_OPTIONS = {
   // A node restarts within a second, but by default the library backs off for up to two minutes.
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A node's IP address may change after a restart, as with containers. By default the library would resolve its name
-  // again only after 30 s.
-  'grpc.dns_min_time_between_resolutions_ms': 1000,
   // Detects connections whose peer has disappeared.
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5000,
@@ -46,7 +45,6 @@ const CHANNEL_OPTIONS = {
   'grpc.enable_http_proxy': 0,
   'grpc.enable_retries': 0,
   'grpc.enable_channelz': 0,
-  'grpc.service_config_disable_resolution': 1,
   // Clients don't share connections, so that closing one client doesn't affect the others.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_send_message_length': MESSAGE_BYTES_MAX,
@@ -62,6 +60,7 @@ export function createGrpcClientTransport(
   tls: ClientCredentials | null = null,
   authorization = '',
   clientName = '',
+  names = new NameResolver(),
 ): ClientTransport {
   setLogVerbosity(logVerbosity.NONE); // grpc-js would log to stderr, and callers get all failures anyway
   const channels = new Map<string, Client>();
@@ -71,16 +70,22 @@ export function createGrpcClientTransport(
     stopWatch ??= tls?.watch() ?? null;
     let channel = channels.get(address);
     if (channel === undefined) {
-      channel = new Client(
+      channel = openChannel(
         address,
         tls?.credentials ?? credentials.createInsecure(),
         withAuthorization(CHANNEL_OPTIONS, authorization, clientName),
+        names,
       );
       channels.set(address, channel);
     }
     return channel;
   };
-  const follow = (call: ClientReadableStream<Buffer>, handler: ClientStreamHandler): { close(): void } => {
+  const dnsProblemOf = (address: string): string => names.problemOf(hostOf(address));
+  const follow = (
+    address: string,
+    call: ClientReadableStream<Buffer>,
+    handler: ClientStreamHandler,
+  ): { close(): void } => {
     let isOver = false;
     const stream = {
       close() {
@@ -105,14 +110,15 @@ export function createGrpcClientTransport(
       isOver = true;
       open.delete(stream);
       const problem = code === status.UNAVAILABLE ? (tls?.problem() ?? '') : '';
-      const message = describe(code, details, tls !== null) + (problem && `; ${problem}`);
+      const message =
+        describe(code, details, tls !== null, dnsProblemOf(address)) + (problem && `; ${problem}`);
       handler.onEnd({ code: reasonOf(code), message });
     });
     return stream;
   };
   const openStream = (path: string, address: string, handler: ClientStreamHandler): ClientStream => {
     const call = channelTo(address).makeBidiStreamRequest(path, toBuffer, asIs);
-    const { close } = follow(call, handler);
+    const { close } = follow(address, call, handler);
     return { write: (bytes) => call.write(bytes), close };
   };
   return {
@@ -120,13 +126,15 @@ export function createGrpcClientTransport(
     openWatch: (address, handler) => openStream(WATCH_PATH, address, handler),
     watchShardMap(address, handler) {
       const call = channelTo(address).makeServerStreamRequest(SHARD_MAP_PATH, toBuffer, asIs, NO_BYTES);
-      return follow(call, handler);
+      return follow(address, call, handler);
     },
+    dnsProblemOf,
     close() {
       stopWatch?.();
       for (const stream of [...open]) stream.close();
       for (const channel of channels.values()) channel.close();
       channels.clear();
+      names.cancel();
     },
   };
 }
@@ -138,9 +146,10 @@ function reasonOf(code: status): ErrorReason {
   return code === status.INVALID_ARGUMENT ? 'INVALID_ARGUMENT' : 'UNAVAILABLE';
 }
 
-function describe(code: status, details: string, isEncrypted: boolean): string {
+function describe(code: status, details: string, isEncrypted: boolean, dnsProblem: string): string {
   if (code === status.OK) return 'the node closed the stream';
   if (code === status.UNIMPLEMENTED) return 'not a Quorate node, or an incompatible version';
-  if (details.startsWith('No connection established')) return connectionFailureText(details, isEncrypted);
+  if (/^(No connection established|Name resolution failed)/.test(details))
+    return connectionFailureText(details, isEncrypted, dnsProblem);
   return details || status[code];
 }

@@ -6,23 +6,25 @@
  */
 import {
   ChannelCredentials,
-  Client,
   credentials,
   logVerbosity,
   Metadata,
   setLogVerbosity,
   status,
+  type Client,
   type experimental,
   type ServiceError,
 } from '@grpc/grpc-js';
 import { correlationIdOf, ERROR_REASONS, traceParentFor, type ErrorReason } from '../../base/index.js';
 import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
+import { NameResolver } from '../dns/name-resolver.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import type { CallTls } from '../tls/client-tls.js';
 import type { NodeTls } from '../tls/node-tls.js';
 import { connectionFailureText, withAuthorization } from './channels.js';
 import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
+import { hostOf, openChannel } from './open-channel.js';
 
 /** Maximum number of open channels. Above this, the least recently used channel is closed. */
 const CHANNELS_MAX = 64;
@@ -31,9 +33,6 @@ const CHANNELS_MAX = 64;
 const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A node's IP address may change after a restart. By default, the library would wait 30 seconds before it resolves
-  // the node's name again.
-  'grpc.dns_min_time_between_resolutions_ms': 1000,
   'grpc.enable_http_proxy': 0,
   // Nodes in the same process don't share connections, so that a node's connections close when it stops.
   'grpc.use_local_subchannel_pool': 1,
@@ -42,7 +41,7 @@ const CHANNEL_OPTIONS = {
 } as const;
 
 export interface ClosableControlClient extends ControlClient {
-  /** Closes every channel, so that the process can exit. Calls in flight still get their responses. */
+  /** Closes every channel and cancels the resolver's lookups, so that the process can exit. Calls in flight still get their responses. */
   close(): void;
 }
 
@@ -51,12 +50,13 @@ export function createGrpcControlClient(
   tlsOf: (method: ControlMethod) => CallTls | null = () => null,
   authorization = '',
   wrap: (inner: ChannelCredentials) => ChannelCredentials = (inner) => inner,
+  names = new NameResolver(),
 ): ClosableControlClient {
   setLogVerbosity(logVerbosity.NONE);
-  const plain = new Channels(wrap(credentials.createInsecure()), authorization);
+  const plain = new Channels(wrap(credentials.createInsecure()), authorization, names);
   const encrypted = new Map<ChannelCredentials, Channels>();
   const channelsOf = (tls: CallTls): Channels => {
-    const known = encrypted.get(tls.credentials) ?? new Channels(wrap(tls.credentials), authorization);
+    const known = encrypted.get(tls.credentials) ?? new Channels(wrap(tls.credentials), authorization, names);
     encrypted.set(tls.credentials, known);
     return known;
   };
@@ -75,12 +75,13 @@ export function createGrpcControlClient(
     close() {
       plain.close();
       for (const channels of encrypted.values()) channels.close();
+      names.cancel();
     },
   };
 }
 
 function callOver<M extends ControlMethod>(
-  { channel, isEncrypted }: Channel,
+  { channel, isEncrypted, names }: Channel,
   address: string,
   method: M,
   request: ControlMethods[M]['request'],
@@ -99,7 +100,7 @@ function callOver<M extends ControlMethod>(
     metadata,
     { deadline },
     (error, bytes = Buffer.alloc(0)) => {
-      if (error) done(asFailure(error, address, isEncrypted), null);
+      if (error) done(asFailure(error, address, isEncrypted, names.problemOf(hostOf(address))), null);
       else handleDecoded(() => rpc.response.decode(plainBytes(bytes)), done);
     },
   );
@@ -108,6 +109,7 @@ function callOver<M extends ControlMethod>(
 interface Channel {
   readonly channel: Client;
   readonly isEncrypted: boolean;
+  readonly names: NameResolver;
 }
 
 /** Open channels that share the same credentials. */
@@ -118,21 +120,23 @@ class Channels {
   constructor(
     private readonly channelCredentials: ChannelCredentials,
     private readonly authorization: string,
+    private readonly names: NameResolver,
   ) {}
 
   to(address: string): Channel {
     let client = this.open.get(address);
     this.open.delete(address);
     if (!client) {
-      client = new Client(
+      client = openChannel(
         address,
         this.channelCredentials,
         withAuthorization(CHANNEL_OPTIONS, this.authorization),
+        this.names,
       );
       closeOldest(this.open);
     }
     this.open.set(address, client);
-    return { channel: client, isEncrypted: this.channelCredentials._isSecure() };
+    return { channel: client, isEncrypted: this.channelCredentials._isSecure(), names: this.names };
   }
 
   close(): void {
@@ -171,7 +175,12 @@ function handleDecoded<T>(
 const NEVER_SENT =
   /^No connection established|^Name resolution failed|waiting for name resolution|Waiting for LB pick/;
 
-function asFailure(error: ServiceError, address: string, isEncrypted: boolean): ControlFailure {
+function asFailure(
+  error: ServiceError,
+  address: string,
+  isEncrypted: boolean,
+  dnsProblem: string,
+): ControlFailure {
   const reason = error.metadata.get(REASON_KEY)[0];
   if (typeof reason === 'string' && Object.hasOwn(ERROR_REASONS, reason)) {
     return { code: reason as ErrorReason, message: error.details };
@@ -185,7 +194,7 @@ function asFailure(error: ServiceError, address: string, isEncrypted: boolean): 
   if (NEVER_SENT.test(error.details)) {
     return {
       code: 'UNAVAILABLE',
-      message: `${address} can't be reached: ${connectionFailureText(error.details, isEncrypted)}`,
+      message: `${address} can't be reached: ${connectionFailureText(error.details, isEncrypted, dnsProblem)}`,
     };
   }
   if (error.code === status.DEADLINE_EXCEEDED) {
@@ -204,13 +213,15 @@ function asFailure(error: ServiceError, address: string, isEncrypted: boolean): 
 export function createNodeControlClient(
   authenticator: SocketAuthenticator,
   tls: Pick<NodeTls, 'callTls' | 'atNodesPort'>,
+  names: NameResolver,
 ): ClosableControlClient {
   const authenticated = createGrpcControlClient(
     () => tls.atNodesPort,
     '',
     (inner) => new ProvingCredentials(inner, authenticator),
+    names,
   );
-  const plain = createGrpcControlClient(tls.callTls);
+  const plain = createGrpcControlClient(tls.callTls, '', undefined, names);
   const close = (): void => {
     plain.close();
     authenticated.close();

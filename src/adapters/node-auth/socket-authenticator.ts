@@ -3,10 +3,11 @@
  *
  * Invariant: a handshake finishes within `HANDSHAKE_MS`, and its socket is closed unless the other side was accepted.
  */
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { EMPTY_BYTES } from '../../base/index.js';
 import type { FetchedSecret, NodeCredentials } from '../../ports/index.js';
+import { NameResolver } from '../dns/name-resolver.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
 import { NO_PROOF, type Handshake, type Outcome } from './handshake.js';
@@ -21,6 +22,7 @@ export class SocketAuthenticator extends Keyring {
   constructor(
     deps: Omit<KeyringDeps, 'hasCertificate'>,
     private readonly tls: PeerTls | null,
+    private readonly names = new NameResolver(),
   ) {
     super({ ...deps, hasCertificate: tls !== null });
   }
@@ -31,13 +33,17 @@ export class SocketAuthenticator extends Keyring {
   }
 
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
-    const dialer = this.dialers.get(address) ?? new PeerDialer(this.tls);
+    const dialer = this.dialers.get(address) ?? new PeerDialer(this.tls, this.names);
     this.dialers.set(address, dialer);
-    const { socket, isSecure } = dialer.dial(parseAddress(address));
+    const to = parseAddress(address);
+    const { socket, isSecure } = dialer.dial(to);
     let fetched: FetchedSecret | null = null;
     socket.on('error', () => undefined); // 'close' follows
     socket.once('close', () => done(fetched));
-    socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
+    const limitTime = (): void => void socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
+    // A lookup has its own time limit.
+    if (isIP(to.host) === 0) socket.once('lookup', limitTime);
+    else limitTime();
     socket.once(isSecure ? 'secureConnect' : 'connect', () =>
       run(socket, this.dialOn(socket, address, true), (outcome) => {
         if (outcome?.kind === 'fetched') fetched = outcome.fetched;

@@ -21,6 +21,7 @@ import {
   type Welcome,
 } from '../../codec/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Clock, type Crc32 } from '../../ports/index.js';
+import { DnsError } from '../dns/name-resolver.js';
 import { DirectWriter, readDirectly } from '../tcp/streams.js';
 
 /** `onClosed` is called once, never from within `close`, and nothing is called after it. */
@@ -52,8 +53,12 @@ export class PeerConnection {
   /** The handshake was accepted, so frames may be sent. */
   open = false;
   closed = false;
+  /** The address that an incoming connection came from. */
   readonly remoteAddress: string;
-  readonly sinceMs: MonoMs;
+  /** When the handshake began, which is after the lookup of the other side's name. */
+  sinceMs: MonoMs;
+  /** The other side's name is being looked up, which has its own time limit. */
+  isResolving = false;
   lastReceivedMs: MonoMs;
   lastSentMs: MonoMs;
   private readonly parser: FrameParser;
@@ -92,10 +97,24 @@ export class PeerConnection {
     // Every error is followed by 'close'.
     socket.on('error', (error: NodeJS.ErrnoException) => {
       this.wasRefused = error.code === 'ECONNREFUSED';
-      if (isTlsProblem(error)) this.tlsProblem = error.message;
+      if (isTlsProblem(error) && !(error instanceof DnsError)) this.tlsProblem = error.message;
     });
     socket.on('end', () => socket.destroy());
     socket.on('close', () => this.onSocketClosed());
+  }
+
+  /** Call this for a socket that connects to a host name. */
+  awaitLookup(): void {
+    this.isResolving = true;
+    this.socket.once('lookup', () => {
+      this.isResolving = false;
+      this.sinceMs = this.deps.clock.monoMs();
+    });
+  }
+
+  /** The IP address that the socket is connected to, or ''. */
+  get connectedAddress(): string {
+    return this.socket.remoteAddress ?? '';
   }
 
   /** Starts reading and sending. Until then, the socket belongs to TLS and the authenticator. */

@@ -7,7 +7,7 @@
  * Frames that are sent during one event loop callback (a turn) are collected. They go out in one write per connection, when
  * the callback returns or calls `flush`.
  */
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import {
   assert,
   Backoff,
@@ -49,6 +49,7 @@ import {
   type TraceLog,
 } from '../../ports/index.js';
 import { afterEvent } from '../system.js';
+import { NameResolver } from '../dns/name-resolver.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
@@ -89,6 +90,7 @@ export interface TcpPeersOptions {
   readonly tls?: PeerTls | null;
   /** Must be the same authenticator that `port` uses. If omitted, peers aren't authenticated. */
   readonly authenticator?: SocketAuthenticator;
+  readonly names?: NameResolver;
 }
 
 export function createTcpPeers(options: TcpPeersOptions): PeerNetwork {
@@ -107,6 +109,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   readonly connectionDeps: ConnectionDeps;
   readonly tls: PeerTls | null;
   readonly authenticator: SocketAuthenticator | null;
+  readonly names: NameResolver;
   readonly trace: TraceLog;
   private readonly logger: Logger;
   private readonly port: NodePort;
@@ -136,6 +139,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     this.port = options.port ?? new NodePort();
     this.tls = options.tls ?? null;
     this.authenticator = options.authenticator ?? null;
+    this.names = options.names ?? new NameResolver();
     this.counts = new PeerCounters(options.metrics, () => this.queuedBytes());
     this.connectionDeps = {
       crc32: options.crc32,
@@ -374,7 +378,8 @@ class TcpPeers implements PeerNetwork, LinkDeps {
         else if (now - connection.lastSentMs >= KEEP_ALIVE_MS && connection.outbox.bytes === 0) {
           connection.keepAlive();
         }
-      } else if (!stalled && now - connection.sinceMs >= HANDSHAKE_MS) connection.fail(null);
+      } else if (!stalled && !connection.isResolving && now - connection.sinceMs >= HANDSHAKE_MS)
+        connection.fail(null);
     }
     for (const [shared] of this.links.values()) shared.moveIfDue(now);
   }
@@ -518,6 +523,7 @@ export interface LinkDeps {
   /** Null for plaintext. */
   readonly tls: PeerTls | null;
   readonly authenticator: SocketAuthenticator | null;
+  readonly names: NameResolver;
   /** Flushes the connection at the end of this turn. */
   markDirty(connection: PeerConnection): void;
   track(connection: PeerConnection): void;
@@ -591,7 +597,7 @@ class PeerLink {
     /** The `raft` link also carries the forward channel. */
     readonly channel: 'raft' | 'bulk',
   ) {
-    this.dialer = new PeerDialer(deps.tls);
+    this.dialer = new PeerDialer(deps.tls, deps.names);
   }
 
   /** The connection that carries this node's frames. */
@@ -701,6 +707,8 @@ class PeerLink {
   adopt(connection: PeerConnection): void {
     if (this.incoming !== null) this.breakLink();
     this.incoming = connection;
+    if (this.address !== '')
+      this.deps.names.suggest(parseAddress(this.address).host, connection.remoteAddress);
     this.hasReportedEnd = false;
     this.absentSinceMs = null;
     if (this.out === null) {
@@ -730,7 +738,13 @@ class PeerLink {
     const verdict = guard.checkWelcome(this.node, welcome);
     if (verdict.kind === 'rejected') {
       this.foundOtherNode = verdict.reason === 'WRONG_NODE';
-      if (guard.isOtherNode(this.node, welcome)) handlers.onOtherNode?.(welcome.identity, this.address);
+      // An old IP address may belong to another node by now, which doesn't make the host name that node's.
+      const isCurrent = this.deps.names.isCurrent(
+        parseAddress(this.address).host,
+        connection.connectedAddress,
+      );
+      if (isCurrent && guard.isOtherNode(this.node, welcome))
+        handlers.onOtherNode?.(welcome.identity, this.address);
       this.deps.rejected(this, verdict.reason, verdict.text);
       connection.fail(null);
       return;
@@ -791,7 +805,8 @@ class PeerLink {
     if (this.address === '') return;
     this.attempts++;
     const { deps } = this;
-    const { socket, isSecure } = this.dialer.dial(parseAddress(this.address));
+    const to = parseAddress(this.address);
+    const { socket, isSecure } = this.dialer.dial(to);
     const connection = new PeerConnection(socket, true, this.channel === 'raft', deps.connectionDeps, {
       onHandshake: (c, payload) => this.onWelcome(c, payload),
       onPiece: () => deps.handlers.onHeard(this.node),
@@ -800,6 +815,7 @@ class PeerLink {
       onProgress: (c) => this.onProgress(c),
       onClosed: (c, malformed) => this.onClosed(c, malformed),
     });
+    if (isIP(to.host) === 0) connection.awaitLookup();
     this.out = connection;
     deps.track(connection);
     socket.once(isSecure ? 'secureConnect' : 'connect', () => {

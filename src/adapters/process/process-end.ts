@@ -27,7 +27,9 @@ const REJECTIONS: ReadonlySet<string> = new Set([
   'ENOTDIR',
 ]);
 const DENIED: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
-const PORT_PROBLEMS: ReadonlySet<string> = new Set(['EADDRINUSE', 'EADDRNOTAVAIL']);
+const DNS_PROBLEMS: ReadonlySet<string> = new Set(['ENOTFOUND', 'EAI_AGAIN']);
+const CHECK_DNS = 'check the host name and DNS, or listen on an IP address';
+const PORT_PROBLEMS: ReadonlySet<string> = new Set(['EADDRINUSE', 'EADDRNOTAVAIL', ...DNS_PROBLEMS]);
 
 const FREE_SPACE =
   'free up disk space, then restart the node; see docs/operations/troubleshooting.md#disk-full';
@@ -123,7 +125,7 @@ const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
 };
 
 function nextOf(reason: FatalReason, cause: unknown): string | undefined {
-  if (reason === 'port_in_use') return NEXT[reason];
+  if (reason === 'port_in_use') return hasCode(cause, DNS_PROBLEMS) ? CHECK_DNS : NEXT[reason];
   for (const [code, next] of NEXT_BY_CODE) if (hasCode(cause, new Set([code]))) return next;
   if (!hasCode(cause, DAMAGED)) return NEXT[reason];
   return reason === 'rejected'

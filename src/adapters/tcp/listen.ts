@@ -2,9 +2,10 @@
  * Code shared by all TCP listeners: listening and closing, peeking at a connection's first bytes, and identifying its
  * caller.
  */
-import type { Server, Socket } from 'node:net';
+import { isIP, type Server, type Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { Caller } from '../../ports/index.js';
+import { NameResolver } from '../dns/name-resolver.js';
 import { formatAddress } from './address.js';
 
 /**
@@ -38,6 +39,12 @@ export function listenOn(
   done: (error: Error | null) => void,
 ): void {
   const failed = (error: Error): void => done(listenError(error, address));
+  if (isIP(where.host) === 0) {
+    new NameResolver().lookup(where.host, {}, (error, host) =>
+      error === null ? listenOn(server, { ...where, host: host as string }, address, done) : failed(error),
+    );
+    return;
+  }
   server.once('error', failed);
   server.prependListener('connection', (socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
   server.listen(where, () => {

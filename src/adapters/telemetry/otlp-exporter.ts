@@ -7,6 +7,7 @@ import { hostname } from 'node:os';
 import { unescape } from 'node:querystring';
 import { VERSION, type MonoMs } from '../../base/index.js';
 import type { Clock, SpanAttributes } from '../../ports/index.js';
+import { NameResolver } from '../dns/name-resolver.js';
 import type { EndedSpan, ExportSpans } from './tracer.js';
 
 const TIMEOUT_MS = 10_000;
@@ -28,6 +29,7 @@ export function createOtlpExporter(
   { endpoint, headersFile }: OtlpOptions,
   clock: Clock,
   environment: Readonly<Record<string, string | undefined>> = {},
+  names = new NameResolver(),
 ): ExportSpans {
   const url = new URL(endpoint);
   if (url.pathname === '/') url.pathname = TRACES_PATH;
@@ -43,7 +45,7 @@ export function createOtlpExporter(
   );
   const send = async (body: string): Promise<void> => {
     const headers = headersFile === '' ? {} : parseHeaders(await readFile(headersFile, 'utf8'), headersFile);
-    await post(url, { ...fixedHeaders, ...headers, 'content-type': 'application/json' }, body);
+    await post(url, { ...fixedHeaders, ...headers, 'content-type': 'application/json' }, body, names);
   };
   return (spans, node, done) => {
     const originMs = monoOriginMs(clock);
@@ -112,10 +114,15 @@ function parseHeaders(text: string, file: string): Record<string, string> {
   return headers;
 }
 
-async function post(url: URL, headers: Record<string, string>, body: string): Promise<void> {
+async function post(
+  url: URL,
+  headers: Record<string, string>,
+  body: string,
+  { lookup }: NameResolver,
+): Promise<void> {
   const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
   return new Promise((resolve, reject) => {
-    const sent = request(url, { method: 'POST', headers }, (response) => {
+    const sent = request(url, { method: 'POST', headers, lookup }, (response) => {
       const { statusCode = 0 } = response;
       response.on('error', reject).resume();
       if (statusCode < 300) response.on('end', resolve);

@@ -7,6 +7,7 @@
  */
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
+import type { NameResolver } from '../dns/name-resolver.js';
 import type { HostPort } from '../tcp/address.js';
 import type { Certificates } from './certificates.js';
 import { serverNameOf } from './client-tls.js';
@@ -30,15 +31,25 @@ export interface Dialed {
 export class PeerDialer {
   private isPlainNext = false;
 
-  constructor(private readonly tls: PeerTls | null) {}
+  constructor(
+    private readonly tls: PeerTls | null,
+    private readonly names: NameResolver,
+  ) {}
 
   dial({ host, port }: HostPort): Dialed {
     const { tls } = this;
+    const { lookup } = this.names;
     if (tls === null || (tls.isOptional && this.isPlainNext)) {
       this.isPlainNext = false;
-      return { socket: connectTcp({ host, port, noDelay: true }), isSecure: false };
+      return { socket: connectTcp({ host, port, lookup, noDelay: true }), isSecure: false };
     }
-    const socket = connectTls({ host, port, ...serverNameOf(host), secureContext: tls.certificates.context });
+    const socket = connectTls({
+      host,
+      port,
+      lookup,
+      ...serverNameOf(host),
+      secureContext: tls.certificates.context,
+    });
     const retryPlain = (): void => void (this.isPlainNext = true);
     socket.once('close', retryPlain);
     socket.once('secureConnect', () => socket.off('close', retryPlain));

@@ -2,6 +2,7 @@
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import type { ConnectStream } from '../../ports/index.js';
+import type { NameResolver } from '../dns/name-resolver.js';
 import { parseAddress } from '../tcp/address.js';
 import { streamOver } from '../tcp/streams.js';
 import type { Certificates } from './certificates.js';
@@ -11,9 +12,12 @@ import { serverNameOf } from './client-tls.js';
 const KEEP_ALIVE_MS = 10_000;
 
 /** Each connection uses the current certificates. */
-export function createStreamDialer(certificates: Certificates | null): ConnectStream {
+export function createStreamDialer(
+  certificates: Certificates | null,
+  { lookup }: NameResolver,
+): ConnectStream {
   return (address, handler) => {
-    const to = parseAddress(address);
+    const to = { ...parseAddress(address), lookup };
     const socket =
       certificates === null
         ? connect(to)

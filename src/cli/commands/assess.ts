@@ -77,6 +77,7 @@ async function runAssess(deps: CliDeps, url: string, flags: AssessFlags): Promis
   const { SUPPORT } = await import('../../api/index.js');
   const assessment = await assess({
     ...server,
+    names: await deps.createResolver(),
     support: SUPPORT,
     clock: deps.tty,
     timeoutMs: flags.timeout,

@@ -104,7 +104,10 @@ async function runImport(run: CommandRun, given: string, flags: ImportFlags): Pr
   const url = isRedisUrl(given) ? readRedisUrl(given, flags) : null;
   if (flags.follow === true && url === null)
     throw usageError('--follow works only with a server, not with a file');
-  const source = url === null ? fileOf(run, given) : { ...url, method: flags.method };
+  const source =
+    url === null
+      ? fileOf(run, given)
+      : { ...url, method: flags.method, names: await run.deps.createResolver() };
   const skippedFile = openSkippedFile(flags.skippedFile);
   const onSkipped = (line: string): void => writeSkipped(skippedFile, line);
   const options = { ...flags, source, database: flags.database ?? url?.database, onSkipped };
@@ -506,7 +509,7 @@ function sourceTlsOf({
 
 const FORM = 'use the form redis://[USER@]HOST[:PORT][/DATABASE]';
 
-interface RedisUrl extends Omit<RedisServer, 'method'> {
+interface RedisUrl extends Omit<RedisServer, 'method' | 'names'> {
   readonly database: number | undefined;
 }
 

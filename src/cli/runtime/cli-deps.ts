@@ -6,6 +6,7 @@ import type { ChildProcess, SpawnOptions } from 'node:child_process';
 import type { NodeId } from '../../base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
 import type { BackupAdapters } from '../../operations/backup.js';
+import type { HostNames } from '../../operations/import.js';
 import type { ControlClient, Entropy, LoginOptions } from '../../ports/index.js';
 import type { ProxyOptions } from '../../proxy/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
@@ -34,6 +35,8 @@ export interface CliDeps {
   /** Version of this program. */
   readVersion(): Promise<string>;
   readonly control: ControlClient;
+  /** Creates the resolver for the host names of a Redis source. */
+  createResolver(): Promise<HostNames>;
   /** Uses TLS for all later calls to nodes. Rejects with INVALID_ARGUMENT if the files can't be used. */
   useTls(files: TlsFiles): Promise<void>;
   /** Sends these credentials with every call. Must be called before the first call. */

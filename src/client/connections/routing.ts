@@ -282,7 +282,9 @@ export class MapWatch {
     // A stream may still report something after it was dropped.
     const isCurrent = (): boolean => attempt === this.attempt && !this.isClosed;
     this.cancelTimer = this.ports.timers.after(FIRST_MAP_MS_MAX, () => {
-      if (isCurrent()) this.fail(`${this.address} sent no shard map within ${FIRST_MAP_MS_MAX} ms`);
+      if (!isCurrent()) return;
+      const dns = this.ports.transport.dnsProblemOf?.(this.address) ?? '';
+      this.fail(`${this.address} sent no shard map within ${FIRST_MAP_MS_MAX} ms${dns && `; ${dns}`}`);
     });
     this.stream = this.ports.transport.watchShardMap(this.address, {
       onOpen: () => undefined,

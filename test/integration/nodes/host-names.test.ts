@@ -1,8 +1,9 @@
 /** Servers whose host names resolve late and then change their IP address, as pods do, with TLS and a password. */
-import { renameSync, rmSync, writeFileSync } from 'node:fs';
-import { afterAll, expect, it } from 'vitest';
+import { rmSync, writeFileSync } from 'node:fs';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { nodePorts, Sandbox, until, type Running } from '../../../chaos/processes/process-cluster.js';
 import { must } from '../../../src/base/index.js';
+import { DnsServer } from '../../support/processes/dns-server.js';
 
 const NAMES = ['n0.test', 'n1.test', 'n2.test'];
 const sandbox = new Sandbox();
@@ -14,16 +15,11 @@ it('E249 init, --join and peers follow host names that resolve late or to a new 
   skip(process.platform !== 'linux', 'only Linux has loopback addresses other than 127.0.0.1');
   const ports = await nodePorts(NAMES.length);
   const endpoints = ports.map(({ grpc }, i) => `${NAMES[i]}:${grpc}`);
-  const hostsFile = sandbox.path('hosts.json');
-  const publish = (...addresses: string[]): void => {
-    writeFileSync(
-      `${hostsFile}.new`,
-      JSON.stringify(Object.fromEntries(addresses.map((ip, i) => [NAMES[i], ip]))),
-    );
-    renameSync(`${hostsFile}.new`, hostsFile);
-  };
-  const preload = new URL('../../support/processes/hosts-file.mjs', import.meta.url).href;
-  const wrap = ['env', `TEST_HOSTS_FILE=${hostsFile}`, `NODE_OPTIONS=--import ${preload}`];
+  const dns = await DnsServer.start();
+  onTestFinished(() => dns.close());
+  const publish = (...addresses: string[]): void =>
+    NAMES.forEach((name, i) => dns.records.set(name, { ipv4: must(addresses[i], 'address') }));
+  const { wrap } = dns;
   const start = (words: string): Running => sandbox.start(`${words} --tls-ca ca.crt`.split(' '), { wrap });
   const cli = (words: string): Running =>
     start(`${words} --endpoint ${endpoints.join()} --user admin --password-file password`);
@@ -48,11 +44,10 @@ it('E249 init, --join and peers follow host names that resolve late or to a new 
   await sandbox.run('cert', 'ca', '--dir', '.');
   await sandbox.run('cert', 'node', ...NAMES, '--dir', '.');
 
-  publish();
   const servers = NAMES.map((_, i) => server(i, `127.0.0.${i + 2}`));
   const init = cli('init --nodes 3 --if-needed --wait 2m');
   await until(
-    () => [init, ...servers].every(({ out, err }) => `${out}${err}`.includes('host name not found')),
+    () => [init, ...servers].every(({ out, err }) => `${out}${err}`.includes('DNS has no address for n')),
     'every process has failed to resolve a name',
   );
   publish('127.0.0.2', '127.0.0.3', '127.0.0.4');
@@ -72,6 +67,36 @@ it('E249 init, --join and peers follow host names that resolve late or to a new 
   publish('127.0.0.2', '127.0.0.4', '127.0.0.5');
   await untilLiveNodes('1,2,4');
   expect((await cli('get greeting').ended).out).toContain('hello');
+}, 240_000);
+
+it('E452 a node restarts and serves writes while DNS answers for no name', async () => {
+  const ports = await nodePorts(NAMES.length);
+  const dns = await DnsServer.start();
+  onTestFinished(() => dns.close());
+  for (const name of NAMES) dns.records.set(name, { ipv4: '127.0.0.1' });
+  const join = ports.map(({ grpc }, i) => `${NAMES[i]}:${grpc}`).join();
+  const start = (words: string): Running => sandbox.start(words.split(' '), { wrap: dns.wrap });
+  const cli = (words: string): Running['ended'] =>
+    start(`${words} --endpoint 127.0.0.1:${ports[1]?.grpc}`).ended;
+  const server = (i: number): Running => {
+    const listeners = (['grpc', 'peer', 'resp', 'http'] as const).map(
+      (name) => `--${name} localhost:${ports[i]?.[name]}`,
+    );
+    return start(
+      `server --data silent${i} ${listeners.join(' ')} --advertise-host ${NAMES[i]} --join ${join} ` +
+        '--insecure --join-token-file token',
+    );
+  };
+  await sandbox.run('join-token', '--new-cluster', '--out', 'token');
+  const servers = NAMES.map((_, i) => server(i));
+  expect(await cli('init --nodes 3 --if-needed --wait 2m')).toMatchObject({ code: 0 });
+  await until(async () => (await cli('doctor')).code === 0, 'the cluster is healthy');
+
+  for (const name of NAMES) dns.records.set(name, 'silent');
+  await Promise.all(servers.slice(1).map((running) => running.kill()));
+  const restarted = server(1);
+  await until(async () => (await cli('set greeting hello')).code === 0, 'a write succeeds');
+  await until(() => `${restarted.out}${restarted.err}`.includes('a DNS lookup'), 'the log names DNS');
 }, 240_000);
 
 it('a server with port 0 advertises the ports that it listens on, and other servers can join it', async () => {

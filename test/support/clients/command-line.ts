@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 
 import * as platform from '../../../src/adapters/platform/index.js';
+import { NameResolver } from '../../../src/adapters/dns/name-resolver.js';
 import { runCommandLine, type Tty, type CliDeps } from '../../../src/cli/index.js';
 import type { ControlClient } from '../../../src/ports/index.js';
 import { loadSettings } from '../../../src/settings/index.js';
@@ -41,6 +42,7 @@ export async function runCommand(
   const code = await runCommandLine([...words], {
     readVersion: () => Promise.resolve('1'),
     control,
+    createResolver: () => Promise.resolve(new NameResolver()),
     findContextsFile: () => Promise.resolve(null),
     loadPlatform: () => Promise.resolve(platform),
     useTls: () => Promise.reject(new Error('not supported by this fake')),

@@ -42,6 +42,8 @@ export class Network {
   environmentOf(podIp: string): Record<string, string> {
     return {
       NODE_OPTIONS: `--require ${JSON.stringify(PRELOAD)} --disable-warning=DEP0111`,
+      LOCALDOMAIN: `${this.namespace}.svc.cluster.local svc.cluster.local cluster.local`,
+      RES_OPTIONS: 'ndots:5',
       POD_NETWORK: JSON.stringify({ file: this.file, podIp, namespace: this.namespace }),
     };
   }

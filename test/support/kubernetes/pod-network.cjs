@@ -26,6 +26,11 @@ async function lookup(name, options) {
   return options?.all ? records : records[0];
 }
 
+// Quorate applies the search domains itself (see network.ts), and asks for exact names.
+const exactly = (name) => lookup(name.replace(/\.?$/, '.'), { all: true });
+dns.promises.Resolver.prototype.resolve4 = async (name) =>
+  (await exactly(name)).map(({ address }) => address);
+dns.promises.Resolver.prototype.resolve6 = async () => [];
 dns.promises.lookup = lookup;
 dns.lookup = (name, options, done = options) =>
   void lookup(name, options).then(

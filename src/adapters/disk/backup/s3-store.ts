@@ -4,6 +4,8 @@
  */
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { Agent as HttpAgent } from 'node:http';
+import { Agent as HttpsAgent } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import {
@@ -21,6 +23,7 @@ import {
 } from '@aws-sdk/client-s3';
 
 import { Backoff, QuorateError } from '../../../base/index.js';
+import { NameResolver } from '../../dns/name-resolver.js';
 
 /**
  * Files are written and read in parts of this size. Each part is held in memory in full. A request to the store can
@@ -28,6 +31,8 @@ import { Backoff, QuorateError } from '../../../base/index.js';
  */
 const PART_BYTES = 8 * 1024 * 1024;
 const CONNECT_MS = 10_000;
+/** The AWS SDK's default. */
+const CONNECTIONS_MAX = 50;
 /** A request fails if no data is sent or received for this long. */
 const SILENCE_MS = 60_000;
 /** After the AWS SDK gives up on a request, the transfer is retried until it has made no progress for this long. */
@@ -60,6 +65,7 @@ export class S3Store {
   private constructor(
     url: string,
     private readonly client: S3Client,
+    private readonly names: NameResolver,
   ) {
     const [bucket = '', ...directories] = url.slice('s3://'.length).split('/').filter(Boolean);
     this.name = `s3://${[bucket, ...directories].join('/')}`;
@@ -68,7 +74,8 @@ export class S3Store {
   }
 
   static async open(url: string): Promise<S3Store> {
-    return new S3Store(url, await createClient());
+    const names = new NameResolver();
+    return new S3Store(url, await createClient(names), names);
   }
 
   async list(): Promise<Map<string, number>> {
@@ -196,7 +203,11 @@ export class S3Store {
         this.hasReplied ||= status !== 0;
         const isTransient =
           TRANSIENT.test(code) || TRANSIENT.test(name) || TRANSIENT_STATUSES.includes(status);
-        if (!isTransient || !this.hasReplied || performance.now() >= endMs) throw error;
+        if (!isTransient || !this.hasReplied || performance.now() >= endMs) {
+          const [dns] = name === 'TimeoutError' ? this.names.problems() : [];
+          if (dns !== undefined) (error as Error).message += `; ${dns.text}`;
+          throw error;
+        }
       }
       await sleep(RETRY_BACKOFF.delayMs(attempt));
     }
@@ -207,13 +218,14 @@ export class S3Store {
   }
 }
 
-async function createClient(): Promise<S3Client> {
+async function createClient({ lookup }: NameResolver): Promise<S3Client> {
   const { env } = process;
   // Disable the AWS SDK's warning about the Node.js version, which only concerns future releases of the SDK.
   env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
   // The configuration that the AWS SDK finds on its own, in the environment and the profile.
   const { config } = new S3Client({});
   const caBundle = env['AWS_CA_BUNDLE'] ?? '';
+  const agentOptions = { keepAlive: true, maxSockets: CONNECTIONS_MAX, lookup };
   return new S3Client({
     // The AWS SDK doesn't read `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
     [LOCATION]:
@@ -226,7 +238,9 @@ async function createClient(): Promise<S3Client> {
     requestHandler: {
       connectionTimeout: CONNECT_MS,
       socketTimeout: SILENCE_MS,
-      ...(caBundle !== '' && { httpsAgent: { ca: readCaBundle(caBundle) } }),
+      // Given only options, the AWS SDK would send large uploads through an agent that has none of them.
+      httpAgent: new HttpAgent(agentOptions),
+      httpsAgent: new HttpsAgent({ ...agentOptions, ...(caBundle !== '' && { ca: readCaBundle(caBundle) }) }),
     },
   });
 }

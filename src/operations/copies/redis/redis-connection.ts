@@ -19,7 +19,15 @@ export class ErrorReply {
 export type Reply = Buffer | string | number | null | ErrorReply | readonly Reply[];
 export type RedisCommand = readonly (string | Uint8Array)[];
 
+/** The part of the adapters' resolver that a connection needs. */
+export interface HostNames {
+  readonly lookup: net.LookupFunction;
+  /** What is wrong with the host's recent lookups, or an empty string. */
+  problemOf(host: string): string;
+}
+
 export interface ConnectionSettings {
+  readonly names: HostNames;
   readonly login: LoginOptions;
   /** Null if TLS isn't used. */
   readonly tls: tls.ConnectionOptions | null;
@@ -46,10 +54,14 @@ export class RedisConnection {
     readonly address: string,
     private readonly socket: net.Socket,
     private readonly timeoutMs: number,
+    names: HostNames,
   ) {
     this.chunks = socket[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
     socket.on('error', () => undefined); // the next read reports the error
-    socket.on('timeout', () => socket.destroy(new Error(`no reply within ${timeoutMs} ms`)));
+    socket.on('timeout', () => {
+      const dns = socket.connecting ? names.problemOf(hostOf(address)) : '';
+      socket.destroy(new Error(`no reply within ${timeoutMs} ms${dns && `; ${dns}`}`));
+    });
   }
 
   /**
@@ -65,7 +77,7 @@ export class RedisConnection {
     const socket = socketTo(address, settings);
     socket.setNoDelay(true).setKeepAlive(true, 10_000);
     signal.addEventListener('abort', () => socket.destroy());
-    const connection = new RedisConnection(address, socket, settings.timeoutMs);
+    const connection = new RedisConnection(address, socket, settings.timeoutMs, settings.names);
     const { user, password = '' } = settings.login;
     const hasLogin = user !== undefined || password !== '';
     await connection.call(
@@ -241,10 +253,14 @@ export class RedisConnection {
   }
 }
 
+function hostOf(address: string): string {
+  return address.slice(0, address.lastIndexOf(':')).replace(/^\[|\]$/g, '');
+}
+
 function socketTo(address: string, settings: ConnectionSettings): net.Socket {
-  const colon = address.lastIndexOf(':');
-  const host = address.slice(0, colon).replace(/^\[|\]$/g, '');
-  const options = { host, port: Number(address.slice(colon + 1)) };
+  const host = hostOf(address);
+  const port = Number(address.slice(address.lastIndexOf(':') + 1));
+  const options = { host, port, lookup: settings.names.lookup };
   try {
     return settings.tls === null
       ? net.connect(options)

@@ -1,6 +1,6 @@
 /** The SDK's connections over real sockets, when a host name resolves to a new address. */
-import dns from 'node:dns';
-import { afterEach, expect, it, vi } from 'vitest';
+import { afterEach, expect, it } from 'vitest';
+import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { createGrpcClientTransport } from '../../../../src/adapters/grpc/client-transport.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
 import type { CacheHandler, MessageStreamHandler } from '../../../../src/ports/index.js';
@@ -23,7 +23,6 @@ const CACHE: CacheHandler = {
 
 const closers: (() => Promise<void>)[] = [];
 afterEach(async () => {
-  vi.restoreAllMocks();
   for (const close of closers.splice(0)) await close();
 });
 
@@ -44,9 +43,12 @@ it('E157 looks a name up again soon after its address has changed', async (conte
   const first = await listen('127.0.0.1:0');
   await listen(`127.0.0.2:${first.port}`);
   let address = '127.0.0.1';
-  const lookup = vi.spyOn(dns.promises, 'lookup');
-  lookup.mockImplementation((() => Promise.resolve([{ address, family: 4 }])) as never);
-  const transport = createGrpcClientTransport();
+  const transport = createGrpcClientTransport(
+    null,
+    '',
+    '',
+    new NameResolver(null, () => Promise.resolve([address])),
+  );
   closers.push(() => Promise.resolve(transport.close()));
   /** Whether a new stream can be opened now. */
   const opens = (): Promise<boolean> =>
@@ -64,6 +66,5 @@ it('E157 looks a name up again soon after its address has changed', async (conte
   expect(await opens()).toBe(true);
   address = '127.0.0.2';
   await first.close();
-  // The library's default delay between two lookups is 30 s.
   await expect.poll(opens, { timeout: 20_000, interval: 100 }).toBe(true);
 }, 30_000);

@@ -1,9 +1,9 @@
 /** Control calls over real sockets: complete messages, failures with their reasons, and unresponsive addresses. */
-import dns from 'node:dns';
 import http from 'node:http';
 import net from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 
+import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
 import { ERROR_REASONS } from '../../../../src/base/index.js';
 import type { ErrorReason } from '../../../../src/base/index.js';
@@ -554,7 +554,10 @@ const MANAGE: readonly ManageRequest[] = [
 ].map((request) => ({ ...request, dryRun: false, forwarded: true }));
 
 const METHODS = Object.keys(SAMPLES) as ControlMethod[];
-const client = createGrpcControlClient();
+/** The answers of DNS. Other names don't exist. */
+const answers = new Map<string, Promise<string[]>>();
+const names = new NameResolver(null, (host) => answers.get(host) ?? Promise.resolve('not_found'));
+const client = createGrpcControlClient(undefined, '', undefined, names);
 let closers: (() => Promise<void>)[] = [];
 
 afterEach(async () => {
@@ -676,7 +679,7 @@ describe('control over gRPC', () => {
     expect(failures).toEqual(
       [
         "127.0.0.1:1 can't be reached: connection refused (nothing is listening there)",
-        "no-such-host.invalid:7600 can't be reached: host name not found",
+        "no-such-host.invalid:7600 can't be reached: DNS has no address for no-such-host.invalid",
         `127.0.0.1:${webPort} can't be reached: ${isOther}`,
         `127.0.0.1:${closingPort} can't be reached: ${isOther}`,
       ].map((message) => ({ code: 'UNAVAILABLE', message })),
@@ -686,15 +689,38 @@ describe('control over gRPC', () => {
   it('E157 looks a name up again soon after its address changed', { timeout: 20_000 }, async (context) => {
     skipWithout('loopback addresses other than 127.0.0.1', context);
     const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
-    let leadsTo = '127.0.0.9';
-    const lookup = vi
-      .spyOn(dns.promises, 'lookup')
-      .mockImplementation((() => Promise.resolve([{ address: leadsTo, family: 4 }])) as never);
+    answers.set('node.example', Promise.resolve(['127.0.0.9']));
     const named = address.replace('127.0.0.1', 'node.example');
     expect((await call(named, 'status', {})).failure?.code).toBe('UNAVAILABLE');
-    leadsTo = '127.0.0.1';
+    answers.set('node.example', Promise.resolve(['127.0.0.1']));
     await expect.poll(async () => (await call(named, 'status', {})).failure, { timeout: 15_000 }).toBeNull();
-    lookup.mockRestore();
+  });
+
+  it('E451 connects to the last known address while DNS is silent, and names DNS if there is none', async () => {
+    const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
+    const named = address.replace('127.0.0.1', 'known.example');
+    answers.set('known.example', Promise.resolve(['127.0.0.1']));
+    await names.resolve('known.example');
+    for (const host of ['known.example', 'new.example']) answers.set(host, new Promise(() => undefined));
+    expect((await call(named, 'status', {})).failure).toBeNull();
+    expect((await call('new.example:7600', 'status', {}, 100)).failure).toMatchObject({
+      code: 'UNAVAILABLE',
+      message: expect.stringContaining("new.example:7600 can't be reached: DNS "),
+    });
+  });
+
+  it('E157 leaves an old address that never completes a connection', { timeout: 30_000 }, async (context) => {
+    skipWithout('loopback addresses other than 127.0.0.1', context);
+    const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
+    const silent = net.createServer((socket) => {
+      socket.on('error', () => undefined).unref();
+      answers.set('moved.example', Promise.resolve(['127.0.0.1']));
+    });
+    await new Promise<void>((resolve) => silent.listen(Number(address.split(':')[1]), '127.0.0.9', resolve));
+    answers.set('moved.example', Promise.resolve(['127.0.0.9']));
+    const { failure } = await call(address.replace('127.0.0.1', 'moved.example'), 'status', {}, 20_000);
+    silent.close();
+    expect(failure).toBeNull();
   });
 
   it('enforces its deadline when the peer is silent', async () => {

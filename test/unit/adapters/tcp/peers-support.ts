@@ -1,5 +1,6 @@
 /** TCP peer networks for tests, with a logger that keeps its warnings. */
 import { createServer, connect, type Server, type Socket } from 'node:net';
+import type { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { createSystemEntropy, systemClock, systemTimers } from '../../../../src/adapters/system.js';
 import type { NodePort } from '../../../../src/adapters/peers/node-port.js';
@@ -24,6 +25,7 @@ export interface TestPeerOptions {
   /** How many times faster than real time the peer's clock and timers run. */
   readonly speed?: number;
   readonly port?: NodePort;
+  readonly names?: NameResolver;
   readonly tls?: NonNullable<Parameters<typeof createTcpPeers>[0]['tls']>;
 }
 
@@ -51,6 +53,7 @@ export async function startPeer(id: NodeId, options: TestPeerOptions = {}): Prom
     clock: fastClock(options.speed ?? 1),
     entropy: createSystemEntropy(),
     ...(options.tls === undefined ? {} : { tls: options.tls }),
+    ...(options.names === undefined ? {} : { names: options.names }),
     ...(options.port === undefined ? {} : { port: options.port }),
     ...(options.frameBytesMax === undefined ? {} : { frameBytesMax: options.frameBytesMax }),
   });
@@ -64,6 +67,7 @@ export async function startPeer(id: NodeId, options: TestPeerOptions = {}): Prom
     onLinkUp: (node, channel) => void events.push(`up ${node} ${channel}`),
     onLinkDown: (node, channel) => void events.push(`down ${node} ${channel}`),
     onEnded: (node) => void events.push(`ended ${node}`),
+    onOtherNode: ({ nodeId }) => void events.push(`other ${nodeId}`),
     onDrain: (node, channel) => void events.push(`drain ${node} ${channel}`),
   };
   const identity = { clusterId: 'alpha', nodeId: id, bootNumber: 1, nonce: `n${id}` };

@@ -2,8 +2,8 @@
  * TCP-specific tests beyond the peer network's conformance suite: bytes from unknown peers, slow links, broken
  * connections, and the number of writes. They use real loopback sockets.
  */
-import dns from 'node:dns';
 import { connect } from 'node:net';
+import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { DirectWriter } from '../../../../src/adapters/tcp/streams.js';
 import { afterEach, describe, expect, it, vi } from 'vitest';
@@ -289,23 +289,52 @@ describe('writing', () => {
 
 it('E157 looks the name of a peer up with each dial', async (context) => {
   skipWithout('loopback addresses other than 127.0.0.1', context);
-  const [a, b] = [await peer(1), await peer(2)];
-  let leadsTo = '127.0.0.9';
-  const lookup = vi.spyOn(dns, 'lookup').mockImplementation(((
-    _host: string,
-    options: { all?: boolean },
-    done: (...reply: unknown[]) => void,
-  ) => {
-    const address = leadsTo;
-    leadsTo = '127.0.0.1';
-    if (options.all === true) done(null, [{ address, family: 4 }]);
-    else done(null, address, 4);
-  }) as never);
+  let lookups = 0;
+  const names = new NameResolver(null, () => Promise.resolve([lookups++ === 0 ? '127.0.0.9' : '127.0.0.1']));
+  const [a, b] = [await peer(1, { names }), await peer(2)];
   a.network.setAddress(2, b.address.replace('127.0.0.1', 'node.example'));
   await up(a, 2, 'raft');
   expect(a.events.filter((fact) => fact.startsWith('ended'))).toEqual(['ended 2']);
-  expect(lookup).toHaveBeenCalledTimes(2);
-  lookup.mockRestore();
+  expect(lookups).toBe(2);
+});
+
+describe('slow DNS', () => {
+  const silent = (): Promise<never> => new Promise(() => undefined);
+
+  it("E451 a lookup doesn't count toward the handshake's time limit", async () => {
+    let answer = (_: string[]): void => undefined;
+    const names = new NameResolver(null, () => new Promise((resolve) => (answer = resolve)));
+    const resolve = vi.spyOn(names, 'resolve');
+    const [a, b] = [await peer(1, { names, speed: 2 }), await peer(2, { speed: 2 })];
+    a.network.setAddress(2, b.address.replace('127.0.0.1', 'node.example'));
+    const linked = up(a, 2, 'raft');
+    // This connection is younger than the link's, and is closed when its own handshake times out.
+    await connectRaw(a.address, hello(3, 'raft').slice(0, 20));
+    answer(['127.0.0.1']);
+    await linked;
+    expect(resolve).toHaveBeenCalledTimes(1);
+  });
+
+  it('E452 a node that has never resolved a name connects back to where the peer connected from', async () => {
+    const [a, b] = [await peer(1, { names: new NameResolver(null, silent) }), await peer(2)];
+    a.network.setAddress(2, b.address.replace('127.0.0.1', 'node.example'));
+    b.network.setAddress(1, a.address);
+    await Promise.all([up(a, 2, 'raft'), up(b, 1, 'raft')]);
+  });
+
+  it("another node at a name's old address isn't taken for the name's new owner", async () => {
+    let answer: Promise<string[]> = silent();
+    const names = new NameResolver(null, () => answer);
+    names.suggest('node.example', '127.0.0.1');
+    const [a, other] = [await peer(1, { names }), await peer(3)];
+    a.network.setAddress(2, other.address.replace('127.0.0.1', 'node.example'));
+    a.network.send(2, 'raft', new Uint8Array(0));
+    await realWorld.until('the rejection', () => a.warnings.some((text) => text.includes('rejected')));
+    expect(a.events).not.toContain('other 3');
+    answer = Promise.resolve(['127.0.0.1']);
+    names.cancel();
+    await realWorld.until('DNS confirms the address', () => a.events.includes('other 3'));
+  });
 });
 
 describe('moving frames to one connection', () => {

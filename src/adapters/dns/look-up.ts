@@ -1,0 +1,141 @@
+/**
+ * One lookup of a host name (docs/decisions/0175-name-resolution.md).
+ *
+ * `dns.lookup` blocks one of libuv's threads until DNS answers. Only two such calls run at a time, they can't be
+ * canceled, and the process can't exit until they return. So this file sends the queries from the event loop, and calls
+ * `dns.lookup` only for names that need the system's resolver.
+ */
+import dns from 'node:dns';
+import type { DnsProblemKind } from '../../ports/index.js';
+import { readResolverFiles, type ResolverFiles } from '../platform/resolver-files.js';
+import { localAddressesOf, queryNamesOf, sourcesOf } from './rules.js';
+
+/** The addresses, of which there is at least one, or why there are none. */
+export type Answer = readonly string[] | Exclude<DnsProblemKind, 'slow'>;
+
+/** A query is sent again after this long, to the next server. The earlier ones can still be answered. */
+const RESEND_MS = 1000;
+/** The same as the system's default, which is two attempts of 5 s. */
+const QUERY_MS_MAX = 10_000;
+/** Some networks drop all queries for one address family. So once one has addresses, the other gets only this long. */
+const OTHER_FAMILY_MS = 250;
+/** Short forms of IPv4 addresses, such as `0` and `127.1`. */
+const NUMERIC = /^[\d.]+$/;
+
+/** Never rejects. */
+export async function lookUp(
+  host: string,
+  signal: AbortSignal,
+  files = readResolverFiles(),
+): Promise<Answer> {
+  if (files === null || NUMERIC.test(host)) return askSystem(host);
+  const local = localAddressesOf(host, files);
+  if (local.length > 0) return local;
+  const sources = sourcesOf(files);
+  const usesDns = sources.includes('dns') || sources.includes('resolve');
+  const answer = usesDns ? await search(host, files, signal) : 'not_found';
+  // The system would ask the same silent servers, and block a thread meanwhile.
+  if (typeof answer !== 'string' || answer === 'no_answer') return answer;
+  return sources.every((source) => source === 'files' || source === 'dns')
+    ? answer
+    : askSystemInTurn(host, signal);
+}
+
+async function search(host: string, files: ResolverFiles, signal: AbortSignal): Promise<Answer> {
+  let failure: Answer = 'not_found';
+  for (const name of queryNamesOf(host, files)) {
+    // The name may exist in the domain that didn't answer, so a later domain could lead to a different host.
+    if (failure === 'no_answer' && name !== host) continue;
+    const answer = await query(name, signal);
+    if (typeof answer !== 'string') return answer;
+    if (failure !== 'no_answer' && answer !== 'not_found') failure = answer;
+  }
+  return failure;
+}
+
+/** Asks for the IPv4 and IPv6 addresses of exactly this name. IPv4 addresses come first. */
+function query(name: string, signal: AbortSignal): Promise<Answer> {
+  if (signal.aborted) return Promise.resolve('no_answer');
+  return new Promise((resolve) => {
+    const answers: [ipv4: Answer, ipv6: Answer] = ['no_answer', 'no_answer'];
+    const attempts: dns.promises.Resolver[] = [];
+    const finish = (): void => {
+      clearInterval(resending);
+      clearTimeout(deadline);
+      signal.removeEventListener('abort', finish);
+      for (const attempt of attempts.splice(0)) attempt.cancel();
+      const addresses = answers.flatMap((answer) => (typeof answer === 'string' ? [] : answer));
+      resolve(
+        addresses.length > 0 ? addresses : (answers.find((answer) => answer !== 'not_found') ?? 'not_found'),
+      );
+    };
+    const take = (family: 0 | 1, answer: Answer): void => {
+      if (attempts.length === 0 || answer === 'no_answer' || answers[family] !== 'no_answer') return;
+      answers[family] = answer;
+      if (!answers.includes('no_answer')) return finish();
+      if (typeof answer === 'string') return;
+      clearTimeout(deadline);
+      deadline = setTimeout(finish, OTHER_FAMILY_MS);
+    };
+    const send = (): void => {
+      try {
+        const attempt = createAttempt(attempts.length);
+        attempts.push(attempt);
+        if (answers[0] === 'no_answer')
+          void answerOf(attempt.resolve4(name)).then((answer) => take(0, answer));
+        if (answers[1] === 'no_answer')
+          void answerOf(attempt.resolve6(name)).then((answer) => take(1, answer));
+      } catch {
+        answers.fill('failed');
+        finish();
+      }
+    };
+    const resending = setInterval(send, RESEND_MS);
+    let deadline = setTimeout(finish, QUERY_MS_MAX);
+    signal.addEventListener('abort', finish);
+    send();
+  });
+}
+
+/**
+ * Each attempt has its own resolver. A resolver that retries ignores late answers to its earlier attempts, and one that
+ * is reused shortens its timeout after fast answers. Either would turn a slow server into a silent one.
+ */
+function createAttempt(earlierAttempts: number): dns.promises.Resolver {
+  // Versions of Node.js without `maxTimeout` wait for at most 5 s.
+  const options = { tries: 1, timeout: QUERY_MS_MAX, maxTimeout: QUERY_MS_MAX };
+  const resolver = new dns.promises.Resolver(options);
+  const servers = resolver.getServers();
+  const first = earlierAttempts % servers.length;
+  if (first > 0) resolver.setServers([...servers.slice(first), ...servers.slice(0, first)]);
+  return resolver;
+}
+
+/** The end of the queue for `askSystemInTurn`. It is shared by the process, as the thread pool is. */
+let lastTurn: Promise<unknown> = Promise.resolve();
+
+/** Uses at most one thread, so that the others stay free for the disk. */
+function askSystemInTurn(host: string, signal: AbortSignal): Promise<Answer> {
+  const turn = lastTurn.then((): Answer | Promise<Answer> =>
+    signal.aborted ? 'no_answer' : askSystem(host),
+  );
+  lastTurn = turn;
+  return turn;
+}
+
+function askSystem(host: string): Promise<Answer> {
+  const ask = async (): Promise<string[]> =>
+    (await dns.promises.lookup(host, { all: true })).map(({ address }) => address);
+  return answerOf(ask());
+}
+
+async function answerOf(asked: Promise<string[]>): Promise<Answer> {
+  try {
+    const addresses = await asked;
+    return addresses.length > 0 ? addresses : 'not_found';
+  } catch (error) {
+    const { code = '' } = error as NodeJS.ErrnoException;
+    if (['ENOTFOUND', 'ENODATA', 'EBADNAME'].includes(code)) return 'not_found';
+    return code === 'ETIMEOUT' ? 'no_answer' : 'failed';
+  }
+}

@@ -1,0 +1,163 @@
+/** Single lookups, against a DNS server on loopback and with given contents of the system's files. */
+import dns from 'node:dns';
+import { setMaxListeners } from 'node:events';
+import { afterEach, beforeEach, describe, expect, it, vi, type MockInstance } from 'vitest';
+import { lookUp, type Answer } from '../../../../src/adapters/dns/look-up.js';
+import { queryNamesOf } from '../../../../src/adapters/dns/rules.js';
+import type { ResolverFiles } from '../../../../src/adapters/platform/resolver-files.js';
+import { DnsServer } from '../../../support/processes/dns-server.js';
+
+const NO_FILES: ResolverFiles = {
+  hosts: '',
+  resolvConf: '',
+  nsswitchConf: '',
+  hostName: 'a',
+  environment: {},
+};
+const KUBERNETES = 'search shop.svc.cluster.local svc.cluster.local\nnameserver 10.0.0.10\noptions ndots:5\n';
+const DESKTOP = 'passwd: files\nhosts: files mdns4_minimal [NOTFOUND=return] dns # comment\n';
+const POLL = { timeout: 20_000 };
+const { Resolver } = dns.promises;
+
+let servers: [DnsServer, DnsServer];
+let server: DnsServer;
+let system: MockInstance;
+let abort: AbortController;
+
+beforeEach(async () => {
+  servers = [await DnsServer.start(), await DnsServer.start()];
+  [server] = servers;
+  abort = new AbortController();
+  setMaxListeners(0, abort.signal);
+  system = vi.spyOn(dns.promises, 'lookup').mockResolvedValue([{ address: '10.9.9.9', family: 4 }] as never);
+  useServers(server);
+});
+
+afterEach(() => {
+  abort.abort();
+  vi.useRealTimers();
+  vi.restoreAllMocks();
+  dns.promises.Resolver = Resolver;
+  for (const each of servers) each.close();
+});
+
+function useServers(...used: DnsServer[]): void {
+  dns.promises.Resolver = class extends Resolver {
+    constructor(options?: dns.ResolverOptions) {
+      super(options);
+      this.setServers(used.map(({ address }) => address));
+    }
+  };
+}
+
+function ask(host: string, files: Partial<ResolverFiles> = {}): Promise<Answer> {
+  return lookUp(host, abort.signal, { ...NO_FILES, ...files });
+}
+
+describe('the names that DNS is asked for', () => {
+  it.for<[string, Partial<ResolverFiles>, string]>([
+    ['db', {}, 'db'],
+    ['db.x', { resolvConf: KUBERNETES }, 'db.x.shop.svc.cluster.local db.x.svc.cluster.local db.x'],
+    ['db.x.', { resolvConf: KUBERNETES }, 'db.x.'],
+    ['db', { resolvConf: 'search corp.example\noptions edns0 ndots:0' }, 'db db.corp.example'],
+    ['db.x', { resolvConf: 'search a\r\ndomain b.\r\n; search c' }, 'db.x db.x.b'],
+    ['db', { resolvConf: 'search .', hostName: 'a.corp' }, 'db'],
+    ['db', { hostName: 'a.corp.example' }, 'db.corp.example db'],
+    [
+      'db',
+      { resolvConf: KUBERNETES, environment: { LOCALDOMAIN: 'x y', RES_OPTIONS: 'ndots:0' } },
+      'db db.x db.y',
+    ],
+  ])('%s with %j', ([host, files, names]) => {
+    expect(queryNamesOf(host, { ...NO_FILES, ...files }).join(' ')).toBe(names);
+  });
+});
+
+it('answers from the hosts file, and for localhost, without DNS', async () => {
+  const hosts = 'fd00::1 db\n10.0.0.1\tother DB # cache\n# 10.0.0.2 db\n10.0.0.3 db2\n';
+  expect(await ask('Db.', { hosts })).toEqual(['10.0.0.1', 'fd00::1']);
+  expect(await ask('localhost', { hosts: '127.0.0.1 localhost' })).toEqual(['127.0.0.1']);
+  expect(await ask('a.localhost')).toEqual(['127.0.0.1', '::1']);
+  expect(server.asked).toEqual([]);
+  expect(await ask('cache', { hosts })).toBe('not_found');
+});
+
+it('takes the first search domain that has the name, with both address families', async () => {
+  server.records.set('db.shop.svc.cluster.local', 'failed');
+  server.records.set('db.svc.cluster.local', { ipv4: '10.0.0.1', ipv6: 'fd00:0:0:0:0:0:0:1' });
+  server.records.set('db', { ipv4: '10.0.0.2' });
+  server.records.set('six', { ipv6: 'fd00:0:0:0:0:0:0:6' });
+  expect(await ask('db', { resolvConf: KUBERNETES })).toEqual(['10.0.0.1', 'fd00::1']);
+  expect(await ask('six', { resolvConf: KUBERNETES })).toEqual(['fd00::6']);
+});
+
+it("doesn't report a name as missing if a server has failed", async () => {
+  server.records.set('db.svc.cluster.local', 'failed');
+  expect(await ask('db', { resolvConf: KUBERNETES })).toBe('failed');
+  expect(await ask('not a name')).toBe('not_found');
+});
+
+it('E450 resolves a name while many others get no answer, and uses no thread for any of them', async () => {
+  const silent = Array.from({ length: 16 }, (_, i) => `dead${i}`);
+  for (const name of silent) server.records.set(name, 'silent');
+  server.records.set('db', { ipv4: '10.0.0.1', ipv6: 'silent' });
+  const pending = silent.map((name) => ask(name, { nsswitchConf: DESKTOP }));
+  expect(await Promise.race([...pending, ask('db')])).toEqual(['10.0.0.1']);
+  abort.abort();
+  expect(new Set(await Promise.all(pending))).toEqual(new Set(['no_answer']));
+  expect(system).not.toHaveBeenCalled();
+});
+
+it('accepts a late answer to a query that it has already sent again', async () => {
+  server.records.set('db', { ipv4: '10.0.0.1' });
+  server.held = [];
+  const answer = ask('db');
+  await expect.poll(() => server.held?.length, POLL).toBeGreaterThanOrEqual(4);
+  for (const send of server.held.slice(0, -2)) send();
+  expect(await answer).toEqual(['10.0.0.1']);
+});
+
+it('asks the second server if the first is silent', async () => {
+  useServers(...servers);
+  servers[0].records.set('db', 'silent');
+  servers[1].records.set('db', { ipv4: '10.0.0.1' });
+  expect(await ask('db')).toEqual(['10.0.0.1']);
+});
+
+it('tries only the name itself after a search domain that is silent', async () => {
+  server.records.set('db.shop.svc.cluster.local', 'silent');
+  server.records.set('db.svc.cluster.local', { ipv4: '10.0.0.1' });
+  server.records.set('db', { ipv4: '10.0.0.2' });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  const answer = ask('db', { resolvConf: KUBERNETES });
+  vi.runOnlyPendingTimers();
+  expect(await answer).toEqual(['10.0.0.2']);
+});
+
+describe("the system's resolver", () => {
+  it('is asked only if it has other sources, and DNS lacks the name', async () => {
+    server.records.set('db', { ipv4: '10.0.0.1' });
+    expect(await ask('printer.local', { nsswitchConf: 'hosts: files dns' })).toBe('not_found');
+    expect(await ask('db', { nsswitchConf: DESKTOP })).toEqual(['10.0.0.1']);
+    expect(system).not.toHaveBeenCalled();
+    expect(await ask('printer.local', { nsswitchConf: DESKTOP })).toEqual(['10.9.9.9']);
+    expect(await ask('db', { nsswitchConf: 'hosts: files' })).toBe('not_found');
+  });
+
+  it('gets one name at a time', async () => {
+    const waiting: (() => void)[] = [];
+    system.mockImplementation(() => new Promise((resolve) => waiting.push(() => resolve([]))));
+    const answers = ['a', 'b'].map((host) => ask(host, { nsswitchConf: 'hosts: ldap' }));
+    for (const count of [1, 2]) {
+      await expect.poll(() => waiting.length, POLL).toBe(count);
+      waiting.at(-1)?.();
+    }
+    expect(await Promise.all(answers)).toEqual(['not_found', 'not_found']);
+  });
+
+  it('resolves every name on macOS and Windows', async () => {
+    expect(await lookUp('db', abort.signal, null)).toEqual(['10.9.9.9']);
+    system.mockRejectedValue(Object.assign(new Error('try again'), { code: 'EAI_AGAIN' }));
+    expect(await lookUp('db', abort.signal, null)).toBe('failed');
+  });
+});
