@@ -9,6 +9,7 @@ import { findIdleCores } from './findings/cpu-findings.js';
 import { collectFacts, isExpectedNode, type Facts, type FactSources } from './findings/facts.js';
 import { SEVERITIES, type Finding } from './findings/finding.js';
 import { findInLinks } from './findings/link-findings.js';
+import { withDnsFinding } from './findings/dns-findings.js';
 import { findInEncryption, findInNodes } from './findings/node-findings.js';
 import { findUnchecked } from './findings/unchecked-findings.js';
 import {
@@ -60,7 +61,7 @@ export function factSourcesOf(admin: AdminClient, checkTimeoutMs?: number): Fact
 
 /** Pure: the same facts give the same findings. */
 export function diagnose(facts: Facts): Finding[] {
-  const found = [
+  const found = withDnsFinding(facts, [
     ...findInCluster(facts),
     ...findCoordinators(facts),
     ...findStuckTransactions(facts),
@@ -77,7 +78,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findIncompleteIndexes(facts),
     ...findLimitHits(facts),
     ...findAdvice(facts),
-  ];
+  ]);
   found.push(...findFailingCommands(facts, found));
   found.push(...findUnchecked(facts, found));
   return SEVERITIES.flatMap((severity) => found.filter((finding) => finding.severity === severity));

@@ -14,6 +14,7 @@ import {
 import type {
   Advice,
   ClusterResponse,
+  DnsProblem,
   LimitUsage,
   StatusResponse,
   StuckTransaction,
@@ -37,6 +38,8 @@ export interface NodeFacts {
   readonly status: StatusResponse | null;
   /** The call for its status timed out, instead of being refused. */
   readonly isLate?: boolean;
+  /** Why the call for its status failed. */
+  readonly failure?: string;
   readonly metrics: MetricsPage | null;
 }
 
@@ -48,6 +51,7 @@ export interface NodeReport {
   readonly links?: readonly LinkReport[];
   /** The members from which the node has received nothing for several seconds. */
   readonly unreachable?: readonly NodeId[];
+  readonly dns?: readonly DnsProblem[];
   readonly coordinator?: NodeId;
 }
 
@@ -152,7 +156,7 @@ async function askNode(sources: FactSources, member: Member): Promise<NodeFacts>
   if (!QuorateError.is(reply)) return { id, address: grpc, status: reply, metrics };
   // A call that never got a connection is `UNAVAILABLE`, whatever the reason.
   const isLate = reply.code === 'DEADLINE_EXCEEDED' || reply.message.includes('timed out');
-  return { id, address: grpc, status: null, isLate, metrics };
+  return { id, address: grpc, status: null, isLate, failure: reply.message, metrics };
 }
 
 function valueOf<T>(result: T | QuorateError): T | null {

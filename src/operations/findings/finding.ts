@@ -12,6 +12,7 @@ export const FINDING_KINDS = [
   'connection_broken',
   'network_unstable',
   'network_slow',
+  'dns_failing',
   'address_taken',
   'wrong_address',
   'secret_missing',

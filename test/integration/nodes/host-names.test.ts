@@ -97,6 +97,8 @@ it('E452 a node restarts and serves writes while DNS answers for no name', async
   const restarted = server(1);
   await until(async () => (await cli('set greeting hello')).code === 0, 'a write succeeds');
   await until(() => `${restarted.out}${restarted.err}`.includes('a DNS lookup'), 'the log names DNS');
+  // The nodes' names don't resolve for the CLI either.
+  expect((await cli('doctor')).out).toMatch(/DNS lookups are slow or fail .*on this machine \(DNS /);
 }, 240_000);
 
 it('a server with port 0 advertises the ports that it listens on, and other servers can join it', async () => {

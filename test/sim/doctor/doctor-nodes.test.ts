@@ -72,6 +72,27 @@ test('finding connection_broken: both nodes stay, and the connection is repaired
   await world.untilGone();
 });
 
+test('finding dns_failing: DNS is blamed for a broken connection, but not for the name of a stopped node', async () => {
+  const world = await DoctorWorld.settled(2, 4);
+  const [first, second] = world.three;
+  const host = second.settings.peer.replace(/:\d+$/, '');
+  first.dnsProblems = [{ host, kind: 'no_answer', text: `DNS doesn't answer for ${host}` }];
+  expect(await world.find('dns_failing')).toMatchObject({
+    severity: 'notice',
+    what: `DNS lookups are slow or fail on node ${first.nodeId} (DNS doesn't answer for ${host})`,
+  });
+  first.dnsProblems = [{ host, kind: 'not_found', text: `DNS has no address for ${host}` }];
+  world.network.cut(first.nodeId, second.nodeId);
+  expect((await world.find('connection_broken')).next).toMatch(/^check the DNS servers/);
+  world.network.heal();
+  world.cluster.crash(second, 'kill');
+  await world.find('node_down');
+  expect((await world.examine())?.map(({ kind }) => kind)).not.toContain('dns_failing');
+  first.dnsProblems = [];
+  world.cluster.start(second);
+  await world.untilGone();
+});
+
 test('finding node_joining: the node is admitted', async () => {
   const world = await DoctorWorld.settled(2, 5);
   world.set('admission', 'manual');

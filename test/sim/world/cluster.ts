@@ -131,6 +131,8 @@ export interface Machine {
   settings: NodeSettings;
   /** Lets the node watch its memory, from its next start. */
   processMemory?: NodePorts['processMemory'];
+  /** What the node's resolver reports. The simulated network itself has no host names. */
+  dnsProblems?: ReturnType<NonNullable<NodePorts['dnsProblems']>>;
   /** The numbers of the master keys for the next start. After a successful start, only the first one is kept. */
   masterKeys: number[];
   /** The node's current life, or null while it is down. */
@@ -269,6 +271,7 @@ export class SimCluster {
         http: network.http(owner),
         rpcServer: control.server,
         authenticator: null,
+        dnsProblems: () => machine.dnsProblems ?? [],
         nodeCallServer: control.nodeCalls,
         controlClient: control.client,
         renderMetrics: (done) => done(pageOf(metrics), 'text/plain'),
