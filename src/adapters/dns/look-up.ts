@@ -6,15 +6,18 @@
  * `dns.lookup` only for names that need the system's resolver.
  */
 import dns from 'node:dns';
+import { setMaxListeners } from 'node:events';
 import type { DnsProblemKind } from '../../ports/index.js';
-import { readResolverFiles, type ResolverFiles } from '../platform/resolver-files.js';
+import { readResolverFiles } from '../platform/resolver-files.js';
 import { localAddressesOf, queryNamesOf, sourcesOf } from './rules.js';
 
 /** The addresses, of which there is at least one, or why there are none. */
 export type Answer = readonly string[] | Exclude<DnsProblemKind, 'slow'>;
 
 /** A query is sent again after this long, to the next server. The earlier ones can still be answered. */
-const RESEND_MS = 1000;
+const RESEND_MS = 2000;
+/** After this long, all search domains are asked at once, so that a slow server's delays don't add up. */
+const SEARCH_IN_TURN_MS = 500;
 /** The same as the system's default, which is two attempts of 5 s. */
 const QUERY_MS_MAX = 10_000;
 /** Some networks drop all queries for one address family. So once one has addresses, the other gets only this long. */
@@ -33,7 +36,7 @@ export async function lookUp(
   if (local.length > 0) return local;
   const sources = sourcesOf(files);
   const usesDns = sources.includes('dns') || sources.includes('resolve');
-  const answer = usesDns ? await search(host, files, signal) : 'not_found';
+  const answer = usesDns ? await search(host, queryNamesOf(host, files), signal) : 'not_found';
   // The system would ask the same silent servers, and block a thread meanwhile.
   if (typeof answer !== 'string' || answer === 'no_answer') return answer;
   return sources.every((source) => source === 'files' || source === 'dns')
@@ -41,16 +44,34 @@ export async function lookUp(
     : askSystemInTurn(host, signal);
 }
 
-async function search(host: string, files: ResolverFiles, signal: AbortSignal): Promise<Answer> {
-  let failure: Answer = 'not_found';
-  for (const name of queryNamesOf(host, files)) {
-    // The name may exist in the domain that didn't answer, so a later domain could lead to a different host.
-    if (failure === 'no_answer' && name !== host) continue;
-    const answer = await query(name, signal);
-    if (typeof answer !== 'string') return answer;
-    if (failure !== 'no_answer' && answer !== 'not_found') failure = answer;
+/** Returns the answer for the first name that has addresses. */
+async function search(host: string, names: readonly string[], signal: AbortSignal): Promise<Answer> {
+  const unneeded = new AbortController();
+  const stop = (): void => unneeded.abort();
+  setMaxListeners(names.length, unneeded.signal);
+  signal.addEventListener('abort', stop);
+  const queries = new Map<string, Promise<Answer>>();
+  const ask = (name: string): Promise<Answer> => {
+    const asked = queries.get(name) ?? query(name, unneeded.signal);
+    queries.set(name, asked);
+    return asked;
+  };
+  const timer = setTimeout(() => names.forEach((name) => void ask(name)), SEARCH_IN_TURN_MS);
+  try {
+    let failure: Answer = 'not_found';
+    for (const name of names) {
+      // The name may exist in the domain that didn't answer, so a later domain could lead to a different host.
+      if (failure === 'no_answer' && name !== host) continue;
+      const answer = await ask(name);
+      if (typeof answer !== 'string') return answer;
+      if (failure !== 'no_answer' && answer !== 'not_found') failure = answer;
+    }
+    return failure;
+  } finally {
+    clearTimeout(timer);
+    signal.removeEventListener('abort', stop);
+    stop();
   }
-  return failure;
 }
 
 /** Asks for the IPv4 and IPv6 addresses of exactly this name. IPv4 addresses come first. */

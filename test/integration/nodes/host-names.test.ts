@@ -69,7 +69,7 @@ it('E249 init, --join and peers follow host names that resolve late or to a new 
   expect((await cli('get greeting').ended).out).toContain('hello');
 }, 240_000);
 
-it('E452 a node restarts and serves writes while DNS answers for no name', async () => {
+it('E422 a node restarts and serves writes while DNS answers for no name', async () => {
   const ports = await nodePorts(NAMES.length);
   const dns = await DnsServer.start();
   onTestFinished(() => dns.close());

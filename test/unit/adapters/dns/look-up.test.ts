@@ -97,7 +97,7 @@ it("doesn't report a name as missing if a server has failed", async () => {
   expect(await ask('not a name')).toBe('not_found');
 });
 
-it('E450 resolves a name while many others get no answer, and uses no thread for any of them', async () => {
+it('E420 resolves a name while many others get no answer, and uses no thread for any of them', async () => {
   const silent = Array.from({ length: 16 }, (_, i) => `dead${i}`);
   for (const name of silent) server.records.set(name, 'silent');
   server.records.set('db', { ipv4: '10.0.0.1', ipv6: 'silent' });
@@ -117,6 +117,17 @@ it('accepts a late answer to a query that it has already sent again', async () =
   expect(await answer).toEqual(['10.0.0.1']);
 });
 
+it('asks for all search domains at once if the server is slow, and still prefers the first', async () => {
+  server.records.set('db.svc.cluster.local', { ipv4: '10.0.0.1' });
+  server.records.set('db', { ipv4: '10.0.0.2' });
+  const held: (() => void)[] = (server.held = []);
+  const answer = ask('db', { resolvConf: KUBERNETES });
+  await expect.poll(() => server.asked, POLL).toContain('db');
+  server.held = null;
+  for (const send of held.reverse()) send();
+  expect(await answer).toEqual(['10.0.0.1']);
+});
+
 it('asks the second server if the first is silent', async () => {
   useServers(...servers);
   servers[0].records.set('db', 'silent');
@@ -130,7 +141,7 @@ it('tries only the name itself after a search domain that is silent', async () =
   server.records.set('db', { ipv4: '10.0.0.2' });
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
   const answer = ask('db', { resolvConf: KUBERNETES });
-  vi.runOnlyPendingTimers();
+  vi.advanceTimersByTime(10_000);
   expect(await answer).toEqual(['10.0.0.2']);
 });
 

@@ -1,7 +1,7 @@
 /** Control calls over real sockets: complete messages, failures with their reasons, and unresponsive addresses. */
 import http from 'node:http';
 import net from 'node:net';
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it } from 'vitest';
 
 import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
@@ -696,7 +696,7 @@ describe('control over gRPC', () => {
     await expect.poll(async () => (await call(named, 'status', {})).failure, { timeout: 15_000 }).toBeNull();
   });
 
-  it('E451 connects to the last known address while DNS is silent, and names DNS if there is none', async () => {
+  it('E421 connects to the last known address while DNS is silent, and names DNS if there is none', async () => {
     const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
     const named = address.replace('127.0.0.1', 'known.example');
     answers.set('known.example', Promise.resolve(['127.0.0.1']));

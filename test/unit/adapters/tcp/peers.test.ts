@@ -301,7 +301,7 @@ it('E157 looks the name of a peer up with each dial', async (context) => {
 describe('slow DNS', () => {
   const silent = (): Promise<never> => new Promise(() => undefined);
 
-  it("E451 a lookup doesn't count toward the handshake's time limit", async () => {
+  it("E421 a lookup doesn't count toward the handshake's time limit", async () => {
     let answer = (_: string[]): void => undefined;
     const names = new NameResolver(null, () => new Promise((resolve) => (answer = resolve)));
     const resolve = vi.spyOn(names, 'resolve');
@@ -315,7 +315,7 @@ describe('slow DNS', () => {
     expect(resolve).toHaveBeenCalledTimes(1);
   });
 
-  it('E452 a node that has never resolved a name connects back to where the peer connected from', async () => {
+  it('E422 a node that has never resolved a name connects back to where the peer connected from', async () => {
     const [a, b] = [await peer(1, { names: new NameResolver(null, silent) }), await peer(2)];
     a.network.setAddress(2, b.address.replace('127.0.0.1', 'node.example'));
     b.network.setAddress(1, a.address);
