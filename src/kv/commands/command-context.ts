@@ -647,7 +647,7 @@ export class CommandContext implements CollectionHost {
    * Replaces the key in argument `keyAt`, whatever its type, with a collection from `create`. The key gets no expiry.
    * @throws PREFIX_FULL, `lackOfMemory`
    */
-  saveAs(collection: Collection, keyAt: number, event: EventName): void {
+  saveAs(collection: Collection, keyAt: number, event: EventName, isWatched = true): void {
     const exists = this.find(keyAt);
     const addedBytes = collection.charge - (exists && !this.state.found.isCold ? this.foundLength : 0);
     if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) throw this.lackOfMemory();
@@ -655,7 +655,7 @@ export class CommandContext implements CollectionHost {
     collection.exists = exists;
     collection.isChanged = true;
     this.lookedUp = collection;
-    this.save(collection, collection.isEmpty ? EventName.ofKind : event, true);
+    this.save(collection, collection.isEmpty ? EventName.ofKind : event, isWatched);
   }
 
   /**

@@ -40,9 +40,12 @@ const EXPORT_KEY = { id: 500, isWrite: false };
 const IMPORT_KEY = { id: 501, isWrite: true };
 
 /**
- * What an image contains. An `expiry` image has no value: the key keeps its value, and only its expiry is updated.
+ * What an image contains. An `expiry` image has no value: the key keeps its value, and only its expiry is updated. A
+ * `groups` image is a whole stream whose entries and expiry haven't changed, so WATCH ignores it.
  */
-const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
+const Form = { absent: 0, string: 1, collection: 2, expiry: 3, groups: 4 } as const;
+/** What has changed about a key: only its expiry, only a stream's consumer groups, or anything else. */
+export type KeyChange = 'expiry' | 'groups' | 'value';
 export const IMAGE_HEAD_BYTES = 17;
 /** How many times more it costs to encode a piece's elements than to copy its bytes. */
 const PIECE_COST_FACTOR = 8;
@@ -77,20 +80,21 @@ export function encodeImportKey(
 }
 
 /**
- * The image of the key that was looked up last. If `hasValue` is false, the image contains only the expiry. If the value
- * takes more than `bytesMax`, the result is the size that it has at least.
+ * The image of the key that was looked up last. If the value takes more than `bytesMax`, the result is the size that it
+ * has at least.
  */
 export function* imageOfFound(
   c: CommandContext,
   exists: boolean,
   bytesMax: number,
-  hasValue = true,
+  change: KeyChange = 'value',
 ): Pausable<Uint8Array | number> {
+  const hasValue = change !== 'expiry';
   if (exists && hasValue && c.foundLength > bytesMax) return c.foundLength;
   const { found } = c.state;
   const isString = found.type === STRING_TYPE;
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
-  w.u8(!exists ? Form.absent : !hasValue ? Form.expiry : isString ? Form.string : Form.collection);
+  w.u8(!exists ? Form.absent : change !== 'value' ? Form[change] : isString ? Form.string : Form.collection);
   w.u64(exists && found.expiryMs !== 0 ? Math.max(1, found.expiryMs - c.aheadOfWallMs) : 0);
   w.u64(c.clock.lastUs);
   if (!exists || !hasValue) return w.view();
@@ -131,14 +135,14 @@ function* runImportKey(c: CommandContext): Pausable<void> {
   const event = integerAt(args, 3) as EventName;
   const image = new ByteReader(args.bytes, args.start(2), args.end(2));
   const [form, wallExpiryMs, clockUs] = [image.u8(), image.u64(), image.u64()];
-  if (form > Form.expiry || !EVENT_NAMES.includes(event)) throw malformed('image of a key');
+  if (form > Form.groups || !EVENT_NAMES.includes(event)) throw malformed('image of a key');
   c.clock.advanceTo(clockUs);
   // The key hadn't expired on the source shard's clock, but this shard's clock may be ahead.
   const expiryMs = wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs, true));
-  if (form === Form.collection) {
+  if (form === Form.collection || form === Form.groups) {
     const collection = yield* collectionOf(c, image);
     collection.expiryMs = expiryMs;
-    c.saveAs(collection, 1, event);
+    c.saveAs(collection, 1, event, form === Form.collection);
     return putOk(c.out);
   }
   const exists = c.find(1);
@@ -148,6 +152,7 @@ function* runImportKey(c: CommandContext): Pausable<void> {
     c.store(exists, expiryMs || NO_EXPIRY, args.bytes, image.position, image.end, event);
   } else if (exists && form === Form.expiry) state.putFoundWithExpiry(expiryMs);
   else if (exists) state.removeFound(EventKind.deleted, event);
+  else state.removeMissing(args.bytes, args.start(1), args.end(1));
   putOk(c.out);
 }
 
@@ -172,7 +177,8 @@ function growthOfImage(growth: Growth, args: Arguments): void {
   const form = args.bytes[args.start(2)];
   const length = Math.max(0, lengthOf(args, 2) - IMAGE_HEAD_BYTES);
   if (form === Form.string) growth.replace(1, length);
-  else if (form === Form.collection) growth.addElements(1, estimateCharge(undefined, length));
+  else if (form === Form.collection || form === Form.groups)
+    growth.addElements(1, estimateCharge(undefined, length));
 }
 
 const INTERNAL = { group: 'generic', since: '2.6.0', isInternal: true } as const;

@@ -81,6 +81,7 @@ type ItemWrites =
   | 'forestToEdit'
   | 'putFoundWithExpiry'
   | 'removeFound'
+  | 'removeMissing'
   | 'moveFound';
 type ShardWrites = 'clear' | 'clearAll' | 'swap' | 'replaceRules' | 'beginNewHistory';
 type Request =

@@ -780,6 +780,18 @@ export class ShardState {
   }
 
   /**
+   * Records the deletion of the missing key of the last `find`, which a request has created and deleted again on a
+   * scratch state (transactions/remote-keys.ts). Without this, a WATCH of the key wouldn't notice that request.
+   */
+  removeMissing(bytes: Uint8Array, start: number, end: number): void {
+    const item = new Item();
+    item.setKey(bytes, start, end);
+    item.hash = this.lookupHash;
+    this.onDatabaseChange(EventKind.deleted, this.database, item, () => undefined);
+    this.watches.onWrite(this.database, item, this.undoableVersion);
+  }
+
+  /**
    * Moves the found item to the other tier. This is invisible to clients, so the item keeps its version and there is no
    * event.
    */
@@ -877,7 +889,7 @@ export class ShardState {
     this.swapVersion = this.lastVersion;
   }
 
-  /** Call after replacing tables. Records a change feed event. `event` only supplies that event's key. */
+  /** Call after a change that isn't to a stored item. Records a change feed event. `event` only supplies that event's key. */
   private onDatabaseChange(kind: EventKind, database: number, event: Item, undo: () => void): void {
     const selectAgain = (): void => void (this.table = this.databases.toWrite(this.database));
     selectAgain();

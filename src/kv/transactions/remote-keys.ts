@@ -7,7 +7,7 @@
  */
 import { appendCommand, ByteReader, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, KeysApartError, type KeyGuard } from '../commands/command-context.js';
-import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
+import { encodeImportKey, imageOfFound, type KeyChange } from '../commands/key-images.js';
 import {
   DATABASE_COUNT,
   databaseOf,
@@ -26,7 +26,7 @@ import {
   REMOTE_KEY_BYTES_MAX,
 } from '../../protocol/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
-import { EventKind, EventName } from '../feed/feed-events.js';
+import { EventKind, EventName, keepsEntries, Prior } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import { ShardState } from '../state/shard-state.js';
 import type { Item } from '../../store/index.js';
@@ -42,8 +42,8 @@ interface ScratchKey {
   readonly database: number;
   readonly name: Uint8Array;
   readonly isRemoteKey: boolean;
-  /** `expiry` if only the expiry has changed, and null if nothing has changed. */
-  change: 'value' | 'expiry' | null;
+  /** All of the request's changes together, or null if it has made none. */
+  change: KeyChange | null;
   event: EventName;
 }
 
@@ -97,11 +97,15 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
     database: number,
     item: Item,
     name: EventName = EventName.ofKind,
+    prior: Prior = Prior.sameType,
   ): void {
     const key = this.keys.get(keyIdOf(database, item.keyBytes, item.keyStart, item.keyEnd));
     if (key === undefined || this.loads !== null) return;
-    if (kind === EventKind.expiry) key.change ??= 'expiry';
-    else [key.change, key.event] = ['value', name];
+    const isOfGroups = kind === EventKind.set && prior === Prior.sameType && keepsEntries(name);
+    const change = kind === EventKind.expiry ? 'expiry' : isOfGroups ? 'groups' : 'value';
+    // The event of a later XACK must not hide that of an XADD.
+    if (change === 'value' || (change === 'groups' && key.change !== 'value')) key.event = name;
+    key.change = key.change === null || key.change === change ? change : 'value';
   }
 }
 
@@ -256,11 +260,17 @@ function shareOwnKey(c: CommandContext, inner: CommandContext, database: number,
   state.select(database, true);
   if (!c.findKey(name, 0, name.length)) return;
   if (state.found.forest === null) c.work.retain(c.foundLength);
-  copyFound(c, inner, name, EventName.ofKind);
+  copyFound(c, inner, name, EventName.ofKind, true);
 }
 
 /** Copies the item found in `from` to the state of `to`. Both contexts must have just looked up the key. */
-function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, event: EventName): void {
+function copyFound(
+  from: CommandContext,
+  to: CommandContext,
+  name: Uint8Array,
+  event: EventName,
+  isWatched: boolean,
+): void {
   const { found } = from.state;
   const { draft } = to.state;
   draft.setKey(name, 0, name.length);
@@ -269,7 +279,7 @@ function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, e
   draft.isValueRetainable = from.state.canEditFound;
   draft.expiryMs = found.expiryMs;
   try {
-    to.state.putDraft(null, event);
+    to.state.putDraft(null, event, isWatched);
   } finally {
     draft.release();
   }
@@ -291,7 +301,7 @@ function* storeChanges(
     if (!key.isRemoteKey) storeOwnKey(c, inner, key, exists);
     else {
       const bytesLeft = REMOTE_KEY_BYTES_MAX - writes.length;
-      const image = yield* imageOfFound(inner, exists, bytesLeft, change === 'value');
+      const image = yield* imageOfFound(inner, exists, bytesLeft, change);
       if (bytesLeft < 0 || typeof image === 'number') throw TOO_LARGE_ACROSS_SHARDS;
       call.reset();
       encodeImportKey(call, database, name, image, key.event);
@@ -306,7 +316,8 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
   const { name, event } = key;
   state.select(key.database);
   const existed = c.findKey(name, 0, name.length);
-  if (!exists) return existed ? state.removeFound(EventKind.deleted, event) : undefined;
+  if (!exists)
+    return existed ? state.removeFound(EventKind.deleted, event) : state.removeMissing(name, 0, name.length);
   if (existed && key.change === 'expiry') return state.putFoundWithExpiry(inner.state.found.expiryMs);
   state.isDraining = inner.state.isDraining;
   const addedBytes = inner.foundLength - (existed && !state.found.isCold ? c.foundLength : 0);
@@ -318,5 +329,5 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
   )
     throw c.lackOfMemory();
   if (addedBytes > 0 && !state.isDraining && c.isAboveCeiling(addedBytes)) throw LOW_MEMORY;
-  copyFound(inner, c, name, event);
+  copyFound(inner, c, name, event, !existed || key.change !== 'groups');
 }

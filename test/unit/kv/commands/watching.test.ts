@@ -1,8 +1,14 @@
 /** Stamps and markers in one shard (decision 0158). */
 import { expect, test } from 'vitest';
 
-import { MARKER_BYTES_MAX, MARKER_LEASE_MS, type KvOptions } from '../../../../src/kv/index.js';
-import { MarkerAction } from '../../../../src/protocol/index.js';
+import { appendCommand, ByteWriter } from '../../../../src/base/index.js';
+import {
+  encodeImportKey,
+  MARKER_BYTES_MAX,
+  MARKER_LEASE_MS,
+  type KvOptions,
+} from '../../../../src/kv/index.js';
+import { beginWithRemoteKeys, MarkerAction } from '../../../../src/protocol/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, stampOf, type Shown } from '../kv-driver.js';
 import { step } from '../transactions/part-requests.js';
@@ -59,6 +65,43 @@ test.each([
   shard.do(between);
   expect(loadedFrom(chunksOf(shard.kv)).stateHash()).toBe(shard.kv.stateHash());
   expect(shard.run(exec)).toEqual(expected);
+});
+
+/** Runs a script on a copy of `k`, as for keys in several shards, and commits its changes in the key's shard. */
+function runOnCopy(shard: Shard, lines: string, isRemote: boolean): void {
+  const calls = lines.split(', ').map((line) => `redis.call('${line.split(' ').join("', '")}')`);
+  const key = { database: 0, bytes: Buffer.from('k') };
+  const [imported, imports, request] = [new ByteWriter(), new ByteWriter(), new ByteWriter()];
+  if (isRemote) {
+    encodeImportKey(imported, 0, key.bytes, stampOf(shard.read(call('export-key', 'k', 9999))));
+    appendCommand(imports, imported.buffer, 0, imported.length);
+  }
+  beginWithRemoteKeys(request, false, imports.view(), isRemote ? [] : [key]);
+  request.bytes(evalCommand(calls.join(' '), ['k']));
+  const [[, writes]] = (isRemote ? new Shard() : shard).run(step.prepare(1, [request.view()])) as [Shown[]];
+  if (isRemote) shard.run(Buffer.concat([step.prepare(1, []), stampOf(writes ?? null)]));
+  shard.run(step.finish(1));
+}
+
+test.each([
+  ['', 'set k 1, del k', CHANGED],
+  ['', 'rpush k 1, lpop k', CHANGED],
+  ['', 'del k, expire k 100', RUNS],
+  ['', 'xgroup create k g 0 mkstream', CHANGED],
+  ['set k 1', 'expire k 100, persist k', CHANGED],
+  [STREAM, 'xreadgroup group g c streams k >, xack k g 1-1', RUNS],
+  [STREAM, 'xadd k 2-1 f v, xgroup createconsumer k g c', CHANGED],
+  [STREAM, 'expire k 100, xgroup createconsumer k g c', CHANGED],
+  [STREAM, 'xgroup createconsumer k g c, expire k 100', CHANGED],
+  [STREAM, 'del k, xgroup create k g 0 mkstream', CHANGED],
+])('X13 after "%s", WATCH and a script across shards with "%s", EXEC gives %j', (before, lines, expected) => {
+  for (const isRemote of [false, true]) {
+    const shard = new Shard();
+    shard.do(before);
+    const exec = shard.watch();
+    runOnCopy(shard, lines, isRemote);
+    expect([isRemote, shard.run(exec)]).toEqual([isRemote, expected]);
+  }
 });
 
 test.each([
