@@ -38,12 +38,12 @@ const HELP = [
   'MYID',
   '    Get the ID that identifies this node in the other CLUSTER replies.',
   'MYSHARDID',
-  '    Get the same ID, because each node is listed as a shard of its own.',
+  '    Get the ID of the master that this node is listed with, which may be its own.',
   'NODES',
   '    List the nodes and the slots that they lead, one node per line:',
   '    <id> <ip:port> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...',
   'REPLICAS <node-id>',
-  '    Always replies with an empty list, because every node is listed as a master.',
+  '    List the nodes that are listed as replicas of a master, as NODES does.',
   'SLOTS',
   '    List each slot range with the addresses and IDs of the nodes that serve it.',
   'SHARDS',
@@ -64,15 +64,17 @@ function runSlots(c: CommandContext): void {
   const { ranges } = topologyOf(c);
   const w = c.beginReply();
   writeArray(w, ranges.length);
-  for (const { firstSlot, lastSlot, node } of ranges) {
-    writeArray(w, 3);
+  for (const { firstSlot, lastSlot, node, replicas } of ranges) {
+    writeArray(w, 3 + replicas.length);
     writeInt(w, firstSlot);
     writeInt(w, lastSlot);
-    writeArray(w, 4);
-    writeBulkText(w, node.host);
-    writeInt(w, node.port);
-    writeBulkText(w, node.id);
-    writeMap(w, c.client.version, 0);
+    for (const { host, port, id } of [node, ...replicas]) {
+      writeArray(w, 4);
+      writeBulkText(w, host);
+      writeInt(w, port);
+      writeBulkText(w, id);
+      writeMap(w, c.client.version, 0);
+    }
   }
   c.endReply(Outcome.ok);
 }
@@ -80,38 +82,44 @@ function runSlots(c: CommandContext): void {
 function runShards(c: CommandContext): void {
   const { nodes } = topologyOf(c);
   const w = c.beginReply();
-  writeArray(w, nodes.length);
-  for (const node of nodes) {
+  const leaders = nodes.filter(({ leader }) => leader === null);
+  writeArray(w, leaders.length);
+  for (const leader of leaders) {
     writeMap(w, c.client.version, 2);
     writeBulkText(w, 'slots');
-    writeArray(w, 2 * node.ranges.length);
-    for (const { firstSlot, lastSlot } of node.ranges) {
+    writeArray(w, 2 * leader.ranges.length);
+    for (const { firstSlot, lastSlot } of leader.ranges) {
       writeInt(w, firstSlot);
       writeInt(w, lastSlot);
     }
     writeBulkText(w, 'nodes');
-    writeArray(w, 1);
-    writeMap(w, c.client.version, 7);
-    writeBulkText(w, 'id');
-    writeBulkText(w, node.id);
-    writeBulkText(w, 'port');
-    writeInt(w, node.port);
-    writeBulkText(w, 'ip');
-    writeBulkText(w, node.host);
-    writeBulkText(w, 'endpoint');
-    writeBulkText(w, node.host);
-    writeBulkText(w, 'role');
-    writeBulkText(w, 'master');
-    writeBulkText(w, 'replication-offset');
-    writeInt(w, 0);
-    writeBulkText(w, 'health');
-    writeBulkText(w, hasFailed(node) ? 'fail' : 'online');
+    const members = [leader, ...nodes.filter((node) => node.leader === leader)];
+    writeArray(w, members.length);
+    for (const node of members) {
+      writeMap(w, c.client.version, 7);
+      writeBulkText(w, 'id');
+      writeBulkText(w, node.id);
+      writeBulkText(w, 'port');
+      writeInt(w, node.port);
+      writeBulkText(w, 'ip');
+      writeBulkText(w, node.host);
+      writeBulkText(w, 'endpoint');
+      writeBulkText(w, node.host);
+      writeBulkText(w, 'role');
+      writeBulkText(w, node === leader ? 'master' : 'replica');
+      writeBulkText(w, 'replication-offset');
+      writeInt(w, 0);
+      writeBulkText(w, 'health');
+      writeBulkText(w, hasFailed(node) ? 'fail' : 'online');
+    }
   }
   c.endReply(Outcome.ok);
 }
 
 function runNodes(c: CommandContext): void {
-  const text = topologyOf(c).nodes.map(nodeLine).join('');
+  const text = topologyOf(c)
+    .nodes.map((node) => `${nodeLine(node)}\n`)
+    .join('');
   writeVerbatim(c.beginReply(), c.client.version, text);
   c.endReply(Outcome.ok);
 }
@@ -122,13 +130,14 @@ function hasFailed({ isReached, ranges }: ListedNode): boolean {
 }
 
 function nodeLine(node: ListedNode): string {
-  const flags = node.isSelf ? 'myself,master' : hasFailed(node) ? 'master,fail' : 'master';
+  const role = node.leader === null ? 'master' : 'slave';
+  const flags = node.isSelf ? `myself,${role}` : hasFailed(node) ? `${role},fail` : role;
   const link = node.isReached ? 'connected' : 'disconnected';
   const slots = node.ranges.map(({ firstSlot, lastSlot }) =>
     firstSlot === lastSlot ? ` ${firstSlot}` : ` ${firstSlot}-${lastSlot}`,
   );
   const address = `${node.host}:${node.port}@${node.busPort}`;
-  return `${node.id} ${address} ${flags} - 0 0 ${node.epoch} ${link}${slots.join('')}\n`;
+  return `${node.id} ${address} ${flags} ${node.leader?.id ?? '-'} 0 0 ${(node.leader ?? node).epoch} ${link}${slots.join('')}`;
 }
 
 function runInfo(c: CommandContext): void {
@@ -162,10 +171,22 @@ function runMyId(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
+function runMyShardId(c: CommandContext): void {
+  const leader = topologyOf(c).nodes.find(({ isSelf }) => isSelf)?.leader ?? null;
+  if (leader === null) return runMyId(c);
+  writeBulkText(c.beginReply(), leader.id);
+  c.endReply(Outcome.ok);
+}
+
 function runReplicas(c: CommandContext): void {
-  if (!topologyOf(c).nodes.some(({ id }) => id === textOf(c.args, 2)))
-    return c.replyErrorBytes(`ERR Unknown node ${quoted(c.args, 2)}`);
-  writeArray(c.beginReply(), 0);
+  const { nodes } = topologyOf(c);
+  const leader = nodes.find(({ id }) => id === textOf(c.args, 2));
+  if (leader === undefined) return c.replyErrorBytes(`ERR Unknown node ${quoted(c.args, 2)}`);
+  if (leader.leader !== null) return c.replyError('ERR The specified node is not a master');
+  const replicas = nodes.filter((node) => node.leader === leader);
+  const w = c.beginReply();
+  writeArray(w, replicas.length);
+  for (const node of replicas) writeBulkText(w, nodeLine(node));
   c.endReply(Outcome.ok);
 }
 
@@ -226,7 +247,7 @@ const SERVED: readonly Subcommand[] = [
   { name: 'nodes', run: runNodes },
   { name: 'info', run: runInfo },
   { name: 'myid', run: runMyId },
-  { name: 'myshardid', run: runMyId },
+  { name: 'myshardid', run: runMyShardId },
   { name: 'replicas', run: runReplicas },
   { name: 'slaves', run: runReplicas },
   { name: 'keyslot', run: runKeySlot },

@@ -2,9 +2,13 @@
  * The cluster topology for CLUSTER replies. It lists only the nodes that have a `moved` listener, each as the master of
  * the slots that it leads. The topology is rebuilt for each reply from this node's current view.
  *
+ * A node that leads no shard is listed as a replica. Some clients forget every address that CLUSTER SLOTS doesn't name,
+ * and would have nobody to ask once the only leader is down. A node that leads a shard is never listed as a replica of
+ * another, because clients keep one role for each address, and would leave it out of FLUSHALL and SCAN.
+ *
  * Slots belong to no node while their leader has no such listener.
  */
-import { hex32, type NodeId, type SlotRange } from '../../../base/index.js';
+import { hex32, type GroupId, type NodeId, type SlotRange } from '../../../base/index.js';
 import { splitAddress } from '../../../settings/index.js';
 import type { ClusterDirectory } from '../../../topology/index.js';
 import type { NodeHealth } from '../discovery/node-health.js';
@@ -24,10 +28,14 @@ export interface ListedNode {
   readonly epoch: number;
   /** Sorted by slot, with adjacent ranges merged. */
   readonly ranges: readonly SlotRange[];
+  /** If it is listed as a replica, the leader of its first shard. */
+  readonly leader: ListedNode | null;
 }
 
 export interface OwnedRange extends SlotRange {
   readonly node: ListedNode;
+  /** The voters of these slots that lead no shard, except those that are known to be down. */
+  readonly replicas: readonly ListedNode[];
 }
 
 export interface ClusterTopology {
@@ -44,11 +52,14 @@ export interface ClusterTopology {
 /** Slots whose leader is unknown are listed on `fallbackNode`, or on no node if that is 0. */
 export function clusterTopologyOf(
   directory: ClusterDirectory,
-  health: Pick<NodeHealth, 'reaches'>,
+  health: Pick<NodeHealth, 'reaches' | 'isMajority'>,
   fallbackNode: NodeId,
 ): ClusterTopology {
   const map = directory.map();
-  const nodes = new Map<NodeId, ListedNode & { ranges: SlotRange[]; epoch: number }>();
+  const nodes = new Map<
+    NodeId,
+    ListedNode & { ranges: SlotRange[]; epoch: number; leader: ListedNode | null }
+  >();
   for (const { id, addresses, state } of [...map.nodes].sort((a, b) => a.id - b.id)) {
     const address = state === 'removed' ? null : respAddressOf(directory, id, 'moved');
     if (address === null) continue;
@@ -60,29 +71,49 @@ export function clusterTopologyOf(
       busPort: splitAddress(addresses.peer).port,
       epoch: 0,
       ranges: [],
+      leader: null,
     });
   }
   const ranges: OwnedRange[] = [];
   let slotsAssigned = 0;
   let slotsOk = 0;
+  const leaderOf = (shard: GroupId) => nodes.get(directory.leaderOf(shard) || fallbackNode);
+  const leaders = new Set(map.shards.map(({ id }) => leaderOf(id)));
+  // A node that is cut off can't tell which nodes are down, and its clients need the others' addresses most.
+  const isCutOff = !health.isMajority((id) => id === directory.nodeId || health.reaches(id));
   for (const shard of [...map.shards].sort((a, b) => a.firstSlot - b.firstSlot)) {
     const slots = shard.lastSlot - shard.firstSlot + 1;
     slotsAssigned += slots;
-    const node = nodes.get(directory.leaderOf(shard.id) || fallbackNode);
+    const node = leaderOf(shard.id);
     if (node === undefined) continue;
     slotsOk += slots;
     node.epoch = Math.max(node.epoch, directory.leaderTermOf(shard.id));
-    const last = ranges.at(-1);
-    const joins = last?.node === node && last.lastSlot + 1 === shard.firstSlot;
-    const firstSlot = joins ? last.firstSlot : shard.firstSlot;
-    if (joins) {
-      ranges.pop();
-      node.ranges.pop();
-    }
-    ranges.push({ firstSlot, lastSlot: shard.lastSlot, node });
-    node.ranges.push({ firstSlot, lastSlot: shard.lastSlot });
+    const followers = shard.replicas
+      .toSorted((a, b) => a.node - b.node)
+      .flatMap((replica) => nodes.get(replica.node) ?? [])
+      .filter((follower) => !leaders.has(follower));
+    for (const follower of followers) follower.leader ??= node;
+    const replicas = followers.filter(({ isReached }) => isReached || isCutOff);
+    const { firstSlot, lastSlot } = shard;
+    append(node.ranges, { firstSlot, lastSlot }, () => true);
+    append(
+      ranges,
+      { firstSlot, lastSlot, node, replicas },
+      (last) => idsOf(last) === idsOf({ node, replicas }),
+    );
   }
   return { nodes: [...nodes.values()], ranges, slotsAssigned, slotsOk };
+}
+
+/** Adds a range, or extends the last one if it is adjacent and `isAlike`. */
+function append<T extends SlotRange>(ranges: T[], range: T, isAlike: (last: T) => boolean): void {
+  const last = ranges.at(-1);
+  if (last === undefined || last.lastSlot + 1 !== range.firstSlot || !isAlike(last)) ranges.push(range);
+  else ranges[ranges.length - 1] = { ...range, firstSlot: last.firstSlot };
+}
+
+function idsOf({ node, replicas }: Pick<OwnedRange, 'node' | 'replicas'>): string {
+  return [node, ...replicas].map(({ id }) => id).join();
 }
 
 /** The number of 32-bit hashes in the first part of a node's ID. */

@@ -178,6 +178,7 @@ describe('CLUSTER', () => {
 
   it('SLOTS merges adjacent ranges, and omits slots without a leader that clients can reach', () => {
     harness.directory.leaders.set(2, 1);
+    buses.cut(2);
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe(
       `*3\r\n${slotEntry(0, 8191, 1, 7479)}${slotEntry(8192, 12287, 3, 7479)}${slotEntry(12288, 16383, 1, 7479)}`,
     );
@@ -190,8 +191,35 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe('*0\r\n');
   });
 
+  /** The last bytes of the addresses in each range of CLUSTER SLOTS, with the master first. */
+  const slotNodes = (): string[] =>
+    ask(moved, 'CLUSTER', 'SLOTS')
+      .split(/:\d+\r\n:\d+\r\n/)
+      .slice(1)
+      .map((range) => [...range.matchAll(/10\.0\.0\.(\d)/g)].map((match) => match[1]).join());
+
+  it('SLOTS names the nodes that lead nothing as replicas, so that clients can find the next leader', () => {
+    const { leaders } = harness.directory;
+    leaders.set(2, 1);
+    expect(slotNodes()).toEqual(['1,2', '3,2', '1,2']);
+    leaders.set(3, 1);
+    expect(slotNodes()).toEqual(['1,2,3']);
+    const roles = ask(moved, 'CLUSTER', 'SHARDS').match(/slots|master|replica(?=\r)/g);
+    expect(roles).toEqual(['slots', 'master', 'replica', 'replica']);
+    expect(ask(moved, 'CLUSTER', 'MYSHARDID')).toBe(bulk(idOf(1)));
+  });
+
+  it('SLOTS leaves out a replica that is down, unless this node is the one that is cut off', () => {
+    for (const shard of [1, 2, 3, 4]) harness.directory.leaders.set(shard, 3);
+    buses.cut(2);
+    expect(slotNodes()).toEqual(['3,1']);
+    buses.cut(1);
+    expect(slotNodes()).toEqual(['3,1,2']);
+  });
+
   it('SLOTS, SHARDS and NODES list a shard without a known leader on this node', () => {
     harness.directory.leaders.delete(2);
+    buses.cut(2);
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe(
       `*3\r\n${slotEntry(0, 4095, 1, 7479)}${slotEntry(4096, 12287, 3, 7479)}${slotEntry(12288, 16383, 1, 7479)}`,
     );
@@ -222,11 +250,11 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'SHARDS')).toBe(shards((pairs) => `%${pairs}\r\n`));
   });
 
-  it('NODES has a line per node, one of them myself; a node that leads nothing has no slots', () => {
+  it('NODES has a line per node, one of them myself; a node that leads nothing is a replica', () => {
     harness.directory.leaders.set(2, 3);
     const text =
       `${idOf(1)} 10.0.0.1:7479@7650 master - 0 0 14 connected 0-4095 12288-16383\n` +
-      `${idOf(2)} 10.0.0.2:7479@7650 master - 0 0 0 connected\n` +
+      `${idOf(2)} 10.0.0.2:7479@7650 slave ${idOf(1)} 0 0 14 connected\n` +
       `${idOf(3)} 10.0.0.3:7479@7650 myself,master - 0 0 13 connected 4096-12287\n`;
     expect(ask(moved, 'CLUSTER', 'NODES')).toBe(bulk(text));
     ask(moved, 'HELLO', '3');
@@ -239,13 +267,19 @@ describe('CLUSTER', () => {
     buses.cut(2);
     expect(ask(moved, 'CLUSTER', 'NODES')).toContain(':7479@7650 master - 0 0 12 disconnected 4096-8191\n');
     harness.directory.leaders.set(2, 3);
-    expect(ask(moved, 'CLUSTER', 'NODES')).toContain('10.0.0.2:7479@7650 master,fail - 0 0 0 disconnected\n');
+    expect(ask(moved, 'CLUSTER', 'NODES')).toContain(
+      `10.0.0.2:7479@7650 slave,fail ${idOf(1)} 0 0 14 disconnected\n`,
+    );
     expect(ask(moved, 'CLUSTER', 'SHARDS').match(/online|fail/g)).toEqual(['online', 'fail', 'online']);
   });
 
-  it('REPLICAS lists none, since every node is a master', () => {
+  it("REPLICAS lists the lines of NODES for a master's replicas", () => {
     expect(ask(moved, 'CLUSTER', 'REPLICAS', idOf(1))).toBe('*0\r\n');
     expect(ask(moved, 'CLUSTER', 'REPLICAS', 'x')).toBe('-ERR Unknown node x\r\n');
+    harness.directory.leaders.set(2, 3);
+    const line = `${idOf(2)} 10.0.0.2:7479@7650 slave ${idOf(1)} 0 0 14 connected`;
+    expect(ask(moved, 'CLUSTER', 'REPLICAS', idOf(1))).toBe(`*1\r\n${bulk(line)}`);
+    expect(ask(moved, 'CLUSTER', 'REPLICAS', idOf(2))).toBe('-ERR The specified node is not a master\r\n');
   });
 
   it('NODES writes a range of one slot as one number', () => {
