@@ -326,8 +326,8 @@ class QuorateNode implements Node {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
       replyToHello: control,
       needsLogin: (caller) => logins.needsLogin(caller),
-      ready: () => this.isReady(),
-      alive: () => (this.clusterNode?.readiness.whyDead() ?? '') === '',
+      ready: () => this.isReady() && !ports.serverProblem?.(),
+      alive: () => !this.clusterNode?.readiness.whyDead() && !ports.serverProblem?.(),
     };
     ports.rpcServer.listen(settings.grpc, handlers, (error, bound, close) => {
       if (this.stopped) {

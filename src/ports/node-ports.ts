@@ -63,6 +63,8 @@ export interface NodePorts {
 
   /** With `--processes`, whether any of the server's other processes isn't ready yet. */
   readonly isServerStarting?: () => boolean;
+  /** With `--processes`, says which of the server's other processes don't respond, or is ''. It fails both probes. */
+  readonly serverProblem?: () => string;
   /** Absent in an embedded node, whose process's memory belongs to the application. */
   readonly processMemory?: ProcessMemory | undefined;
   /** Absent in an embedded node. */

@@ -253,17 +253,24 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     tls,
   });
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
+  const serverProblem = (): string => supervised?.channel.serverProblem ?? '';
   const processMemory = createProcessMemory(
     () => settings.internal.memoryLimitBytes || recentMachineMemoryBytes() / nodesHere(),
     (ownBytes) => supervised?.channel.shareResidentBytes(ownBytes) ?? ownBytes,
   );
-  const node = createNode({ ...ports, diagnostics, isServerStarting, processMemory }, settings, {
-    onClusterLost,
-    isLeaving: supervised?.order.isLeaving ?? false,
-  });
+  const node = createNode(
+    { ...ports, diagnostics, isServerStarting, serverProblem, processMemory },
+    settings,
+    {
+      onClusterLost,
+      isLeaving: supervised?.order.isLeaving ?? false,
+    },
+  );
   let cancelReport: CancelTimer | undefined;
   const report = (channel: SupervisorChannel): void => {
-    const ready = node.status().missing.every((reason) => reason === OTHER_PROCESSES_START);
+    const { missing, whyDead } = node.status();
+    channel.isAlive = whyDead === '';
+    const ready = missing.every((reason) => reason === OTHER_PROCESSES_START);
     channel.report(ready ? 'ready' : 'listening');
     cancelReport = systemTimers.after(ready ? REPORT_READY_MS : REPORT_STARTING_MS, () => report(channel));
   };

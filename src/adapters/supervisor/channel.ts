@@ -12,6 +12,9 @@ export const SUPERVISED_VARIABLE = 'QUORATE_SUPERVISED';
 /** The exit code with which a process reports that its node was removed from the cluster. */
 export const REMOVED_EXIT_CODE = 3;
 
+/** How often a process tells its supervisor that it is alive, and how often the supervisor checks. */
+export const HEARTBEAT_MS = 1000;
+
 export interface ProcessOrder {
   readonly number: number;
   readonly settings: NodeSettings;
@@ -29,10 +32,11 @@ export type ToProcess =
   | { readonly order: ProcessOrder }
   | { readonly connectionFor: string }
   | { readonly isServerReady: true }
+  | { readonly serverProblem: string }
   | { readonly othersResidentBytes: number };
 
-/** The messages to the supervisor: the process's state, or its resident memory in bytes. */
-export type ToSupervisor = ProcessState | number;
+/** The messages to the supervisor: the process's state, a heartbeat, or its resident memory in bytes. */
+export type ToSupervisor = ProcessState | 'heartbeat' | number;
 
 /** A process reports its resident memory after it has changed by this much. */
 const REPORTED_CHANGE_BYTES = 2 * 1024 * 1024;
@@ -40,6 +44,10 @@ const REPORTED_CHANGE_BYTES = 2 * 1024 * 1024;
 export class SupervisorChannel {
   /** True until every one of the server's processes has become ready at least once. */
   isServerStarting = true;
+  /** Says which of the server's processes don't respond, or is ''. */
+  serverProblem = '';
+  /** While this is false, the process sends no heartbeats, so the supervisor treats it as hung. */
+  isAlive = true;
   private reportedState: ProcessState | null = null;
   private reportedBytes = 0;
   private othersResidentBytes = 0;
@@ -59,12 +67,14 @@ export class SupervisorChannel {
       process.on('message', (message: ToProcess, socket) => {
         if ('order' in message) resolve(message.order);
         else if ('isServerReady' in message) this.isServerStarting = false;
+        else if ('serverProblem' in message) this.serverProblem = message.serverProblem;
         else if ('othersResidentBytes' in message) this.othersResidentBytes = message.othersResidentBytes;
         // The client may have disconnected while the connection was being passed.
         else if (socket !== undefined) adoptConnection(message.connectionFor, socket as Socket);
       });
       this.onClose(() => resolve(null));
       this.report('starting');
+      this.sendHeartbeats();
     });
   }
 
@@ -85,6 +95,13 @@ export class SupervisorChannel {
   /** Call this when the process is about to exit because its node was removed. */
   reportRemoved(): void {
     process.once('exit', () => (process.exitCode = REMOVED_EXIT_CODE));
+  }
+
+  /** Waits for each write, so that heartbeats don't pile up while the supervisor is paused. */
+  private sendHeartbeats(): void {
+    const next = (): void => void setTimeout(() => this.sendHeartbeats(), HEARTBEAT_MS).unref();
+    if (this.isAlive && process.connected) process.send?.('heartbeat' satisfies ToSupervisor, next);
+    else next();
   }
 
   private onClose(listener: () => void): void {

@@ -1,5 +1,5 @@
 /**
- * Starts a server's processes, restarts them when they exit, passes connections to them, and stops them
+ * Starts a server's processes, restarts them when they exit or hang, passes connections to them, and stops them
  * (docs/decisions/0053-processes.md).
  *
  * The first process starts alone, because it locks the data directory, and because new processes get a copy of its
@@ -14,6 +14,7 @@ import { requestStop, SHARING_OUTPUT } from '../platform/index.js';
 import { parseAddress } from '../tcp/address.js';
 import { listenOn } from '../tcp/listen.js';
 import {
+  HEARTBEAT_MS,
   REMOVED_EXIT_CODE,
   SUPERVISED_VARIABLE,
   type ProcessOrder,
@@ -34,6 +35,12 @@ const PREDECESSORS_MS = 36_000;
 const TAKEN_CODES: readonly (number | null)[] = [EXIT_CODES.port_in_use, EXIT_CODES.rejected];
 const TAKEN_RETRY_MS_MAX = 4_000;
 const HTTP_LISTENER = 0;
+/** After this many missed heartbeats, a process gets no new connections, and the server's probes fail. */
+const UNRESPONSIVE_HEARTBEATS = 5;
+/** After this many, the process is killed. That is before Kubernetes' liveness probe restarts the whole server. */
+const HUNG_HEARTBEATS = 30;
+/** A process that hasn't been ready yet gets longer, because killing it would only start its recovery over. */
+const HUNG_HEARTBEATS_AT_START = 300;
 
 export interface SupervisorDeps {
   /**
@@ -63,6 +70,11 @@ interface Slot {
   running: SupervisedProcess | null;
   hasListened: boolean;
   wasReady: boolean;
+  /** The checks since the running process's last heartbeat. */
+  missedHeartbeats: number;
+  missedHeartbeatsMax: number;
+  /** Stays set until the process, or the one that replaces it, sends a heartbeat. */
+  isUnresponsive: boolean;
   waitMs: number;
   cancelStart: CancelTimer | null;
 }
@@ -81,6 +93,9 @@ export class Supervisor {
       running: null,
       hasListened: false,
       wasReady: false,
+      missedHeartbeats: 0,
+      missedHeartbeatsMax: HUNG_HEARTBEATS_AT_START,
+      isUnresponsive: false,
       waitMs: RESTART_MS_MIN,
       cancelStart: null,
     }));
@@ -88,6 +103,7 @@ export class Supervisor {
 
   start(): void {
     for (const slot of this.slots.slice(0, 1)) this.run(slot);
+    this.deps.timers.after(HEARTBEAT_MS, () => this.checkHeartbeats());
   }
 
   /** Stops all processes at once, so that they transfer leadership to other machines rather than to each other. */
@@ -109,9 +125,13 @@ export class Supervisor {
    * scrapes are comparable. Other connections go round-robin to the processes with the smallest backlog.
    */
   onConnection(socket: Socket, listener: number): void {
-    const all = this.phase === 'serving' ? this.slots.flatMap(({ running }) => running ?? []) : [];
+    const started = this.slots.filter(({ running }) => running !== null && running.state !== 'starting');
+    const responsive = started.filter(({ isUnresponsive }) => !isUnresponsive);
+    // If none responds, they may all be busy, and the client can wait.
+    const slots = this.phase !== 'serving' ? [] : responsive.length > 0 ? responsive : started;
+    const all = slots.flatMap(({ running }) => running ?? []);
     const ready = all.filter(({ state, order }) => state === 'ready' && !order.isLeaving);
-    const able = ready.length > 0 ? ready : all.filter(({ state }) => state !== 'starting');
+    const able = ready.length > 0 ? ready : all;
     const backlog = Math.min(...able.map((one) => one.backlog));
     const idlest = able.filter((one) => one.backlog === backlog);
     const chosen = listener === HTTP_LISTENER ? able[0] : idlest[this.turn++ % idlest.length];
@@ -123,11 +143,22 @@ export class Supervisor {
     const { orderFor, fork, clock, logger } = this.deps;
     const order = orderFor(slot.number);
     const startedAtMs = clock.monoMs();
+    slot.missedHeartbeats = 0;
+    slot.missedHeartbeatsMax = HUNG_HEARTBEATS_AT_START;
     slot.running = fork(order, {
       onState: () => {
         slot.hasListened = true;
         slot.wasReady ||= order.isLeaving || slot.running?.state === 'ready';
+        if (slot.running?.state === 'ready') slot.missedHeartbeatsMax = HUNG_HEARTBEATS;
+        this.shareProblem();
         this.advance();
+      },
+      onHeartbeat: () => {
+        slot.missedHeartbeats = 0;
+        if (!slot.isUnresponsive) return;
+        slot.isUnresponsive = false;
+        logger.info('a process responds again', { process: slot.number });
+        this.shareProblem();
       },
       onResidentBytes: () => this.shareResidentBytes(),
       onEnd: (code, why) => {
@@ -142,6 +173,38 @@ export class Supervisor {
     const { isLeaving, settings } = order;
     const facts = { process: slot.number, processPid: slot.running.pid, grpc: settings.grpc, isLeaving };
     logger.info('process started', facts);
+  }
+
+  /**
+   * Counts checks instead of measuring time. If the whole server is paused, as by `docker pause` or a VM's migration, the
+   * supervisor may run before its processes do, and the elapsed time would make all of them look hung.
+   */
+  private checkHeartbeats(): void {
+    const { logger, timers } = this.deps;
+    if (this.phase === 'stopping') return;
+    timers.after(HEARTBEAT_MS, () => this.checkHeartbeats());
+    for (const slot of this.slots) {
+      const { running, number } = slot;
+      if (running === null) continue;
+      const silentMs = ++slot.missedHeartbeats * HEARTBEAT_MS;
+      if (slot.missedHeartbeats === slot.missedHeartbeatsMax) {
+        logger.error('a process has hung, and will be killed and restarted', { process: number, silentMs });
+        running.signal('SIGKILL');
+      } else if (slot.missedHeartbeats === UNRESPONSIVE_HEARTBEATS && running.state !== 'starting') {
+        logger.warn("a process doesn't respond, so the server's probes fail", { process: number, silentMs });
+        slot.isUnresponsive = true;
+        this.shareProblem();
+      }
+    }
+  }
+
+  /** Any process may serve the probes for the whole server. */
+  private shareProblem(): void {
+    const problem = this.slots
+      .filter(({ isUnresponsive }) => isUnresponsive)
+      .map(({ number }) => `process ${number} of this server doesn't respond`)
+      .join('; ');
+    for (const { running } of this.slots) running?.notifyServerProblem(problem);
   }
 
   /** The processes share one memory limit, so each needs to know what the others use. */
@@ -165,6 +228,7 @@ export class Supervisor {
     }
     if (isLeaving && number <= count && this.phase !== 'stopping') this.run(slot);
     else this.slots = this.slots.filter((other) => other !== slot);
+    this.shareProblem();
   }
 
   private onFailed(slot: Slot, code: number | null, why: string): void {
@@ -213,6 +277,7 @@ const PASSING_MAX = 1024;
 
 export interface ProcessEvents {
   onState(): void;
+  onHeartbeat(): void;
   onResidentBytes(): void;
   /** `code` is null if a signal killed the process, or if it couldn't be started. */
   onEnd(code: number | null, why: string): void;
@@ -230,6 +295,8 @@ export interface SupervisedProcess {
   pass(socket: Socket, listener: number): void;
   /** Notifies the process that every one of the server's processes has become ready at least once. */
   notifyServerReady(): void;
+  /** `problem` says which processes don't respond, or is ''. */
+  notifyServerProblem(problem: string): void;
   notifyOthersResidentBytes(bytes: number): void;
   signal(signal: NodeJS.Signals): void;
 }
@@ -253,6 +320,7 @@ export class ForkedProcess implements SupervisedProcess {
       env: { ...environment, [SUPERVISED_VARIABLE]: '1' },
     });
     this.child.on('message', (message: ToSupervisor) => {
+      if (message === 'heartbeat') return events.onHeartbeat();
       if (typeof message === 'number') {
         this.residentBytes = message;
         return events.onResidentBytes();
@@ -293,6 +361,10 @@ export class ForkedProcess implements SupervisedProcess {
 
   notifyServerReady(): void {
     this.child.send({ isServerReady: true } satisfies ToProcess, () => undefined);
+  }
+
+  notifyServerProblem(serverProblem: string): void {
+    if (this.state !== 'starting') this.child.send({ serverProblem } satisfies ToProcess, () => undefined);
   }
 
   notifyOthersResidentBytes(othersResidentBytes: number): void {

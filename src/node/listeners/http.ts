@@ -49,20 +49,23 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Reply): void
   const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
   const reply: Reply = (response) =>
     send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);
+  const serverProblem = ports.serverProblem?.() ?? '';
   switch (request.path) {
     case '/healthz': {
-      const whyDead = deps.member()?.readiness.whyDead() ?? '';
+      const whyDead = deps.member()?.readiness.whyDead() || serverProblem;
       reply({ status: whyDead === '' ? 200 : 503, contentType: 'text/plain', body: `${whyDead || 'ok'}\n` });
       return;
     }
     case '/readyz': {
       const status = deps.status();
-      const { ready, missing, unserved, addressProblems, secretProblems } = status;
+      const ready = status.ready && serverProblem === '';
+      const missing = serverProblem === '' ? status.missing : [serverProblem, ...status.missing];
+      const { unserved, addressProblems, secretProblems } = status;
       const others = unserved.length === 0 ? {} : { unserved: nameGroups(unserved) };
       const problems = addressProblems.length === 0 ? {} : { addressProblems };
       const secrets = secretProblems.length === 0 ? {} : { secretProblems };
       const body = JSON.stringify({ ready, missing, ...others, ...problems, ...secrets }) + '\n';
-      reply({ status: status.ready ? 200 : 503, contentType: 'application/json', body });
+      reply({ status: ready ? 200 : 503, contentType: 'application/json', body });
       return;
     }
     default:

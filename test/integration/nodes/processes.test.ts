@@ -68,6 +68,24 @@ it('a process that is killed is started again', async () => {
   await expectAllKeys();
 });
 
+it('both probes fail while a process hangs', async () => {
+  const probes = () =>
+    Promise.all(
+      ['healthz', 'readyz'].map(async (page) => {
+        const response = await fetch(`http://127.0.0.1:${server.ports.http}/${page}`, {
+          headers: { connection: 'close' },
+        });
+        return `${response.status} ${await response.text()}`;
+      }),
+    );
+  const hung = started().at(-1) as number;
+  process.kill(hung, 'SIGSTOP');
+  const failure = expect.stringMatching(/^503 .*process 2 of this server doesn't respond/) as string;
+  await expect.poll(probes).toEqual([failure, failure]);
+  process.kill(hung, 'SIGCONT');
+  await expect.poll(probes).toEqual(['200 ok\n', expect.stringMatching(/^200/)]);
+});
+
 it('no process outlives kill -9 of the server', async () => {
   await server.kill();
   await until(() => !started().some(isAlive), 'all processes end');

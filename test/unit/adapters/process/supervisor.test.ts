@@ -29,11 +29,20 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
   /** The processes that were notified that the whole server is ready. */
   const told = new Set<number>();
   const othersBytes = new Map<number, number>();
+  const problems = new Map<number, string>();
+  /** The processes that send no heartbeats. */
+  const silent = new Set<number>();
+  const beat = (): void => {
+    for (const [number, { events }] of running) if (!silent.has(number)) events.onHeartbeat();
+    world.timers.after(1000, beat);
+  };
+  world.timers.after(500, beat);
+  let pausedMs = 0;
   const supervisor = new Supervisor({
     numbers,
     count,
     stopMsMax: 1000,
-    clock: world.clock,
+    clock: { wallMs: () => 0, monoMs: () => world.clock.monoMs() + pausedMs },
     timers: world.timers,
     logger: silentLogger,
     orderFor: (number) => ({ number, settings: SETTINGS, isLeaving: leaving.has(number) }),
@@ -47,6 +56,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
         pass: () => note('pass'),
         signal: note,
         notifyServerReady: () => void told.add(order.number),
+        notifyServerProblem: (problem: string) => void problems.set(order.number, problem),
         residentBytes: 0,
         notifyOthersResidentBytes: (bytes: number) => void othersBytes.set(order.number, bytes),
       };
@@ -67,6 +77,10 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
     supervisor,
     told,
     othersBytes,
+    problems,
+    silent,
+    /** Time passes, but no process runs. */
+    pause: (ms: number) => void (pausedMs += ms),
     use(number: number, bytes: number): void {
       const { process, events } = must(running.get(number), 'process');
       process.residentBytes = bytes;
@@ -130,6 +144,50 @@ describe('a supervisor', () => {
     expect(server.after(5000)).toBe('SIGTERM 1, SIGKILL 1');
     server.end(1, null);
     expect(server.after()).toBe('ended 0');
+  });
+
+  it('fails the probes and avoids a process that hangs, and then replaces it', () => {
+    const server = supervise([1, 2]);
+    server.become('ready', 1, 2);
+    server.after();
+    server.silent.add(1);
+    server.after(6000);
+    expect(server.problems.get(2)).toBe("process 1 of this server doesn't respond");
+    server.connect(0, 1, 1);
+    expect(server.after(23_000)).toBe('pass 2, pass 2, pass 2');
+    expect(server.after(2000)).toBe('SIGKILL 1');
+    server.end(1, null);
+    expect(server.after(1000)).toBe('start 1');
+    expect(server.problems.get(2)).not.toBe('');
+    server.silent.clear();
+    expect(server.after(600_000)).toBe('');
+    expect(server.problems.get(2)).toBe('');
+  });
+
+  it('kills no process that is often busy, or that is paused together with it', () => {
+    const server = supervise([1, 2]);
+    server.become('ready', 1, 2);
+    server.after();
+    for (let round = 0; round < 3; round++) {
+      server.silent.add(1).add(2);
+      server.pause(3_600_000);
+      server.after(2000);
+      expect([...server.problems.values()]).toEqual(['', '']);
+      expect(server.after(25_000)).toBe('');
+      server.connect(0);
+      server.silent.clear();
+      expect(server.after(1000)).toBe('pass 1');
+    }
+  });
+
+  it('gives a silent process five minutes while it recovers its data', () => {
+    const server = supervise([1, 2]);
+    server.become('ready', 1, 2);
+    server.end(2, null);
+    server.silent.add(2);
+    server.after(1000);
+    server.become('listening', 2);
+    expect([server.after(295_000), server.after(10_000)]).toEqual(['', 'SIGKILL 2']);
   });
 
   it("waits for a directory that its predecessor's processes hold, but not forever", () => {
