@@ -1,15 +1,8 @@
 /** Writes a run's output directory. docs/operations/chaos.md describes each file. */
-import {
-  copyFileSync,
-  mkdirSync,
-  openSync,
-  closeSync,
-  readdirSync,
-  rmSync,
-  writeFileSync,
-  writeSync,
-} from 'node:fs';
+import { copyFileSync, openSync, closeSync, readdirSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import path from 'node:path';
+
+import { makeDirectory, syncFile } from '../../src/adapters/platform/index.js';
 
 import { encodeHistory, toHistoryLine } from '../history/history-record.js';
 import type { Evidence } from '../evidence.js';
@@ -21,7 +14,12 @@ const LINES_AT_ONCE = 10_000;
 
 export function writeReport(directory: string, run: Evidence, report: Report): void {
   const inDirectory = (name: string): string => path.join(directory, name);
-  mkdirSync(inDirectory('logs'), { recursive: true });
+  const files: string[] = [];
+  const newFile = (name: string): string => {
+    files.push(inDirectory(name));
+    return inDirectory(name);
+  };
+  makeDirectory(inDirectory('logs'));
   // Delete the node logs of an earlier run, which may have had more nodes. Keep other files, which belong to the user.
   for (const name of readdirSync(inDirectory('logs')))
     if (/^node-\d+\.log$/.test(name)) rmSync(inDirectory(`logs/${name}`));
@@ -29,15 +27,16 @@ export function writeReport(directory: string, run: Evidence, report: Report): v
     problems.filter((problem) => problem.includes('\n')).map((problem) => `\n${name}: ${problem}`),
   );
   writeFileSync(
-    inDirectory('summary.txt'),
+    newFile('summary.txt'),
     `${[...summaryOf(report), '', ...pausesOf(report), ...details].join('\n')}\n`,
   );
-  writeFileSync(inDirectory('timeline.html'), timelineOf(report));
+  writeFileSync(newFile('timeline.html'), timelineOf(report));
   const verdict = { ...report.verdict, checks: report.checks };
-  writeFileSync(inDirectory('verdict.json'), `${JSON.stringify(verdict, null, 2)}\n`);
-  writeFileSync(inDirectory('faults.json'), `${JSON.stringify(report.faults, null, 2)}\n`);
-  writeHistory(inDirectory('history.jsonl'), run);
-  for (const [i, file] of run.logFiles.entries()) copyFileSync(file, inDirectory(`logs/node-${i + 1}.log`));
+  writeFileSync(newFile('verdict.json'), `${JSON.stringify(verdict, null, 2)}\n`);
+  writeFileSync(newFile('faults.json'), `${JSON.stringify(report.faults, null, 2)}\n`);
+  writeHistory(newFile('history.jsonl'), run);
+  for (const [i, file] of run.logFiles.entries()) copyFileSync(file, newFile(`logs/node-${i + 1}.log`));
+  for (const file of files) syncFile(file);
 }
 
 /** Writes in chunks, because a long run's history exceeds the maximum string length. */

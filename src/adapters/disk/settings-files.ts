@@ -2,7 +2,7 @@
  * Reads the settings files: quorate.yaml, and `settings.json` in the data directory. `settings.json` stores the
  * flags, some of which a later start remembers (settings/stored-flags.ts).
  */
-import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import {
@@ -13,6 +13,7 @@ import {
   type SettingName,
   type SettingsText,
 } from '../../settings/index.js';
+import { makeDirectory, writeFiles } from '../platform/index.js';
 import { describeDenied } from './node-files.js';
 
 const DEFAULT_CONFIG = 'quorate.yaml';
@@ -50,18 +51,9 @@ export function readSettings(request: SettingsRequest): LoadResult {
 
 /** Writes `settings.json` atomically. Called once the node has verified that it can use this data directory. */
 export function storeSettings(directory: string, text: string): void {
-  mkdirSync(directory, { recursive: true });
+  makeDirectory(directory);
   const file = path.join(directory, STORED_NAME);
-  if (readText(file)?.text === text) return;
-  const temporary = `${file}.tmp`;
-  const descriptor = openSync(temporary, 'w');
-  try {
-    writeSync(descriptor, text);
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
-  renameSync(temporary, file);
+  if (readText(file)?.text !== text) writeFiles({ file, content: text });
 }
 
 /** Returns the stored settings, or a string that explains why this process can't read them. */

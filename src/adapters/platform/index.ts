@@ -2,6 +2,7 @@
  * Everything that differs between Linux, macOS and Windows (docs/decisions/0121-platforms.md). This is a separate
  * `adapters` entry point, because the program needs it before the rest of its code is loaded.
  */
+export { makeDirectory, syncFile, writeFiles } from './durable-files.js';
 export {
   flushDriveCache,
   HAS_FILE_OWNERS,

@@ -7,6 +7,7 @@ import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 
 import { processDirectory } from '../../settings/index.js';
+import { makeDirectory, writeFiles } from '../platform/index.js';
 
 const MACHINE_ID = /^[0-9a-f]{12}$/;
 const SECRET = 'cluster-secret';
@@ -38,14 +39,14 @@ export class ProcessDirectories {
    * supervisor passes the id to all processes at every start, so they still share one id.
    */
   open(): string {
-    fs.mkdirSync(this.directory, { recursive: true, mode: 0o700 });
+    makeDirectory(this.directory, 0o700);
     for (const name of this.names())
       if (name.endsWith(DELETED)) fs.rmSync(`${this.directory}/${name}`, { recursive: true, force: true });
     const file = `${this.directory}/machine`;
     const stored = fs.existsSync(file) ? fs.readFileSync(file, 'utf8').trim() : '';
     if (MACHINE_ID.test(stored)) return stored;
     const id = generateMachineId();
-    fs.writeFileSync(file, `${id}\n`, { flush: true });
+    writeFiles({ file, content: `${id}\n` });
     return id;
   }
 
@@ -57,10 +58,14 @@ export class ProcessDirectories {
   prepare(number: number, isSurplus: boolean): boolean {
     if (number === 1) return false;
     const own = processDirectory(this.data, number);
-    fs.mkdirSync(own, { recursive: true, mode: 0o700 });
+    makeDirectory(own, 0o700);
     if (!fs.existsSync(`${own}/${SECRET}`) && fs.existsSync(`${this.data}/${SECRET}`))
-      fs.copyFileSync(`${this.data}/${SECRET}`, `${own}/${SECRET}`);
-    if (isSurplus) fs.writeFileSync(`${own}/${LEAVING}`, '', { flush: true });
+      writeFiles({
+        file: `${own}/${SECRET}`,
+        content: fs.readFileSync(`${this.data}/${SECRET}`),
+        mode: 0o600,
+      });
+    if (isSurplus) writeFiles({ file: `${own}/${LEAVING}`, content: '' });
     return fs.existsSync(`${own}/${LEAVING}`);
   }
 

@@ -3,14 +3,14 @@
  * their own CA, and works offline.
  */
 import { X509Certificate } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
 import { countBetween } from '../runtime/arguments.js';
-import type { KeyAndCertificate } from '../runtime/cli-deps.js';
+import type { KeyAndCertificate, Platform } from '../runtime/cli-deps.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
 
@@ -50,7 +50,13 @@ export function define(cert: Command, { deps }: CommandSetup): void {
     .option('--name <NAME>', 'name in the certificate (default: Quorate CA, with the date)')
     .action(async ({ dir, days, overwrite, name = defaultName() }: Options & { readonly name?: string }) => {
       const { makeAuthority } = await deps.loadCertificateMaker();
-      const files = write(dir, 'ca', await makeAuthority(name, days), overwrite === true);
+      const files = write(
+        await deps.loadPlatform(),
+        dir,
+        'ca',
+        await makeAuthority(name, days),
+        overwrite === true,
+      );
       deps.print(`${files.cert}  for all nodes and clients`);
       deps.print(`${files.key}  signs certificates; keep it in a safe place, not on the nodes`);
     });
@@ -71,7 +77,13 @@ export function define(cert: Command, { deps }: CommandSetup): void {
       const { issueCertificate } = await deps.loadCertificateMaker();
       const request = { name, hosts: [...new Set([...hosts, ...LOCAL_HOSTS])], days };
       const issued = await issueCertificate(readAuthority(dir), request);
-      const files = write(dir, name.replaceAll(':', '-').replace('*', '_'), issued, overwrite === true);
+      const files = write(
+        await deps.loadPlatform(),
+        dir,
+        name.replaceAll(':', '-').replace('*', '_'),
+        issued,
+        overwrite === true,
+      );
       const ca = path.join(dir, 'ca.crt');
       deps.print(`${files.cert}, ${files.key}`);
       deps.printError(`  next: copy these files and ${ca} to the node, and start it with these flags:`);
@@ -87,7 +99,7 @@ export function define(cert: Command, { deps }: CommandSetup): void {
     .action(async (name: string, { dir, days, overwrite }: Options) => {
       const { issueCertificate } = await deps.loadCertificateMaker();
       const issued = await issueCertificate(readAuthority(dir), { name, hosts: [], days });
-      const files = write(dir, `client.${name}`, issued, overwrite === true);
+      const files = write(await deps.loadPlatform(), dir, `client.${name}`, issued, overwrite === true);
       deps.print(`${files.cert}, ${files.key}`);
     });
 
@@ -139,6 +151,7 @@ function read(file: string): string {
  * fully written before either is renamed into place.
  */
 function write(
+  platform: Platform,
   dir: string,
   name: string,
   { cert, key }: KeyAndCertificate,
@@ -151,11 +164,8 @@ function write(
       next: 'pass --overwrite to replace it, or use a different --dir',
     });
   }
-  mkdirSync(dir, { recursive: true });
-  writeFileSync(`${files.key}.new`, key, { mode: 0o600 });
-  writeFileSync(`${files.cert}.new`, cert);
-  renameSync(`${files.key}.new`, files.key);
-  renameSync(`${files.cert}.new`, files.cert);
+  platform.makeDirectory(dir);
+  platform.writeFiles({ file: files.key, content: key, mode: 0o600 }, { file: files.cert, content: cert });
   return files;
 }
 

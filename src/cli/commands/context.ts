@@ -65,7 +65,10 @@ export function define(context: Command, { deps }: CommandSetup): void {
           tls: files && withAbsolutePaths(files),
           login,
         };
-        writeContexts(file, { current: name, contexts: { ...known.contexts, [name]: added } });
+        writeContexts(await deps.loadPlatform(), file, {
+          current: name,
+          contexts: { ...known.contexts, [name]: added },
+        });
         deps.print(`${name} is the current context`);
       },
     );
@@ -77,7 +80,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
       const file = await findFile();
       const known = readContexts(file);
       contextNamed(known, name);
-      writeContexts(file, { ...known, current: name });
+      writeContexts(await deps.loadPlatform(), file, { ...known, current: name });
       deps.print(`${name} is the current context`);
     });
 
@@ -89,7 +92,10 @@ export function define(context: Command, { deps }: CommandSetup): void {
       const { current, contexts } = readContexts(file);
       contextNamed({ current, contexts }, name);
       const others = Object.fromEntries(Object.entries(contexts).filter(([other]) => other !== name));
-      writeContexts(file, { current: current === name ? '' : current, contexts: others });
+      writeContexts(await deps.loadPlatform(), file, {
+        current: current === name ? '' : current,
+        contexts: others,
+      });
     });
 
   withExamples(context.command('list').description('show all contexts'), 'quorate context list')

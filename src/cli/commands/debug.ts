@@ -79,7 +79,7 @@ async function recordProfile(
     });
   await membersFor(run, node);
   const file = out ?? `quorate-node-${node}-${timeStamp()}.${isHeapProfile ? 'heap' : 'cpu'}profile`;
-  const bytes = await writeNewFile(file, async () => {
+  const bytes = await writeNewFile(run, file, async () => {
     run.printNote(`profiling node ${node} for ${durationText(askedMs)}`);
     const { gzip } = await run.call(
       'profile',
@@ -218,7 +218,7 @@ export function defineSupportBundle(bundle: Command, { cluster }: CommandSetup):
 async function writeBundle(run: CommandRun, { out }: { readonly out?: string }): Promise<void> {
   const file = out ?? `quorate-support-${timeStamp()}.tar.gz`;
   let bundle: SupportBundle = { files: new Map(), missing: [] };
-  const bytes = await writeNewFile(file, async () => {
+  const bytes = await writeNewFile(run, file, async () => {
     bundle = await collectSupportBundle(run, progressPrinter(run.deps));
     return run.deps.packArchive(bundle.files);
   });
@@ -232,7 +232,11 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
  * Creates a file that only its owner can read, and then calls `contentOf`, so a bad path fails before the slow work
  * starts. Never overwrites a file, and removes the new file if `contentOf` fails.
  */
-async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>): Promise<number> {
+async function writeNewFile(
+  run: CommandRun,
+  file: string,
+  contentOf: () => Promise<Uint8Array>,
+): Promise<number> {
   const reject = (error: NodeJS.ErrnoException): never => {
     const why = error.code === 'EEXIST' ? 'it already exists' : error.message;
     throw new QuorateError('REJECTED', `${file} can't be written: ${why}`, {
@@ -243,6 +247,7 @@ async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>):
   try {
     const content = await contentOf();
     await handle.writeFile(content).catch(reject);
+    (await run.deps.loadPlatform()).syncFile(file);
     return content.length;
   } catch (error) {
     await rm(file, { force: true });

@@ -1,5 +1,5 @@
 /** `quorate init`: creates a cluster from the nodes that are waiting to be initialized. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 
 import { QuorateError, type ErrorReason, type NodeAddresses } from '../../base/index.js';
@@ -121,14 +121,14 @@ async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<vo
   const attempt = async (): Promise<void> => {
     const clusterId = await clusterIdAtEndpoints(run);
     if (clusterId !== '') {
-      writeRecord(record, clusterId);
+      await writeRecord(run, record, clusterId);
       return run.print({ clusterId, created: false }, [`cluster ${clusterId} already exists`]);
     }
     requireNoRecord(record);
     const waitMs = Math.min(ATTEMPT_MS, Math.max(0, Math.ceil(untilMs - tty.monoMs())));
     const request = { shards, replicas, nodes, allowFewer, waitMs };
     const created = await run.call('init', request, waitMs + run.timeoutMs, interrupted);
-    writeRecord(record, created.clusterId);
+    await writeRecord(run, record, created.clusterId);
     run.print({ ...created, created: true }, describeCluster(created));
   };
   const interrupt = new Interrupt(tty);
@@ -151,9 +151,9 @@ function readRecord(file: string): string {
   return existsSync(file) ? readFileSync(file, 'utf8').trim() : '';
 }
 
-function writeRecord(file: string | undefined, clusterId: string): void {
+async function writeRecord(run: CommandRun, file: string | undefined, clusterId: string): Promise<void> {
   if (file !== undefined && readRecord(file) !== clusterId)
-    writeFileSync(file, `${clusterId}\n`, { flush: true });
+    (await run.deps.loadPlatform()).writeFiles({ file, content: `${clusterId}\n` });
 }
 
 /** Empty servers don't prove that there is no cluster, because its data may be on servers that aren't running. */

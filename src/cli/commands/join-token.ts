@@ -1,9 +1,7 @@
 /** `quorate join-token`: creates a token that lets servers join a cluster or create a new one. */
 import { randomBytes } from 'node:crypto';
-import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import { InvalidArgumentError, type Command } from 'commander';
 
-import { QuorateError } from '../../base/index.js';
 import {
   encodeTokenId,
   formatJoinToken,
@@ -51,7 +49,7 @@ async function createToken(
   const expires = new Date(expiresMs).toISOString();
   if (out === undefined) run.print({ token, expires }, [token]);
   else {
-    write(out, token);
+    (await run.deps.loadPlatform()).writeFiles({ file: out, content: `${token}\n`, mode: 0o600 });
     run.print({ file: out, expires }, [`${out}: a join token, valid until ${expires}`]);
   }
 }
@@ -60,21 +58,6 @@ function generateToken(validForMs: number): ControlMethods['joinToken']['respons
   const expiresMs = Date.now() + validForMs;
   const id = encodeTokenId(null, expiresMs, randomBytes(TOKEN_NONCE_BYTES));
   return { token: formatJoinToken({ id, key: randomBytes(SECRET_KEY_BYTES) }), expiresMs };
-}
-
-/** Replaces the file atomically, because a server may be reading it. */
-function write(file: string, token: string): void {
-  const temporary = `${file}.new`;
-  try {
-    rmSync(temporary, { force: true });
-    writeFileSync(temporary, `${token}\n`, { mode: 0o600, flag: 'wx' });
-    renameSync(temporary, file);
-  } catch (error) {
-    const why = (error as NodeJS.ErrnoException).code ?? 'unknown error';
-    throw new QuorateError('INVALID_ARGUMENT', `${file} can't be written (${why})`, {
-      next: 'choose a file in a directory that this user can write to',
-    });
-  }
 }
 
 function validMs(text: string): number {

@@ -112,8 +112,12 @@ async function runImport(run: CommandRun, given: string, flags: ImportFlags): Pr
   const onSkipped = (line: string): void => writeSkipped(skippedFile, line);
   const options = { ...flags, source, database: flags.database ?? url?.database, onSkipped };
   const onProgress = progressPrinter(run.deps);
+  const syncSkipped = async (): Promise<void> => {
+    if (flags.skippedFile !== undefined) (await run.deps.loadPlatform()).syncFile(flags.skippedFile);
+  };
   try {
-    if (flags.dryRun === true) return printEstimate(run, await estimateImport(run, options, onProgress));
+    if (flags.dryRun === true)
+      return printEstimate(run, await estimateImport(run, options, onProgress).finally(syncSkipped));
     if (flags.follow === true && 'address' in source)
       return printFollowed(
         run,
@@ -121,9 +125,9 @@ async function runImport(run: CommandRun, given: string, flags: ImportFlags): Pr
           run,
           { ...options, source, stateFileOf: await stateFileOf(run, flags) },
           onProgress,
-        ),
+        ).finally(syncSkipped),
       );
-    const result = await importKeys(run, options, onProgress);
+    const result = await importKeys(run, options, onProgress).finally(syncSkipped);
     const line = `imported ${keysText(result)} from ${result.source} in ${durationText(result.durationMs)}`;
     return printCopy(run, result, [isComplete(result) ? line : `${line}, but the copy is incomplete`]);
   } finally {
@@ -295,6 +299,7 @@ async function runExport(run: CommandRun, file: string | undefined, flags: Expor
       { ...flags, scratchPrefix, write },
       progressPrinter(run.deps),
     );
+    (await run.deps.loadPlatform()).syncFile(file);
     run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`, ...details]);
   } finally {
     // After Ctrl-C the partial file still has to be removed.

@@ -88,8 +88,11 @@ export interface CliDeps {
   loadPlatform(): Promise<Platform>;
 }
 
-/** What `quorate dev` needs from the operating system. adapters/platform/processes.ts describes each member. */
+/** What commands need from the operating system. adapters/platform/ describes each member. */
 export interface Platform {
+  writeFiles(...files: { file: string; content: string; mode?: number; temporary?: string }[]): void;
+  syncFile(file: string): void;
+  makeDirectory(directory: string): void;
   readonly STOP_SIGNALS: readonly NodeJS.Signals[];
   readonly DETACHED: SpawnOptions;
   readonly CAN_LIST_PROCESSES: boolean;

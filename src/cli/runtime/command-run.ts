@@ -196,7 +196,7 @@ async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps
   if (file === null || context === null) return deps;
   return {
     ...deps,
-    control: withNodeTracking(control, file, name),
+    control: withNodeTracking(await deps.loadPlatform(), control, file, name),
     defaultEndpoints: () => Promise.resolve(addressesOf(context)),
   };
 }

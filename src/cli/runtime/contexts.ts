@@ -5,13 +5,14 @@
  * Contexts are stored in a per-user file. Whenever a command receives the cluster's node list, it saves the addresses
  * for the next command.
  */
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { QuorateError } from '../../base/errors/index.js';
 import type { ControlClient } from '../../ports/index.js';
-import type { TlsFiles } from './cli-deps.js';
+import type { Platform, TlsFiles } from './cli-deps.js';
 import type { LoginFlags } from './arguments.js';
+import { fileErrorOf } from './failures.js';
 
 export interface Context {
   /** The gRPC addresses that the user specified. */
@@ -49,10 +50,16 @@ export function readContexts(file: string): Contexts {
 }
 
 /** Writes the contexts file, which only the current user can read. */
-export function writeContexts(file: string, contexts: Contexts): void {
-  mkdirSync(path.dirname(file), { recursive: true });
-  writeFileSync(`${file}.${process.pid}`, `${JSON.stringify(contexts, null, 2)}\n`, { mode: 0o600 });
-  renameSync(`${file}.${process.pid}`, file);
+export function writeContexts(platform: Platform, file: string, contexts: Contexts): void {
+  const content = `${JSON.stringify(contexts, null, 2)}\n`;
+  try {
+    platform.makeDirectory(path.dirname(file));
+    platform.writeFiles({ file, content, mode: 0o600, temporary: `${file}.${process.pid}` });
+  } catch (error) {
+    const next =
+      'set QUORATE_CONTEXTS to a file that this user can write, or pass --endpoint to each command';
+    throw fileErrorOf(error, next) ?? error;
+  }
 }
 
 /** Throws INVALID_ARGUMENT if there is no context of that name. */
@@ -86,13 +93,19 @@ export function addressesOf({ endpoints, nodes }: Context): readonly string[] {
 }
 
 /** Wraps the client so that it saves the node addresses from cluster responses in the context. */
-export function withNodeTracking(client: ControlClient, file: string, name: string): ControlClient {
+export function withNodeTracking(
+  platform: Platform,
+  client: ControlClient,
+  file: string,
+  name: string,
+): ControlClient {
   return {
     call: (address, method, request, deadlineMs, done) =>
       client.call(address, method, request, deadlineMs, (failure, response) => {
         if (method === 'cluster' && response !== null && 'nodes' in response) {
           const nodes = response.nodes as readonly { state: string; addresses: { grpc: string } }[];
           keepNodes(
+            platform,
             file,
             name,
             nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc),
@@ -103,9 +116,16 @@ export function withNodeTracking(client: ControlClient, file: string, name: stri
   };
 }
 
-function keepNodes(file: string, name: string, nodes: readonly string[]): void {
+function keepNodes(platform: Platform, file: string, name: string, nodes: readonly string[]): void {
   const known = readContexts(file);
   const context = known.contexts[name];
   if (context === undefined || context.nodes.join() === nodes.join()) return;
-  writeContexts(file, { ...known, contexts: { ...known.contexts, [name]: { ...context, nodes } } });
+  try {
+    writeContexts(platform, file, {
+      ...known,
+      contexts: { ...known.contexts, [name]: { ...context, nodes } },
+    });
+  } catch {
+    // The file may be read-only, as in a container. The command has found the cluster without these addresses.
+  }
 }

@@ -1,7 +1,7 @@
 /** Maps a command's failure to an exit code, and prints it as text or JSON. */
 import { CommanderError } from 'commander';
 
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { isError, QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import type { CliDeps } from './cli-deps.js';
 import { EXIT } from './exit-codes.js';
 
@@ -60,9 +60,33 @@ export function reportFailure(thrown: unknown, isJson: boolean, deps: CliDeps): 
       print(new QuorateError('INVALID_ARGUMENT', thrown.message.replace(/^error: /, '')), true, deps);
     return EXIT.usage;
   }
-  if (!QuorateError.is(thrown)) throw thrown;
-  print(thrown, isJson, deps);
-  return EXIT_BY_CODE[thrown.code] ?? EXIT.failed;
+  const error = QuorateError.is(thrown) ? thrown : fileErrorOf(thrown);
+  if (error === null) throw thrown;
+  print(error, isJson, deps);
+  return EXIT_BY_CODE[error.code] ?? EXIT.failed;
+}
+
+const WRITABLE_PATH = 'choose a path that this user can write to; in a container, mount a volume there';
+const FREE_SPACE = 'free some disk space, or choose a path on another disk';
+const CHECK_PATH = 'check the path, and that its directory exists';
+const NEXT_BY_FILE_ERROR: Readonly<Partial<Record<string, string>>> = {
+  EROFS: WRITABLE_PATH,
+  EACCES: "check this user's permissions, or choose another path",
+  EPERM: "check this user's permissions, or choose another path",
+  ENOSPC: FREE_SPACE,
+  EDQUOT: FREE_SPACE,
+  EFBIG: FREE_SPACE,
+  EIO: 'check the disk, or choose a path on another disk',
+};
+
+/** Explains an error from the file system, which is the user's to fix rather than a bug. Returns null for other errors. */
+export function fileErrorOf(thrown: unknown, next?: string): QuorateError | null {
+  if (!isError(thrown) || !('syscall' in thrown)) return null;
+  const { code = '', message } = thrown as NodeJS.ErrnoException;
+  // An error in `write` or `fsync` has no path.
+  const advice = NEXT_BY_FILE_ERROR[code] ?? ('path' in thrown ? CHECK_PATH : null);
+  if (advice === null) return null;
+  return new QuorateError('INVALID_ARGUMENT', `a file can't be used: ${message}`, { next: next ?? advice });
 }
 
 function print(error: QuorateError, isJson: boolean, deps: CliDeps): void {

@@ -116,7 +116,7 @@ describe('the directory', () => {
   it('is empty at first, and then belongs to the local cluster and stores its shape', () => {
     expect(inspectDirectory(path.join(directory, 'none'))).toEqual({ kind: 'empty' });
     expect(inspectDirectory(directory)).toEqual({ kind: 'empty' });
-    prepareDirectory(directory, SHAPE, []);
+    prepareDirectory(platform, directory, SHAPE, []);
     expect(inspectDirectory(directory)).toEqual({ kind: 'ours', shape: SHAPE });
   });
 
@@ -126,7 +126,7 @@ describe('the directory', () => {
       kind: 'foreign',
       problem: expect.stringContaining('thesis.txt'),
     });
-    prepareDirectory(directory, SHAPE, []);
+    prepareDirectory(platform, directory, SHAPE, []);
     expect(inspectDirectory(directory)).toMatchObject({ kind: 'foreign' });
   });
 
@@ -164,7 +164,7 @@ describe('the directory', () => {
   });
 
   it('has only the files of the local cluster removed by a wipe', () => {
-    prepareDirectory(directory, SHAPE, []);
+    prepareDirectory(platform, directory, SHAPE, []);
     mkdirSync(path.join(directory, 'n1'));
     writeFileSync(path.join(directory, 'n1', 'x'), '');
     writeFileSync(path.join(directory, 'keep'), '');
@@ -186,9 +186,9 @@ describe('the directory', () => {
       http: 'h',
       data: 'n1',
     };
-    writeRunning(directory, [{ ...node, pid: 2 ** 30 }]);
+    writeRunning(platform, directory, [{ ...node, pid: 2 ** 30 }]);
     expect(await findRunning(directory)).toBe(0);
-    writeRunning(directory, [node]);
+    writeRunning(platform, directory, [node]);
     expect(await findRunning(directory)).toBe(process.pid);
     await new Promise((resolve) => server.close(resolve));
     expect(await findRunning(directory)).toBe(0);
@@ -199,9 +199,9 @@ describe('the directory', () => {
     const server = createServer((socket) => socket.destroy());
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const { port } = server.address() as AddressInfo;
-    prepareDirectory(directory, SHAPE, []);
+    prepareDirectory(platform, directory, SHAPE, []);
     const addresses = { grpc: `127.0.0.1:${port}`, resp: 'r', moved: 'm', sentinel: 's', http: 'h' };
-    writeRunning(directory, [{ id: 1, pid: process.pid, ...addresses, data: 'n1' }]);
+    writeRunning(platform, directory, [{ id: 1, pid: process.pid, ...addresses, data: 'n1' }]);
     const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
     // The port check comes after the directory check, and ends the run before any node is started.
     const words = ['dev', '--data', directory, '--nodes', '1', '--base-grpc', String(port)];
@@ -216,10 +216,10 @@ describe('the directory', () => {
   });
 
   it('lists the running nodes whole, and forgets them', async () => {
-    prepareDirectory(directory, SHAPE, []);
+    prepareDirectory(platform, directory, SHAPE, []);
     const addresses = { grpc: 'g', resp: 'r', moved: 'm', sentinel: 's', http: 'h' };
     const node = { id: 1, pid: process.pid, ...addresses, data: path.join(directory, 'n1') };
-    writeRunning(directory, [node]);
+    writeRunning(platform, directory, [node]);
     expect(JSON.parse(readFileSync(path.join(directory, 'dev.json'), 'utf8'))).toEqual({ nodes: [node] });
     expect(await findRunning(directory)).toBe(0);
     forgetRunning(directory);

@@ -6,20 +6,12 @@
  *   directory as belonging to `quorate dev`.
  * - `dev.json` lists the running nodes. It exists only while the cluster is ready.
  */
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
 import path from 'node:path';
 
 import { isSystemFile } from '../../../base/index.js';
+import type { Platform } from '../../runtime/cli-deps.js';
 import { DEV_HOST, type ClusterShape } from './plan.js';
 
 /** Where `quorate dev` keeps its data by default. */
@@ -153,24 +145,26 @@ export function wipeDirectory(data: string): void {
   }
 }
 
-export function prepareDirectory(data: string, shape: ClusterShape, logFiles: readonly string[]): void {
-  mkdirSync(data, { recursive: true });
+export function prepareDirectory(
+  platform: Platform,
+  data: string,
+  shape: ClusterShape,
+  logFiles: readonly string[],
+): void {
+  platform.makeDirectory(data);
   forgetRunning(data);
-  writeWhole(path.join(data, SHAPE_FILE), `${JSON.stringify({ format: FORMAT, ...shape })}\n`);
+  const content = `${JSON.stringify({ format: FORMAT, ...shape })}\n`;
+  platform.writeFiles({ file: path.join(data, SHAPE_FILE), content });
   for (const file of logFiles) {
     if (existsSync(file) && statSync(file).size > LOG_BYTES_MAX) renameSync(file, `${file}.old`);
   }
 }
 
-export function writeRunning(data: string, nodes: readonly RunningNode[]): void {
-  writeWhole(path.join(data, RUNNING_FILE), `${JSON.stringify({ nodes }, null, 2)}\n`);
+export function writeRunning(platform: Platform, data: string, nodes: readonly RunningNode[]): void {
+  const content = `${JSON.stringify({ nodes }, null, 2)}\n`;
+  platform.writeFiles({ file: path.join(data, RUNNING_FILE), content });
 }
 
 export function forgetRunning(data: string): void {
   rmSync(path.join(data, RUNNING_FILE), { force: true });
-}
-
-function writeWhole(file: string, text: string): void {
-  writeFileSync(`${file}.tmp`, text);
-  renameSync(`${file}.tmp`, file);
 }

@@ -108,6 +108,7 @@ async function prepare(options: DevOptions, platform: Platform): Promise<Prepare
   if (taken !== null) return { ...taken, exitCode: EXIT_CODES.port_in_use };
   if (options.fresh && directory.kind === 'ours') wipeDirectory(options.data);
   prepareDirectory(
+    platform,
     options.data,
     isInMemory ? (stored ?? decided.shape) : decided.shape,
     nodes.map((node) => node.logFile),
@@ -217,6 +218,7 @@ class LocalCluster {
     this.phase = 'ready';
     this.wasReady = true;
     writeRunning(
+      this.deps.platform,
       this.options.data,
       this.children.map(({ node, pid }, i) => ({
         id: ready[i]?.nodeId ?? node.number,
