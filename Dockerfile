@@ -16,7 +16,8 @@ RUN node scripts/build.mjs && npx tsx scripts/dependencies/write-sbom.ts
 RUN npm pkg delete devDependencies peerDependenciesMeta && npm prune
 
 FROM node:26-trixie-slim
-ENV NODE_ENV=production QUORATE_DATA=/data
+# `container` makes a server warn if it listens only on the container's loopback address.
+ENV NODE_ENV=production QUORATE_DATA=/data container=oci
 WORKDIR /quorate
 COPY --from=build /quorate/package.json ./
 COPY --from=build /quorate/node_modules node_modules

@@ -21,6 +21,7 @@ import { InputBudget, MetricsRegistry } from '../base/index.js';
 import type { ProxyRequest } from '../cli/index.js';
 import type { ByteStream, HttpResponse, StreamHandler } from '../ports/index.js';
 import { PROXY_DEFAULTS, RespProxy } from '../proxy/index.js';
+import { isHiddenInContainer } from '../settings/index.js';
 
 const HTTP_CONNECTIONS_MAX = 64;
 const HTTP_BYTES_MAX = 4 * 1024 * 1024;
@@ -56,6 +57,12 @@ export async function runProxy(request: ProxyRequest): Promise<string> {
     const http = request.http && (await serveHttp(request.http, proxy, metrics));
     const { address, close } = await listen(request, (stream) => proxy.accept(stream));
     logger.info('the proxy is listening', { address, http, nodes: request.options.seeds });
+    // A pod's containers share their loopback address, which is how a sidecar is meant to be reached.
+    const isForOwnPod = request.listen.includes('/') || process.env['KUBERNETES_SERVICE_HOST'] !== undefined;
+    if (!isForOwnPod && isHiddenInContainer([address], process.env)) {
+      const next = "share the application's network with this container, or pass --listen 0.0.0.0:PORT";
+      logger.warn("clients outside this container can't reach the proxy's loopback address", { next });
+    }
     logger.info('the proxy is stopping', { why: await stopRequest });
     close();
     await new Promise<void>((resolve) => proxy.stop(resolve));

@@ -54,6 +54,7 @@ import {
   checkMemory,
   copySettings,
   describeRespListener,
+  isHiddenInContainer,
   JOIN_TOKEN_VARIABLE,
   memoryPlan,
   withoutSecrets,
@@ -77,6 +78,10 @@ import { processesOf, runSupervisor } from './supervisor.js';
  */
 const REPORT_READY_MS = 1_000;
 const REPORT_STARTING_MS = 100;
+
+const HIDDEN_IN_CONTAINER =
+  "this server listens only on its container's loopback address, so clients can't reach it through a published port; " +
+  'add --grpc 0.0.0.0:7600 --advertise-host HOST, and either TLS or --insecure (docs/operations/deployment.md#run-in-docker)';
 
 /** Runs a server until it stops, and resolves with the exit code. */
 export async function runServer(request: ServerRequest): Promise<number> {
@@ -121,7 +126,12 @@ async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number
       process.stderr.write(`quorate: ${problem}\n`);
       return EXIT_CODES.usage;
     }
-    own = { ...loaded, warnings: [...loaded.warnings, ...warnings] };
+    const { grpc, resp } = loaded.settings;
+    const isHidden = isHiddenInContainer([grpc, ...resp.map(({ address }) => address)], process.env);
+    own = {
+      ...loaded,
+      warnings: [...loaded.warnings, ...warnings, ...(isHidden ? [HIDDEN_IN_CONTAINER] : [])],
+    };
     if (processes.numbers.length > 1) return runSupervisor(own, processes, parent);
     own = { ...own, settings: await withFreePorts({ ...loaded.settings, processes: 1 }) };
   }

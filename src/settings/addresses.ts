@@ -52,6 +52,19 @@ export function isLocalNode({ grpc, peer, advertiseHost }: NodeSettings): boolea
   return addresses.every((address) => isLoopback(splitAddress(address).host));
 }
 
+/**
+ * Whether the process runs in a container, and listens on these addresses only for that container. Published ports then
+ * lead nowhere, although the health check passes. The image sets the variable `container`, as Podman and systemd do.
+ */
+export function isHiddenInContainer(
+  addresses: readonly string[],
+  environment: Readonly<Record<string, string | undefined>>,
+): boolean {
+  return (
+    Boolean(environment['container']) && addresses.every((address) => isLoopback(splitAddress(address).host))
+  );
+}
+
 /** Whether the host means "all interfaces", which a node can listen on but other nodes can't connect to. */
 export function isUnspecified(host: string): boolean {
   return /^0+(\.0+){0,3}$/.test(host) || /^[0:]*:[0:]*(\.?0)*$/.test(host);

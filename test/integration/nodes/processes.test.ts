@@ -14,6 +14,7 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 const KEYS = Array.from({ length: 30 }, (_, i) => `key-${i}`);
 
@@ -68,7 +69,8 @@ it('a process that is killed is started again', async () => {
   await expectAllKeys();
 });
 
-it('both probes fail while a process hangs', async () => {
+it('both probes fail while a process hangs', async (context) => {
+  skipWithout('a Unix shell', context);
   const probes = () =>
     Promise.all(
       ['healthz', 'readyz'].map(async (page) => {
