@@ -53,7 +53,9 @@ export const nodeFiles: Files = {
   },
 
   makeDirectory(directory, done) {
-    fs.mkdir(directory, { recursive: true, mode: 0o700 }, (error) => done(error));
+    fs.mkdir(directory, { recursive: true, mode: 0o700 }, (error) =>
+      error?.code === 'ENOENT' ? findCause(directory, error, done) : done(error),
+    );
   },
 
   rename(from, to, done) {
@@ -215,4 +217,13 @@ function nameOf(uid: number): string {
   } catch {
     return String(uid);
   }
+}
+
+/** Node's recursive `mkdir` reports a read-only file system as ENOENT, which would be taken for a faulty disk. */
+function findCause(directory: string, fallback: Error, done: Done): void {
+  fs.access(directory, constants.W_OK, (error) => {
+    const parent = path.dirname(directory);
+    if (error?.code === 'ENOENT' && parent !== directory) findCause(parent, fallback, done);
+    else done(error ?? fallback);
+  });
 }
