@@ -144,13 +144,16 @@ function sendToShards(c: CommandContext, command: Command): void {
 
 function sendToAllShards(c: CommandContext, command: Command, join: Join): void {
   const { gateway, scratch } = c.server;
-  const shards = c.routing.keyspaceShards();
+  const anyReplica = c.client.readOnly && !command.isWrite;
+  const shards = c.routing.keyspaceShards(anyReplica);
   if (shards.length === 0) return replyForNoShard(c, join);
   // A stored reply needs one result, which doesn't depend on the number of shards.
   const isStored = c.client.resumable !== null && (command.isWrite || c.client.transaction.isRunning);
   // Concurrent swaps need the same order in all shards.
   if (command.name === 'swapdb' || isStored) return c.submit(ACROSS_SHARDS, 0);
-  c.startScan(new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards));
+  c.startScan(
+    new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards, anyReplica),
+  );
 }
 
 /**

@@ -83,10 +83,13 @@ export class ListenerRouting {
    * The shards that commands on the whole keyspace cover (DBSIZE, FLUSHALL, SCAN, KEYS, RANDOMKEY). Empty while the shard
    * map is unknown, and on a `moved` listener of a node that leads no shard. Every node covers a shard whose leader it
    * doesn't know. Otherwise a FLUSHALL that is sent to all nodes during an election would succeed and leave keys behind.
+   * With `anyReplica`, a node that is listed as a replica covers the shards that it follows.
    */
-  keyspaceShards(): readonly ShardRange[] {
+  keyspaceShards(anyReplica: boolean): readonly ShardRange[] {
     const shards = this.gateway.shards();
     if (this.mode === 'forward') return shards;
+    const followed = anyReplica ? followedShards(this.directory) : [];
+    if (followed.length > 0) return shards.filter(({ shard }) => followed.includes(shard));
     return shards.filter(({ shard }) => {
       const leader = this.directory.leaderOf(shard);
       return leader === 0 || leader === this.directory.nodeId;
@@ -133,6 +136,17 @@ export class ListenerRouting {
     const address = respAddressOf(directory, leader, 'moved');
     return address === null ? SLOT_DOWN_TEXT : `MOVED ${slot} ${address.host}:${address.port}`;
   }
+}
+
+/**
+ * The shards of which CLUSTER SLOTS lists this node as a replica (commands/cluster-topology.ts). Cluster clients expect a
+ * replica to have its shards' keys and keyspace notifications.
+ */
+export function followedShards(directory: ClusterDirectory): GroupId[] {
+  const { nodeId } = directory;
+  const { shards } = directory.map();
+  if (shards.some(({ id }) => directory.leaderOf(id) === nodeId)) return [];
+  return shards.filter(({ replicas }) => replicas.some(({ node }) => node === nodeId)).map(({ id }) => id);
 }
 
 /** Returns the address of a node's listener of this kind, or null if the node doesn't have or doesn't advertise one. */

@@ -63,7 +63,7 @@ function runScan(c: CommandContext): void {
   const { digest } = gateway.placements;
   const changeCount = routingChanges % CURSOR_CHANGE_COUNTS;
   if (isNodeScope && (options.cursor === 0 || (!given.isWidened && given.changeCount === changeCount))) {
-    const ledShards = c.routing.keyspaceShards();
+    const ledShards = c.routing.keyspaceShards(c.client.readOnly);
     // A scan finishes its current shard even if another node now leads it. Otherwise keys would be missed.
     const shard =
       options.cursor === 0 ? ledShards[0] : gateway.shards().find((each) => hasSlot(each, given.firstSlot));
@@ -182,7 +182,7 @@ export const SCAN_COMMAND: NodeCommand = { name: 'scan', run: runScan };
 
 function runKeys(c: CommandContext): void {
   const pattern = patternAt(c.args, 1);
-  const shards = c.routing.keyspaceShards();
+  const shards = c.routing.keyspaceShards(c.client.readOnly);
   if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern, c.server.gateway.gathering));
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   writeArray(c.beginReply(), 0);
@@ -190,7 +190,7 @@ function runKeys(c: CommandContext): void {
 }
 
 function runRandomKey(c: CommandContext): void {
-  const shards = c.routing.keyspaceShards();
+  const shards = c.routing.keyspaceShards(c.client.readOnly);
   const { entropy, gateway } = c.server;
   if (shards.length > 0) {
     return c.startScan(new RandomKeyScan(c, shards, entropy.below(shards.length), entropy.u32()));
@@ -257,7 +257,7 @@ class RandomKeyScan extends MultiShardScan {
     const { c } = this;
     if (c === null || c.server.directory.map().routingVersion === this.routingVersion) return false;
     this.routingVersion = c.server.directory.map().routingVersion;
-    this.shards = c.routing.keyspaceShards();
+    this.shards = c.routing.keyspaceShards(c.client.readOnly);
     this.askedShards = 0;
     return this.shards.length > 0;
   }

@@ -14,7 +14,8 @@
  *
  * All shard leaders send their changes to a node, which turns them into notifications for its own clients. A listener
  * with `routing=moved` serves Redis Cluster clients, which subscribe on every node. To avoid duplicates, those clients
- * get only the notifications of the shards that this node leads.
+ * get only the notifications of the shards that this node leads. A node that is listed as a replica notifies them of the
+ * shards that it follows, as in Redis, because ioredis subscribes on one node of any role.
  *
  * A missing key is no change, so the node that looked it up sends it: `keyMisses` has (u8 database | u16 length | key)…
  * An empty one means that misses were dropped.
@@ -51,6 +52,8 @@ import {
   type Interests,
   type MessageBus,
 } from '../../../bus/index.js';
+import type { ClusterDirectory } from '../../../topology/index.js';
+import { followedShards } from '../listener-routing.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
 
@@ -227,6 +230,7 @@ function* fieldMessagesOf(
 
 export interface KeyspaceNotificationsDeps {
   readonly changes: KeyChanges;
+  readonly directory: ClusterDirectory;
   readonly bus: MessageBus;
   readonly interests: Interests;
   readonly observers: KeyObservers;
@@ -350,17 +354,18 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
     this.batch.bytes(fields);
   }
 
-  onKeyChangesEnd(_shard: GroupId, isLedHere: boolean): void {
+  onKeyChangesEnd(shard: GroupId, isLedHere: boolean): void {
     if (this.batch.length === 0) return;
     const changes = this.batch.take();
     this.batch.reset();
-    this.batches.add(this.notify(changes, this.deps.keyspaceEvents(), isLedHere), changes.length);
+    const isListedHere = isLedHere || followedShards(this.deps.directory).includes(shard);
+    this.batches.add(this.notify(changes, this.deps.keyspaceEvents(), isListedHere), changes.length);
   }
 
-  private *notify(changes: Uint8Array, events: string, isLedHere: boolean): Job {
+  private *notify(changes: Uint8Array, events: string, isListedHere: boolean): Job {
     const deliver = (channel: Uint8Array, message: Uint8Array): void => {
       if (this.subscriptions.isOverloaded) this.onOverload();
-      else this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
+      else this.subscriptions.deliver('channel', channel, message, null, !isListedHere);
     };
     const send = ({ database, key }: Change, name: Uint8Array): void => {
       if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);

@@ -65,6 +65,7 @@ export class AllShardsCommand implements QueryingCommand {
     private readonly command: Command,
     private readonly request: Uint8Array,
     shards: readonly SlotRange[],
+    private readonly anyReplica: boolean,
   ) {
     this.cursorCount = this.activeCursors = shards.length;
     this.unasked = [...shards].reverse();
@@ -127,7 +128,8 @@ export class AllShardsCommand implements QueryingCommand {
       putFailed(w, 'STALE_MAP', 'keys moved between shards while the command was running', 0);
       return void this.results.push(w.view());
     }
-    if (!isExact && (!hasSamePlacements || !command.isWrite)) shards = [...this.routing.keyspaceShards()];
+    if (!isExact && (!hasSamePlacements || !command.isWrite))
+      shards = [...this.routing.keyspaceShards(this.anyReplica)];
     this.unasked = shards.reverse();
     this.placements = gateway.placements;
     this.left = [];

@@ -140,6 +140,17 @@ describe('a moved listener', () => {
     expect(ask(moved, 'DBSIZE')).toBe(':0\r\n');
   });
 
+  it('covers the shards that it follows after READONLY, if it is listed as a replica', () => {
+    for (const shard of [1, 3]) ask(forward, 'SET', keyOf(shard), 'v');
+    ask(moved, 'READONLY');
+    expect(ask(moved, 'DBSIZE')).toBe(':1\r\n');
+    harness.directory.leaders.set(3, 1);
+    expect(ask(moved, 'FLUSHALL')).toBe('+OK\r\n');
+    expect(ask(moved, 'DBSIZE')).toBe(':2\r\n');
+    expect(ask(moved, 'KEYS', '*')).toMatch(/^\*2/);
+    expect(ask(moved, 'SCAN', '0')).toContain(keyOf(1));
+  });
+
   it('also covers a shard without a leader, which no other node would', () => {
     for (const shard of [1, 2]) ask(forward, 'SET', keyOf(shard), 'v');
     harness.directory.leaders.delete(1);

@@ -41,8 +41,9 @@ describe('keyspace notifications', () => {
     expect(news.map((read) => read())).toEqual([expected, expected]);
   });
 
-  it('reach a cluster client once, although it subscribes at every node', () => {
+  it('reach a cluster client once, although it subscribes at every leader', () => {
     const [w, plain] = subscribed('E$');
+    for (const id of [1, 2]) w.node(id).directory.leaders.set(1, 2); // not the shard of `k`
     const news = [1, 2].map((id) => {
       const stream = w.node(id).connect(true, 'moved');
       w.ask(id, stream, 'PSUBSCRIBE __key*\r\n');
@@ -52,6 +53,15 @@ describe('keyspace notifications', () => {
     const event = push('__keyevent@0__:set', 'k');
     expect(news.map((read) => read())).toEqual([event, '']);
     expect(plain.map((read) => read())).toEqual([event, event]);
+  });
+
+  it('reach a cluster client at a node that is listed as a replica', () => {
+    const [w] = subscribed('E$');
+    const stream = w.node(2).connect(true, 'moved');
+    w.ask(2, stream, 'PSUBSCRIBE __key*\r\n');
+    const news = newsOf(stream);
+    w.ask(2, w.connect(2), 'SET k 1\r\n');
+    expect(news()).toBe(push('__keyevent@0__:set', 'k'));
   });
 
   it('are limited to the classes in the setting', () => {
