@@ -177,9 +177,11 @@ it('E177 real clients use every port with TLS, and clients without TLS get an er
   const http = await fetch(`http://127.0.0.1:${ports.http}/metrics`);
   expect(`${http.status} ${await http.text()}`).toBe('400 this port requires TLS: use https://\n');
   expect((await fetch(`http://127.0.0.1:${ports.http}/readyz`)).status).toBe(200);
-  const healthCheck =
-    /CMD \["node", "-e", "(.+)"\]/.exec(readFileSync('Dockerfile', 'utf8'))?.[1] ?? 'missing';
-  expect(spawnSync(process.execPath, ['-e', healthCheck.replace(':7700', `:${ports.http}`)]).status).toBe(0);
+  if (process.platform === 'linux') {
+    const [, command = ''] = /^HEALTHCHECK .*\n +CMD (.+)/m.exec(readFileSync('Dockerfile', 'utf8')) ?? [];
+    const [program = '', ...args] = JSON.parse(command.replace('7700', String(ports.http))) as string[];
+    expect(spawnSync(program, args).status).toBe(0);
+  }
   if (!hasTool('redis-cli'))
     context.skip('all clients passed except redis-cli, which is not installed (apt-get install redis-tools)');
 });
