@@ -22,7 +22,7 @@ export {
   scavengeOnMainThread,
   limitDeadBuffers,
 } from './process/garbage-collection.js';
-export { createProcessMemory } from './process/process-memory.js';
+export { createProcessMemory, limitMemory } from './process/process-memory.js';
 export { inlineSmallFunctions } from './process/compiler.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelLog } from './disk/level-store.js';

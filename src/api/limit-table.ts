@@ -374,6 +374,13 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     metric: 'connections_rejected_total{reason="limit"}',
   },
   {
+    name: 'connection_memory',
+    what: "A node's Redis and gRPC connections together",
+    value: { fixed: '[As many as fit](../operations/sizing.md#clients) into the memory limit', why: MEMORY },
+    effect: 'New connections are rejected',
+    metric: 'connections_rejected_total{reason="memory"}',
+  },
+  {
     name: 'grpc_calls',
     what: "A gRPC connection's concurrent calls",
     value: { setting: 'limits.grpcStreamsMax' },

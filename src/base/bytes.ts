@@ -4,6 +4,7 @@
  * Reuse a writer with `reset`, so that hot paths don't allocate per command. The reader never reads past its end. It
  * throws `ShortBytesError` instead, which decoders report as malformed input.
  */
+import { allocateBytes } from './allocations.js';
 
 export class ShortBytesError extends Error {
   override readonly name = 'ShortBytesError';
@@ -45,7 +46,7 @@ export function copyInto(
 
 /** Returns a copy of `source[start, end)`. `slice` won't do, because Node's Buffer overrides it to share memory. */
 export function copyBytes(source: Uint8Array, start = 0, end = source.length): Uint8Array {
-  const copy = new Uint8Array(end - start);
+  const copy = allocateBytes(end - start);
   copyInto(copy, 0, source, start, end);
   return copy;
 }
@@ -66,7 +67,7 @@ export class Slab {
     const count = end - start;
     if (count > SLAB_BYTES / 4) return copyBytes(source, start, end);
     if (this.usedBytes + count > this.bytes.length) {
-      this.bytes = new Uint8Array(SLAB_BYTES);
+      this.bytes = allocateBytes(SLAB_BYTES);
       this.usedBytes = 0;
     }
     const at = this.usedBytes;
@@ -95,7 +96,7 @@ export class ByteWriter {
   length = 0;
 
   constructor(capacity = 256) {
-    this.buffer = new Uint8Array(capacity);
+    this.buffer = allocateBytes(capacity);
   }
 
   reset(): void {
@@ -113,7 +114,7 @@ export class ByteWriter {
     // Don't keep doubling for one large field. New memory is zero-filled, so that could take twice as long.
     if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
     while (capacity < needed) capacity *= 2;
-    const grown = new Uint8Array(capacity);
+    const grown = allocateBytes(capacity);
     grown.set(this.buffer.subarray(0, this.length));
     this.buffer = grown;
   }
@@ -434,7 +435,7 @@ export function equalBytes(
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;
   for (const part of parts) length += part.length;
-  const whole = new Uint8Array(length);
+  const whole = allocateBytes(length);
   let at = 0;
   for (const part of parts) {
     whole.set(part, at);
@@ -455,8 +456,8 @@ export class Scratch {
 
   /** Returns `count` bytes, not zeroed, which are valid until the next call. */
   take(count: number): Uint8Array {
-    if (count > this.keptBytesMax) return new Uint8Array(count);
-    if (count > this.kept.length) this.kept = new Uint8Array(Math.min(this.keptBytesMax, count * 2));
+    if (count > this.keptBytesMax) return allocateBytes(count);
+    if (count > this.kept.length) this.kept = allocateBytes(Math.min(this.keptBytesMax, count * 2));
     return this.kept.subarray(0, count);
   }
 }

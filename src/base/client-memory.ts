@@ -5,6 +5,7 @@
  * ends apply backpressure. If that doesn't help, the largest consumers are evicted, except for those whose clients are
  * still reading.
  */
+import { ALLOCATIONS } from './allocations.js';
 import type { InputBudget } from './input-budget.js';
 
 /** How often consumers are checked while the budget is exceeded, or something is waiting for memory. */
@@ -71,6 +72,8 @@ export class ClientMemory {
   /** The number of consumers that were evicted. */
   evictedCount = 0;
   limitBytes: number;
+  /** The probable size of the values that Redis clients are reading. Their windows maintain it. */
+  expectedBytes = 0;
   private accountedBytes = 0;
   private readonly accounts = new Set<MemoryAccount>();
   /** The largest account, as of the last check or the last growth of an account. */
@@ -135,9 +138,18 @@ export class ClientMemory {
     return this.pressureBytes + bytes <= this.limitBytes || this.bytes <= this.limitBytes * ANY_SIZE_SHARE;
   }
 
-  /** Like `hasRoomFor`, but always true for a short result. */
+  /** Like `hasRoomFor`, but true for a short result, unless the process is near its memory limit. */
   admits(bytes: number): boolean {
+    if (ALLOCATIONS.isShort) return false;
     return bytes < CHECKED_RESULT_BYTES_MIN || this.hasRoomFor(bytes);
+  }
+
+  /**
+   * Whether a client that already expects `ownBytes` may begin another read. Otherwise thousands of clients could each have
+   * a whole pipeline read, only for the results to be dropped, and other clients' reads would wait behind all of them.
+   */
+  mayExpectMore(ownBytes: number): boolean {
+    return ownBytes < CHECKED_RESULT_BYTES_MIN || this.pressureBytes + this.expectedBytes <= this.limitBytes;
   }
 
   /** Makes room for a reply, and calls `retry` once, when it is worth asking `hasRoomFor` again. */

@@ -1,5 +1,6 @@
 /** Any module may use this code, and it depends on no other module. It is pure, with no clock, randomness or I/O. */
 export * from './addresses/index.js';
+export * from './allocations.js';
 export * from './assert.js';
 export * from './backoff.js';
 export * from './bounded-queue.js';

@@ -5,6 +5,7 @@
  * mapped memory. So a large command is shared instead of copied where possible, and otherwise its new buffer is written
  * a slice at a time.
  */
+import { noteAllocation } from './allocations.js';
 import { ByteWriter, copyBytes, EMPTY_BYTES, type Slab } from './bytes.js';
 
 /** A command or frame above this size is large. It must not be modified once it has been passed on. */
@@ -51,6 +52,7 @@ export class PreparedBuffer {
   writeSlice(): void {
     const { bytes, source, sourceAt, writtenBytes: from } = this;
     const to = (this.writtenBytes = Math.min(bytes.length, from + BUFFER_SLICE_BYTES));
+    noteAllocation(to - from);
     for (let at = from; at < to; at += PAGE_BYTES) bytes[at] = 0;
     const start = Math.max(from, sourceAt);
     if (start < to) bytes.set(source.subarray(start - sourceAt, to - sourceAt), start);

@@ -27,9 +27,23 @@ export interface ByteStream {
   end(): void;
   /** Closes the stream immediately. */
   destroy(): void;
+  /** Like `destroy`, but also discards what the operating system hasn't sent yet. */
+  reset?(): void;
+}
+
+/** A client's connection, as seen by a server that is near its memory limit. */
+export interface ClientHolder {
+  /** An estimate of the size of the connection's requests and replies. */
+  readonly heldBytes: number;
+  /** Closes the connection, and drops what it holds. */
+  disconnect(): void;
+  /** Stops reading for a while. It is needed if one read can allocate far more than its size. */
+  pauseFor?(ms: number): void;
 }
 
 export interface StreamHandler {
+  /** Present if the server may disconnect this client near its memory limit. */
+  readonly holder?: ClientHolder;
   /** The handler takes ownership of the bytes, and the stream never modifies them again. */
   onData(bytes: Uint8Array): void;
   onDrain(): void;

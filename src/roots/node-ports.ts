@@ -47,6 +47,7 @@ import {
   isLocalNode,
   memoryPlan,
   processCount,
+  type ConnectionRoom,
   type NodeSettings,
 } from '../settings/index.js';
 
@@ -75,6 +76,8 @@ export interface NodePortsDeps extends Pick<
    * The environment with the OpenTelemetry variables and possibly the join token. The token is deleted once it is read.
    */
   readonly environment: Record<string, string | undefined>;
+  /** Absent in an embedded node, whose memory belongs to the application. */
+  readonly connectionRoom?: () => ConnectionRoom;
   /** Called for each connection that a listener accepts. Returns false if it has closed the connection. */
   readonly admit?: (socket: Socket) => boolean;
 }
@@ -133,6 +136,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
   const openFiles = openFilesPlan(openFilesLimit());
   const clients = new ClientSockets({
     clientsMax: openFiles.clientsMax,
+    room: deps.connectionRoom,
     openFilesMax: openFiles.limit,
     metrics,
     logger,
@@ -186,7 +190,9 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
         (each) => each.address === address && each.routing === 'sentinel',
       );
       const rejection = isPlain ? TOO_MANY_CLIENTS : null;
-      return admit('resp', socket) && clients.admit(isSentinel ? 'sentinel' : 'resp', socket, rejection);
+      return (
+        admit('resp', socket) && clients.admit(isSentinel ? 'sentinel' : 'resp', socket, rejection, !isPlain)
+      );
     }, tls.respAt),
     http: createHttpListeners({
       connectionsMax: openFiles.httpConnectionsMax,
@@ -202,7 +208,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     rpcServer: createGrpcServer({
       limits: settings.limits,
       metrics,
-      admit: (socket) => admit('grpc', socket) && clients.admit('grpc', socket, null),
+      admit: (socket) => admit('grpc', socket) && clients.admit('grpc', socket, null, tls.grpc !== null),
       input,
       clientMemory,
       protect: tls.grpc,

@@ -17,6 +17,7 @@ import {
   endOnUncaught,
   fatalReasonOf,
   limitDeadBuffers,
+  limitMemory,
   loadNodeCertificates,
   collectOldGenerationRarely,
   collectWhenIdle,
@@ -52,6 +53,7 @@ import { recoverMeta, type MetaRecovery } from '../replicas/index.js';
 import type { CancelTimer, Diagnostics } from '../ports/index.js';
 import {
   checkMemory,
+  connectionRoom,
   copySettings,
   describeRespListener,
   isHiddenInContainer,
@@ -251,7 +253,16 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     packArchive: (files, done) =>
       void import('../adapters/tar/index.js').then((tar) => tar.packArchive(files)).then(done, done),
   };
+  const processMemory = createProcessMemory(
+    () => settings.internal.memoryLimitBytes || recentMachineMemoryBytes() / nodesHere(),
+    (ownBytes) => supervised?.channel.shareResidentBytes(ownBytes) ?? ownBytes,
+  );
+  const processes = processCountHere(settings);
+  const ownsGroup = settings.internal.memoryLimitBytes === 0 && nodesHere() === 1;
+  const limiter = limitMemory(processMemory, { processes, ownsGroup, logger });
   const ports = createNodePorts(settings, {
+    connectionRoom: () =>
+      connectionRoom(settings, processMemory.limitBytes() / processes, limiter.countsSockets),
     requestLog,
     clock: systemClock,
     timers: systemTimers,
@@ -264,10 +275,6 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   });
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
   const serverProblem = (): string => supervised?.channel.serverProblem ?? '';
-  const processMemory = createProcessMemory(
-    () => settings.internal.memoryLimitBytes || recentMachineMemoryBytes() / nodesHere(),
-    (ownBytes) => supervised?.channel.shareResidentBytes(ownBytes) ?? ownBytes,
-  );
   const node = createNode(
     { ...ports, diagnostics, isServerStarting, serverProblem, processMemory },
     settings,
@@ -316,6 +323,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
         tls.stop();
         stopSampling();
         stopCpuSampling();
+        limiter.stop();
         ports.controlClient.close();
         if (ports.tracer === undefined) done(true);
         else ports.tracer.flush(() => done(true));

@@ -28,11 +28,14 @@ export {
 export { isLabels, weightInHundredths } from './schema.js';
 export {
   checkMemory,
+  clientCeilingBytes,
+  connectionRoom,
   defaultMemoryMax,
   feedBytesMax,
   memoryPlan,
   residentBytesBound,
   tailBytesMax,
+  type ConnectionRoom,
   type MemoryPlan,
 } from './memory.js';
 export { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';

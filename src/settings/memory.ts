@@ -201,6 +201,42 @@ export function residentBytesBound(
   return Math.floor((memoryMax || Infinity) * BY_STORAGE[storage].factor + processes * processBytes);
 }
 
+/**
+ * Above this use, a server collects garbage and disconnects clients (docs/decisions/0176-clients-near-the-limit.md).
+ * The rest of the limit is for what each process allocates before that takes effect.
+ */
+export function clientCeilingBytes(limitBytes: number, processes: number): number {
+  const marginBytes = Math.min(limitBytes / 8, 64 * MIB + limitBytes / 16);
+  return limitBytes - Math.max(processes * 48 * MIB, marginBytes);
+}
+
+/** What a process takes without data, clients and code. */
+const IDLE_PROCESS_BYTES = 112 * MIB;
+/** What Linux accepts on a new connection before the node has read any of it. */
+const RECEIVE_BUFFER_BYTES = 128 * 1024;
+
+export interface ConnectionRoom {
+  /** The memory for open connections, without their requests and replies. */
+  readonly bytesMax: number;
+  readonly countMax: number;
+}
+
+/**
+ * How many client connections fit into a process's memory. If the kernel's buffers count toward the limit
+ * (`countsSockets`), all clients must be able to send at once, because a node can't stop them.
+ */
+export function connectionRoom(
+  { storage, memory }: NodeSettings,
+  availableBytes: number,
+  countsSockets: boolean,
+): ConnectionRoom {
+  const bytesMax = availableBytes / 8;
+  const dataBytes =
+    memory.max === 'auto' ? 0 : memory.max * (storage === 'disk' ? 1 : BY_STORAGE.memory.factor);
+  const spareBytes = Math.max(availableBytes / 4, availableBytes - dataBytes - IDLE_PROCESS_BYTES);
+  return { bytesMax, countMax: countsSockets ? Math.floor(spareBytes / RECEIVE_BUFFER_BYTES) : Infinity };
+}
+
 export interface MemoryCheck {
   /** Why the server must not start, or null if it can. */
   readonly problem: string | null;

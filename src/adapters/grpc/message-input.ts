@@ -8,7 +8,14 @@
  */
 import { unzip, unzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
-import { EMPTY_BYTES, SMALL_INPUT_BYTES, type InputBudget, type PartialInput } from '../../base/index.js';
+import {
+  allocateBytes,
+  EMPTY_BYTES,
+  noteAllocation,
+  SMALL_INPUT_BYTES,
+  type InputBudget,
+  type PartialInput,
+} from '../../base/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import type { RequestReader } from './internals.js';
 
@@ -55,6 +62,7 @@ export class MessageInput implements PartialInput {
 
   add(bytes: Uint8Array, isLast: boolean): void {
     if (this.isStopped) return;
+    noteAllocation(bytes.length);
     this.receivedBytes += bytes.length;
     this.isComplete = isLast;
     const isBorrowed = this.start === this.end;
@@ -78,6 +86,10 @@ export class MessageInput implements PartialInput {
   resume(): void {
     this.isPaused = false;
     this.deliver();
+  }
+
+  get heldBytes(): number {
+    return this.held.length;
   }
 
   get holdsInput(): boolean {
@@ -111,7 +123,7 @@ export class MessageInput implements PartialInput {
   }
 
   private moveTo(capacityBytes: number): void {
-    const moved = new Uint8Array(capacityBytes);
+    const moved = allocateBytes(capacityBytes);
     moved.set(this.held.subarray(this.start, this.end));
     this.held = moved;
     this.end -= this.start;
@@ -244,6 +256,7 @@ let isBusy = false;
 function inflateNow(bytes: Uint8Array, bytesMax: number): Inflated | null {
   if (bytes.length > AT_ONCE_BYTES_MAX) return null;
   try {
+    noteAllocation(AT_ONCE_BYTES_MAX);
     return plainBytes(unzipSync(bytes, { maxOutputLength: Math.min(bytesMax, AT_ONCE_BYTES_MAX) }));
   } catch (error) {
     const failure = failureOf(error);
@@ -265,6 +278,7 @@ function runNext(): void {
   isBusy = true;
   unzip(job.bytes, { maxOutputLength: job.bytesMax, chunkSize: 256 * 1024 }, (error, result) => {
     isBusy = false;
+    if (error === null) noteAllocation(result.length);
     if (waiting.delete(job)) job.done(error === null ? plainBytes(result) : failureOf(error));
     runNext();
   });

@@ -6,7 +6,7 @@
  */
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { Metadata, status, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
-import { EMPTY_BYTES, type InputBudget } from '../../base/index.js';
+import { EMPTY_BYTES, noteAllocation, type InputBudget } from '../../base/index.js';
 import type { Caller, CallHandlers, MessageStreamHandler, WriteListener } from '../../ports/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import { RequestReader } from './internals.js';
@@ -45,6 +45,10 @@ export interface CallConnection {
   readonly isCutOff: boolean;
   /** An upper bound on the unsent results of writes, which are exempt from the size limits (`CallerOutput.keep`). */
   readonly keptBytes: number;
+  /** The open calls. Each adds and removes itself. */
+  readonly calls: Set<ServerCall>;
+  /** Set once a response has had a `WriteListener`, which relies on the operating system to deliver it. */
+  hasReportedWrites: boolean;
   onLogin(): void;
   /** Counts queued responses. */
   countOutput(bytes: number): void;
@@ -82,6 +86,7 @@ export class ServerCall implements MessageReceiver {
   ) {
     const reader = new RequestReader(stream);
     this.input = new MessageInput(this, reader, connection.options.input);
+    connection.calls.add(this);
     const unused = (): void => undefined;
     call.start({
       onReceiveMetadata: unused,
@@ -107,6 +112,11 @@ export class ServerCall implements MessageReceiver {
   /** Whether the call has a status, has expired, or is closed. */
   get isOver(): boolean {
     return this.isFinished || this.connection.isCutOff || this.stream.writableEnded || this.stream.destroyed;
+  }
+
+  /** The size of the request's buffered bytes and of the queued responses. */
+  get heldBytes(): number {
+    return this.input.heldBytes + this.queuedBytes;
   }
 
   /** The request's metadata value with this name, or '' if there is none. */
@@ -169,7 +179,11 @@ export class ServerCall implements MessageReceiver {
       onWritten?.(false);
       return false;
     }
-    if (onWritten !== undefined) (this.unwritten ??= new Set()).add(onWritten);
+    if (onWritten !== undefined) {
+      (this.unwritten ??= new Set()).add(onWritten);
+      this.connection.hasReportedWrites = true;
+    }
+    noteAllocation(length);
     this.call.sendMessage(message, () => this.onSent(length, onWritten));
     this.countOutput(length);
     this.countAnonymous(length + QUEUED_MESSAGE_BYTES);
@@ -238,6 +252,7 @@ export class ServerCall implements MessageReceiver {
 
   private onClose(): void {
     this.isClosed = true;
+    this.connection.calls.delete(this);
     this.input.stop();
     this.countOutput(-this.queuedBytes);
     this.releaseAnonymous();

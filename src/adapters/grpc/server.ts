@@ -22,14 +22,16 @@ import {
 import {
   GRPC_METADATA_BYTES_MAX,
   must,
+  noteAllocation,
   WRITE_GRACE_MS,
   type ClientMemory,
   type InputBudget,
   type MemoryAccount,
   type MemoryConsumer,
 } from '../../base/index.js';
-import type { Caller, CallerOutput } from '../../ports/index.js';
+import type { Caller, CallerOutput, ClientHolder } from '../../ports/index.js';
 import { asIs, toBuffer } from '../tcp/buffers.js';
+import { addClientHolder, pauseNativeReads, resetConnection } from '../tcp/client-holders.js';
 import { countHeaderGarbage, detachStreamHandler } from './internals.js';
 import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
@@ -57,6 +59,10 @@ export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
 export const ANONYMOUS_TOTAL_BYTES_MAX = 32 * 1024 * KIB;
 /** The object overhead of an open call. For a call without a login, it counts toward the per-server limit. */
 const CALL_BYTES = 4 * KIB;
+/** The same for a call that is being served, with its request's state and Node.js' native stream. */
+const SERVED_CALL_BYTES = 12 * KIB;
+/** The SDK keeps this many calls open while it is idle. */
+const IDLE_CALLS_MAX = 4;
 /**
  * The size and refill rate of a connection's token bucket. Each SETTINGS frame and each abandoned call costs a token. A
  * connection that runs out is closed.
@@ -139,6 +145,7 @@ export class GrpcServer {
       stream.on('trailers', countTrailers);
       const headerBytes = sizeOf(headers);
       countHeaderGarbage(headerBytes);
+      noteAllocation(SERVED_CALL_BYTES + headerBytes);
       const connection = this.connections.get(stream.session as ServerHttp2Session);
       if (connection === undefined || connection.isCutOff) return void stream.resume();
       // If the method is unknown, grpc-js responds even though the stream was reset. That throws an uncatchable error.
@@ -192,8 +199,10 @@ export class GrpcServer {
   }
 }
 
-class Connection implements CallConnection, CallerOutput, MemoryConsumer {
+class Connection implements CallConnection, CallerOutput, MemoryConsumer, ClientHolder {
   isCutOff = false;
+  hasReportedWrites = false;
+  readonly calls = new Set<ServerCall>();
   readonly caller: Caller;
   keptBytes = 0;
   private queuedBytes = 0;
@@ -220,6 +229,7 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     this.caller = Object.assign(caller, { output: this });
     this.cutOffBytes = options.limits.outputBytesMax;
     this.account = options.clientMemory?.account(this);
+    if (options.clientMemory !== undefined) addClientHolder(socket, this);
     if (!hasLogin) {
       const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / options.limits.grpcStreamsMax);
       session.settings({ initialWindowSize: Math.min(STREAM_WINDOW_BYTES, windowBytes) });
@@ -268,6 +278,21 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     return WRITE_GRACE_MS;
   }
 
+  get heldBytes(): number {
+    let bytes = Math.max(0, this.calls.size - IDLE_CALLS_MAX) * SERVED_CALL_BYTES;
+    for (const call of this.calls) bytes += call.heldBytes;
+    return bytes;
+  }
+
+  disconnect(): void {
+    this.pauseFor(0);
+    this.evict();
+  }
+
+  pauseFor(ms: number): void {
+    pauseNativeReads(this.socket, ms);
+  }
+
   evict(): void {
     this.cutOff('client_memory');
     this.account?.set(0);
@@ -307,6 +332,8 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     // Session events run inside nghttp2. Destroying the session from there frees a stream twice, which aborts the
     // process.
     setImmediate(() => {
+      const isUnread = reason === 'client_memory' || reason === 'output_limit';
+      if (isUnread && !this.hasReportedWrites) resetConnection(this.socket);
       this.session.destroy(undefined, constants.NGHTTP2_ENHANCE_YOUR_CALM);
       this.socket.destroy();
     });

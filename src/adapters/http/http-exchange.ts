@@ -7,6 +7,7 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import type { Socket } from 'node:net';
 import {
   ByteWriter,
+  noteAllocation,
   SMALL_INPUT_BYTES,
   WRITE_GRACE_MS,
   type ClientMemory,
@@ -16,11 +17,13 @@ import {
 import type {
   Caller,
   CallerOutput,
+  ClientHolder,
   HttpRequest,
   HttpResponse,
   HttpStream,
   WriteListener,
 } from '../../ports/index.js';
+import { disconnectClient, resetConnection } from '../tcp/client-holders.js';
 
 /** Browsers must not execute, frame, cache or share these responses. The console's page has its own policy. */
 const HEADERS: OutgoingHttpHeaders = {
@@ -43,10 +46,12 @@ export class HttpExchange implements HttpRequest {
       readonly input: InputBudget;
       readonly unsent: UnsentResponses;
       readonly output: HttpOutput;
+      readonly holder: HttpHolder;
       readonly bodyMsMax: number;
       readonly onTooLarge?: () => void;
     },
   ) {
+    noteAllocation(WAITING_REQUEST_BYTES);
     const url = request.url ?? '/';
     const mark = url.indexOf('?');
     this.method = request.method ?? 'GET';
@@ -72,7 +77,7 @@ export class HttpExchange implements HttpRequest {
 
   readBody(bytesMax: number, done: Parameters<HttpRequest['readBody']>[1]): void {
     const { request } = this;
-    const { input, onTooLarge } = this.deps;
+    const { input, holder, onTooLarge } = this.deps;
     if (request.destroyed) return done('OVERLOADED');
     if (Number(this.header('content-length')) > bytesMax) {
       onTooLarge?.();
@@ -84,6 +89,7 @@ export class HttpExchange implements HttpRequest {
     const finish = (outcome: Parameters<typeof done>[0]): void => {
       request.off('data', onData).off('end', onEnd).off('close', sender.rejectInput).resume();
       input.release(sender);
+      holder.bodyBytes = 0;
       done(outcome);
     };
     const sender = {
@@ -93,7 +99,9 @@ export class HttpExchange implements HttpRequest {
       rejectInput: (): void => finish('OVERLOADED'),
     };
     const onData = (chunk: Buffer): void => {
+      noteAllocation(chunk.length);
       body.bytes(chunk);
+      holder.bodyBytes = body.buffer.length;
       sender.receivedBytes += chunk.length;
       const bytes = sender.receivedBytes;
       if (bytes > bytesMax) {
@@ -118,6 +126,7 @@ export class HttpExchange implements HttpRequest {
     // Discard the rest of the body, because many clients don't read the response until they have sent everything.
     request.resume();
     const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
+    noteAllocation(bytes.length);
     const hasBody = status !== 204 && status !== 304;
     const content = hasBody ? { 'content-type': contentType, 'content-length': bytes.length } : {};
     response.writeHead(status, { ...HEADERS, ...content, ...headers });
@@ -137,6 +146,7 @@ export class HttpExchange implements HttpRequest {
   private reportWrite(onWritten: WriteListener): void {
     const { response, request } = this;
     const { socket } = request;
+    this.deps.holder.hasReportedWrites = true;
     // Node.js also emits 'finish' if the write fails. Its own listener may then close the socket, so this one goes first.
     const report = (isWritten: boolean): void => {
       response.off('finish', onFinish).off('close', onClose);
@@ -168,6 +178,7 @@ export class HttpExchange implements HttpRequest {
     return {
       write: (data) => {
         if (response.writableEnded || socket.destroyed) return false;
+        noteAllocation(data.length);
         if (isKept) return response.write(data);
         this.deps.unsent.add(socket, data.length);
         return response.write(data, () => this.deps.unsent.add(socket, -data.length));
@@ -178,6 +189,38 @@ export class HttpExchange implements HttpRequest {
       },
       abort: () => void socket.destroy(),
     };
+  }
+}
+
+/** A pipelined request that waits for its turn may have this many bytes of headers. */
+const WAITING_REQUEST_BYTES = 16 * 1024;
+
+/** What one connection holds. */
+export class HttpHolder implements ClientHolder {
+  /** The number of requests whose responses haven't been sent. */
+  openCount = 0;
+  bodyBytes = 0;
+  /** Set once a response has had a `WriteListener`, which relies on the operating system to deliver it. */
+  hasReportedWrites = false;
+
+  constructor(private readonly socket: Socket) {}
+
+  get heldBytes(): number {
+    const waitingBytes = Math.max(0, this.openCount - 1) * WAITING_REQUEST_BYTES;
+    return this.bodyBytes + this.socket.writableLength + waitingBytes;
+  }
+
+  disconnect(): void {
+    if (this.hasReportedWrites) this.socket.destroy();
+    else resetConnection(this.socket);
+  }
+
+  /** One read can have more than a thousand pipelined requests. */
+  pauseFor(ms: number): void {
+    const { socket } = this;
+    if (socket.isPaused()) return;
+    socket.pause();
+    setTimeout(() => socket.resume(), ms).unref();
   }
 }
 
@@ -252,7 +295,7 @@ export class UnsentResponses {
 
   private close(socket: Socket): void {
     this.forget(socket);
-    socket.destroy();
+    disconnectClient(socket);
   }
 
   private forget(socket: Socket): void {

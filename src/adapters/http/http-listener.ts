@@ -12,12 +12,13 @@ import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { HTTP_PIPELINED_MAX, type ClientMemory, type InputBudget } from '../../base/index.js';
+import { HTTP_PIPELINED_MAX, must, type ClientMemory, type InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
+import { addClientHolder } from '../tcp/client-holders.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
 import { TLS_ONLY } from '../tls/tls-acceptor.js';
-import { HttpExchange, HttpOutput, UnsentResponses } from './http-exchange.js';
+import { HttpExchange, HttpHolder, HttpOutput, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, reply: (response: HttpResponse) => void) => void;
 
@@ -81,7 +82,7 @@ function listen(
   const unsent = new UnsentResponses(() => options.unsentBytesMax, clientMemory);
   const clients = new WeakMap<
     Socket,
-    { readonly caller: Caller & { readonly output: HttpOutput }; openCount: number }
+    { readonly caller: Caller & { readonly output: HttpOutput }; readonly holder: HttpHolder }
   >();
   const forHealthChecks = new WeakSet<Socket>();
   const server = createServer(LIMITS, (request, response) => {
@@ -90,35 +91,33 @@ function listen(
       return void response
         .writeHead(400, { 'content-type': 'text/plain', connection: 'close' })
         .end(TLS_ONLY);
-    const client = clients.get(socket) ?? {
-      caller: {
-        ...callerOf(socket),
-        output: new HttpOutput(),
-        onLogin: (user: string) => connections.onLogin(socket, user),
-      },
-      openCount: 0,
-    };
-    clients.set(socket, client);
-    const { caller } = client;
+    const { caller, holder } = must(clients.get(socket), 'the client of a request');
     const exchange = new HttpExchange(request, response, caller, {
       input,
       unsent,
       output: caller.output,
+      holder,
       bodyMsMax,
       onTooLarge: () => onLimit('http_body_bytes'),
     });
-    if (++client.openCount > HTTP_PIPELINED_MAX) {
+    if (++holder.openCount > HTTP_PIPELINED_MAX) {
       if (!socket.destroyed) onLimit('http_pipeline');
       return void socket.destroy();
     }
     connections.beginRequest(socket);
     response.once('close', () => {
-      if (--client.openCount === 0) connections.endRequest(socket);
+      if (--holder.openCount === 0) connections.endRequest(socket);
     });
     const serve = (): void => handle(exchange, (reply) => exchange.reply(reply));
     // Node.js gives a pipelined response its socket only once the previous response has been sent.
     if (response.socket !== null) serve();
     else response.once('socket', () => process.nextTick(serve));
+  });
+  server.on('connection', (socket: Socket) => {
+    const onLogin = (user: string): void => connections.onLogin(socket, user);
+    const holder = new HttpHolder(socket);
+    clients.set(socket, { caller: { ...callerOf(socket), output: new HttpOutput(), onLogin }, holder });
+    addClientHolder(socket, holder);
   });
   const listener = protect === null ? server : listenerBefore(server, protect, forHealthChecks);
   listener.on('connection', (socket: Socket) => {

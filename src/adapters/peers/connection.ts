@@ -5,7 +5,15 @@
  */
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { assert, ByteWriter, copyBytes, EMPTY_BYTES, type Counter, type MonoMs } from '../../base/index.js';
+import {
+  allocateBytes,
+  assert,
+  ByteWriter,
+  copyBytes,
+  EMPTY_BYTES,
+  type Counter,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   encodeHello,
   encodeWelcome,
@@ -338,7 +346,7 @@ export class Outbox {
       segment instanceof FrameCutter ||
       segment.length + size > segment.buffer.length
     ) {
-      segment = { buffer: size > SEGMENT_BYTES ? new Uint8Array(size) : this.deps.pool.take(), length: 0 };
+      segment = { buffer: size > SEGMENT_BYTES ? allocateBytes(size) : this.deps.pool.take(), length: 0 };
       this.express.push(segment);
     }
     segment.length = putPiece(segment.buffer, segment.length, kind, payload, this.deps.crc32);

@@ -11,10 +11,54 @@ const ROOT = '/sys/fs/cgroup';
 export type ReadText = (file: string) => string;
 
 export function machineMemoryBytes(read: ReadText = readText): number {
-  const limits = groupsOf('memory', read).map((group) =>
-    Number(read(`${group}/memory.max`) || read(`${group}/memory.limit_in_bytes`)),
-  );
+  const limits = groupsOf('memory', read).map((group) => memoryLimitOf(group, read));
   return lowest([totalmem(), process.constrainedMemory(), ...limits]);
+}
+
+function memoryLimitOf(group: string, read: ReadText): number {
+  return Number(read(`${group}/memory.max`) || read(`${group}/memory.limit_in_bytes`));
+}
+
+/** The cgroup with the lowest memory limit, or null if no cgroup has a limit below the machine's memory. */
+export function limitingMemoryGroup(read: ReadText = readText): string | null {
+  const groups = groupsOf('memory', read);
+  const limits = groups.map((group) => memoryLimitOf(group, read));
+  return groups[limits.indexOf(lowest([totalmem(), ...limits]))] ?? null;
+}
+
+/** The fields of `memory.stat` for memory that the kernel can't reclaim, in cgroups v1 and v2. */
+const UNRECLAIMABLE = {
+  v1: /^(?:total_rss|total_shmem) (\d+)/gm,
+  v2: /^(?:anon|shmem|sock|slab_unreclaimable|kernel_stack|pagetables) (\d+)/gm,
+};
+
+/** The memory of a cgroup's processes and sockets, without cached files and code. */
+export function groupUsedBytes(group: string, read: ReadText = readText): number {
+  const stat = read(`${group}/memory.stat`);
+  const isV1 = stat.includes('total_rss');
+  let usedBytes = isV1 ? Number(read(`${group}/memory.kmem.tcp.usage_in_bytes`)) : 0;
+  for (const [, bytes] of stat.matchAll(isV1 ? UNRECLAIMABLE.v1 : UNRECLAIMABLE.v2))
+    usedBytes += Number(bytes);
+  return usedBytes;
+}
+
+/** Whether a cgroup counts the kernel's buffers for sockets. In cgroups v1, they need a limit of their own for that. */
+export function groupCountsSockets(group: string, read: ReadText = readText): boolean {
+  const limit = read(`${group}/memory.kmem.tcp.limit_in_bytes`);
+  return limit === '' ? /^sock /m.test(read(`${group}/memory.stat`)) : Number.isSafeInteger(Number(limit));
+}
+
+/** The bytes in the send and receive queues of each TCP socket that has any, by the socket's inode. */
+export function readSocketQueues(read: ReadText = readText): Map<number, number> {
+  const queues = new Map<number, number>();
+  const table = `${read('/proc/self/net/tcp')}\n${read('/proc/self/net/tcp6')}`;
+  for (const [, unsent = '', unread = '', inode] of table.matchAll(
+    /^ *\d+: \S+ \S+ \S+ (\w+):(\w+)(?: +\S+){4} +(\d+)/gm,
+  )) {
+    const bytes = parseInt(unsent, 16) + parseInt(unread, 16);
+    if (bytes > 0) queues.set(Number(inode), bytes);
+  }
+  return queues;
 }
 
 /** A container can be resized while it runs, so its limit is read again after this time. */

@@ -1,5 +1,6 @@
 /** Tunes V8's garbage collector, so that a node stays within its memory limit and returns memory when it is idle. */
 import v8 from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
 import { trimNativeHeap } from './native-heap.js';
 
@@ -92,6 +93,21 @@ export function limitDeadBuffers(growthBytesMax: number): void {
 /** Makes V8 start marking. This doesn't use `new ArrayBuffer`, which the bundler would remove as dead code. */
 export function triggerMarking(): void {
   Buffer.allocUnsafeSlow(PRESSURE_BYTES);
+}
+
+type Collect = (options?: { type: 'minor' }) => void;
+let collect: Collect | undefined;
+
+/** Collects all garbage, and releases its memory. This blocks the event loop, typically for 20 to 50 ms. */
+export function collectGarbageNow(): void {
+  if (collect === undefined) {
+    v8.setFlagsFromString('--expose-gc');
+    collect = runInNewContext('gc') as Collect;
+  }
+  collect();
+  // Another thread frees the dead buffers. The next collection waits for it.
+  collect({ type: 'minor' });
+  trimNativeHeap();
 }
 
 const IDLE_CHECK_MS = 500;

@@ -1,7 +1,19 @@
-/** Reads a server's resident memory and its limit. */
-import type { ProcessMemory } from '../../ports/index.js';
-import { triggerMarking } from './garbage-collection.js';
+/** Measures a server's memory, and keeps it below its limit. */
+import type { Logger, ProcessMemory } from '../../ports/index.js';
+import {
+  groupCountsSockets,
+  groupUsedBytes,
+  limitingMemoryGroup,
+  readSocketQueues,
+} from '../platform/resources.js';
+import { disconnectLargestClients } from '../tcp/client-holders.js';
+import { collectGarbageNow, triggerMarking } from './garbage-collection.js';
+import { MemoryLimiter } from './memory-limiter.js';
 import { trimNativeHeap } from './native-heap.js';
+
+/** The program's code must stay in memory. The kernel can evict it, but the node then freezes. */
+const CODE_BYTES = 48 * 1024 * 1024;
+const WARN_EVERY_MS = 60_000;
 
 /** `withOthers` adds the resident memory of the server's other processes. */
 export function createProcessMemory(
@@ -16,4 +28,44 @@ export function createProcessMemory(
       triggerMarking();
     },
   };
+}
+
+export interface LimitMemoryOptions {
+  readonly processes: number;
+  /** False if the limit isn't that of the process's cgroup, or if other servers share the cgroup. */
+  readonly ownsGroup: boolean;
+  readonly logger: Logger;
+}
+
+/**
+ * Starts a `MemoryLimiter`. In a container, it measures the whole cgroup, which
+ * includes the supervisor, health checks and the kernel's buffers for sockets.
+ */
+export function limitMemory(
+  memory: ProcessMemory,
+  { processes, ownsGroup, logger }: LimitMemoryOptions,
+): { readonly countsSockets: boolean; readonly stop: () => void } {
+  const limiting = ownsGroup ? limitingMemoryGroup() : null;
+  // Some sandboxes show a cgroup's limit, but not its use.
+  const group = limiting !== null && groupUsedBytes(limiting) > 0 ? limiting : null;
+  const countsSockets = group !== null && groupCountsSockets(group);
+  let warnedAtMs = -Infinity;
+  const stop = new MemoryLimiter({
+    processes,
+    limitBytes: () => memory.limitBytes(),
+    usedBytes: () => (group === null ? memory.residentBytes() : groupUsedBytes(group) + CODE_BYTES),
+    collectGarbage: collectGarbageNow,
+    afterEvent: (run) => process.nextTick(run),
+    disconnectClients(excessBytes) {
+      const count = disconnectLargestClients(excessBytes, countsSockets ? readSocketQueues() : new Map());
+      if (count === 0 || performance.now() - warnedAtMs < WARN_EVERY_MS) return;
+      warnedAtMs = performance.now();
+      logger.warn('memory is near its limit, so the clients that hold the most were disconnected', {
+        count,
+        limitBytes: memory.limitBytes(),
+        next: "make clients read their replies or send less at once, or raise the container's memory limit",
+      });
+    },
+  }).start();
+  return { countsSockets, stop };
 }

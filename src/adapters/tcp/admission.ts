@@ -1,10 +1,12 @@
 /** Decides whether to accept a new client connection, based on its network and the number of open connections. */
 import { BlockList, type Socket } from 'node:net';
-import type { MetricsRegistry } from '../../base/index.js';
+import { noteAllocation, type MetricsRegistry } from '../../base/index.js';
 import type { AllowLists, Clock, ListenerKind, Logger, Network } from '../../ports/index.js';
+import type { ConnectionRoom } from '../../settings/index.js';
 
 const WARN_EVERY_MS = 60_000;
 const ANY_PORT = 0;
+const KIB = 1024;
 
 /** Closes connections from networks that a listener doesn't allow, before reading any data. */
 export class SocketAllowLists implements AllowLists {
@@ -64,9 +66,27 @@ function familyOf(address: string): 'ipv4' | 'ipv6' {
 const SHARES = { resp: 7 / 8, grpc: 7 / 8, sentinel: 1 / 4 } as const;
 
 export type ClientProtocol = keyof typeof SHARES;
+type Usage = Record<ClientProtocol, number>;
+
+/** What an idle connection takes, in this process and in the kernel. */
+const CONNECTION_BYTES = { resp: 10 * KIB, sentinel: 10 * KIB, grpc: 96 * KIB } as const;
+const TLS_BYTES = 64 * KIB;
+
+const REJECTIONS = {
+  open_files: {
+    message: 'rejecting client connections because the open file limit is reached',
+    next: 'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container)',
+  },
+  memory: {
+    message: 'rejecting client connections because the memory limit has no room for more',
+    next: "raise the container's memory limit, or use fewer connections",
+  },
+} as const;
 
 export interface ClientSocketsOptions {
   readonly clientsMax: number;
+  /** Without it, memory doesn't limit the connections. */
+  readonly room?: (() => ConnectionRoom) | undefined;
   /** The OS limit for the process, used in log messages. */
   readonly openFilesMax: number;
   readonly metrics: MetricsRegistry;
@@ -76,47 +96,54 @@ export interface ClientSocketsOptions {
 
 /**
  * Limits the total number of connections across all client listeners. Each needs a file descriptor, and some
- * descriptors are reserved for the log and for peers (platform/resources.ts).
+ * descriptors are reserved for the log and for peers (platform/resources.ts). Each also needs memory.
  *
- * Invariants: at most `clientsMax` admitted sockets are open. One protocol can use at most seven eighths of them, so
- * that a flood of Redis clients leaves some for administrators, who use gRPC. Sentinel clients, which may have no
- * user, get at most a quarter, and count as Redis clients. A rejected socket is closed before `admit` returns.
+ * Invariants: at most `clientsMax` admitted sockets are open, and they fit into `room`. One protocol can
+ * use at most seven eighths of either, so that a flood of Redis clients leaves some for administrators, who use gRPC.
+ * Sentinel clients, which may have no user, get at most a quarter, and count as Redis clients. A rejected socket is
+ * closed before `admit` returns.
  */
 export class ClientSockets {
-  private readonly open: Record<ClientProtocol, number> = { resp: 0, grpc: 0, sentinel: 0 };
+  private readonly open: Usage = { resp: 0, grpc: 0, sentinel: 0 };
+  private readonly bytes: Usage = { resp: 0, grpc: 0, sentinel: 0 };
   private warnedAtMs = -Infinity;
 
   constructor(private readonly options: ClientSocketsOptions) {}
 
   /** Returns whether the socket is admitted. If not, it is closed after a best-effort write of `rejection`. */
-  admit(protocol: ClientProtocol, socket: Socket, rejection: Uint8Array | null): boolean {
-    const { open } = this;
-    const { clientsMax } = this.options;
+  admit(protocol: ClientProtocol, socket: Socket, rejection: Uint8Array | null, hasTls = false): boolean {
+    const { clientsMax, room } = this.options;
+    const { bytesMax = Infinity, countMax = Infinity } = room?.() ?? {};
     const kinds = protocol === 'sentinel' ? ([protocol, 'resp'] as const) : [protocol];
-    if (
-      open.resp + open.grpc >= clientsMax ||
-      kinds.some((kind) => open[kind] >= clientsMax * SHARES[kind])
-    ) {
+    const isUsedUp = (used: Usage, max: number): boolean =>
+      used.resp + used.grpc >= max || kinds.some((kind) => used[kind] >= max * SHARES[kind]);
+    const lacksFiles = isUsedUp(this.open, clientsMax);
+    if (lacksFiles || isUsedUp(this.open, countMax) || isUsedUp(this.bytes, bytesMax)) {
       if (rejection !== null) socket.write(rejection);
       socket.destroy();
-      this.reportRejection();
+      this.reportRejection(lacksFiles ? 'open_files' : 'memory');
       return false;
     }
-    for (const kind of kinds) open[kind]++;
-    socket.once('close', () => kinds.forEach((kind) => open[kind]--));
+    const bytes = CONNECTION_BYTES[protocol] + (hasTls ? TLS_BYTES : 0);
+    const count = (sign: number): void => {
+      for (const kind of kinds) {
+        this.open[kind] += sign;
+        this.bytes[kind] += sign * bytes;
+      }
+    };
+    count(1);
+    socket.once('close', () => count(-1));
+    noteAllocation(bytes);
     return true;
   }
 
-  private reportRejection(): void {
+  private reportRejection(reason: keyof typeof REJECTIONS): void {
     const { metrics, clock, logger, openFilesMax } = this.options;
-    metrics.counter('connections_rejected_total', 'Connections rejected', { reason: 'open_files' }).inc();
+    metrics.counter('connections_rejected_total', 'Connections rejected', { reason }).inc();
     const nowMs = clock.monoMs();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;
-    logger.warn('rejecting client connections because the open file limit is reached', {
-      connections: { ...this.open },
-      openFilesMax,
-      next: 'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container)',
-    });
+    const { message, next } = REJECTIONS[reason];
+    logger.warn(message, { connections: { ...this.open }, openFilesMax, next });
   }
 }

@@ -2,7 +2,7 @@
  * Byte streams over `node:net` for RESP connections, both incoming and outgoing. This file also has the fast socket I/O
  * that these streams and the peer links use.
  */
-import { Slab } from '../../base/index.js';
+import { noteAllocation, Slab } from '../../base/index.js';
 import fs from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import {
@@ -14,6 +14,7 @@ import {
 } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { plainBytes } from './buffers.js';
+import { addClientHolder, resetConnection } from './client-holders.js';
 import { closeServer, listenOn, subjectOf, type Protect } from './listen.js';
 
 /** The number of connections that can wait to be accepted while the event loop is busy. */
@@ -101,6 +102,7 @@ class TcpStream implements ByteStream {
       handler.onEnd?.();
     });
     socket.on('close', () => handler.onClose());
+    if (handler.holder !== undefined) addClientHolder(socket, handler.holder);
   }
 
   get isLost(): boolean {
@@ -110,6 +112,8 @@ class TcpStream implements ByteStream {
 
   write(bytes: Uint8Array): boolean {
     if (this.socket.destroyed || this.socket.writableEnded) return false;
+    // The kernel's buffers grow by as much.
+    noteAllocation(bytes.length);
     if (bytes.length >= COPIED_WRITE_BYTES) return this.socket.write(bytes);
     const written = this.direct.write(bytes, bytes.length);
     return written === bytes.length || this.socket.write(Buffer.from(bytes.subarray(written)));
@@ -133,6 +137,10 @@ class TcpStream implements ByteStream {
 
   destroy(): void {
     this.socket.destroy();
+  }
+
+  reset(): void {
+    resetConnection(this.socket);
   }
 }
 
@@ -189,7 +197,10 @@ type OnData = (bytes: Uint8Array, isBorrowed: boolean) => void;
  * only during the call (see `isBorrowed`).
  */
 export function readDirectly(socket: Socket, onData: OnData): void {
-  socket.on('data', (bytes) => onData(plainBytes(bytes), false));
+  socket.on('data', (bytes) => {
+    noteAllocation(bytes.length);
+    onData(plainBytes(bytes), false);
+  });
   if (socket.connecting) socket.once('connect', () => takeOverReads(socket, onData));
   else takeOverReads(socket, onData);
 }
@@ -205,6 +216,7 @@ function takeOverReads(socket: Socket, onData: OnData): void {
     if (length === 0) return onEndOrError.call(handle);
     totalBytes += length;
     if (socket.destroyed) return;
+    noteAllocation(length);
     const bytes =
       length < shortViews.length ? (shortViews[length] as Uint8Array) : received.subarray(0, length);
     if (socket.readableFlowing === true && socket.readableLength === 0) onData(bytes, true);

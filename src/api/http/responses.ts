@@ -2,7 +2,13 @@
  * Builds responses: JSON, errors with the closest HTTP status, server-sent events, and large bodies that take several
  * event loop turns to encode.
  */
-import { ERROR_REASONS, isBytes, type ErrorReason, type QuorateError } from '../../base/index.js';
+import {
+  allocateBytes,
+  ERROR_REASONS,
+  isBytes,
+  type ErrorReason,
+  type QuorateError,
+} from '../../base/index.js';
 import type { CancelTimer, HttpRequest, HttpResponse, HttpStream, Timers } from '../../ports/index.js';
 import { textOf, toBase64 } from './bytes-text.js';
 import { object, oneOf, text } from './route.js';
@@ -223,7 +229,7 @@ export class SlicedBody {
   }
 
   async finish(): Promise<Uint8Array> {
-    const body = new Uint8Array(this.bytes);
+    const body = allocateBytes(this.bytes);
     let [at, pauseAt] = [0, COPIED_BYTES_PER_TURN];
     for (const piece of this.pieces) {
       body.set(piece, at);

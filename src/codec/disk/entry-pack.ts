@@ -10,6 +10,7 @@
  * be checksummed, written and read over several event loop turns. Concatenating the values gives an ordinary pack.
  */
 import {
+  allocateBytes,
   APPENDED_ENTRY_BYTES_MAX,
   ByteReader,
   ByteWriter,
@@ -163,7 +164,7 @@ export class StoredPack {
     let crc = this.crc ?? crc32(this.head.subarray(CRC_BYTES));
     for (const piece of this.pieces.splice(0)) {
       crc = crc32(piece, crc);
-      this.large ??= new Uint8Array(this.largeBytes);
+      this.large ??= allocateBytes(this.largeBytes);
       // Only a corrupt pack has more data than it announces.
       if (this.absorbedBytes + piece.length <= this.large.length) this.large.set(piece, this.absorbedBytes);
       this.absorbedBytes += piece.length;

@@ -92,6 +92,8 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   private immediateSequence = NOT_WRITING;
   /** The expected size of the next values, from those that the client has recently read and written. */
   private valueBytes = 0;
+  /** This window's part of `ClientMemory.expectedBytes`. */
+  private expectedBytes = 0;
   /** All writes before this sequence have their results. */
   private writesCompletedTo = 0;
   /** See `exemptBytes`. */
@@ -134,6 +136,11 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   /** The size of all buffered replies, whether ready, early or incomplete. */
   get keptBytes(): number {
     return this.output.length + this.pending.earlyBytes + this.queries.keptBytes + this.longBytes;
+  }
+
+  /** The size of the reusable buffers, some of which an idle connection keeps. */
+  get bufferBytes(): number {
+    return this.output.writer.buffer.length + this.pending.bufferBytes;
   }
 
   /**
@@ -204,11 +211,22 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
 
   /**
    * Whether later commands have to wait: for a scan or transaction in progress, for reads that have to be repeated, or
-   * because the values that are being read probably won't fit.
+   * because the values that are being read probably won't fit into the window or the node's memory.
    */
   get holdsBackCommands(): boolean {
     const { toRepeatCount, pendingValues } = this.pending;
-    return this.queries.isBlocked || toRepeatCount > 0 || pendingValues * this.valueBytes > this.roomBytes;
+    if (this.queries.isBlocked || toRepeatCount > 0) return true;
+    return (
+      pendingValues * this.valueBytes > this.roomBytes || !this.deps.memory.mayExpectMore(this.expectedBytes)
+    );
+  }
+
+  private reportExpected(): void {
+    const valuesBytes = this.pending.pendingValues * (this.valueBytes || ASSUMED_VALUE_BYTES);
+    // One huge reply must not hold back all other clients.
+    const bytes = Math.ceil(Math.min(valuesBytes, this.roomBytes));
+    this.deps.memory.expectedBytes += bytes - this.expectedBytes;
+    this.expectedBytes = bytes;
   }
 
   /** Whether some reads might not fit. A write then has to wait for them, so that they can still be repeated. */
@@ -244,6 +262,7 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   /** Records that the command's reply has this many values of keys. */
   expectValues(sequence: number, count: number): void {
     this.pending.expectValues(sequence, count);
+    this.reportExpected();
   }
 
   /** Call this before submitting the command in `w` to `slot`. */
@@ -353,10 +372,12 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
     const isLong = this.long !== null && this.long.has(sequence);
     this.countWritten(sequence, isLong);
     if (isLong) this.dropLong(sequence);
-    if (!pending.isFirst(sequence)) return pending.endEarlyReply(sequence);
-    this.onOutput?.(sequence);
-    pending.completeFirst();
-    pending.moveReadyInto(this.output.writer, this.onOutput);
+    if (pending.isFirst(sequence)) {
+      this.onOutput?.(sequence);
+      pending.completeFirst();
+      pending.moveReadyInto(this.output.writer, this.onOutput);
+    } else pending.endEarlyReply(sequence);
+    if (this.expectedBytes > 0) this.reportExpected();
   }
 
   private countWritten(sequence: number, isSlice: boolean): void {
@@ -448,6 +469,7 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
       this.dropLong(later);
       pending.repeatLater(later, heldBytes);
     }
+    this.reportExpected();
   }
 
   /** Repeats as many reads as there is room for. Call this in every turn while `hasReadsToRepeat`. */
@@ -460,10 +482,17 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
     for (let totalBytes = 0; pending.toRepeatCount > 0;) {
       const isFirst = pending.pendingCount === 0;
       totalBytes += pending.toRepeatBytes;
-      if (totalBytes > roomBytes && !isFirst) return;
+      if (!isFirst && (totalBytes > roomBytes || !memory.mayExpectMore(this.expectedBytes))) return;
       if (!memory.admits(totalBytes)) return isFirst ? memory.waitForRoom(totalBytes, this.wake) : undefined;
       if (isFirst) this.reservedBytes = totalBytes;
       gateway.submit(client, pending.repeatNext(deadline));
+      this.reportExpected();
     }
+  }
+
+  override close(): void {
+    super.close();
+    this.deps.memory.expectedBytes -= this.expectedBytes;
+    this.expectedBytes = 0;
   }
 }

@@ -104,6 +104,10 @@ export class PendingReplies {
     return this.head;
   }
 
+  get bufferBytes(): number {
+    return this.words.byteLength + this.early.buffer.length + this.reads.bytes.length;
+  }
+
   get count(): number {
     return (this.tail - this.head) & SEQUENCE_MASK;
   }

@@ -12,6 +12,7 @@
  * fill a link or an event loop turn.
  */
 import {
+  allocateBytes,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -101,7 +102,7 @@ export class ResultStream {
     const stringBytes = isString ? STRING_HEAD_BYTES + readU32(slice, 1) : 0;
     if (stringBytes > slice.length && (ends === 'elements' || slice[0] !== Tag.bytes)) {
       if (stringBytes > ASSEMBLED_BYTES_MAX) return this.take(TOO_LARGE, position + stringBytes);
-      this.assembled = new Uint8Array(stringBytes);
+      this.assembled = allocateBytes(stringBytes);
     }
     this.position = next;
     this.missingBytes ||= Math.max(slice.length, stringBytes);

@@ -3,7 +3,7 @@
  * pending meanwhile, so a failure is handled like any lost response. One result is fetched from each node at a time,
  * which bounds the memory of incomplete results.
  */
-import type { NodeId } from '../../base/index.js';
+import { allocateBytes, type NodeId } from '../../base/index.js';
 import type { StreamHandle } from '../../protocol/index.js';
 import type { ResultStream, ResultStreams } from './result-streams.js';
 
@@ -56,7 +56,7 @@ function takeSlice(fetch: Fetch): void {
   const at = position - reader.remaining;
   if (reader.remaining === 0) return;
   if (at < 0 || position > fetch.wholeBytes) fetch.stream.hasFailed = true;
-  else (fetch.result ??= new Uint8Array(fetch.wholeBytes)).set(reader.view(reader.remaining), at);
+  else (fetch.result ??= allocateBytes(fetch.wholeBytes)).set(reader.view(reader.remaining), at);
 }
 
 function isComplete({ stream, wholeBytes }: Fetch): boolean {

@@ -4,6 +4,7 @@
  * to `ENTRY_BYTES_MAX` and `ENTRY_COMMANDS_MAX`, although a single command may be larger.
  */
 import {
+  allocateBytes,
   appendCommand,
   beginEntry,
   ByteWriter,
@@ -273,7 +274,7 @@ export function withLeadingCommand(
 ): WriteBatch {
   const inPlace = widened(batch, 4 + command.length, 0);
   const w = new ByteWriter(0);
-  w.buffer = inPlace ?? new Uint8Array(batch.data.length + 4 + command.length);
+  w.buffer = inPlace ?? allocateBytes(batch.data.length + 4 + command.length);
   beginEntry(w);
   appendCommand(w, command.buffer, 0, command.length);
   if (inPlace === null) w.bytes(batch.data, ENTRY_HEADER_BYTES, batch.data.length);

@@ -8,6 +8,7 @@
  * Methods throw only before they change anything. The command's caller turns the exception into an error result.
  */
 import {
+  allocateBytes,
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
@@ -558,7 +559,7 @@ export class CommandContext implements CollectionHost {
 
   /** A buffer to build a new value in, whose first `count` bytes are zeros. Valid until the next call. */
   scratch(count: number): Uint8Array {
-    if (count > SCRATCH_KEPT_MAX) return (this.largeScratch = new Uint8Array(count));
+    if (count > SCRATCH_KEPT_MAX) return (this.largeScratch = allocateBytes(count));
     if (this.keptScratch.length < count)
       this.keptScratch = new Uint8Array(Math.min(2 * count, SCRATCH_KEPT_MAX));
     return this.keptScratch.fill(0, 0, count);

@@ -5,7 +5,12 @@ import { once } from 'node:events';
 import { IncomingMessage, request, ServerResponse } from 'node:http';
 import { connect, Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { HttpExchange, HttpOutput, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
+import {
+  HttpExchange,
+  HttpHolder,
+  HttpOutput,
+  UnsentResponses,
+} from '../../../src/adapters/http/http-exchange.js';
 import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
 import { ClientMemory, HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
@@ -205,6 +210,7 @@ describe('the HTTP listener', () => {
       input: new InputBudget(1024, () => undefined),
       unsent: new UnsentResponses(() => 1024),
       output: new HttpOutput(),
+      holder: new HttpHolder(message.socket),
       bodyMsMax: 1,
     };
     const exchange = new HttpExchange(message, new ServerResponse(message), new FakeCaller('a:1'), deps);

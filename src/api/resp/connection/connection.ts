@@ -21,7 +21,7 @@ import {
   type PartialInput,
 } from '../../../base/index.js';
 import type { BlockingRequest, UndeliveredPops } from '../../../gateway/port.js';
-import type { ByteStream, StreamHandler } from '../../../ports/index.js';
+import type { ByteStream, ClientHolder, StreamHandler } from '../../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
 import {
@@ -72,7 +72,14 @@ const KILLED = encodeUtf8('>2\r\n+session\r\n+killed\r\n');
 type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
 export class Connection
-  implements StreamHandler, CommandSource, ClientConnection, TurnTaker, PartialInput, MemoryConsumer
+  implements
+    StreamHandler,
+    CommandSource,
+    ClientConnection,
+    TurnTaker,
+    PartialInput,
+    MemoryConsumer,
+    ClientHolder
 {
   isTurnScheduled = false;
   readonly id: number;
@@ -336,6 +343,8 @@ export class Connection
 
   private cutOff(reason: 'half_reply' | 'output_limit' | 'output_soft_limit' | 'client_memory'): void {
     this.deps.metrics.cutOff(reason);
+    // A pop whose reply has been written isn't requeued, so the operating system must still deliver it.
+    if (this.runner.replies.pops === null && reason !== 'half_reply') this.stream.reset?.();
     this.destroy();
   }
 
@@ -600,6 +609,20 @@ export class Connection
     // Subscriptions are on V8's heap, which grows to twice its live objects between collections.
     const subscriptionBytes = 2 * (client.subscriptions?.bytes ?? 0);
     this.account.set(this.flow.heldBytes(replies.keptBytes) + replies.reservedBytes + subscriptionBytes);
+  }
+
+  get holder(): ClientHolder {
+    return this;
+  }
+
+  get heldBytes(): number {
+    const { replies, client } = this.runner;
+    const inputBytes = this.parser.heldBytes + client.transaction.heldBytes + this.runner.awaitedBufferBytes;
+    return this.account.bytes + inputBytes + replies.commandBytes + replies.bufferBytes;
+  }
+
+  disconnect(): void {
+    if (this.phase !== 'closed') this.cutOff('client_memory');
   }
 
   get readProgress(): number {

@@ -13,7 +13,7 @@
  * - A well-formed command that exceeds a limit doesn't close the connection, because unrelated requests may be
  *   sharing it. The command's bytes are discarded as they arrive.
  */
-import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
+import { assert, ByteWriter, copyBytes, noteAllocation } from '../../../base/index.js';
 import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../protocol/index.js';
 import { argumentBytesMaxOf } from '../../command-checks.js';
 import {
@@ -49,6 +49,8 @@ const DOUBLED_BYTES_MAX = 4 * 1024 * 1024;
 const ARGUMENT_OVERHEAD_BYTES = 16;
 /** Room for the input that arrives with the end of a large command, or while that command waits. */
 const NEXT_INPUT_BYTES = 4 * LINE_BYTES_MAX;
+/** An idle connection keeps the bytes around its last command only up to this size. */
+const LAST_COMMAND_BYTES_KEPT_MAX = 2048;
 const NO_BYTES = new Uint8Array(0);
 
 export class RespParser implements Arguments, WordSink {
@@ -158,6 +160,7 @@ export class RespParser implements Arguments, WordSink {
     const isFarIn = this.base > Math.max(rest, DOUBLED_BYTES_MAX);
     if (!this.owned || isFarIn || this.filled + chunk.length > this.buffer.length)
       this.makeRoom(rest, chunk.length);
+    noteAllocation(chunk.length);
     this.buffer.set(chunk, this.filled);
     this.filled += chunk.length;
     if (this.filled > this.filledMax) this.filledMax = this.filled;
@@ -202,7 +205,7 @@ export class RespParser implements Arguments, WordSink {
 
   /** Call this once the last command has its reply, so that an idle connection doesn't keep a large command. */
   forgetLargeCommand(): void {
-    if (this.bytes.length <= LINE_BYTES_MAX || this.bytes === this.buffer) return;
+    if (this.bytes.length <= LAST_COMMAND_BYTES_KEPT_MAX || this.bytes === this.buffer) return;
     this.bytes = NO_BYTES;
     this.lastCount = 0;
   }
@@ -452,6 +455,7 @@ export class RespParser implements Arguments, WordSink {
   private moveTo(target: Uint8Array, rest: number): void {
     if (target === this.buffer) target.copyWithin(0, this.base, this.filled);
     else {
+      noteAllocation(rest);
       target.set(this.buffer.subarray(this.base, this.filled));
       this.filledMax = rest;
     }

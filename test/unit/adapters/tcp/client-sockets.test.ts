@@ -1,11 +1,18 @@
 /** How the process's file descriptors are shared, and what happens to clients beyond the limit. */
 import { EventEmitter } from 'node:events';
+import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { expect, it, vi } from 'vitest';
 
 import { ClientSockets, type ClientProtocol } from '../../../../src/adapters/tcp/admission.js';
 import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/platform/resources.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
+import {
+  connectionRoom,
+  defaultMemoryMax,
+  type ConnectionRoom,
+  type NodeSettings,
+} from '../../../../src/settings/index.js';
 
 class FakeSocket extends EventEmitter {
   readonly did: string[] = [];
@@ -15,16 +22,16 @@ class FakeSocket extends EventEmitter {
 
 const WORDS = Uint8Array.of(1);
 
-function createWorld(clientsMax: number) {
+function createWorld(clientsMax: number, room?: () => ConnectionRoom) {
   const warn = vi.fn();
   const world = { nowMs: 0, warn };
   const logger = { debug: vi.fn(), info: vi.fn(), warn, error: vi.fn(), child: vi.fn() };
   const clock = { monoMs: () => world.nowMs, wallMs: () => 0 };
   const metrics = new MetricsRegistry();
-  const clients = new ClientSockets({ clientsMax, openFilesMax: 100, metrics, logger, clock });
-  const admit = (protocol: ClientProtocol) => {
+  const clients = new ClientSockets({ clientsMax, room, openFilesMax: 100, metrics, logger, clock });
+  const admit = (protocol: ClientProtocol, hasTls = false) => {
     const socket = new FakeSocket();
-    return { socket, admitted: clients.admit(protocol, socket as unknown as Socket, WORDS) };
+    return { socket, admitted: clients.admit(protocol, socket as unknown as Socket, WORDS, hasTls) };
   };
   return { world, admit };
 }
@@ -55,6 +62,37 @@ it('a flood of Sentinel clients leaves capacity for the other Redis clients, and
   const flood = (protocol: ClientProtocol): number =>
     Array.from({ length: 100 }, () => admit(protocol)).filter(({ admitted }) => admitted).length;
   expect([flood('sentinel'), flood('resp'), flood('grpc')]).toEqual([4, 10, 2]);
+});
+
+it.each([
+  ['320 MiB', 320],
+  ['512 MiB', 512],
+  ['1 GiB', 1024],
+  ['2 GiB', 2048],
+])(
+  'a node in %s accepts the documented number of Redis clients, and then still gRPC clients',
+  (name, mib) => {
+    const bytes = mib * 1024 * 1024;
+    const settings = { storage: 'disk', memory: { max: defaultMemoryMax('disk', bytes) } } as NodeSettings;
+    const count = (countsSockets: boolean, hasTls: boolean): string => {
+      const { admit } = createWorld(Infinity, () => connectionRoom(settings, bytes, countsSockets));
+      let admitted = 0;
+      while (admitted < 10_000 && admit('resp', hasTls).admitted) admitted++;
+      expect(admit('grpc', hasTls).admitted).toBe(true);
+      return admitted.toLocaleString('en-US');
+    };
+    const row = `| ${name} | ${count(false, false)} | ${count(true, false)} | ${count(true, true)} |`;
+    expect(readFileSync('docs/operations/sizing.md', 'utf8')).toContain(row);
+  },
+);
+
+it('a connection that was rejected for lack of memory fits once another has closed', () => {
+  const { admit, world } = createWorld(Infinity, () => ({ bytesMax: 1, countMax: Infinity }));
+  const first = admit('resp');
+  expect(admit('resp').admitted).toBe(false);
+  expect(world.warn.mock.calls[0]?.[0]).toContain('memory limit');
+  first.socket.emit('close');
+  expect(admit('resp').admitted).toBe(true);
 });
 
 it('rejections are logged once a minute', () => {

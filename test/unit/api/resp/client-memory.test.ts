@@ -56,6 +56,19 @@ test('E311 many clients that read large values take turns, and none is disconnec
   expect(node.gateway.memory.bytes).toBe(0);
 });
 
+test("many clients' pipelines aren't all read at once, only for the results to be dropped", () => {
+  const node = new Node();
+  const value = 'x'.repeat(100_000);
+  node.harness.ask(node.writer, multibulk('SET', 'medium', value));
+  const submit = vi.spyOn(node.gateway, 'submit');
+  const readers = Array.from({ length: 30 }, () => node.harness.connect(false));
+  for (const reader of readers) node.harness.send(reader, multibulk('GET', 'medium').repeat(20));
+  expect(submit.mock.calls.length).toBeLessThan(200);
+  node.run(10_000, readers);
+  expect(readers.map(receivedBytes)).toEqual(readers.map(() => 20 * `$100000\r\n${value}\r\n`.length));
+  expect(node.gateway.memory.expectedBytes).toBe(0);
+});
+
 test("E311 clients that don't read are disconnected once others need their memory", () => {
   const node = new Node();
   const stalled = node.clients(2, () => multibulk('GET', 'big'));
