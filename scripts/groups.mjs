@@ -140,6 +140,11 @@ export const GROUPS = {
       steps: [BUILD, tsx('test/memory/main.ts')],
       hasHelp: true,
     },
+    'memory-limit': {
+      about: 'flood real nodes that run in memory cgroups',
+      steps: [BUILD, ['scripts/image/node.mjs', ...importTsx('test/memory-limit/main.ts')]],
+      hasHelp: true,
+    },
     failover: {
       about: 'count what Redis clients lose or repeat when their node fails',
       steps: [BUILD, tsx('test/failover/main.ts')],

@@ -75,6 +75,7 @@ const EVERY_RUN: Parts = {
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
   'scale-out': ['npm run bench -- scale-out --only simulator'],
+  'memory-limit': ['npm run e2e -- memory-limit'],
   growth: ['npm run growth -- --seed $seed'],
 };
 
