@@ -17,7 +17,7 @@ export interface RecentCounts {
   readonly slowLogWrites: number;
   /** Those that could not be written or loaded. */
   readonly failedCheckpoints: number;
-  /** Those that were rejected because of the open file limit. */
+  /** Those that were rejected because of the open file limit or the memory limit. */
   readonly rejectedConnections: number;
   // In the last hour, because these are signs of damage that may not show again soon.
   readonly corruptRecords: number;

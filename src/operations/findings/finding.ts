@@ -55,7 +55,7 @@ export const FINDING_KINDS = [
   'checkpoints_failed',
   'erasure_overdue',
   'clock_skew',
-  'open_file_limit_low',
+  'connections_rejected',
   'replicas_suspect',
   'replicas_fenced',
   'replicas_halted',

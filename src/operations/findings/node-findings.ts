@@ -226,9 +226,9 @@ function* checkRecent(
   }
   if (rejectedConnections > 0) {
     yield notice(
-      'open_file_limit_low',
-      `node ${id}: ${count(rejectedConnections, 'client connection')} rejected in the last minute because of the open file limit`,
-      'raise its open file limit (`ulimit -n`), or look for clients that leak connections',
+      'connections_rejected',
+      `node ${id}: ${count(rejectedConnections, 'client connection')} rejected in the last minute because of its open file limit or its memory limit`,
+      "its log says which. Raise the open file limit (`ulimit -n`) or the container's memory limit, or look for clients that leak connections",
     );
   }
 }

@@ -176,12 +176,12 @@ test('finding loop_slow: the process gets more CPU', async () => {
   await world.untilGone();
 });
 
-test('finding open_file_limit_low: it ends when connections are accepted again', async () => {
+test('finding connections_rejected: it ends when connections are accepted again', async () => {
   const world = await DoctorWorld.settled(2, 32);
   const [, second] = world.three;
   const labels = { reason: 'open_files' };
   second.life?.metrics.counter('connections_rejected_total', 'Connections rejected', labels).inc(3);
-  expect((await world.find('open_file_limit_low')).next).toContain('ulimit -n');
+  expect((await world.find('connections_rejected')).next).toContain('ulimit -n');
   await world.untilGone();
 });
 
