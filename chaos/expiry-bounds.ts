@@ -3,14 +3,13 @@
  * nodes share the machine's real clock, and at most one node's clock is wrong at a time. Most clocks are therefore
  * correct, and rule T4 in docs/internals/spec.md applies:
  *
- * - A leader whose clock is up to 500 ms ahead uses that clock for timestamps. If it is further ahead, the leader uses
- *   the median of the nodes' clocks.
- * - While a leader's clock is behind, or the other nodes' messages reach it late, its shards' time runs at 90% speed.
- *   When the time catches up, keys written during that period expire early by the accumulated lag.
+ * - A wrong clock lets a key expire at most 500 ms early.
+ * - While the other nodes' messages reach a leader late, its shards' time runs at 90% speed. When the time catches up,
+ *   keys written during that period expire early by the accumulated lag.
  *
  * If no such fault was active during a key's lifetime, the only tolerance is for command latency.
  */
-import { CLOCK_OFFSET_MAX_MS } from '../src/host/index.js';
+import { CLOCK_OFFSET_MAX_MS } from '../src/base/index.js';
 import type { ExpiryBounds } from './history/check-key-model.js';
 import { faultsExcusing } from './verdict/excuses.js';
 
@@ -38,9 +37,8 @@ export function expiryBounds(played: readonly Disturbance[]): ExpiryBounds {
       const lasted = on.filter((fault) => fault.kind === kind).map((f) => f.untilMs - f.fromMs);
       return lasted.length === 0 ? 0 : SLOWED_BY * (Math.max(...lasted) + AFTERWARDS_MS);
     };
-    const clockMs = slowedMs('clock');
-    const aheadMs = clockMs === 0 ? 0 : Math.max(CLOCK_OFFSET_MAX_MS, clockMs);
-    return USUAL_MS + slowedMs('slow-net') + slowedMs('loss') + aheadMs;
+    const clockMs = on.some(({ kind }) => kind === 'clock') ? CLOCK_OFFSET_MAX_MS : 0;
+    return USUAL_MS + slowedMs('slow-net') + slowedMs('loss') + clockMs;
   };
   return { earlyMs, lateMs: LATE_MS };
 }

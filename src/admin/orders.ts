@@ -231,7 +231,7 @@ export class Orders {
       version: Math.max(version, replica.configuration.version + 1),
       term: replica.raft.term,
       command: w.take(),
-      stampMs: Math.floor(deps.host.trustedWallMs()),
+      stampMs: Math.floor(deps.host.clusterClock.nowMs()),
     });
     deps.succeed(replica, replacement, (isMade) => {
       if (isMade) this.awaitLeader(group, reply);

@@ -130,7 +130,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       isInMemory: this.deps.settings.storage === 'memory',
       expiredKeys: metrics.sum('cache_expired_total'),
       evictedKeys: metrics.sum('cache_evicted_total'),
-      databases: databasesOf(replicas, clock.wallMs()),
+      databases: databasesOf(replicas),
       sections: [
         {
           name: 'Quorate',
@@ -181,7 +181,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       .map((replica) => ({
         shard: replica.group,
         appliedIndex: replica.appliedIndex,
-        databases: databasesOf([replica], clock.wallMs()),
+        databases: databasesOf([replica]),
       }));
   }
 
@@ -277,15 +277,17 @@ function entriesSinceCheckpoint({ appliedIndex, checkpoints }: Replica): number 
 }
 
 /** The databases that have keys in these replicas. */
-function databasesOf(replicas: readonly Replica[], nowMs: WallMs): DatabaseFacts[] {
+function databasesOf(replicas: readonly Replica[]): DatabaseFacts[] {
   return sumOf(
-    replicas.flatMap(({ machine }) =>
-      (machine.databaseStats?.() ?? []).map(({ database, items, expiringItems, averageExpiryMs }) => ({
-        database,
-        keys: items,
-        expires: expiringItems,
-        averageTtlMs: Math.max(0, averageExpiryMs - nowMs),
-      })),
+    replicas.flatMap((replica) =>
+      (replica.machine.databaseStats?.() ?? []).map(
+        ({ database, items, expiringItems, averageExpiryMs }) => ({
+          database,
+          keys: items,
+          expires: expiringItems,
+          averageTtlMs: Math.max(0, averageExpiryMs - replica.logTimeMs()),
+        }),
+      ),
     ),
   );
 }

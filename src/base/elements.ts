@@ -162,10 +162,15 @@ export function fieldExpiryOf(element: Element): number {
   return element.length === 3 && /^[1-9]\d*$/.test(text) ? Number(text) : NaN;
 }
 
+/** Converts an expiry to a clock that is `shiftMs` ahead. 0, which means no expiry, stays 0, and no other becomes 0. */
+export function shiftExpiry(expiryMs: number, shiftMs: number): number {
+  return expiryMs === 0 ? 0 : Math.min(Math.max(1, Math.round(expiryMs + shiftMs)), Number.MAX_SAFE_INTEGER);
+}
+
 /** Moves the expiry of a hash's element, if it has one, but not to before `earliestMs`. */
 export function shiftFieldExpiry(element: Element, shiftMs: number, earliestMs = 1): Element {
   const expiryMs = fieldExpiryOf(element);
-  const shiftedMs = Math.min(Math.max(earliestMs, Math.round(expiryMs + shiftMs)), Number.MAX_SAFE_INTEGER);
+  const shiftedMs = Math.max(earliestMs, shiftExpiry(expiryMs, shiftMs));
   return expiryMs > 0 && shiftedMs !== expiryMs ? [...element.slice(0, 2), printScore(shiftedMs)] : element;
 }
 

@@ -1,13 +1,14 @@
 /**
  * Encoding of a normal log entry, which is the same for every state machine:
  *
- *   u8 version (1) | u64 timestampMs | u32 count | (u32 length | command)… | [u64 aheadOfWallMs]
+ *   u8 version (1) | u64 timestampMs | u32 count | (u32 length | command)… | [wall offset]
+ *   wall offset:  u64 aheadMs | [u64 lagMs | u8 isEstimated]
  *
- * `timestampMs` comes from the leader's log clock, which follows the wall clock but never goes backward
- * (group/log-clock.ts). An entry without commands only advances the group's time. `aheadOfWallMs` is there only while
- * the log clock is ahead of the leader's wall clock.
+ * `timestampMs` comes from the leader's log clock, which follows the cluster's time but never goes backward
+ * (group/log-clock.ts). An entry without commands only advances the group's time. The wall offset is left out as far as
+ * its fields are zero, which they are unless clocks have been wrong.
  */
-import { ByteWriter, readU32, writeU32 } from './bytes.js';
+import { ByteWriter, readU32, ShortBytesError, writeU32, type ByteReader } from './bytes.js';
 
 export const ENTRY_VERSION = 1;
 export const ENTRY_HEADER_BYTES = 13;
@@ -41,11 +42,55 @@ export function finishEntry(w: ByteWriter, timestampMs: number, count: number): 
   w.putU32(9, count);
 }
 
-/** Returns a copy of the entry that also records how far the log clock is ahead of the wall clock. */
-export function withWallClock(data: Uint8Array, aheadOfWallMs: number): Uint8Array {
-  const w = new ByteWriter(data.length + 8);
+/** How a shard's time differs from the wall clock (docs/decisions/0038-wrong-clocks.md). */
+export interface WallOffset {
+  /** How far the shard's time plus `lagMs` is ahead of the wall clock. It shrinks to 0 over time. */
+  readonly aheadMs: number;
+  /** How far the shard's time stays behind the cluster's. It never decreases. */
+  readonly lagMs: number;
+  /** Whether the shard took writes while the cluster's time was only estimated, so that `lagMs` may be too low. */
+  readonly isEstimated: boolean;
+}
+
+export const NO_WALL_OFFSET: WallOffset = { aheadMs: 0, lagMs: 0, isEstimated: false };
+export const WALL_OFFSET_BYTES_MAX = 17;
+
+export function hasWallOffset({ aheadMs, lagMs, isEstimated }: WallOffset): boolean {
+  return aheadMs !== 0 || lagMs !== 0 || isEstimated;
+}
+
+/** The shard's time minus the wall-clock time. It may be negative. */
+export function aheadOfWallMsOf({ aheadMs, lagMs }: WallOffset): number {
+  return aheadMs - lagMs;
+}
+
+export function putWallOffset(w: ByteWriter, { aheadMs, lagMs, isEstimated }: WallOffset): void {
+  w.u64(aheadMs);
+  if (lagMs === 0 && !isEstimated) return;
+  w.u64(lagMs);
+  w.u8(isEstimated ? 1 : 0);
+}
+
+/**
+ * Reads the rest of `r` as the wall offset of a shard whose time is `timestampMs`.
+ * @throws ShortBytesError
+ */
+export function readWallOffset(r: ByteReader, timestampMs: number): WallOffset {
+  if (r.remaining === 0) return NO_WALL_OFFSET;
+  const aheadMs = r.u64();
+  const [lagMs, flag] = r.remaining === 0 ? [0, 0] : [r.u64(), r.u8()];
+  const wallMs = timestampMs + lagMs - aheadMs;
+  if (r.remaining !== 0 || flag > 1 || wallMs < 0 || !Number.isSafeInteger(timestampMs + lagMs))
+    throw new ShortBytesError('wall offset');
+  return { aheadMs, lagMs, isEstimated: flag === 1 };
+}
+
+/** Returns a copy of the entry that also records the offset. */
+export function withWallOffset(data: Uint8Array, offset: WallOffset): Uint8Array {
+  const w = new ByteWriter(data.length + WALL_OFFSET_BYTES_MAX);
   w.bytes(data);
-  w.u64(Math.min(Math.round(aheadOfWallMs), entryStampMs(data)));
+  const { aheadMs, lagMs, isEstimated } = offset;
+  putWallOffset(w, { aheadMs: Math.min(aheadMs, entryStampMs(data) + lagMs), lagMs, isEstimated });
   return w.view();
 }
 

@@ -12,6 +12,7 @@ export * from './elements.js';
 export * from './entry-frame.js';
 export * from './errors/index.js';
 export * from './gather.js';
+export * from './time-source.js';
 export * from './glob.js';
 export * from './large-buffers.js';
 export type * from './limit-hit.js';

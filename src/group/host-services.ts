@@ -8,6 +8,7 @@ import type {
   NodeId,
   ReplicaId,
   WallMs,
+  TimeSource,
 } from '../base/index.js';
 import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
@@ -36,13 +37,8 @@ export interface HostServices {
    * throws. The replica uses this flag to tell such an exception from a bug in the state machine.
    */
   readonly isExiting?: boolean;
-  /**
-   * Returns this node's wall clock time. If the local clock is far ahead of the median of all nodes' clocks, returns
-   * that median instead.
-   */
-  trustedWallMs(): WallMs;
-  /** Converts this node's wall clock to the time that most nodes agree on (see `ClockOffsets` in host/). */
-  readonly clockOffsets: { clusterWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs };
+  /** The cluster's time (see `ClusterClock` in host/). The two fields describe the last result of `nowMs`. */
+  readonly clusterClock: { nowMs(): WallMs; readonly source: TimeSource; readonly aheadOfWallMs: number };
   /** Adds a message to the frame that is sent to the recipient's node in this turn of the event loop. */
   send(group: GroupId, message: Message): void;
   /** Calls `run` once everything that is currently in the node's next log write is durable. */

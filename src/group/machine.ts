@@ -42,6 +42,7 @@ type OptionalMember =
   | 'maintain'
   | 'close'
   | 'aheadOfWallMs'
+  | 'wallOffset'
   | 'clusterVersion'
   | 'feed'
   | 'onPublished'

@@ -30,11 +30,10 @@ export class ReplicaQuiescence {
     return raft.quiesced;
   }
 
-  /** Wakes a quiesced leader if items have expired, and returns whether it did. */
+  /** Wakes a quiesced leader if items have expired or its log clock needs an entry, and returns whether it did. */
   wakeToReap(): boolean {
     const { replica } = this;
-    const isDue =
-      replica.raft.quiesced && replica.serves && replica.machine.nextDueMs() <= replica.logTimeMs();
+    const isDue = replica.raft.quiesced && replica.serves && this.needsEntryWithin(0);
     if (isDue) this.wake(false);
     return isDue;
   }
@@ -49,8 +48,12 @@ export class ReplicaQuiescence {
   }
 
   private get isIdle(): boolean {
-    const { machine } = this.replica;
-    return !this.hasWork() && machine.nextDueMs() > this.replica.logTimeMs() + DUE_SOON_MS;
+    return !this.hasWork() && !this.needsEntryWithin(DUE_SOON_MS);
+  }
+
+  private needsEntryWithin(delayMs: number): boolean {
+    const { replica } = this;
+    return replica.machine.nextDueMs() <= replica.logTimeMs() + delayMs || replica.logClock.isUnrecorded;
   }
 
   private readonly isOnDownNode = (id: ReplicaId): boolean => {

@@ -28,7 +28,6 @@ import {
   type CommandSink,
 } from './commands.js';
 import type { HostServices } from './host-services.js';
-import { aheadOfClusterTimeMs } from './log-clock.js';
 import { MachineFailure } from './machine.js';
 import type { ReplicaContext } from './replica-context.js';
 
@@ -485,13 +484,13 @@ export class ReadIndex {
   };
 
   /**
-   * Returns the wall clock time for this batch's expiration checks. That is normally the current time. For a batch with
-   * a learned index, it is the time at which the state was last known to be up to date.
+   * Returns the log time for this batch's expiration checks. That is normally the current time. For a batch with a
+   * learned index, it is the time at which the state was last known to be up to date.
    */
-  wallMsOf(batch: ReadBatch): WallMs {
-    const { host } = this;
-    const ageMs = isLearned(batch) ? host.clock.monoMs() - batch.asOfMs : 0;
-    return Math.floor(host.trustedWallMs() - ageMs);
+  logTimeMsOf(batch: ReadBatch): WallMs {
+    const { replica } = this;
+    if (!isLearned(batch)) return replica.logTimeMs();
+    return replica.logClock.followerMs(this.host.clock.monoMs() - batch.asOfMs);
   }
 
   /** Whether the lease that confirmed this batch is still valid. */
@@ -710,12 +709,11 @@ export class ReadExecutor {
       return true;
     }
     const leads = replica.raft.role === 'leader';
-    let nowMs = leads && !isLearned(batch) ? replica.logTimeMs() : readIndex.wallMsOf(batch);
+    let nowMs = readIndex.logTimeMsOf(batch);
     // Use the time that the reads waited for. With the current time, a multi-key read could be retried indefinitely
     // while its keys keep expiring.
     if (leads && batch.isTimeRead) nowMs = batch.awaitedMs;
     const { machine } = replica;
-    if (!leads) machine.aheadOfWallMs = aheadOfClusterTimeMs(machine.timestampMs(), nowMs, host);
     host.stages?.onRunning();
     let isTimeOver = false;
     let isLeaseLost = false;

@@ -4,6 +4,7 @@
  */
 import type { GroupId, LogIndex, NodeId, ReplicaId, WallMs } from '../base/index.js';
 import type { Configuration, Raft } from '../raft/index.js';
+import type { LogClock } from './log-clock.js';
 import type { Halt, Machine } from './machine.js';
 
 export interface ReplicaContext {
@@ -30,7 +31,10 @@ export interface ReplicaContext {
   readonly isInstalling: boolean;
   /** How many batches of cleanup a leader may have in flight (writes/background-work.ts). */
   readonly batchesInFlightMax: number;
-  /** Returns the time that the leader uses to timestamp log entries and to expire items. */
+  readonly logClock: LogClock;
+  /** Whether the replica leads, and has applied the entries of all earlier terms. */
+  readonly knowsLogTime: boolean;
+  /** Returns the time that the leader uses to timestamp log entries and to expire items. Other replicas estimate it. */
   logTimeMs(): WallMs;
   /**
    * Calls `run` as soon as no entry is partly applied, which is usually immediately. `run` is also called if the

@@ -8,6 +8,7 @@
  * A Ready is one batch of the core's output, as in etcd's Raft library. The host calls the methods in the "one turn"
  * section in the order in which they appear. The replica has no timers of its own.
  */
+import { maySetExpiry } from '../protocol/index.js';
 import {
   assert,
   isError,
@@ -42,7 +43,7 @@ import { ChangeSubscriptions } from './change-subscriptions.js';
 import { CommandFlag, hasFlag, isInLog, withFlag, type CommandSink, type WriteGate } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
 import type { HostServices } from './host-services.js';
-import { aheadOfClusterTimeMs, LogClock, logMonoMs } from './log-clock.js';
+import { LogClock } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
 import { MachineFailure, type Halt, type Machine } from './machine.js';
 import { ReplicaQuiescence } from './quiescence.js';
@@ -144,7 +145,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly host: ReplicaHost;
   private readonly logger: Logger;
   private readonly usesLeases: boolean;
-  private readonly logClock = new LogClock();
+  readonly logClock: LogClock;
   private readonly reads = new ReadQueue();
   private readonly readIndex: ReadIndex;
   private readonly proposals = new Proposals();
@@ -179,6 +180,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly fetchIds: number[] = [];
   private wasLeader = false;
   private leadsSinceMs: MonoMs = 0;
+  /** For a leader, the last entry of the earlier terms. */
+  private inheritedIndex: LogIndex = 0;
   private knownLeader: ReplicaId = 0;
 
   constructor(options: ReplicaOptions) {
@@ -191,6 +194,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.halt = options.halt ?? null;
     this.host = host;
     this.logger = logger;
+    this.logClock = new LogClock(host, options.machine);
     this.usesLeases = options.usesLeases === true;
     this.lostCommitCheck = options.mayLoseCommitted === true ? new LostCommitCheck() : null;
     this.membership = new Membership(this, host, () => host.onConfiguration(this));
@@ -369,12 +373,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.applier.betweenEntries(run);
   }
 
+  get knowsLogTime(): boolean {
+    return this.wasLeader && this.appliedIndex >= this.inheritedIndex;
+  }
+
   logTimeMs(): WallMs {
-    const { host, machine } = this;
-    const wallMs = host.trustedWallMs();
-    const nowMs = this.logClock.now(logMonoMs(host.clock), wallMs, machine.timestampMs());
-    machine.aheadOfWallMs = aheadOfClusterTimeMs(nowMs, wallMs, host);
-    return nowMs;
+    return this.knowsLogTime ? this.logClock.leaderMs() : this.logClock.followerMs();
   }
 
   // ---- client commands, submitted between turns ----------------------------------------------------------------
@@ -427,6 +431,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   ): void {
     const barrier = hasFlag(flags, CommandFlag.afterReads) ? this.reads.barrier : 0;
     const isAlone = hasFlag(flags, CommandFlag.alone);
+    if (this.group !== META_GROUP && maySetExpiry(command[start] as number)) this.logClock.hasNewWrite = true;
     this.writes.addWrite(command, start, end, barrier, sink, token, isAlone);
     this.host.onWriteSubmitted(this);
   }
@@ -520,6 +525,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.redelivery.tick(nowMs);
       this.admission.tick();
       this.locks.tick(nowMs, this.isLeadingLongRequest);
+      this.recordLogTime();
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
     const isApplyBusy = this.applier.hasEntries && !this.mayDelayApply;
@@ -529,6 +535,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.applyBatching.release();
     if (this.writes.isDue || this.raft.hasReady() || this.applier.hasEntries) this.markDirty();
     return !this.raft.quiesced;
+  }
+
+  /** Queues an entry without commands if no other entry will tell the next leader about the log clock's lag. */
+  private recordLogTime(): void {
+    const isIdle = this.appliedIndex === this.raft.lastIndex && !this.writes.hasAny;
+    if (this.logClock.isUnrecorded && isIdle && this.serves) this.writes.seal();
   }
 
   /** Proposes the submitted commands and returns their size in bytes. Called only while no log write is in flight. */
@@ -577,7 +589,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   applyCommitted(untilMonoMs: MonoMs): boolean {
     if (this.stopped || this.mayDelayApply) return false;
     try {
+      const knewLogTime = this.knowsLogTime;
       const hasMore = this.applier.run(untilMonoMs);
+      if (!knewLogTime && this.hasClientWork) this.markDirty();
       this.background?.poll();
       this.locks.poll();
       return hasMore;
@@ -708,7 +722,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const { host } = this;
     host.metrics.elections('won').inc();
     this.leadsSinceMs = host.clock.monoMs();
-    this.logClock.restart(this.machine.timestampMs(), host.trustedWallMs(), logMonoMs(host.clock));
+    this.inheritedIndex = this.raft.lastIndex - 1;
+    this.logClock.restart();
     this.replicationLag.clear();
     this.background = this.createBackgroundWork();
     this.redelivery.restart();

@@ -4,7 +4,8 @@ import type { Replica } from '../group/index.js';
 import type { ChangeFeed, KvStats } from '../kv/index.js';
 import type { Clock } from '../ports/index.js';
 import type { LogStore } from '../storage/index.js';
-import type { ClockOffsets } from './clocks.js';
+import type { ClockWatch } from './clock-watch.js';
+import type { ClusterClock } from './cluster-clock.js';
 
 export interface HostMetrics {
   readonly dropped: (reason: string) => Counter;
@@ -17,13 +18,14 @@ export interface HostMetrics {
 export interface HostMetricsDeps {
   readonly metrics: MetricsRegistry;
   readonly replicas: ReadonlyMap<GroupId, Replica>;
-  readonly clockOffsets: ClockOffsets;
+  readonly clusterClock: Pick<ClusterClock, 'rows' | 'isAgreed' | 'aheadOfOwnMs'>;
+  readonly clockWatch: Pick<ClockWatch, 'lacksAgreement'>;
   readonly clock: Clock;
   readonly store: LogStore;
 }
 
 export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
-  const { metrics: registry, replicas, clockOffsets, clock, store } = deps;
+  const { metrics: registry, replicas, clusterClock, clockWatch, clock, store } = deps;
   const perShard = (name: string, help: string, value: (replica: Replica) => number): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()].map((replica) => ({
@@ -143,9 +145,19 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     'Retried writes that this node recognized as duplicates in their session and did not apply again',
   );
   registry.gauge('clock_offset_seconds', "How far a peer's wall clock is ahead of this node's", () =>
-    clockOffsets
-      .rows(clock.wallMs(), clock.monoMs())
+    clusterClock
+      .rows()
       .map(({ node, offsetMs }) => ({ labels: { peer: String(node) }, value: offsetMs / 1000 })),
+  );
+  registry.gauge(
+    'clock_majority_offset_seconds',
+    "How far the time that a majority of the machines agree on is ahead of this node's wall clock",
+    () => (clusterClock.isAgreed ? [{ labels: {}, value: clusterClock.aheadOfOwnMs / 1000 }] : []),
+  );
+  registry.gauge(
+    'clock_majority_lost',
+    "1 if no majority of the machines' clocks agrees, so that the shards' time advances by elapsed time",
+    () => [{ labels: {}, value: clockWatch.lacksAgreement ? 1 : 0 }],
   );
   return {
     quiesces: registry.counter('raft_quiesces_total', 'Times that a replica on this node quiesced'),

@@ -8,6 +8,7 @@ import {
   LargeBuffers,
   MemoryPressure,
   META_GROUP,
+  aheadOfWallMsOf,
   type Fatal,
   type GroupId,
   type MetricsRegistry,
@@ -40,7 +41,8 @@ import {
 } from '../ports/index.js';
 import type { Message, RoleChange } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
-import { ClockOffsets, ClockWatch } from './clocks.js';
+import { ClockWatch } from './clock-watch.js';
+import { ClusterClock, type ClusterClockDeps } from './cluster-clock.js';
 import { SessionClock } from './session-clock.js';
 import { DiskStall, PeerDiskStatus } from './disk-health.js';
 import { createHostMetrics } from './host-metrics.js';
@@ -85,6 +87,9 @@ export interface HostOptions {
   readonly mapVersion: () => number;
   /** All nodes of the cluster. */
   readonly nodes?: () => readonly { readonly id: NodeId }[];
+  readonly machines: ClusterClockDeps['machines'];
+  /** The nodes with a replica of the meta group. */
+  readonly metaNodes?: () => readonly { readonly id: NodeId }[];
   /** Whether a node has announced that it is shutting down, in which case it doesn't accept leadership. */
   readonly isStopping: (node: NodeId) => boolean;
   /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
@@ -113,7 +118,7 @@ export class Host implements ReplicaHost {
   readonly stages: CommandStages | null;
   readonly observer: ReplicaObserver | null;
   readonly fatal: Fatal;
-  readonly clockOffsets: ClockOffsets;
+  readonly clusterClock: ClusterClock;
   readonly sessionClock: SessionClock;
   readonly snapshotTraffic: SnapshotTraffic;
   readonly largeRequestSlot = new LargeRequestSlot();
@@ -140,9 +145,11 @@ export class Host implements ReplicaHost {
   private lastTransferId = 0;
 
   constructor(private readonly options: HostOptions) {
-    this.clockOffsets = new ClockOffsets(options.clock);
     const { clock, logger, metrics, store, tickMs } = options;
     const { replicas } = this;
+    const clusterClock = new ClusterClock({ ...options, loggedMs: () => this.loggedWallMs() });
+    this.clusterClock = clusterClock;
+    this.clockWatch = new ClockWatch({ ...options, clusterClock });
     this.sessionClock = new SessionClock(clock, () => {
       let latestMs = 0;
       for (const { machine } of replicas.values()) latestMs = Math.max(latestMs, machine.sessionClockMs ?? 0);
@@ -159,7 +166,12 @@ export class Host implements ReplicaHost {
       options.tracer === undefined ? null : new CommandStages(options.clock, (run) => this.whenDurable(run));
     this.fatal = options.fatal;
     this.metrics = createGroupMetrics(metrics);
-    const hostMetrics = createHostMetrics({ ...options, replicas, clockOffsets: this.clockOffsets });
+    const hostMetrics = createHostMetrics({
+      ...options,
+      replicas,
+      clusterClock,
+      clockWatch: this.clockWatch,
+    });
     this.snapshotTraffic = new SnapshotTraffic(options.snapshotBytesPerSecond);
     this.leaderTransfers = new LeaderTransfers(this, options);
     this.diskStall = new DiskStall({
@@ -170,7 +182,6 @@ export class Host implements ReplicaHost {
       transfers: this.leaderTransfers,
       limitTicks: Math.ceil(options.diskStallMs / tickMs),
     });
-    this.clockWatch = new ClockWatch({ ...options, offsets: this.clockOffsets });
     this.diskStatus = new PeerDiskStatus(clock, () => options.hasRoomFor(0));
     this.droppedMessages = new DroppedMessages(hostMetrics, clock, logger);
     const trace = logger.trace ?? NO_TRACE;
@@ -185,9 +196,11 @@ export class Host implements ReplicaHost {
       ...options,
       replicas,
       touch: (node) => this.outbox.touch(node),
-      // A node whose wall clock is slow has to hear of the session clock too.
+      // The meta group's nodes hear every clock, and tell every node the cluster's time. A node whose wall clock is
+      // slow has to hear of the session clock too.
       morePeers: () =>
-        replicas.has(META_GROUP) || this.sessionClock.isFarAhead ? (options.nodes?.() ?? []) : [],
+        (replicas.has(META_GROUP) || this.sessionClock.isFarAhead ? options.nodes : options.metaNodes)?.() ??
+        [],
       quiesces: hostMetrics.quiesces,
     });
     this.inbox = new MessageInbox({
@@ -309,7 +322,7 @@ export class Host implements ReplicaHost {
 
   private onHeader(from: NodeId, header: RaftFrameHeader): void {
     const nowMs = this.clock.monoMs();
-    this.clockOffsets.note(from, header.wallMs, nowMs);
+    this.clusterClock.note(from, header, nowMs);
     this.links.onFrame(from, header, nowMs);
     this.sessionClock.observe(header.wallMs + header.sessionAheadMs);
     if (this.quiescence.liveness.noteFrame(from, header, nowMs)) this.restartWatch.onBack(nowMs);
@@ -356,7 +369,7 @@ export class Host implements ReplicaHost {
   onNodeEnded(node: NodeId): void {
     if (this.turns.isStopped) return;
     this.quiescence.liveness.onProcessEnded(node);
-    this.clockOffsets.onProcessEnded(node);
+    this.clusterClock.forget(node);
     this.restartWatch.onProcessEnded(this.clock.monoMs());
     if (this.quiescence.liveness.hasEvents) this.wake();
   }
@@ -385,7 +398,7 @@ export class Host implements ReplicaHost {
     return (
       !this.options.isStopping(node) &&
       this.quiescence.liveness.isUpFor(node, upForMs, this.clock.monoMs()) &&
-      !this.clockOffsets.isPeerClockWrong(node, this.clock.wallMs(), this.clock.monoMs()) &&
+      !this.clusterClock.isPeerClockWrong(node) &&
       !this.diskStatus.isPeerShort(node)
     );
   }
@@ -467,8 +480,14 @@ export class Host implements ReplicaHost {
     return this.replicas.get(group)?.membership.homeOf(id) || this.options.nodeOf(group, id);
   }
 
-  trustedWallMs(): WallMs {
-    return this.clockOffsets.trustedWallMs(this.clock.wallMs(), this.clock.monoMs());
+  /** The latest wall-clock time that the applied entries of this node's shards record, or 0. */
+  private loggedWallMs(): WallMs {
+    let latestMs = 0;
+    for (const { machine } of this.replicas.values()) {
+      if (machine.wallOffset !== undefined)
+        latestMs = Math.max(latestMs, machine.timestampMs() - aheadOfWallMsOf(machine.wallOffset));
+    }
+    return latestMs;
   }
 
   nearestNodeOf(group: GroupId): NodeId {
@@ -529,11 +548,16 @@ export class Host implements ReplicaHost {
   }
 
   private header(): RaftFrameHeader {
+    const { clusterClock } = this;
+    const wallMs = this.clock.wallMs();
+    const timeAheadMs = clusterClock.aheadOf(wallMs);
     return {
       node: this.nodeId,
       bootNumber: this.options.bootNumber,
-      wallMs: this.clock.wallMs() - (this.clock.skippedMs ?? 0),
+      wallMs: wallMs - (this.clock.skippedMs ?? 0),
       sessionAheadMs: this.sessionClock.aheadMs(),
+      timeAheadMs,
+      timeSource: clusterClock.sourceForPeers,
       mapVersion: this.options.mapVersion(),
       endings: this.quiescence.endedLeaderships.forHeader(this.clock.monoMs()),
       isLowOnDisk: this.isLowOnDisk,

@@ -1,6 +1,5 @@
 /** The loop that drives all of a node's replicas. */
 export type { ReceiveStatus } from './snapshot-transfers.js';
-export { CLOCK_OFFSET_MAX_MS } from './clocks.js';
 export type { SessionClock } from './session-clock.js';
 export { CheckpointQueue, Host, type HostOptions } from './host.js';
 export type { TransferOutcome, LeaderTransferRequest, TransferReason } from './leader-transfers.js';

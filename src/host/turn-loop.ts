@@ -24,7 +24,7 @@ import type { Replica, SnapshotTraffic } from '../group/index.js';
 import type { CancelTimer, Clock, Timers } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
-import type { ClockWatch } from './clocks.js';
+import type { ClockWatch } from './clock-watch.js';
 import type { DiskStall } from './disk-health.js';
 import type { LeaderTransfers } from './leader-transfers.js';
 import type { NearestPeer } from './nearest-peer.js';

@@ -1,6 +1,14 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
 import type { StreamOpener } from './result-source.js';
-import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
+import type {
+  ByteWriter,
+  LinkedKeys,
+  LogIndex,
+  Ownership,
+  Term,
+  VersionRange,
+  WallOffset,
+} from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type {
   Budget,
@@ -250,11 +258,14 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Starts recomputing the hash of the current items. */
   rehash(): StateRehash;
   /**
-   * How far the shard's time is ahead of the wall clock, in milliseconds (0 while they agree). Not part of the state.
+   * How far the shard's time is ahead of the wall clock, in milliseconds (0 while they agree, negative if it is
+   * behind). Not part of the state.
    * Reads subtract this offset from the times in their replies, to get wall-clock time. Writes get the offset from
    * their log entry.
    */
   aheadOfWallMs: number;
+  /** The offset that the last applied entry recorded. */
+  readonly wallOffset: WallOffset;
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
   readonly feed: ChangeFeed;
   /** Called during `apply`, before the result of the request that published the messages. */

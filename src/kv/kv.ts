@@ -20,11 +20,14 @@ import {
   KNOWN_VERSIONS,
   readU32,
   ShortBytesError,
+  aheadOfWallMsOf,
+  readWallOffset,
   type LinkedKeys,
   type LogIndex,
   type Ownership,
   type Term,
   type VersionRange,
+  type WallOffset,
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
 import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
@@ -770,6 +773,10 @@ class ShardKv implements Kv, LocalState {
     this.state = state;
   }
 
+  get wallOffset(): WallOffset {
+    return this.state.wallOffset;
+  }
+
   timestampMs(): number {
     return this.state.timestampMs;
   }
@@ -828,8 +835,8 @@ class ShardKv implements Kv, LocalState {
       if (frame.u8() !== ENTRY_VERSION) return false;
       const timestampMs = frame.u64();
       for (let left = frame.u32(); left > 0; left--) frame.skip(frame.u32());
-      const aheadOfWallMs = frame.remaining > 0 ? frame.u64() : 0;
-      if (frame.remaining !== 0 || aheadOfWallMs > timestampMs) return false;
+      state.wallOffset = readWallOffset(frame, timestampMs);
+      const aheadOfWallMs = aheadOfWallMsOf(state.wallOffset);
       this.writes.context.aheadOfWallMs = aheadOfWallMs;
       this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));
       state.beginEntry(timestampMs);

@@ -6,6 +6,7 @@ import {
   isImplausible,
   isImplausibleId,
   META_GROUP,
+  machineOf,
   type GroupId,
   type LogIndex,
   type Term,
@@ -38,6 +39,8 @@ export class ClusterView {
    * this.
    */
   incomplete: MetaState | null = null;
+  /** The nodes with a replica of the meta group. */
+  metaNodes: readonly { readonly id: NodeId }[] = [];
   private current: MetaState;
   private shardMap: ShardMap;
   private readonly nodesOf = new Map<GroupId, Map<ReplicaId, NodeId>>();
@@ -113,6 +116,12 @@ export class ClusterView {
     return membersOf(this.current, group)?.replicas ?? [];
   }
 
+  /** The machine of each member. A node without a machine label is its own machine. */
+  machines(): Map<NodeId, string | NodeId> {
+    const labels = new Map(this.current.profiles.map((profile) => [profile.node, profile.labels]));
+    return new Map(this.shardMap.nodes.map(({ id }) => [id, machineOf(labels.get(id), id)]));
+  }
+
   /** The group's newest configuration version according to the meta group, or 0 for an unknown group. */
   configurationVersionOf(group: GroupId): number {
     return membersOf(this.current, group)?.configurationVersion ?? 0;
@@ -135,6 +144,7 @@ export class ClusterView {
       );
     };
     add(META_GROUP, state.metaGroup.replicas);
+    this.metaNodes = state.metaGroup.replicas.map(({ node }) => ({ id: node }));
     for (const shard of state.shards) add(shard.id, shard.replicas);
   }
 

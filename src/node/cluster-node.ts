@@ -288,6 +288,7 @@ export class ClusterNode {
       directory,
       changes,
       clock,
+      clusterWallMs: () => host.clusterClock.wallMs(),
       timers,
       metrics,
       ...(tracer && { tracer }),
@@ -439,6 +440,8 @@ export class ClusterNode {
       nodeOf: (group, replica) => view.nodeOf(group, replica),
       mapVersion: () => view.version,
       nodes: () => view.map.nodes,
+      machines: () => view.machines(),
+      metaNodes: () => view.metaNodes,
       isStopping: (node) => this.shutdown.isStopping(node),
       evictsLeaders: (node) => view.map.node(node)?.state === 'draining' || view.isUnreachable(node),
       onRoleChange: (replica, change) => {

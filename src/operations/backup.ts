@@ -99,9 +99,9 @@ export async function verifyBackup(
       const work =
         'checkpoint' in step
           ? readShard(target, step, key, {
-              onKey: (database, expiryMs, item) => {
+              onKey: (database, expiryMs, item, toWallMs) => {
                 bytes += item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
-                options.onKey?.(database, expiryMs, item);
+                options.onKey?.(database, expiryMs, item, toWallMs);
               },
               onPause: () => {
                 pace.add(bytes);

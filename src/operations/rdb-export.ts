@@ -12,6 +12,7 @@ import {
   elementsOfPiece,
   META_GROUP,
   QuorateError,
+  shiftPiece,
   type CollectionType,
   type Element,
 } from '../base/index.js';
@@ -179,7 +180,7 @@ async function convert(
   for (const [done, shard] of manifest.shards.entries()) {
     pace.step('converting', 'shard', done, manifest.shards.length);
     await readShard(target, shard, backupKey, {
-      onKey(database, expiresAtMs, item) {
+      onKey(database, expiresAtMs, item, toWallMs) {
         const key = item.keyBytes.subarray(item.keyStart, item.keyEnd);
         const isWanted =
           database === (options.database ?? database) && prefix.equals(key.subarray(0, prefix.length));
@@ -192,7 +193,7 @@ async function convert(
             writer.addCollection(
               entry,
               typeNameOf(item.type) as CollectionType,
-              elementsOf(item),
+              elementsOf(item, toWallMs),
               shard.timeMs,
             );
         } catch (error) {
@@ -214,11 +215,11 @@ async function convert(
   }
 }
 
-function* elementsOf(item: Item): Generator<Element, void> {
+function* elementsOf(item: Item, toWallMs: number): Generator<Element, void> {
   let index = 0;
   do {
     const { bytes, nextIndex } = readPiece(item, index);
-    yield* elementsOfPiece(bytes);
+    yield* elementsOfPiece(shiftPiece(bytes, toWallMs));
     index = nextIndex;
   } while (index !== 0);
 }

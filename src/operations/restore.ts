@@ -448,7 +448,8 @@ async function select(
     await pace.yieldIfDue();
   };
   await readShard(target, shard, key, {
-    onKey: (database, expiryMs, item) => selection.offer(shard.timeMs, database, expiryMs, item),
+    onKey: (database, expiryMs, item, toWallMs) =>
+      selection.offer(shard.timeMs, database, expiryMs, item, toWallMs),
     onPause: pause,
   });
   await pause();

@@ -159,6 +159,12 @@ export function isWriteOp(op: number): boolean {
   return op >= Op.call;
 }
 
+/** Whether the command may give a key or a field an expiry. */
+export function maySetExpiry(op: number): boolean {
+  if (op < Op.reap) return isWriteOp(op);
+  return (op >= Op.prepare && op <= Op.finish) || op === Op.receive || op === Op.scanForRules;
+}
+
 export function isCall(op: number): boolean {
   return op === Op.call || op === Op.callRead;
 }

@@ -5,7 +5,7 @@
  *
  *   setOwnership:  ownership (base/ownership.ts)
  *                  result: array [int epoch, int isDropping, int unacknowledgedCount, int hasSameKeys,
- *                          int sessionFloorMs] (`OwnershipStatus`)
+ *                          int sessionFloorMs, int aheadOfWallMs] (`OwnershipStatus`)
  *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax | record… (from the results of the next two commands)
  *                  result: a batch as bytes, or nil if this replica can't continue the copy
  *   compareCopy:   u64 epoch | offer…
@@ -15,11 +15,13 @@
  *   seal:          u64 epoch | u8 maySeparate
  *                  result: int `MigrationOutcome`
  *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
- *                  result: int `MigrationOutcome`, or the counts as bytes once the last `receive` has been applied
+ *                  result: int `MigrationOutcome`, or once the last `receive` has been applied, as bytes:
+ *                          counts | i64 aheadOfWallMs
  *   dropOrphans:   nothing
  *                  result: int 1 if more orphaned keys (keys that the shard stores but doesn't own) are left
  *
- *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
+ *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio
+ *             | [i64 aheadOfWallMs | summary] | record…
  *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
  *             | fences (connection-encoding.ts) | epochs (watch-encoding.ts)
  *   counts:   u64 keys for each database | u32 sum of their versions
@@ -218,15 +220,17 @@ export interface OwnershipStatus {
   readonly hasSameKeys: boolean;
   /** The sessions that were granted up to this time have expired in the shard. */
   readonly sessionFloorMs: number;
+  /** The shard's time minus the wall-clock time. */
+  readonly aheadOfWallMs: number;
 }
 
 /** Reads the result of `setOwnership`; null if it is a failure. */
 export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null {
   const r = new ByteReader(result);
-  if (r.u8() !== Tag.array || r.u32() !== 5) return null;
+  if (r.u8() !== Tag.array || r.u32() !== 6) return null;
   const next = (): number => {
     r.skip(1);
-    return r.u64();
+    return Number(r.i64());
   };
   return {
     epoch: next(),
@@ -234,6 +238,7 @@ export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null 
     unacknowledgedCount: next(),
     hasSameKeys: next() === 1,
     sessionFloorMs: next(),
+    aheadOfWallMs: next(),
   };
 }
 
@@ -282,6 +287,8 @@ export interface Batch {
   readonly ratio: number;
   /** Null unless the state is `complete`. */
   readonly summary: Summary | null;
+  /** The summary's timestamp minus the wall-clock time, or 0 without a summary. */
+  readonly aheadOfWallMs: number;
   readonly records: Uint8Array;
 }
 
@@ -292,8 +299,9 @@ export function readBatch(result: Uint8Array): Batch | null {
   r.skip(4);
   const head = { token: r.u64(), state: r.u8(), copiedBytes: r.u32(), copiedKeys: r.u32() };
   const ratio = r.u16() / BATCH_RATIO_MAX;
-  const summary = head.state === BatchState.complete ? readSummary(r) : null;
-  return { ...head, ratio, summary, records: r.view(r.remaining) };
+  const [aheadOfWallMs, summary] =
+    head.state === BatchState.complete ? [Number(r.i64()), readSummary(r)] : [0, null];
+  return { ...head, ratio, aheadOfWallMs, summary, records: r.view(r.remaining) };
 }
 
 /**
@@ -326,20 +334,27 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
  * - `full`: the shard is at its memory limit. Nothing was done, and the command may be retried.
  * - `broken`: this attempt can't succeed.
  * - `linked`: the shard wasn't sealed, because the slot migration would separate linked keys.
+ * - `behind`: the shard wasn't prepared, because its time is too far behind the summary's.
  */
-export const MigrationOutcome = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } as const;
+export const MigrationOutcome = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4, behind: 5 } as const;
+
+/** What a prepared shard has received, and its time minus the wall-clock time. */
+export interface PreparedCopy {
+  readonly keyCounts: KeyCounts;
+  readonly aheadOfWallMs: number;
+}
 
 /**
  * Reads the result of `seal` or `receive`. Returns a `MigrationOutcome`, or null if the command failed. For the last `receive`,
- * returns the counts of the keys that the shard has received.
+ * returns a `PreparedCopy`.
  */
-export function readMigrationOutcome(result: Uint8Array): number | KeyCounts | null {
+export function readMigrationOutcome(result: Uint8Array): number | PreparedCopy | null {
   const r = new ByteReader(result);
   const tag = r.u8();
   if (tag === Tag.int) return r.u64();
   if (tag !== Tag.bytes) return null;
   r.skip(4);
-  return KeyCounts.read(r);
+  return { keyCounts: KeyCounts.read(r), aheadOfWallMs: Number(r.i64()) };
 }
 
 export function encodeDropOrphans(w: ByteWriter): void {

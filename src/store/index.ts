@@ -121,7 +121,7 @@ export type { FrozenItems } from './table/table.js';
 export { diffTrees } from './table/tree-diff.js';
 export type { TreeEdits } from './table/tree-diff.js';
 export { SEGMENT_BYTES } from './table/arenas.js';
-export { visitExpiredFields } from './table/field-expiry.js';
+export { shiftPackedFields, shiftTreeField, visitExpiredFields } from './table/field-expiry.js';
 export { KeptVersions } from './types/kept-collections.js';
 export { STRIPE_BITS_MAX } from './table/hash-walk.js';
 export { ForestWalk } from './table/tree.js';

@@ -73,7 +73,11 @@ export class BackupService {
     meta.read((failure, result) => {
       const rejection = result === null ? failure : rejectionWhileIncomplete(result.state);
       if (result === null || rejection !== null) reply(rejection, null);
-      else reply(null, { clusterId: result.state.clusterId, nowMs: Math.floor(clock.wallMs()) });
+      else
+        reply(null, {
+          clusterId: result.state.clusterId,
+          nowMs: Math.floor(this.deps.host.clusterClock.wallMs()),
+        });
     });
   }
 

@@ -104,7 +104,10 @@ export class RestoreService {
 
   handle(request: Request, reply: Replied<'restoreState'>): void {
     const done: Done = (failure) =>
-      reply(failure, failure === null ? { restore: this.restore, nowMs: this.deps.clock.wallMs() } : null);
+      reply(
+        failure,
+        failure === null ? { restore: this.restore, nowMs: this.deps.host.clusterClock.wallMs() } : null,
+      );
     if (request.action === 'get') return done(null);
     if (this.isChanging)
       return done({ code: 'OVERLOADED', message: 'another change to the restore is in progress' });

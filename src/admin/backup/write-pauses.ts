@@ -7,6 +7,7 @@ import {
   gather,
   META_GROUP,
   putOwnership,
+  aheadOfWallMsOf,
   type GroupId,
   type Histogram,
   type MetricsRegistry,
@@ -122,7 +123,7 @@ export class WritePauses {
   }
 
   private describe(replicas: readonly Replica[]): ShardAtRest[] {
-    const wallMs = Math.floor(this.deps.clock.wallMs());
+    const wallMs = Math.floor(this.deps.host.clusterClock.wallMs());
     return replicas.map(({ group: id, appliedIndex: index, raft, machine }) => {
       const kv = machine as Kv;
       const ownership = new ByteWriter(64);
@@ -131,7 +132,7 @@ export class WritePauses {
         position: {
           ...{ id, firstSlot: kv.firstSlot, lastSlot: kv.lastSlot, index, term: raft.termAt(index) },
           version: kv.lastVersion,
-          timeMs: Math.max(wallMs, kv.timestampMs()),
+          timeMs: Math.max(wallMs, kv.timestampMs() - aheadOfWallMsOf(kv.wallOffset)),
           keys: kv.figures().items,
           memoryBytes: kv.charge,
           stateHash: kv.stateHash(),

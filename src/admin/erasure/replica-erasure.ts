@@ -121,7 +121,7 @@ export class ReplicaErasure {
     });
 
     const { changeCount = 0 } = replica.machine;
-    const check = replica.machine.watchRetainedValues?.(host.trustedWallMs()) ?? (() => null);
+    const check = replica.machine.watchRetainedValues?.(replica.logTimeMs()) ?? (() => null);
     let isRetaining: boolean;
     while (
       (isRetaining = yield* this.isRetaining(check)) &&
@@ -145,7 +145,7 @@ export class ReplicaErasure {
   private *isRetaining(check: RetentionCheck): Task<boolean> {
     const { host, timers } = this.deps;
     for (;;) {
-      const retention = check(host.trustedWallMs());
+      const retention = check(this.replica.logTimeMs());
       if (retention === null) return false;
       this.report(RETENTION_TEXTS[retention], false);
       if (retention === 'agingReply' || retention === 'expiredWatch')

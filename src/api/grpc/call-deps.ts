@@ -63,6 +63,8 @@ export interface CallDeps {
   readonly sessions: SessionGrants;
   readonly blockingCalls: BlockingCalls;
   readonly directory: ClusterDirectory;
+  /** The time that absolute expiries refer to, which doesn't depend on this node's clock alone. */
+  readonly clusterWallMs: () => number;
   readonly clock: Clock;
   readonly limits: GrpcLimits;
   readonly limitHits: LimitHits;

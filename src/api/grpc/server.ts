@@ -49,6 +49,7 @@ export interface CacheServerDeps {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
+  readonly clusterWallMs: () => number;
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
@@ -98,6 +99,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
+  readonly clusterWallMs: () => number;
   readonly limits: GrpcLimits;
   readonly limitHits: LimitHits;
   readonly tracer: Tracer | null;
@@ -125,6 +127,7 @@ class Server implements CacheServer, PipelineDeps {
     this.gateway = gateway;
     this.directory = directory;
     this.clock = deps.clock;
+    this.clusterWallMs = deps.clusterWallMs;
     this.limits = deps.limits;
     this.limitHits = deps.limitHits;
     this.slowLog = deps.slowLog;

@@ -199,7 +199,7 @@ export class ShardOperation {
     try {
       if (this.listsPops) outcome.succeed(false, SCAN_PAGE.encode({ pops: readPopRanges(reader) }));
       else if (this.kind === OperationKind.scan)
-        outcome.succeed(false, pageOf(reader, this.deps.clock.wallMs()));
+        outcome.succeed(false, pageOf(reader, this.deps.clusterWallMs()));
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) {

@@ -2,12 +2,14 @@
  * The frame format of the `raft` channel. One frame contains all Raft messages that one node sends to another in one
  * turn of its Raft loop (host/turn-loop.ts). A frame without messages is a node-level heartbeat.
  *
- *   u8 version | u8 flags | u32 node | u64 bootNumber | u64 wallMs | u64 mapVersion | u32 count | ahead | endings
- *   | messages…
+ *   u8 version | u8 flags | u32 node | u64 bootNumber | u64 wallMs | u64 mapVersion | u32 count | ahead | time
+ *   | endings | messages…
  *   flag 1: endings (see `LeadershipEndings`) are present, as u64 number | u16 count | u32 group…
  *   flag 2: the sender is low on disk space and doesn't accept leadership
  *   flag 4: ahead is present, as u64 `sessionAheadMs`
  *   flags 8 and 16: the sender's memory pressure is low or critical
+ *   flags 32 and 64: the `TimeSource` of the sender's cluster time
+ *   flag 128: time is present, as i64 `timeAheadMs`
  *
  * The message encoding is in the second half of this file. `RaftFrameWriter` is reused across turns, and `finish`
  * returns a view that is valid until the next `begin`.
@@ -26,6 +28,7 @@ import {
   type NodeId,
   type Slab,
   type WallMs,
+  type TimeSource,
 } from '../../base/index.js';
 import { COPIED_FRAME_BYTES_MAX } from '../../ports/index.js';
 import { EntryKind, type Entry, type Message, type MessageType } from '../../raft/index.js';
@@ -48,8 +51,8 @@ const FLAG_SHORT = 2;
 const FLAG_AHEAD = 4;
 const FLAG_LOW_MEMORY = 8;
 const FLAG_CRITICAL_MEMORY = 16;
-/** Other flags are invalid. Only a later protocol version could set them, and the handshake rejects such a version. */
-const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT | FLAG_AHEAD | FLAG_LOW_MEMORY | FLAG_CRITICAL_MEMORY;
+const TIME_SOURCE_SHIFT = 5;
+const FLAG_TIME = 128;
 const COUNT_AT = 30;
 export const RAFT_FRAME_HEADER_BYTES = 34;
 
@@ -60,6 +63,9 @@ export interface RaftFrameHeader {
   readonly wallMs: WallMs;
   /** How far the sender's session clock is ahead of `wallMs` (host/session-clock.ts), or 0. */
   readonly sessionAheadMs: number;
+  /** How far the sender's cluster time is ahead of `wallMs` (host/cluster-clock.ts). Negative if it is behind. */
+  readonly timeAheadMs: number;
+  readonly timeSource: TimeSource;
   readonly mapVersion: MapVersion;
   /** Null if the sender hasn't lost leadership of any group since it started. */
   readonly endings: LeadershipEndings | null;
@@ -109,14 +115,16 @@ export class RaftFrameWriter {
   begin(header: RaftFrameHeader): void {
     this.messages = 0;
     resetWriter(this.w);
-    const { endings, sessionAheadMs } = header;
+    const { endings, sessionAheadMs, timeAheadMs } = header;
     this.w.u8(VERSION);
     this.w.u8(
       (endings === null ? 0 : FLAG_ENDINGS) |
         (header.isLowOnDisk ? FLAG_SHORT : 0) |
         (header.memoryPressure === MemoryPressure.low ? FLAG_LOW_MEMORY : 0) |
         (header.memoryPressure === MemoryPressure.critical ? FLAG_CRITICAL_MEMORY : 0) |
-        (sessionAheadMs === 0 ? 0 : FLAG_AHEAD),
+        (sessionAheadMs === 0 ? 0 : FLAG_AHEAD) |
+        (header.timeSource << TIME_SOURCE_SHIFT) |
+        (timeAheadMs === 0 ? 0 : FLAG_TIME),
     );
     putId(this.w, header.node);
     putSafe(this.w, header.bootNumber);
@@ -124,6 +132,7 @@ export class RaftFrameWriter {
     putSafe(this.w, header.mapVersion);
     this.w.u32(0);
     if (sessionAheadMs !== 0) putSafe(this.w, sessionAheadMs);
+    if (timeAheadMs !== 0) this.w.i64(BigInt(timeAheadMs));
     if (endings === null) return;
     assert(
       endings.number > 0 && endings.groups.length <= 0xffff,
@@ -179,13 +188,15 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
   const reader = new ByteReader(bytes);
   try {
     expectVersion(reader, VERSION, 'raft frame');
-    const flags = readFlags(reader, FLAGS_KNOWN, 'raft frame');
+    const flags = reader.u8();
     const node = reader.u32();
     const bootNumber = reader.u64();
     const wallMs = reader.u64();
     const mapVersion = reader.u64();
     const count = readCount(reader, MESSAGE_BYTES_MIN, 'raft frame');
     const sessionAheadMs = (flags & FLAG_AHEAD) === 0 ? 0 : reader.u64();
+    const timeAheadMs = (flags & FLAG_TIME) === 0 ? 0 : reader.safeI64();
+    if (typeof timeAheadMs !== 'number') throw new MalformedFrame('raft frame: the time is out of range');
     const endings = (flags & FLAG_ENDINGS) === 0 ? null : readEndings(reader);
     const isLowOnDisk = (flags & FLAG_SHORT) !== 0;
     let memoryPressure: MemoryPressure = MemoryPressure.none;
@@ -196,6 +207,8 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
       bootNumber,
       wallMs,
       sessionAheadMs,
+      timeAheadMs,
+      timeSource: ((flags >> TIME_SOURCE_SHIFT) & 3) as TimeSource,
       mapVersion,
       endings,
       isLowOnDisk,

@@ -12,6 +12,9 @@
  * batches in flight (copy-pace.ts). Each command is retried until it has a result. After any failure, the next attempt
  * scans its sources from the beginning. For a placement change it *resumes* the copy: the targets keep their keys, and get
  * only those that differ (docs/decisions/0135-migration-slices.md).
+ *
+ * The shards' times can differ after clocks were wrong. The attempt then converts all expiries by the difference that it
+ * found in step 1, and commits only if step 4 finds the same (docs/decisions/0038-wrong-clocks.md).
  */
 import {
   assert,
@@ -23,6 +26,8 @@ import {
   hasSlot,
   must,
   slotCountOf,
+  CLOCK_AGREEMENT_MS,
+  shiftExpiry,
   type GroupId,
   type KeyPlacements,
   type MapVersion,
@@ -51,8 +56,9 @@ import {
   Tag,
   type Batch,
   type Summary,
+  type PreparedCopy,
 } from '../../protocol/index.js';
-import { NO_LINKS } from '../../kv/index.js';
+import { NO_LINKS, shiftRecords } from '../../kv/index.js';
 import {
   openSlotMigration,
   ownershipOf,
@@ -85,6 +91,8 @@ const RETRY_BACKOFF = new Backoff(10, 250);
 /** Batches are joined into one command up to this size. */
 const RECEIVE_BYTES = 2 * 1024 * 1024;
 
+const TIME_NOTE = "the difference between the shards' times changed; quorate doctor checks the clocks";
+
 export interface SlotMigrationProgress {
   readonly plan: number;
   /** The number of keys copied in this attempt, and the bytes copied, which include later changes to those keys. */
@@ -108,6 +116,8 @@ interface Participant {
   readonly next: OwnedKeys;
   readonly isSource: boolean;
   readonly isTarget: boolean;
+  /** The shard's time minus the wall-clock time, when the attempt began. */
+  aheadOfWallMs: number;
   /** For a source: its last batch, without the records. */
   last: Omit<Batch, 'records'> | null;
   /** For a target: this round's records, and the number of commands that were sent to it. */
@@ -184,6 +194,7 @@ export class Attempt {
           ownership,
           next,
           ...roles,
+          aheadOfWallMs: 0,
           last: null,
           records: [],
           receivedCount: 0,
@@ -233,11 +244,13 @@ export class Attempt {
 
   // ---- the steps
 
-  private sendOwnership({ id, ownership }: Participant, done: () => void): void {
+  private sendOwnership(shard: Participant, done: () => void): void {
     const w = new ByteWriter(256);
-    encodeSetOwnership(w, ownership);
-    this.send(id, w, (result) => {
-      if (readOwnershipStatus(result)?.epoch !== this.epoch) return false;
+    encodeSetOwnership(w, shard.ownership);
+    this.send(shard.id, w, (result) => {
+      const status = readOwnershipStatus(result);
+      if (status?.epoch !== this.epoch) return false;
+      shard.aheadOfWallMs = status.aheadOfWallMs;
       done();
       return true;
     });
@@ -387,16 +400,15 @@ export class Attempt {
     const summaries = this.sources.map(({ last }) => must(last?.summary, "a source's summary"));
     const sent = summaries.reduce((sum, { keyCounts }) => sum.add(keyCounts), new KeyCounts());
     const received = new KeyCounts();
+    /** How much each shard's offset from the wall clock has changed during the attempt. */
+    const driftsMs = this.sources.map(
+      ({ last, aheadOfWallMs }) => (last?.aheadOfWallMs ?? 0) - aheadOfWallMs,
+    );
     const floor = {
       lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
-      timestampMs: Math.max(0, ...summaries.map(({ timestampMs }) => timestampMs)),
       clockUs: Math.max(0, ...summaries.map(({ clockUs }) => clockUs)),
       watchEpochs: latestEpochsOf(summaries.map(({ watchEpochs }) => watchEpochs)),
     };
-    const { list: links } = NO_LINKS.with(
-      summaries.flatMap((summary) => summary.links),
-      floor.timestampMs,
-    );
     // Most sources have the same fences, so keep only the highest of each session.
     const ascending = summaries
       .flatMap((summary) => summary.fences)
@@ -407,7 +419,7 @@ export class Attempt {
     const prepareShard = (shard: Participant, done: () => void): void => {
       const keyCounts = shard.last?.summary?.keyCounts ?? new KeyCounts();
       const last = shard.isTarget
-        ? { ...floor, keyCounts, links, fences }
+        ? { ...floor, ...this.timesFor(shard), keyCounts, fences }
         : {
             lastVersion: 0,
             timestampMs: 0,
@@ -417,19 +429,38 @@ export class Attempt {
             fences: [],
             watchEpochs: latestEpochsOf([]),
           };
-      this.receive(shard, shard.records.splice(0), last, (orphans) => {
+      this.receive(shard, shard.records.splice(0), last, (result) => {
+        const copy = must(result, 'the copy of a prepared shard');
         shard.isPrepared = true;
-        received.add(orphans);
+        received.add(copy.keyCounts);
+        if (shard.isTarget) driftsMs.push(copy.aheadOfWallMs - shard.aheadOfWallMs);
         done();
       });
     };
     gather(this.shards, prepareShard, () => {
       if (this.missingSettings().length > 0) return this.end('attempt', "the cluster's settings changed");
+      if (Math.max(...driftsMs) - Math.min(...driftsMs) > CLOCK_AGREEMENT_MS)
+        return this.end('attempt', TIME_NOTE);
       if (received.equals(sent)) return this.end('commit', '');
       const fields = { plan: this.progress.plan, sentKeys: sent.keyCount, receivedKeys: received.keyCount };
       this.ports.logger.error("a slot migration's copy differs from its source", fields);
       this.end('attempt', 'the copy differed from its source');
     });
+  }
+
+  /** The parts of the sources' summaries that have times, converted to the target's time. */
+  private timesFor(target: Participant): Pick<Summary, 'timestampMs' | 'links'> {
+    const summaries = this.sources.map((source) => {
+      const { timestampMs, links } = must(source.last?.summary, "a source's summary");
+      const shift = (timeMs: number): number => shiftExpiry(timeMs, shiftMsOf(source, target));
+      return {
+        timestampMs: shift(timestampMs),
+        links: links.map((link) => ({ ...link, usedMs: shift(link.usedMs) })),
+      };
+    });
+    const timestampMs = Math.max(0, ...summaries.map((summary) => summary.timestampMs));
+    const links = summaries.flatMap((summary) => summary.links);
+    return { timestampMs, links: NO_LINKS.with(links, timestampMs).list };
   }
 
   // ---- resuming a copy
@@ -543,18 +574,23 @@ export class Attempt {
   }
 
   /** Queues the records for their targets. Returns any offers as a `compareCopy` command for each target. */
-  private distribute({ ownership }: Participant, records: Uint8Array): Map<Participant, ByteWriter> {
+  private distribute(source: Participant, records: Uint8Array): Map<Participant, ByteWriter> {
     const { targets, placements } = this;
     const commands = new Map<Participant, ByteWriter>();
-    if (records.length > 0 && targets.length === 1 && !ownership.isResuming) {
-      targets[0]?.records.push(records);
+    const [first] = targets;
+    if (records.length > 0 && first !== undefined && targets.length === 1 && !source.ownership.isResuming) {
+      first.records.push(shiftRecords(records, shiftMsOf(source, first)));
       return commands;
     }
     forEachRecord(records, (start, end, database, keyStart, keyEnd) => {
       const slot = placements.slotOf(database, records, keyStart, keyEnd);
       const target = targets.find(({ next }) => hasSlot(next, slot));
-      if (target === undefined || records[start + RECORD_LENGTH_BYTES] !== RecordKind.offer)
-        return void target?.records.push(records.subarray(start, end));
+      if (target === undefined) return;
+      const shiftMs = shiftMsOf(source, target);
+      if (records[start + RECORD_LENGTH_BYTES] !== RecordKind.offer)
+        return void target.records.push(shiftRecords(records.subarray(start, end), shiftMs));
+      // An offer that matched would keep a copy whose expiry an earlier attempt didn't convert.
+      if (shiftMs !== 0) return source.fromTargets.bytes(records, start, end);
       let w = commands.get(target);
       if (w === undefined) {
         commands.set(target, (w = new ByteWriter(1024)));
@@ -588,7 +624,7 @@ export class Attempt {
     shard: Participant,
     records: readonly Uint8Array[],
     last: Summary | null,
-    done: (orphans: KeyCounts) => void,
+    done: (copy: PreparedCopy | null) => void,
   ): void {
     assert(shard.isPrepared !== true, `records were sent to shard ${shard.id} after it was prepared`);
     const w = new ByteWriter(256 + bytesOf(records));
@@ -596,9 +632,9 @@ export class Attempt {
     beginReceive(w, this.epoch, number, last);
     for (const part of records) w.bytes(part);
     shard.inFlight.add(number);
-    const onDone = (orphans: KeyCounts): void => {
+    const onDone = (copy: PreparedCopy | null): void => {
       shard.inFlight.delete(number);
-      done(orphans);
+      done(copy);
     };
     this.write(shard, w, onDone, () => shard.inFlight.has(number - 1));
   }
@@ -607,7 +643,7 @@ export class Attempt {
   private write(
     { id }: Participant,
     command: ByteWriter,
-    done: (orphans: KeyCounts) => void,
+    done: (copy: PreparedCopy | null) => void,
     mayBeEarly = () => false,
   ): void {
     let wasEarly = mayBeEarly();
@@ -618,8 +654,9 @@ export class Attempt {
         wasEarly = mayBeEarly();
         return false;
       }
-      if (outcome === MigrationOutcome.done || outcome instanceof KeyCounts)
-        done(outcome === MigrationOutcome.done ? new KeyCounts() : outcome);
+      if (outcome === MigrationOutcome.done) done(null);
+      else if (outcome !== null && typeof outcome === 'object') done(outcome);
+      else if (outcome === MigrationOutcome.behind) this.end('attempt', TIME_NOTE);
       else if (outcome === MigrationOutcome.broken) this.end('attempt', brokenNote(id));
       else if (outcome === MigrationOutcome.linked) this.end('abort', linkedNote(id));
       else if (outcome !== MigrationOutcome.full) return false;
@@ -665,6 +702,11 @@ function linkedNote(shard: GroupId): string {
     `scripts have started using undeclared keys of shard ${shard}; ` +
     `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
   );
+}
+
+/** What to add to a time of the source to get the target's. */
+function shiftMsOf(source: Participant, target: Participant): number {
+  return target.aheadOfWallMs - source.aheadOfWallMs;
 }
 
 function brokenNote(shard: GroupId): string {

@@ -15,7 +15,9 @@ import {
   readU32,
   Slab,
   stampEntry,
-  withWallClock,
+  WALL_OFFSET_BYTES_MAX,
+  withWallOffset,
+  type WallOffset,
   type BufferUser,
   type ErrorReason,
   type LargeBuffers,
@@ -55,9 +57,8 @@ export const ENTRY_COMMANDS_MAX = 256;
  * loop for too long.
  */
 const NOT_COPIED_BYTES_MIN = 1024 * 1024;
-/** The unused bytes before a large command's entry, for `evict` and `setCeiling`, and after it, for `withWallClock`. */
+/** The unused bytes before a large command's entry, for `evict` and `setCeiling`. */
 const HEADROOM_BYTES = 16 * 1024;
-const TAILROOM_BYTES = 8;
 
 /**
  * A closed batch: the entry's data, and a sink and a token for each command. The sink receives the command's result,
@@ -181,7 +182,7 @@ export function largeBatchOf(
     user.onReady();
   };
   const data = buffers
-    .prepare(end + TAILROOM_BYTES, { isWanted: () => user.isWanted(), onReady }, command, commandAt)
+    .prepare(end + WALL_OFFSET_BYTES_MAX, { isWanted: () => user.isWanted(), onReady }, command, commandAt)
     .bytes.subarray(HEADROOM_BYTES, end);
   const { sinks, tokens, readBarrier, urgent } = fields;
   const reads = isWriteOp(command[0] as number) ? 0 : 1;
@@ -194,12 +195,14 @@ function widened({ data }: WriteBatch, bytesBefore: number, bytesAfter: number):
   return new Uint8Array(data.buffer, data.byteOffset - bytesBefore, bytesBefore + data.length + bytesAfter);
 }
 
-/** Like `withWallClock`, but doesn't copy a large command. */
-export function dataWithWallClock(batch: WriteBatch, aheadOfWallMs: number): Uint8Array {
-  const data = widened(batch, 0, TAILROOM_BYTES);
-  if (data === null) return withWallClock(batch.data, aheadOfWallMs);
-  const empty = withWallClock(data.subarray(0, ENTRY_HEADER_BYTES), aheadOfWallMs);
-  data.set(empty.subarray(ENTRY_HEADER_BYTES), batch.data.length);
+/** Like `withWallOffset`, but doesn't copy a large command. */
+export function dataWithWallOffset(batch: WriteBatch, offset: WallOffset): Uint8Array {
+  const tail = withWallOffset(batch.data.subarray(0, ENTRY_HEADER_BYTES), offset).subarray(
+    ENTRY_HEADER_BYTES,
+  );
+  const data = widened(batch, 0, tail.length);
+  if (data === null) return withWallOffset(batch.data, offset);
+  data.set(tail, batch.data.length);
   return data;
 }
 

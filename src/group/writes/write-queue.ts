@@ -9,6 +9,7 @@ import {
   ByteWriter,
   isLarge,
   NO_ITEMS,
+  hasWallOffset,
   stampEntry,
   type ErrorReason,
   type LogIndex,
@@ -24,7 +25,7 @@ import type { ReplicaContext } from '../replica-context.js';
 import type { WriteAdmission } from './write-admission.js';
 import {
   keepAt,
-  dataWithWallClock,
+  dataWithWallOffset,
   largeBatchOf,
   rejectAt,
   rejectBatch,
@@ -70,7 +71,8 @@ const LONG_ENTRY_MS_PER_BYTE_MAX = 250 / (1024 * 1024);
  * clock, but not yet according to the log's timestamps. A read that finds such an item is called a time read. It waits
  * for a new entry to advance the log's time (group/reads.ts).
  *
- * A leader holds commands back during a leadership transfer, and until its first entry is committed. Rejecting them
+ * A leader holds commands back during a leadership transfer, and until its first entry is committed and the
+ * earlier ones are applied, because its timestamps depend on theirs. Rejecting them
  * would send clients looking for a leader that no node knows yet. The commands are proposed if the transfer fails or
  * once the first entry is committed. If leadership is lost, they are rejected, with a hint about the new leader if it
  * is known. A hold that exceeds `HOLD_MS_MAX` or `HELD_BATCHES_MAX` is abandoned, and all commands are rejected until
@@ -82,8 +84,6 @@ export class WriteQueue {
   private sealed: readonly WriteBatch[] = NO_ITEMS;
   /** The sealed batches whose large commands are still being copied, with those commands. Later batches wait. */
   private readonly copying = new Map<WriteBatch, Uint8Array>();
-  /** Whether an entry for time reads has overtaken sealed batches, which therefore need new timestamps. */
-  private isOvertaken = false;
   private timeReads: ReadBatch[] = [];
   /** The time of the first tick in the current hold, or null if commands aren't being held. */
   private heldSinceMs: MonoMs | null = null;
@@ -128,7 +128,7 @@ export class WriteQueue {
 
   private get isHeld(): boolean {
     const { raft } = this.replica;
-    return raft.role === 'leader' && (raft.isTransferring || !raft.leaderReady);
+    return raft.role === 'leader' && (raft.isTransferring || !raft.leaderReady || !this.replica.knowsLogTime);
   }
 
   addWrite(
@@ -149,7 +149,7 @@ export class WriteQueue {
 
   private addLarge(command: Uint8Array, fields: Parameters<typeof largeBatchOf>[1]): void {
     const { replica, copying } = this;
-    const batch: WriteBatch = largeBatchOf(command, fields, replica.logTimeMs(), this.host.largeBuffers, {
+    const batch: WriteBatch = largeBatchOf(command, fields, 0, this.host.largeBuffers, {
       isWanted: () => copying.has(batch),
       onReady: () => {
         copying.delete(batch);
@@ -208,12 +208,9 @@ export class WriteQueue {
     const isCopying = this.copying.size > 0;
     const takesAll = this.timeReads.length > 0 && !isCopying;
     const stampMs = this.replica.logTimeMs();
-    if (this.open.count > 0 || takesAll) this.seal(stampMs);
+    if (this.open.count > 0 || takesAll) this.seal();
     const sealed = this.takeSealed(takesAll);
-    if (this.isOvertaken) {
-      for (const { data } of sealed) stampEntry(data, stampMs);
-      this.isOvertaken = this.sealed.length > 0;
-    }
+    for (const { data } of sealed) stampEntry(data, stampMs);
     let bytes = 0;
     let lastIndex: LogIndex = 0;
     const leads = this.replica.raft.role === 'leader';
@@ -222,10 +219,8 @@ export class WriteQueue {
       lastIndex = this.proposeBatch(batch);
     }
     // If the writes are waiting for memory or for a copy, propose an empty entry for the time reads.
-    if (this.timeReads.length > 0 && (lastIndex === 0 || isCopying)) {
-      lastIndex = this.proposeBatch(new WriteBatchBuilder().close(this.replica.logTimeMs()));
-      this.isOvertaken = this.sealed.length > 0;
-    }
+    if (this.timeReads.length > 0 && (lastIndex === 0 || isCopying))
+      lastIndex = this.proposeBatch(new WriteBatchBuilder().close(stampMs));
     if (this.timeReads.length > 0) this.confirmTimeReads(lastIndex);
     return bytes;
   }
@@ -265,8 +260,9 @@ export class WriteQueue {
     return isAll ? sealed : sealed.slice(0, count);
   }
 
-  private seal(stampMs = this.replica.logTimeMs()): void {
-    this.sealed = appended(this.sealed, this.open.close(stampMs));
+  /** Closes the open batch, even if it is empty. It gets its timestamp when it is proposed. */
+  seal(): void {
+    this.sealed = appended(this.sealed, this.open.close(0));
   }
 
   private get isApplyBehind(): boolean {
@@ -292,8 +288,8 @@ export class WriteQueue {
       rejectBatch(batch, 'TOO_LARGE', replica.leaderNode);
       return 0;
     }
-    const { aheadOfWallMs } = replica.machine;
-    const data = aheadOfWallMs && batch.count > 0 ? dataWithWallClock(batch, aheadOfWallMs) : batch.data;
+    const { logClock } = replica;
+    const data = hasWallOffset(logClock) ? dataWithWallOffset(batch, logClock) : batch.data;
     const result = this.isApplyBehind
       ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
       : replica.raft.propose(data);

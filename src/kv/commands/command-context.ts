@@ -877,8 +877,8 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Converts a client's expiry to shard time. Shard time never goes backward. If all clocks jump forward and are then
-   * corrected, shard time stays ahead of the wall clock for a while. An absolute expiry is shifted by that difference,
-   * because the key would otherwise expire too early.
+   * corrected, shard time stays ahead of the wall clock for a while, and it may also be behind (`WallOffset`). An
+   * absolute expiry is shifted by that difference.
    */
   expiryOf(timeMs: number, isAbsolute: boolean): number {
     const expiryMs = timeMs + (isAbsolute ? this.aheadOfWallMs : this.state.timestampMs);

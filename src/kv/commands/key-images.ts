@@ -13,6 +13,7 @@ import {
   elementsOfPiece,
   shiftPiece,
   typeOfPiece,
+  shiftExpiry,
   type CollectionType,
 } from '../../base/index.js';
 import {
@@ -95,7 +96,7 @@ export function* imageOfFound(
   const isString = found.type === STRING_TYPE;
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
   w.u8(!exists ? Form.absent : change !== 'value' ? Form[change] : isString ? Form.string : Form.collection);
-  w.u64(exists && found.expiryMs !== 0 ? Math.max(1, found.expiryMs - c.aheadOfWallMs) : 0);
+  w.u64(exists ? shiftExpiry(found.expiryMs, -c.aheadOfWallMs) : 0);
   w.u64(c.clock.lastUs);
   if (!exists || !hasValue) return w.view();
   c.work.retain(c.foundLength);

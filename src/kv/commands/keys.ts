@@ -1,5 +1,5 @@
 /** Commands on keys of any type. Commands on the whole keyspace are in keyspace.ts. DUMP and RESTORE are in dump.ts. */
-import { EMPTY_BYTES, equalBytes, PlacementHint } from '../../base/index.js';
+import { EMPTY_BYTES, equalBytes, PlacementHint, shiftExpiry } from '../../base/index.js';
 import {
   DATABASE_COUNT,
   INT64_MIN,
@@ -89,7 +89,7 @@ export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
 /** The expiry in wall-clock time. */
 function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): number {
   const { expiryMs } = state.found;
-  return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - aheadOfWallMs);
+  return expiryMs === 0 ? NEVER : shiftExpiry(expiryMs, -aheadOfWallMs);
 }
 
 /** Appends a key's TTL or expiry time in units of `unitMs`. Seconds are rounded, as in Redis. */

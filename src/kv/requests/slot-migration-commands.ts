@@ -16,6 +16,8 @@ import {
   readOwnership,
   separatedLinks,
   ShortBytesError,
+  aheadOfWallMsOf,
+  CLOCK_OFFSET_MAX_MS,
 } from '../../base/index.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 import {
@@ -73,7 +75,7 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   if (ownership.epoch > state.ownership.epoch) state.setOwnership(ownership);
   // For a small shard, this one step drops all orphaned keys.
   dropSomeOrphans(state);
-  putArray(out, 5);
+  putArray(out, 6);
   putInt(out, state.ownership.epoch);
   putInt(out, state.slotMigration.isDropping ? 1 : 0);
   const { prepared, commits } = state.transactions;
@@ -83,6 +85,7 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   );
   putInt(out, areSameOwnedKeys(state.ownership, ownership) ? 1 : 0);
   putInt(out, state.sessions.floorMs);
+  putInt(out, aheadOfWallMsOf(state.wallOffset));
 }
 
 /**
@@ -151,6 +154,9 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
     const mustWait = last !== null && state.transactions.locks.hasWholeShardLock;
     if (slotMigration.isDropping || mustWait) return putInt(out, MigrationOutcome.dropping);
     if (last === null && isFull(state) && needsMemory(reader)) return putInt(out, MigrationOutcome.full);
+    // Catching up with the sources' time would shorten the lives of this shard's own keys.
+    if (last !== null && last.timestampMs > state.timestampMs + CLOCK_OFFSET_MAX_MS)
+      return putInt(out, MigrationOutcome.behind);
     slotMigration.receivedCount++;
     const records = new ByteReader(reader.buffer, reader.position, reader.end);
     const record = new ByteReader(reader.buffer);
@@ -172,9 +178,10 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
     if (last !== null) prepare(state, last);
   }
   if (!slotMigration.isPrepared) return putInt(out, MigrationOutcome.done);
-  const keyCounts = new ByteWriter(256);
-  slotMigration.orphans.encode(keyCounts);
-  putBytes(out, keyCounts.view());
+  const prepared = new ByteWriter(256);
+  slotMigration.orphans.encode(prepared);
+  prepared.i64(BigInt(aheadOfWallMsOf(state.wallOffset)));
+  putBytes(out, prepared.view());
 }
 
 /**

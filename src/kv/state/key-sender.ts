@@ -14,8 +14,10 @@ import {
   copyBytes,
   equalBytes,
   hasKey,
+  aheadOfWallMsOf,
   type OwnedKeys,
   type Ownership,
+  type WallOffset,
 } from '../../base/index.js';
 import {
   BATCH_RATIO_MAX,
@@ -89,6 +91,7 @@ interface SendingShard {
   readonly databases: Databases;
   readonly lastVersion: number;
   readonly timestampMs: number;
+  readonly wallOffset: WallOffset;
   readonly clock: { readonly lastUs: number };
   readonly slotMigration: { readonly isSealed: boolean };
   readonly links: KeyLinks;
@@ -294,7 +297,8 @@ export class KeySender {
     w.u32(copy.out.length);
     w.u32(this.copiedKeys);
     w.u16(Math.floor(this.ratio * BATCH_RATIO_MAX));
-    if (state === BatchState.complete)
+    if (state === BatchState.complete) {
+      w.i64(BigInt(aheadOfWallMsOf(shard.wallOffset)));
       putSummary(w, {
         lastVersion: shard.lastVersion,
         timestampMs: shard.timestampMs,
@@ -304,6 +308,7 @@ export class KeySender {
         fences: shard.connections.raisedFences,
         watchEpochs: shard.watches,
       });
+    }
     for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);
     this.batch = w.view();
     this.previousToken = token;

@@ -22,12 +22,13 @@ import {
   resumes,
   SLOT_COUNT,
   slotCountOf,
+  ByteWriter,
+  NO_WALL_OFFSET,
   type KeyPlacements,
   type LinkedKeys,
   type Ownership,
   type Slot,
   type SlotRange,
-  ByteWriter,
 } from '../../base/index.js';
 import {
   chargeLimit,
@@ -161,6 +162,8 @@ export class ShardState {
   clusterVersion = KNOWN_VERSIONS.max;
   /** The highest timestamp of an applied entry, in milliseconds since the epoch. */
   timestampMs = 0;
+  /** How that time differs from the wall clock, according to the last applied entry. */
+  wallOffset = NO_WALL_OFFSET;
   readonly clock = new RequestClock();
   /** The version of the latest change; 0 before the first. */
   lastVersion = 0;

@@ -6,7 +6,7 @@
  *
  *   u8 0 | u64 floor
  *   u8 1 | id | u64 map version | u16 count | u32 participant…
- *   u8 3 | id | u64 map version | u32 primary | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
+ *   u8 3 | id | u64 map version | u32 primary | u8 isRead | u8 isWholeShard | u64 timeMs | i64 aheadOfWallMs
  *        | u64 clockUs | u32 salt | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
  */
 import { assert, ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
@@ -126,7 +126,7 @@ export class ShardTransactions {
     w.u8(prepared.isRead ? 1 : 0);
     w.u8(prepared.isWholeShard ? 1 : 0);
     w.u64(prepared.timeMs);
-    w.u64(prepared.aheadOfWallMs);
+    w.i64(BigInt(prepared.aheadOfWallMs));
     w.u64(prepared.clockUs);
     w.u32(prepared.salt);
     w.u64(prepared.reservedBytes);
@@ -225,7 +225,7 @@ export class ShardTransactions {
       isRead: readFlag(r),
       isWholeShard: readFlag(r),
       timeMs: r.u64(),
-      aheadOfWallMs: r.u64(),
+      aheadOfWallMs: Number(r.i64()),
       clockUs: r.u64(),
       salt: r.u32(),
       reservedBytes: r.u64(),

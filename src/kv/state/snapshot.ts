@@ -18,6 +18,7 @@
  *   if it has work debt:  u8 10 | u64 steps | u64 earned steps (work-budget.ts)
  *   if its work limits were ever changed:  u8 31 | the limits (work-limits.ts)
  *   if a request has taken a tick:  u8 14 | u64 the latest tick (request-clock.ts)
+ *   if its time differs from the wall clock:  u8 15 | the wall offset (base/entry-frame.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
  *   if it has had sessions:  u8 32, u8 3 and u8 21 (sessions/session-chunks.ts)
@@ -58,6 +59,9 @@ import {
   readOwnership,
   UnknownSnapshotFormat,
   UnknownVersionError,
+  hasWallOffset,
+  putWallOffset,
+  readWallOffset,
   type VersionRange,
 } from '../../base/index.js';
 import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
@@ -95,6 +99,7 @@ const CHUNK_WORK_DEBT = 10;
 const CHUNK_WORK_LIMITS = 31;
 const CHUNK_SCRIPT = 11;
 const CHUNK_CLOCK = 14;
+const CHUNK_WALL_OFFSET = 15;
 const CHUNK_OWNERSHIP = 20;
 const CHUNK_LINKS = 23;
 const CHUNK_TRANSACTION = 24;
@@ -132,6 +137,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeSessions(state.sessions).reverse(),
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
+      ...encodeWallOffset(state),
       ...encodeClock(state),
       ...encodeWorkLimits(state),
       ...encodeWorkDebt(state),
@@ -335,6 +341,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_CLOCK) {
       this.state.clock.lastUs = reader.u64();
       rejectIf(reader.remaining !== 0, 'the clock has the wrong length');
+    } else if (kind === CHUNK_WALL_OFFSET) {
+      this.state.wallOffset = readWallOffset(reader, this.state.timestampMs);
     } else if (kind === CHUNK_SCRIPT) {
       rejectIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
     } else if (SESSION_CHUNKS.includes(kind)) {
@@ -645,6 +653,14 @@ function encodeClock({ clock }: ShardState): Uint8Array[] {
   const w = new ByteWriter(16);
   w.u8(CHUNK_CLOCK);
   w.u64(clock.lastUs);
+  return [w.take()];
+}
+
+function encodeWallOffset({ wallOffset }: ShardState): Uint8Array[] {
+  if (!hasWallOffset(wallOffset)) return [];
+  const w = new ByteWriter(32);
+  w.u8(CHUNK_WALL_OFFSET);
+  putWallOffset(w, wallOffset);
   return [w.take()];
 }
 

@@ -2,7 +2,14 @@
  * Computes and verifies the hash of a shard's whole state, and keeps its recent history. The hash is used to compare
  * replicas.
  */
-import { ByteWriter, hex32, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
+import {
+  ByteWriter,
+  hex32,
+  putOwnership,
+  hasWallOffset,
+  type LogIndex,
+  type Ownership,
+} from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
 import {
   Digest,
@@ -51,6 +58,11 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.integer(state.workLimits.requestStepsMax);
     digest.integer(state.workLimits.stepsPerElement);
     digest.integer(state.workLimits.requestMemoryBytesMax);
+  }
+  if (hasWallOffset(state.wallOffset)) {
+    digest.integer(state.wallOffset.aheadMs);
+    digest.integer(state.wallOffset.lagMs);
+    digest.word(state.wallOffset.isEstimated ? 1 : 0);
   }
   if (state.clock.lastUs !== 0) digest.integer(state.clock.lastUs);
   if (state.transactions.isUsed) {

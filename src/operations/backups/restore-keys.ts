@@ -7,6 +7,7 @@ import {
   equalBytes,
   shiftPiece,
   SLOT_COUNT,
+  shiftExpiry,
   type GroupId,
   type KeyPlacements,
   type Slot,
@@ -70,14 +71,15 @@ export class KeySelection {
   }
 
   /**
-   * Considers one key of the backup for the restore. `cutMs` is the point in time that is being restored, according to
-   * the clock of the key's shard.
+   * Considers one key of the backup for the restore. `cutMs` is the point in time that is being restored. For the
+   * other parameters, see `KeyVisitor.onKey`.
    */
-  offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView): void {
+  offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView, toWallMs = 0): void {
     const { prefix, isRebased } = this;
     const prefixEnd = item.keyStart + prefix.length;
     if (prefixEnd > item.keyEnd || !equalBytes(item.keyBytes, prefix, item.keyStart, prefixEnd)) return;
-    const endMs = item instanceof Item && item.type !== STRING_TYPE ? endMsOf(item) : expiryMs;
+    const endMs =
+      item instanceof Item && item.type !== STRING_TYPE ? shiftExpiry(endMsOf(item), toWallMs) : expiryMs;
     if (endMs !== 0 && endMs <= (isRebased ? cutMs : Math.max(cutMs, this.nowMs))) {
       this.expiredKeys++;
       return;
@@ -87,7 +89,7 @@ export class KeySelection {
     this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
     if (endMs === 0) this.persistentKeys++;
     else (this.lifetimes[Math.floor(Math.log2(endMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
-    const shiftMs = isRebased ? this.nowMs - cutMs : 0;
+    const shiftMs = toWallMs + (isRebased ? this.nowMs - cutMs : 0);
     if (expiryMs !== 0 && isRebased)
       this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item, shiftMs);
     else this.sink(KeyRecordKind.put, database, expiryMs, key, item, shiftMs);

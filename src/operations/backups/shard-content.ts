@@ -9,6 +9,9 @@ import {
   ByteWriter,
   copyBytes,
   finishEntry,
+  aheadOfWallMsOf,
+  shiftExpiry,
+  withWallOffset,
 } from '../../base/index.js';
 import {
   decodeCheckpointHeader,
@@ -33,8 +36,11 @@ import { backupIdOf, manifestName, type BackupFile, type LogPart, type ShardBack
 import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
 export interface KeyVisitor {
-  /** `expiryMs` is 0 for a key that never expires. The views are valid only during the call. */
-  onKey(database: number, expiryMs: number, item: Item): void;
+  /**
+   * `expiryMs` is a wall-clock time, or 0 for a key that never expires. The item's own times become wall-clock times when
+   * `toWallMs` is added to them. The views are valid only during the call.
+   */
+  onKey(database: number, expiryMs: number, item: Item, toWallMs: number): void;
   /** Called every few milliseconds. Reading pauses until it resolves. */
   onPause(): Promise<void> | void;
 }
@@ -159,7 +165,7 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
     beginEntry(entry);
     appendCommand(entry, command.buffer, 0, command.length);
     finishEntry(entry, kv.timestampMs(), 1);
-    kv.apply(++index, shard.term, entry.view(), null);
+    kv.apply(++index, shard.term, withWallOffset(entry.view(), kv.wallOffset), null);
     for (; kv.isApplying; await onPause()) kv.continueApply();
   }
 }
@@ -170,7 +176,10 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
  */
 async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
   const source = kv.snapshot();
-  const reader = new SnapshotReader((database, item) => visitor.onKey(database, item.expiryMs, item));
+  const toWallMs = -aheadOfWallMsOf(kv.wallOffset);
+  const reader = new SnapshotReader((database, item) =>
+    visitor.onKey(database, shiftExpiry(item.expiryMs, toWallMs), item, toWallMs),
+  );
   try {
     for (let chunk = source.next(CHUNK_BYTES); chunk !== null; chunk = source.next(CHUNK_BYTES)) {
       reader.push(chunk);

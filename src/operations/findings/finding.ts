@@ -56,6 +56,7 @@ export const FINDING_KINDS = [
   'erasure_overdue',
   'clock_skew',
   'connections_rejected',
+  'clock_majority_lost',
   'replicas_suspect',
   'replicas_fenced',
   'replicas_halted',

@@ -3,7 +3,7 @@
  * Each problem or notice that it reports is a finding. The thresholds match the alerts
  * (docs/reference/metrics.md). Counts cover only the recent past (base/recent-activity.ts).
  */
-import { SLOW_LOG_WRITE_MS, type NodeId, type RecentCounts } from '../../base/index.js';
+import { SLOW_LOG_WRITE_MS, CLOCK_AGREEMENT_MS, type NodeId, type RecentCounts } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
 import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
@@ -59,6 +59,7 @@ export function findInNodes(facts: Facts): Finding[] {
       ...checkDisk(id, metrics, cluster),
       ...checkErasure(id, metrics),
       ...checkClock(id, metrics, links),
+      ...checkClockMajority(id, metrics),
       ...checkReplicas(node, metrics),
       ...checkMemory(id, metrics),
       ...checkCertificates(id, metrics),
@@ -234,12 +235,13 @@ function* checkRecent(
 }
 
 /**
- * Compares the node's clock with the median of all clocks, including its own. If one of three nodes has a wrong clock,
- * only that node is reported. With only two clocks, nobody knows which is wrong, and the slower one is reported.
+ * Compares the node's clock with the time that a majority of the machines agree on, or else with the median of the clocks
+ * that it hears. With only two clocks, nobody knows which is wrong, and the slower one is reported.
  */
 function checkClock(id: number, metrics: MetricsPage, links: readonly Link[]): Finding[] {
   const offsets = [0, ...metrics.values('clock_offset_seconds')].sort((a, b) => a - b);
-  const medianMs = 1000 * (offsets[offsets.length >> 1] ?? 0);
+  const [agreed] = metrics.values('clock_majority_offset_seconds');
+  const medianMs = 1000 * (agreed ?? offsets[offsets.length >> 1] ?? 0);
   // The network's delay makes the other clocks seem to be behind.
   const delayMs = Math.max(
     0,
@@ -247,7 +249,7 @@ function checkClock(id: number, metrics: MetricsPage, links: readonly Link[]): F
   );
   if (medianMs <= CLOCK_OFFSET_MS_MAX && -medianMs <= CLOCK_OFFSET_MS_MAX + delayMs) return [];
   const [others, where] =
-    offsets.length > 2
+    agreed !== undefined || offsets.length > 2
       ? ['the other nodes', 'its machine']
       : ['the only other node that it hears', 'both machines'];
   const off = `${Math.round(Math.abs(medianMs))} ms ${medianMs > 0 ? 'behind' : 'ahead of'} ${others}`;
@@ -256,6 +258,18 @@ function checkClock(id: number, metrics: MetricsPage, links: readonly Link[]): F
       'clock_skew',
       `node ${id}: its clock is ${off}; a node whose clock is off by more than 500 ms can't be a leader`,
       `fix time synchronization on ${where}`,
+      'chronyc tracking',
+    ),
+  ];
+}
+
+function checkClockMajority(id: number, metrics: MetricsPage): Finding[] {
+  if (metrics.sum('clock_majority_lost') === 0) return [];
+  return [
+    problem(
+      'clock_majority_lost',
+      `node ${id}: no majority of the machines' clocks agrees within ${CLOCK_AGREEMENT_MS} ms, so its shards' time advances by elapsed time`,
+      'start the machines that are down, and fix time synchronization on the others; until then, keys may expire late',
       'chronyc tracking',
     ),
   ];

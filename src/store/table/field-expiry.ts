@@ -2,7 +2,7 @@
  * Reads when a stored hash's fields expire, without opening it (docs/decisions/0147-hash-field-expiry.md). The records
  * are described in types/members.ts. All functions accept items of any type.
  */
-import { ByteWriter, EMPTY_BYTES, readU32 } from '../../base/index.js';
+import { ByteWriter, EMPTY_BYTES, readU32, shiftExpiry } from '../../base/index.js';
 import { NO_BLOCK } from './blocks.js';
 import { StringReader } from './compact-strings.js';
 import type { StoredItem } from './item.js';
@@ -41,6 +41,26 @@ function expiryAt(tree: Tree | undefined, rank: number): number {
 function packedEndOf(bytes: Uint8Array, at: number): number {
   const first = bytes[at] as number;
   return at + (first < 128 ? 1 + first : 2 + (((first & 127) << 8) | (bytes[at + 1] as number)));
+}
+
+function shiftExpiryAt(w: ByteWriter, at: number, shiftMs: number): void {
+  const expiryMs = shiftExpiry(readExpiry(w.buffer, at), shiftMs);
+  w.putU32(at, Math.floor(expiryMs / 2 ** 32));
+  w.putU32(at + 4, expiryMs >>> 0);
+}
+
+/** Moves the fields' expiries in the packed hash that the writer has from `start` on. */
+export function shiftPackedFields(w: ByteWriter, start: number, shiftMs: number): void {
+  for (let at = start; at < w.length;) {
+    at = packedEndOf(w.buffer, at);
+    shiftExpiryAt(w, at - EXPIRY_BYTES, shiftMs);
+  }
+}
+
+/** Moves the expiry in the record of a `FieldTree` that the writer has from `start` on. */
+export function shiftTreeField(w: ByteWriter, start: number, tree: number, shiftMs: number): void {
+  if (tree === FieldTree.byTime) shiftExpiryAt(w, start, shiftMs);
+  else if (tree === FieldTree.byField) shiftExpiryAt(w, w.length - EXPIRY_BYTES, shiftMs);
 }
 
 /** Finds the first field that outlives `timeMs`. */

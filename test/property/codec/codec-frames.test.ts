@@ -136,6 +136,8 @@ describe('frames of any content', () => {
         isLowOnDisk: prng.chance(0.5),
         memoryPressure: prng.pick([0, 1, 2] as const),
         sessionAheadMs: prng.pick([0, 1, 2 ** 40]),
+        timeAheadMs: prng.pick([0, 21, -(2 ** 40)]),
+        timeSource: prng.pick([0, 1, 2, 3] as const),
       };
       const said = Array.from({ length: prng.below(8) }, () => [prng.u32(), drawMessage(prng)] as const);
       writer.begin(header);

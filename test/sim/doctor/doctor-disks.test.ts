@@ -151,6 +151,17 @@ test('finding clock_skew: the clock is corrected', async () => {
   await world.untilGone();
 });
 
+test('finding clock_majority_lost: a node returns, so that two of three clocks agree', async () => {
+  const world = await DoctorWorld.settled(2, 28);
+  const [, second, third] = world.three;
+  world.cluster.crash(third, 'kill');
+  second.clock.wallOffsetMs += 60_000;
+  world.run(15_000);
+  expect((await world.find('clock_majority_lost')).what).toContain('advances by elapsed time');
+  world.cluster.start(third);
+  await world.untilGone();
+});
+
 test('finding replicas_behind: a follower with a slow disk catches up once the disk is fixed', async () => {
   const world = await DoctorWorld.settled(2, 29);
   const leader = world.leaderOf(1);

@@ -32,8 +32,6 @@ const READY_MS_MAX = 3_000;
 export class Faults {
   partitions = 0;
   clientCuts = 0;
-  /** The largest clock errors that a `clock_jump` caused, ahead and behind. */
-  readonly jumps = { aheadMs: 0, behindMs: 0 };
   /** The periods in which all clocks were off, in simulated milliseconds. */
   readonly clockSteps: ClockStep[] = [];
   /** The faults that were injected. */
@@ -352,8 +350,6 @@ export class Faults {
     const { clock } = prng.pick(machines);
     const offsetMs = prng.pick(JUMPS_MS) * (prng.chance(0.6) ? 1 : -1);
     clock.wallOffsetMs = offsetMs;
-    this.jumps.aheadMs = Math.max(this.jumps.aheadMs, offsetMs);
-    this.jumps.behindMs = Math.max(this.jumps.behindMs, -offsetMs);
     const back = smallOffset(prng);
     this.later(prng.between(100, 5_000), () => {
       clock.wallOffsetMs = back;

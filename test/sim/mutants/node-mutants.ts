@@ -71,7 +71,7 @@ const TIME_MUTANTS: readonly Mutant[] = [
     file: 'src/group/entry-applier.ts',
     find: '      replica.machine.apply(index, term, data, batch === null ? null : this);\n',
     replace:
-      '      const local = data.slice();\n      new DataView(local.buffer).setBigUint64(1, BigInt(host.trustedWallMs()));\n      replica.machine.apply(index, term, local, this);\n',
+      '      const local = data.slice();\n      new DataView(local.buffer).setBigUint64(1, BigInt(host.clusterClock.nowMs()));\n      replica.machine.apply(index, term, local, this);\n',
   },
 ];
 

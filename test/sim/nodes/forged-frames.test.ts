@@ -37,6 +37,8 @@ function raftFrame(world: PlainWorld, from: number, group: number, message: Mess
     bootNumber: 1,
     wallMs,
     sessionAheadMs: 0,
+    timeAheadMs: 0,
+    timeSource: 0,
     mapVersion: 1,
     endings: null,
     isLowOnDisk: false,

@@ -445,7 +445,7 @@ class Run {
   }
 
   private checkHistory(): void {
-    const bounds = expiryBounds(this.swarm.kinds, this.faults.jumps, this.faults.clockSteps);
+    const bounds = expiryBounds(this.swarm.kinds, this.faults.clockSteps);
     const failure = checkHistory(this, bounds, SEARCH_STEPS_MAX);
     if (failure === null) return;
     const error = new Error(`key ${failure.key}: ${failure.what}\n${failure.lines}`);

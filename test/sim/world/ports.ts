@@ -23,7 +23,7 @@ export class NodeClock implements Clock {
   constructor(
     private readonly loop: SimLoop,
     /** Milliseconds of this node's wall clock per true millisecond. The value is close to 1. */
-    private readonly wallRate: number,
+    private wallRate: number,
     monoStartMs: number,
   ) {
     this.monoRate = wallRate;
@@ -33,6 +33,12 @@ export class NodeClock implements Clock {
   /** Milliseconds of the monotonic clock per true millisecond. */
   get rate(): number {
     return this.monoRate;
+  }
+
+  /** Stops the drift of both clocks, as a time service does. */
+  synchronize(): void {
+    this.wallRate = 1;
+    this.setRate(0);
   }
 
   /** Makes the monotonic clock run at this rate from now on, without a jump. 0 restores its own rate. */

@@ -112,6 +112,8 @@ export class FrameForger {
       mapVersion: this.number(),
       endings: prng.chance(0.8) ? null : { number: Math.max(1, this.number()), groups: [this.id()] },
       sessionAheadMs: 0,
+      timeAheadMs: 0,
+      timeSource: 0,
       isLowOnDisk: prng.chance(0.1),
       memoryPressure: 0,
     });

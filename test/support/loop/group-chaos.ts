@@ -41,7 +41,7 @@ const RUN_MS = 4_000;
 const STEP_MS = 4;
 const SLOW_FLUSH_MS = 40;
 const KEYS = ['a', 'b'];
-/** Below the clock offset at which a node refuses to lead (clocks.ts). */
+/** Below the clock offset at which a node refuses to lead (clock-watch.ts). */
 const CLOCK_OFFSET_MS_MAX = 300;
 const TTL_MS_MAX = 60;
 /** How long to wait without faults: many election timeouts. */

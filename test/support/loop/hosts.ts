@@ -69,6 +69,7 @@ export class TestNode {
       // Replica N of every group is on node N.
       nodeOf: (_group, replica: number) => replica,
       mapVersion: () => 1,
+      machines: () => new Map(cluster.nodes.map((node) => [node.id, node.id])),
       isStopping: (node) => cluster.stopping.has(node),
       evictsLeaders: (node) => cluster.evictsLeaders.has(node),
       onRoleChange: (replica, change) => this.roles.push({ group: replica.group, change }),

@@ -2,7 +2,7 @@
  * One real replica (Raft core and state machine) on a manual host. The test runs each turn and decides when writes
  * become durable.
  */
-import { LargeBuffers, MetricsRegistry, type MemoryPressure } from '../../../src/base/index.js';
+import { LargeBuffers, MetricsRegistry, TimeSource, type MemoryPressure } from '../../../src/base/index.js';
 import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
 import {
   createGroupMetrics,
@@ -71,11 +71,7 @@ export class ManualHost implements ReplicaHost {
     for (const run of this.callbacks.splice(0)) run();
   }
 
-  readonly clockOffsets = { clusterWallMs: (ownWallMs: number): number => ownWallMs };
-
-  trustedWallMs(): number {
-    return this.clock.wallMs();
-  }
+  readonly clusterClock = { nowMs: () => this.clock.wallMs(), source: TimeSource.majority, aheadOfWallMs: 0 };
 
   markDirty(): void {
     this.dirty = true;

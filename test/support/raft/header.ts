@@ -6,6 +6,8 @@ export function raftHeader(told: Partial<RaftFrameHeader> & { readonly node: num
     bootNumber: 1,
     wallMs: 1,
     sessionAheadMs: 0,
+    timeAheadMs: 0,
+    timeSource: 0,
     mapVersion: 1,
     endings: null,
     isLowOnDisk: false,

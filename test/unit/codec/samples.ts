@@ -9,6 +9,8 @@ export const HEADER: RaftFrameHeader = {
   mapVersion: 2 ** 40 + 5,
   endings: null,
   sessionAheadMs: 0,
+  timeAheadMs: 0,
+  timeSource: 0,
   isLowOnDisk: false,
   memoryPressure: 0,
 };

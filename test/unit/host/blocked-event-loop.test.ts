@@ -84,6 +84,7 @@ function follower(flush = (): void => undefined): Follower {
     observer: null,
     fatal: throwingFatal,
     nodeOf: (_group, replica: number) => replica,
+    machines: () => new Map(),
     mapVersion: () => 1,
     isStopping: () => false,
     evictsLeaders: () => false,

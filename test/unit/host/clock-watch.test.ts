@@ -1,6 +1,7 @@
 /** Nodes with wrong wall clocks: who leads, which timestamps are used, how long keys live, and what is reported. */
 import { describe, expect, test } from 'vitest';
-import { CLOCK_OFFSET_MAX_MS, WRONG_CLOCK_GRACE_MS } from '../../../src/host/clocks.js';
+import { CLOCK_OFFSET_MAX_MS } from '../../../src/base/index.js';
+import { WRONG_CLOCK_GRACE_MS } from '../../../src/host/clock-watch.js';
 import { getCommand, incrCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 
@@ -133,7 +134,7 @@ describe('a clock that jumps', () => {
     expect(Math.abs(stampMs - hosts.node(2).clock.wallMs())).toBeLessThan(CLOCK_OFFSET_MAX_MS);
   });
 
-  test('forward is followed and reported on a node that knows fewer than two other clocks', () => {
+  test('forward is followed and reported in a cluster of one machine', () => {
     const hosts = new ClockHosts(1);
     const node = hosts.node(1);
     node.clock.wallOffsetMs = 3_600_000;

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, type Counter, MetricsRegistry } from '../../../src/base/index.js';
 import type { Replica } from '../../../src/group/index.js';
-import { ClockOffsets } from '../../../src/host/clocks.js';
 import { createHostMetrics } from '../../../src/host/host-metrics.js';
 import { ConnectionTag } from '../../../src/protocol/index.js';
 import { incrCommand, RecordingSink } from '../../support/loop/commands.js';
@@ -24,7 +23,14 @@ function leaderWithMetrics(): { t: ReplicaUnderTest; registry: MetricsRegistry }
   const registry = new MetricsRegistry();
   const replicas = new Map<number, Replica>([[1, t.replica]]);
   const { clock, store } = t.host;
-  createHostMetrics({ metrics: registry, replicas, clock, store, clockOffsets: new ClockOffsets() });
+  createHostMetrics({
+    metrics: registry,
+    replicas,
+    clock,
+    store,
+    clusterClock: { rows: () => [], isAgreed: true, aheadOfOwnMs: 0 },
+    clockWatch: { lacksAgreement: false },
+  });
   return { t, registry };
 }
 

@@ -294,9 +294,8 @@ test('a node whose clock is far off its peers’ does not campaign', () => {
   hosts.node(1).replica(1).raft.campaign();
   hosts.node(1).host.markDirty(hosts.node(1).replica(1));
   expect(hosts.leader(1).id).toBe(1);
-  // Node 3 only has a sample of node 1's clock. Give it one of node 2's clock, too.
   const off = hosts.node(3);
-  off.host.clockOffsets.note(2, hosts.node(2).clock.wallMs(), off.clock.monoMs());
+  hosts.world.run(100);
   off.roles.length = 0;
   hosts.peers.isolate(1);
   expect(hosts.leader(1, 1).id).toBe(2);
@@ -304,15 +303,9 @@ test('a node whose clock is far off its peers’ does not campaign', () => {
   expect(off.roles.map(({ change }) => change.role).filter((role) => role !== 'follower')).toEqual([]);
 });
 
-test('E106 a leader whose clock is years ahead takes its timestamps from the median clock', () => {
+test('E106 a leader whose clock is years ahead takes its timestamps from the other clocks', () => {
   const hosts = new TestHosts(3, { wallOffsetsMs: [315_000_000_000, 0, 0] });
   hosts.addGroup(1);
-  // Every node has samples of the other clocks before the first election.
-  for (const node of hosts.nodes) {
-    for (const other of hosts.nodes) {
-      if (other !== node) node.host.clockOffsets.note(other.id, other.clock.wallMs(), node.clock.monoMs());
-    }
-  }
   hosts.start();
   hosts.node(1).replica(1).raft.campaign();
   hosts.node(1).host.markDirty(hosts.node(1).replica(1));

@@ -8,7 +8,13 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { ByteReader, ENTRY_HEADER_BYTES, toHex, withWallClock } from '../../../src/base/index.js';
+import {
+  ByteReader,
+  ENTRY_HEADER_BYTES,
+  toHex,
+  withWallOffset,
+  NO_WALL_OFFSET,
+} from '../../../src/base/index.js';
 import {
   appendRequeue,
   createKv,
@@ -96,7 +102,7 @@ function commands(): Uint8Array[] {
   return [
     encodeEntry(NOW_MS, [...strings, ...bits, ...keys, restore, ...versioned, cmd.mark()]),
     encodeEntry(NOW_MS + 1000, reads),
-    withWallClock(encodeEntry(NOW_MS + 2000, byWallClock), 60_000),
+    withWallOffset(encodeEntry(NOW_MS + 2000, byWallClock), { ...NO_WALL_OFFSET, aheadMs: 60_000 }),
   ];
 }
 
@@ -483,7 +489,10 @@ test('calls and entries have the documented layout', () => {
   expect(toHex(tagged(tagOf(4, { grantedMs: 258 }), cmd.dbsize()))).toBe(
     hex('01 84 00 00 0000000000000007 0000000000000102 00000009 0001 0001000000000004 0003 00000005 0099'),
   );
-  expect(toHex(withWallClock(encodeEntry(258, [cmd.dbsize()]), 7))).toBe(
+  expect(toHex(withWallOffset(encodeEntry(258, [cmd.dbsize()]), { ...NO_WALL_OFFSET, aheadMs: 7 }))).toBe(
     hex('01 0000000000000102 00000001 00000006 01000000 0099 0000000000000007'),
+  );
+  expect(toHex(withWallOffset(encodeEntry(258, []), { aheadMs: 0, lagMs: 9, isEstimated: true }))).toBe(
+    hex('01 0000000000000102 00000000 0000000000000000 0000000000000009 01'),
   );
 });

@@ -186,7 +186,7 @@ class Pair {
     this.target.kv.apply(this.target.log.length, 1, entry, {
       onResult: (_, bytes, start, end) => void (orphans = readMigrationOutcome(bytes.slice(start, end))),
     });
-    expect(orphans).toEqual(summary.keyCounts);
+    expect(orphans).toEqual({ keyCounts: summary.keyCounts, aheadOfWallMs: 0 });
     return this;
   }
 
@@ -765,14 +765,13 @@ test('E348 a hash at the thresholds of Redis keeps its order in its new shard', 
   expect(pair.target.run(call('hgetall', '{a}h'))).toEqual(words.map((word) => `$${word}`));
 });
 
-test('the target’s snapshot loads if the source’s floor expires the session of the last batch', () => {
+test('a target isn’t prepared if the source’s time would expire the target’s own keys early', () => {
   const pair = new Pair();
   pair.source.nowMs += 700_000;
-  pair.source.run(encode((w) => encodeExpireSessions(w, 1_000_000)));
   const summary = pair.begin().catchUp().seal().catchUp().read(0)?.summary as Summary;
-  pair.target.run(cmd.inSession(pair.receiveCommand(new Uint8Array(0), summary), { sequence: 1 }));
-  expect(pair.target.kv.timestampMs()).toBe(pair.source.nowMs);
-  expect(pair.target.kv.figures().sessions).toBe(0);
+  const outcome = pair.target.run(pair.receiveCommand(new Uint8Array(0), summary));
+  expect(outcome).toBe(BigInt(MigrationOutcome.behind));
+  expect(pair.target.kv.timestampMs()).toBe(pair.target.nowMs);
   pair.checkReplicas();
 });
 

@@ -200,6 +200,7 @@ export class GrpcHarness {
       gateway: this.commands,
       directory,
       clock: this.time,
+      clusterWallMs: () => this.time.wallMs(),
       timers: this.time,
       logger: {
         ...SILENT,

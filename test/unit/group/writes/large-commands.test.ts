@@ -9,11 +9,12 @@ import {
   entryStampMs,
   finishEntry,
   LargeBuffers,
-  withWallClock,
+  withWallOffset,
+  NO_WALL_OFFSET,
 } from '../../../../src/base/index.js';
 import type { CommandSink } from '../../../../src/group/index.js';
 import {
-  dataWithWallClock,
+  dataWithWallOffset,
   largeBatchOf,
   pickBatch,
   withLeadingCommand,
@@ -89,16 +90,19 @@ test('E114 an eviction and the wall clock are added to the entry in place', () =
   evict.bytes(new Uint8Array(8200).fill(7));
   const reservation = { leadership: 0, bytes: 0, items: 0, freedBytes: 0, freedItems: 0, moves: 0 };
   const picked = pickBatch(batch, 0, ENTRY_HEADER_BYTES);
-  const data = dataWithWallClock(withLeadingCommand(picked, evict, sink, 2000, reservation), 60);
+  const data = dataWithWallOffset(withLeadingCommand(picked, evict, sink, 2000, reservation), {
+    ...NO_WALL_OFFSET,
+    aheadMs: 60,
+  });
 
   const w = new ByteWriter();
   beginEntry(w);
   for (const command of [evict.view(), LARGE]) appendCommand(w, command, 0, command.length);
   finishEntry(w, 2000, 2);
-  expect([data.buffer === batch.data.buffer, isSame(data, withWallClock(w.view(), 60))]).toEqual([
-    true,
-    true,
-  ]);
+  expect([
+    data.buffer === batch.data.buffer,
+    isSame(data, withWallOffset(w.view(), { ...NO_WALL_OFFSET, aheadMs: 60 })),
+  ]).toEqual([true, true]);
 });
 
 test('E114 a large entry that is slow to commit makes its shard busy, for a limited time', () => {

@@ -1,6 +1,6 @@
 /** The requests of one log entry share no time and no random numbers, and all replicas agree on both. */
 import { expect, test } from 'vitest';
-import { ByteWriter, withWallClock } from '../../../../src/base/index.js';
+import { ByteWriter, withWallOffset, NO_WALL_OFFSET } from '../../../../src/base/index.js';
 import { createKv, encodeImportKey } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import {
@@ -73,7 +73,7 @@ test('the last three digits of TIME vary, although entries have whole millisecon
 test('E252 TIME follows a wall clock that was set back, but not the jitter of its offset', () => {
   const d = shard();
   const at = (aheadMs: number): number[] =>
-    numbersOf(...d.applyEntry(withWallClock(encodeEntry(NOW_MS, [TIME]), aheadMs)));
+    numbersOf(...d.applyEntry(withWallOffset(encodeEntry(NOW_MS, [TIME]), { ...NO_WALL_OFFSET, aheadMs })));
   d.run(TIME);
   const all = [60_000, 60_001, 59_999, 60_000].flatMap(at);
   expectIncreasing(all);

@@ -1,6 +1,6 @@
 /** Absolute times in commands while the shard's time is ahead of the wall clock. The entry records the offset. */
 import { expect, test } from 'vitest';
-import { withWallClock } from '../../../../src/base/index.js';
+import { withWallOffset, NO_WALL_OFFSET } from '../../../../src/base/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, cmd, encodeEntry, KvDriver, type Shown } from '../kv-driver.js';
 
@@ -17,7 +17,9 @@ function shard(): KvDriver {
 }
 
 function applyAhead(d: KvDriver, ...commands: Uint8Array[]): Shown[] {
-  return d.applyEntry(withWallClock(encodeEntry(d.nowMs, commands), AHEAD_MS));
+  return d.applyEntry(
+    withWallOffset(encodeEntry(d.nowMs, commands), { ...NO_WALL_OFFSET, aheadMs: AHEAD_MS }),
+  );
 }
 
 test.each(

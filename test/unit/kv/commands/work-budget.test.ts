@@ -3,7 +3,7 @@
  * requests.
  */
 import { describe, expect, test } from 'vitest';
-import { ByteWriter, withWallClock } from '../../../../src/base/index.js';
+import { ByteWriter, withWallOffset, NO_WALL_OFFSET } from '../../../../src/base/index.js';
 import { createKv } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, call, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
@@ -167,7 +167,7 @@ test('replicas with different clock offsets and statistics keep the same replies
     d.kv.setEviction(aheadMs === 0 ? 'lfu' : 'lru', 1);
     const entry = encodeEntry(d.nowMs, [cmd.inSession(request, { sequence: 1 })]);
     // The leader's clock is a minute behind the shard's time.
-    expect(d.applyEntry(withWallClock(entry, 60_000))).toEqual([
+    expect(d.applyEntry(withWallOffset(entry, { ...NO_WALL_OFFSET, aheadMs: 60_000 }))).toEqual([
       [1n, BigInt(d.nowMs + 3_540_000), '-frequencyNotCounted'],
     ]);
     return d.kv.stateHash();

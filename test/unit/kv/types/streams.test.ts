@@ -2,7 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test, vi } from 'vitest';
 
-import { ByteWriter, encodeUtf8, fromHex, toHex, withWallClock } from '../../../../src/base/index.js';
+import {
+  ByteWriter,
+  encodeUtf8,
+  fromHex,
+  toHex,
+  withWallOffset,
+  NO_WALL_OFFSET,
+} from '../../../../src/base/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
 import { StreamEntries } from '../../../../src/store/types/stream-entries.js';
 import { RecordCursor, StreamId } from '../../../../src/store/types/stream-id.js';
@@ -63,9 +70,13 @@ describe('IDs', () => {
     d.nowMs -= 5000;
     expect(d.run(add)).toBe('$1000000-2');
     d.do('xtrim s maxlen 0');
-    expect(d.applyEntry(withWallClock(encodeEntry(1_000_010, [add]), 60_000))).toEqual(['$1000000-3']);
+    expect(
+      d.applyEntry(withWallOffset(encodeEntry(1_000_010, [add]), { ...NO_WALL_OFFSET, aheadMs: 60_000 })),
+    ).toEqual(['$1000000-3']);
     // IDs follow the wall clock. The shard's time stays ahead after all clocks have been wrong.
-    expect(d.applyEntry(withWallClock(encodeEntry(9_000_000, [add]), 7_000_000))).toEqual(['$2000000-0']);
+    expect(
+      d.applyEntry(withWallOffset(encodeEntry(9_000_000, [add]), { ...NO_WALL_OFFSET, aheadMs: 7_000_000 })),
+    ).toEqual(['$2000000-0']);
   });
 
   test('E195 above 2^53 are exact, and never wrap around', () => {
