@@ -263,8 +263,10 @@ function checkClock(id: number, metrics: MetricsPage, links: readonly Link[]): F
   ];
 }
 
+/** A node that hears no other node leads no shard, and already has a finding. */
 function checkClockMajority(id: number, metrics: MetricsPage): Finding[] {
-  if (metrics.sum('clock_majority_lost') === 0) return [];
+  if (metrics.sum('clock_majority_lost') === 0 || metrics.values('clock_offset_seconds').length === 0)
+    return [];
   return [
     problem(
       'clock_majority_lost',

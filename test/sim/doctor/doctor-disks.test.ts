@@ -151,7 +151,7 @@ test('finding clock_skew: the clock is corrected', async () => {
   await world.untilGone();
 });
 
-test('finding clock_majority_lost: a node returns, so that two of three clocks agree', async () => {
+test('finding clock_majority_lost: the node that was down returns, and the clock is corrected', async () => {
   const world = await DoctorWorld.settled(2, 28);
   const [, second, third] = world.three;
   world.cluster.crash(third, 'kill');
@@ -159,6 +159,7 @@ test('finding clock_majority_lost: a node returns, so that two of three clocks a
   world.run(15_000);
   expect((await world.find('clock_majority_lost')).what).toContain('advances by elapsed time');
   world.cluster.start(third);
+  second.clock.wallOffsetMs -= 60_000;
   await world.untilGone();
 });
 
