@@ -45,14 +45,14 @@ export class MetaMachine implements StateMachine {
 
   apply(_index: LogIndex, _term: Term, data: Uint8Array, results: EntryResults | null): void {
     const before = this.current;
-    const r = new ByteReader(data);
-    if (r.u8() !== ENTRY_VERSION) throw new RangeError('the meta entry has an unknown version');
-    this.stampMs = Math.max(this.stampMs, r.u64());
+    const entry = readEntry(data);
+    // Like a shard, the meta group ignores a malformed entry. Throwing would stop the node again after every restart.
+    if (entry === null) return;
+    this.stampMs = Math.max(this.stampMs, entry.stampMs);
     this.cachedHash = null;
-    const count = r.u32();
-    for (let position = 0; position < count; position++) {
+    for (const [position, command] of entry.commands.entries()) {
       this.result.reset();
-      this.run(r.view(r.u32()));
+      this.run(command);
       this.cachedHash = null; // `onResult` may have asked for it
       results?.onResult(position, this.result.buffer, 0, this.result.length);
     }
@@ -168,5 +168,20 @@ export class MetaMachine implements StateMachine {
     w.u64(this.stampMs);
     w.bytes(state);
     return w.view();
+  }
+}
+
+/** Returns null if the entry is malformed. Throws `RangeError` if it has another version. */
+function readEntry(data: Uint8Array): { stampMs: number; commands: Uint8Array[] } | null {
+  const r = new ByteReader(data);
+  try {
+    if (r.u8() !== ENTRY_VERSION) throw new RangeError('the meta entry has an unknown version');
+    const stampMs = r.u64();
+    const commands: Uint8Array[] = [];
+    for (let left = r.u32(); left > 0; left--) commands.push(r.view(r.u32()));
+    return { stampMs, commands };
+  } catch (error) {
+    if (error instanceof ShortBytesError) return null;
+    throw error;
   }
 }

@@ -110,13 +110,15 @@ test('a malformed snapshot replaces nothing', () => {
   expect(h.machine.stateHash()).toBe(hash);
 });
 
-test('an entry of another version, or a malformed command, changes nothing', () => {
+test('an entry of another version, or a malformed entry or command, changes nothing', () => {
   const h = new Harness();
   h.apply([BOOTSTRAP], 5000);
   const hash = h.machine.stateHash();
   const other = makeMetaEntry([BOOTSTRAP]);
   other[0] = 2;
   expect(() => h.machine.apply(2, 1, other, null)).toThrow('version');
+  h.machine.apply(2, 1, makeMetaEntry([BOOTSTRAP]).fill(255, 1, 9), null);
+  h.machine.apply(2, 1, makeMetaEntry([BOOTSTRAP], 9000).subarray(0, -1), null);
   const results: number[] = [];
   h.machine.apply(2, 1, makeMetaEntry([new Uint8Array([9]), new Uint8Array([2, 0])], 5000), {
     onResult: (_position, bytes, start) => results.push(bytes[start] as number),
