@@ -41,18 +41,6 @@ export const FAULTS = [
   ...SLOT_MIGRATION_FAULTS,
 ] as const;
 export type FaultName = (typeof FAULTS)[number];
-/** The faults that end a node's process, or may end it. */
-export const PROCESS_ENDING_FAULTS: readonly string[] = [
-  'kill',
-  'power',
-  'blackout',
-  'disk-full',
-  'corrupt',
-  'restart',
-  'rolling',
-  'coordinator',
-  'exchange',
-] satisfies FaultName[];
 
 export interface PlayedFault {
   readonly kind: FaultName;

@@ -7,12 +7,11 @@
  * | redelivered | `BLPOP`, under a rule with `redeliver` | at least once |
  * | moved | `BLMOVE` | exactly once, and in the order of the pushes |
  */
-import { PROCESS_ENDING_FAULTS } from '../faults.js';
 import type { HistoryStatus } from '../history/history-record.js';
 import type { Span } from '../report/outages.js';
 import type { ReportedFault } from '../report/reported-outages.js';
 import { firstFew, type Check } from './check.js';
-import { faultsExcusing } from './excuses.js';
+import { faultsExcusing, PROCESS_ENDING_FAULTS } from './excuses.js';
 
 export const QUEUE_KINDS = ['popped', 'redelivered', 'moved'] as const;
 export type QueueKind = (typeof QUEUE_KINDS)[number];

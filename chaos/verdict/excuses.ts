@@ -7,6 +7,19 @@ import type { Span } from '../report/outages.js';
 /** How long a fault excuses errors after it has ended, unless a check states a shorter time. It is one request timeout. */
 export const GRACE_MS = 5_000;
 
+/** The faults that end a node's process, or may end it. */
+export const PROCESS_ENDING_FAULTS: readonly string[] = [
+  'kill',
+  'power',
+  'blackout',
+  'disk-full',
+  'corrupt',
+  'restart',
+  'rolling',
+  'coordinator',
+  'exchange',
+] satisfies FaultName[];
+
 /** Returns the faults that were active during the span, or that ended less than `graceMs` before it. */
 export function faultsExcusing<T extends Span>(faults: readonly T[], span: Span, graceMs = GRACE_MS): T[] {
   return faults.filter(({ fromMs, untilMs }) => fromMs <= span.untilMs && span.fromMs < untilMs + graceMs);
