@@ -168,7 +168,7 @@ export class RedisOperations implements NodeOperations, NodeService {
 
   /** Leaves out the replicas that may have lost data, or that disagree with the shard map about which keys they own. */
   private countHere(): ShardCount[] {
-    const { view, clock } = this.deps;
+    const { view } = this.deps;
     const { map } = view;
     const isCurrent = ({ group, machine, suspect }: Replica): boolean => {
       const ownership = machine.memory?.ownership;

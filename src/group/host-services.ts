@@ -1,21 +1,12 @@
 /** The services that a replica and its components need from the node that hosts them. */
-import type {
-  Fatal,
-  GroupId,
-  LargeBuffers,
-  MemoryPressure,
-  MonoMs,
-  NodeId,
-  ReplicaId,
-  WallMs,
-  TimeSource,
-} from '../base/index.js';
+import type { Fatal, GroupId, LargeBuffers, MemoryPressure, NodeId, ReplicaId } from '../base/index.js';
 import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import type { GroupMetrics } from './group-metrics.js';
 import type { Machine } from './machine.js';
 import type { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
+import type { ClusterTime } from './log-clock.js';
 import type { CommandStages } from './writes/command-stages.js';
 
 export interface HostServices {
@@ -37,8 +28,7 @@ export interface HostServices {
    * throws. The replica uses this flag to tell such an exception from a bug in the state machine.
    */
   readonly isExiting?: boolean;
-  /** The cluster's time (see `ClusterClock` in host/). The two fields describe the last result of `nowMs`. */
-  readonly clusterClock: { nowMs(): WallMs; readonly source: TimeSource; readonly aheadOfWallMs: number };
+  readonly clusterClock: ClusterTime;
   /** Adds a message to the frame that is sent to the recipient's node in this turn of the event loop. */
   send(group: GroupId, message: Message): void;
   /** Calls `run` once everything that is currently in the node's next log write is durable. */

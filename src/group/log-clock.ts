@@ -5,7 +5,7 @@
  *
  * While the log clock is ahead of a time that a majority agrees on, it runs at 90% speed. While it is behind, it jumps
  * forward, unless the shard took writes when no majority agreed. The jump would shorten the lives of those keys, so the
- * shard instead stays behind for good, and its entries record by how much (`WallOffset.lagMs`).
+ * shard instead stays behind permanently, and its entries record by how much (`WallOffset.lagMs`).
  */
 import {
   CLOCK_AGREEMENT_MS,
@@ -16,13 +16,20 @@ import {
   type WallMs,
   type WallOffset,
 } from '../base/index.js';
-import type { HostServices } from './host-services.js';
+import type { Clock } from '../ports/index.js';
 import type { Machine } from './machine.js';
 
 /** The clock's relative speed while it is ahead of the cluster's time. */
 const SLOWED_RATE = 0.9;
 /** A difference from the cluster's time of up to this much is scheduling jitter, and doesn't count as a jump. */
 const STEP_MS = 50;
+
+/** See `ClusterClock` in host/. The two fields describe the last result of `nowMs`. */
+export interface ClusterTime {
+  nowMs(): WallMs;
+  readonly source: TimeSource;
+  readonly aheadOfWallMs: number;
+}
 
 type TimedMachine = Pick<Machine, 'timestampMs' | 'wallOffset' | 'aheadOfWallMs' | 'memory'>;
 
@@ -43,7 +50,7 @@ export class LogClock implements WallOffset {
   private lastMonoMs: MonoMs = 0;
 
   constructor(
-    private readonly host: Pick<HostServices, 'clock' | 'clusterClock'>,
+    private readonly host: { readonly clock: Clock; readonly clusterClock: ClusterTime },
     private readonly machine: TimedMachine,
   ) {}
 

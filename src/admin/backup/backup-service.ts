@@ -68,7 +68,7 @@ export class BackupService {
   }
 
   begin(reply: Replied<'backupBegin'>): void {
-    const { host, view, meta, clock } = this.deps;
+    const { host, view, meta } = this.deps;
     if (leadingMetaReplica(host, view) === null) return reply(noLeaderOf(META_GROUP), null);
     meta.read((failure, result) => {
       const rejection = result === null ? failure : rejectionWhileIncomplete(result.state);
@@ -76,7 +76,7 @@ export class BackupService {
       else
         reply(null, {
           clusterId: result.state.clusterId,
-          nowMs: Math.floor(this.deps.host.clusterClock.wallMs()),
+          nowMs: Math.floor(host.clusterClock.wallMs()),
         });
     });
   }

@@ -110,7 +110,7 @@ export class ReplicaErasure {
 
   private *passIfDue(wantedMs: MonoMs): Task {
     const { replica, deps, unfinished } = this;
-    const { clock, timers, host } = deps;
+    const { clock, timers } = deps;
     if (this.lastPassMs >= wantedMs && unfinished !== null && (yield* this.isRetaining(unfinished.check)))
       return;
     this.isInPass = true;
@@ -143,7 +143,7 @@ export class ReplicaErasure {
   }
 
   private *isRetaining(check: RetentionCheck): Task<boolean> {
-    const { host, timers } = this.deps;
+    const { timers } = this.deps;
     for (;;) {
       const retention = check(this.replica.logTimeMs());
       if (retention === null) return false;

@@ -19,7 +19,6 @@ import {
   beginCompareCopy,
   beginReceive,
   encodeDropOrphans,
-  encodeExpireSessions,
   encodeListCopy,
   encodeReadBatch,
   encodeSeal,
