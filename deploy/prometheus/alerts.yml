@@ -74,14 +74,6 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: this cluster is more than a minute behind the source that it follows"
           description: "Next: check that `quorate follow` is running and can reach both clusters; `quorate status` shows the lag."
-      - alert: QuorateEvicting
-        expr: sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0
-        for: 5m
-        labels:
-          severity: ticket
-        annotations:
-          summary: "{{ $labels.node }}: keys were evicted to free memory"
-          description: "Next: add memory if all keys must be kept, or silence this alert if the cluster is only a cache."
       - alert: QuorateMemoryNearlyFull
         expr: sum by (node) (quorate_cache_bytes) + sum by (node) (quorate_cache_overhead_bytes) > 0.9 * (sum by (node) (quorate_cache_memory_limit_bytes) > 0) unless sum by (node) (increase(quorate_cache_evicted_total[1h])) > 0
         for: 10m
@@ -129,7 +121,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.node }}: free disk space is below the reserve (`disk.reserveBytes`, `disk.reserveRatio`), so the node is rejecting writes"
-          description: "Next: free up or add disk space; the node then accepts writes again automatically."
+          description: "Next: free up or add disk space, or run `quorate doctor` to see how to lower the reserve and delete keys."
       - alert: QuorateDiskNearlyFull
         expr: quorate_disk_free_bytes < 2 * quorate_disk_reserve_bytes
         for: 5m

@@ -92,14 +92,6 @@ export const ALERTS: readonly Alert[] = [
     todo: 'check that `quorate follow` is running and can reach both clusters; `quorate status` shows the lag',
   },
   {
-    name: 'QuorateEvicting',
-    expr: 'sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0',
-    holds: '5m',
-    severity: 'ticket',
-    means: 'keys were evicted to free memory',
-    todo: 'add memory if all keys must be kept, or silence this alert if the cluster is only a cache',
-  },
-  {
     name: 'QuorateMemoryNearlyFull',
     expr: 'sum by (node) (quorate_cache_bytes) + sum by (node) (quorate_cache_overhead_bytes) > 0.9 * (sum by (node) (quorate_cache_memory_limit_bytes) > 0) unless sum by (node) (increase(quorate_cache_evicted_total[1h])) > 0',
     holds: '10m',
@@ -145,7 +137,7 @@ export const ALERTS: readonly Alert[] = [
     holds: '15s',
     severity: 'page',
     means: 'free disk space is below the reserve (`disk.reserveBytes`, `disk.reserveRatio`), so the node is rejecting writes',
-    todo: 'free up or add disk space; the node then accepts writes again automatically',
+    todo: 'free up or add disk space, or run `quorate doctor` to see how to lower the reserve and delete keys',
   },
   {
     name: 'QuorateDiskNearlyFull',

@@ -8,8 +8,7 @@ import { FAILURE_TEXTS, KV_ERROR_TEXTS, RESUME_ERROR_TEXTS } from '../protocol/i
 
 /** A record is forgotten once its error hasn't been returned for this long. */
 const KEPT_MS = 60_000;
-/** Full memory, a full disk, loading and read-only mode have other prefixes, and findings of their own. */
-const HEAD = /^-?((?:OUTCOMEUNKNOWN|CLUSTERDOWN|TRYAGAIN) [^;\r]*)/;
+const HEAD = /^-?((?:OUTCOMEUNKNOWN|CLUSTERDOWN|TRYAGAIN|OOM|MISCONF|LOADING|READONLY) [^;\r]*)/;
 
 function headOf(text: string): string {
   return HEAD.exec(text)?.[1] ?? '';
@@ -28,6 +27,15 @@ const CALL_REASONS: ReadonlySet<ErrorReason> = new Set([
   'UNAVAILABLE',
   'OVERLOADED',
   'SESSIONS_FULL',
+  'OUT_OF_MEMORY',
+  'PREFIX_FULL',
+  'SHARD_FULL',
+  'MEMORY_SHARE_EXCEEDED',
+  'LOW_MEMORY',
+  'DISK_FULL',
+  'LOADING',
+  'RESTORING',
+  'READ_ONLY',
 ]);
 
 export class CommandFailures {

@@ -1,5 +1,5 @@
 /** What a node's status tells `quorate doctor` about the recent past (docs/decisions/0172-diagnosis.md). */
-import type { NodeId } from './ids.js';
+import type { GroupId, NodeId } from './ids.js';
 
 /** A log write that takes longer than this is slow. It is a bound of `LATENCY_BUCKETS_SECONDS`. */
 export const SLOW_LOG_WRITE_MS = 100;
@@ -10,6 +10,9 @@ export const LATE_FRAME_MS = 150;
 /** A period of failing commands ends after this long without an error. */
 export const FAILURE_GAP_MS_MAX = 10_000;
 
+/** A command that has waited this long, while none of its client's earlier commands finished, is hanging. */
+export const HANGING_MS = 500;
+
 export interface RecentCounts {
   // In the last minute.
   readonly evictedKeys: number;
@@ -19,6 +22,9 @@ export interface RecentCounts {
   readonly failedCheckpoints: number;
   /** Those that were rejected because of the open file limit or the memory limit. */
   readonly rejectedConnections: number;
+  /** The periods of the CPU quota in which the process ran, and those in which it used up the quota. */
+  readonly cpuPeriods: number;
+  readonly throttledCpuPeriods: number;
   // In the last hour, because these are signs of damage that may not show again soon.
   readonly corruptRecords: number;
   readonly fencedReplicas: number;
@@ -48,4 +54,19 @@ export interface CommandFailure {
   /** The time from the first to the last of them, and since the last. */
   readonly forMs: number;
   readonly agoMs: number;
+}
+
+/** Commands are hanging on a node. */
+export interface HangReport {
+  /** For how long there has always been such a command. */
+  readonly forMs: number;
+  /** The shards that the latest ones waited for, and those among them that are busy with a long request. */
+  readonly shards: readonly GroupId[];
+  readonly busyShards: readonly GroupId[];
+}
+
+/** CLIENT PAUSE is holding back commands. */
+export interface PauseReport {
+  readonly forMs: number;
+  readonly leftMs: number;
 }

@@ -1,4 +1,5 @@
 /** Creates the components with which a cluster member records statistics and events, and reports them. */
+import type { Dispatcher } from '../gateway/index.js';
 import type { CallHandlers, MemberContext, NodeService } from '../membership/index.js';
 import { DebugService } from './debug-service.js';
 import { LoadHistory, LogStatistics } from './load-history.js';
@@ -8,7 +9,7 @@ import { RecentCounter } from './recent-counts.js';
 export type MonitoringDeps = Pick<
   MonitorDeps,
   'events' | 'dispatcher' | 'resp' | 'access' | 'limits' | 'memory' | 'writeRejection'
->;
+> & { readonly dispatcher: Pick<Dispatcher, 'hangs'> };
 
 export type MonitoringParts = ReturnType<typeof createMonitoring>;
 
@@ -48,5 +49,14 @@ export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
   const logStatistics = new LogStatistics({ logger, metrics, samples: () => loadHistory.samples });
   const recent = new RecentCounter(metrics);
   const services: NodeService[] = [loadHistory, logStatistics, recent, monitor];
-  return { handlers, services, monitor, recent };
+  /** The recent past, for the node's status. */
+  const activity = () => {
+    const nowMs = clock.monoMs();
+    return {
+      recent: recent.read(nowMs),
+      hang: deps.dispatcher.hangs.report(nowMs) ?? undefined,
+      pause: deps.resp.pause.report(nowMs) ?? undefined,
+    };
+  };
+  return { handlers, services, monitor, activity };
 }

@@ -107,7 +107,7 @@ function factsForDoctor({ options, view, host, monitoring, limitHits }: ClusterN
   return {
     settings: leaseSettings(settings),
     diskFailures: store.diskFailures.recent(ports.clock.wallMs()).length,
-    recent: monitoring.recent.read(ports.clock.monoMs()),
+    ...monitoring.activity(),
     failures: limitHits.failures.recent(),
     links: host.links.report().filter(({ node }) => members.includes(node)),
     unreachable: members.filter((id) => !view.reachability.canReach(nodeId, id)),

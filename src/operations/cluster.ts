@@ -44,6 +44,8 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   SHARD_FULL: 'nothing was written; `quorate doctor` shows why the shard has not been split',
   MEMORY_SHARE_EXCEEDED: 'nothing was written; retry in a few seconds, or raise memory.max',
   LOW_MEMORY: 'nothing was written; run `quorate doctor` for advice on memory',
+  DISK_FULL:
+    'nothing was written; free up disk space, or run `quorate doctor` for advice on disk.reserveBytes',
   PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
   READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
   TOO_LARGE: 'nothing was written; see docs/reference/settings.md for the limits',

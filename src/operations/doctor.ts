@@ -5,8 +5,14 @@
 import type { ClusterResponse } from '../ports/index.js';
 import type { AdminClient } from './cluster.js';
 import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
-import { findIdleCores } from './findings/cpu-findings.js';
-import { collectFacts, isExpectedNode, type Facts, type FactSources } from './findings/facts.js';
+import { findIdleCores, findThrottledNodes } from './findings/cpu-findings.js';
+import {
+  collectFacts,
+  isExpectedNode,
+  type CheckTimeouts,
+  type Facts,
+  type FactSources,
+} from './findings/facts.js';
 import { SEVERITIES, type Finding } from './findings/finding.js';
 import { findInLinks } from './findings/link-findings.js';
 import { withDnsFinding } from './findings/dns-findings.js';
@@ -16,12 +22,14 @@ import {
   findAdvice,
   findFailingCommands,
   findFullPrefixes,
+  findHangingCommands,
   findIncompleteIndexes,
   findInAccess,
   findInArchive,
   findInBackups,
   findInFollowing,
   findLimitHits,
+  findPausedClients,
   findStuckTransactions,
 } from './findings/usage-findings.js';
 import { verdictOf, type Verdict } from './verdict.js';
@@ -46,16 +54,16 @@ export async function examineCluster(sources: FactSources): Promise<Examination>
 }
 
 /** Returns sources that query each node at its own address. */
-export function factSourcesOf(admin: AdminClient, checkTimeoutMs?: number): FactSources {
+export function factSourcesOf(admin: AdminClient, timeouts?: CheckTimeouts): FactSources {
   return {
-    checkTimeoutMs,
+    timeouts,
     call: admin.call.bind(admin),
     callAt: (address) => {
       const client = admin.at(address);
       return client.call.bind(client);
     },
-    statusOf: ({ grpc }) => admin.at(grpc).call('status', {}, checkTimeoutMs),
-    metricsPageOf: ({ grpc }) => metricsPageAt(admin, grpc, checkTimeoutMs),
+    statusOf: ({ grpc }, timeoutMs) => admin.at(grpc).call('status', {}, timeoutMs),
+    metricsPageOf: ({ grpc }, timeoutMs) => metricsPageAt(admin, grpc, timeoutMs),
   };
 }
 
@@ -73,13 +81,15 @@ export function diagnose(facts: Facts): Finding[] {
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
     ...findInLinks(facts),
+    ...findThrottledNodes(facts),
     ...findIdleCores(facts),
     ...findFullPrefixes(facts),
     ...findIncompleteIndexes(facts),
     ...findLimitHits(facts),
+    ...findPausedClients(facts),
     ...findAdvice(facts),
   ]);
-  found.push(...findFailingCommands(facts, found));
+  found.push(...findFailingCommands(facts, found), ...findHangingCommands(facts, found));
   found.push(...findUnchecked(facts, found));
   return SEVERITIES.flatMap((severity) => found.filter((finding) => finding.severity === severity));
 }

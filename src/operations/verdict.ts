@@ -17,7 +17,9 @@ export interface Verdict {
 }
 
 const FAILING_KINDS: ReadonlySet<FindingKind> = new Set([
+  'clients_paused',
   'commands_failing',
+  'commands_hanging',
   'disk_full',
   'memory_full',
   'memory_low',

@@ -127,6 +127,39 @@ export function idleCoresBetween(before: CpuTimes, after: CpuTimes, seconds: num
   return Math.max(0, Math.min((after.idleSeconds - before.idleSeconds) / seconds, ...unused));
 }
 
+/** Running totals of a cgroup with a CPU quota. Only periods in which the cgroup had work to do are counted. */
+export interface CpuThrottling {
+  readonly group: string;
+  readonly periods: number;
+  readonly throttledPeriods: number;
+}
+
+export function readCpuThrottling(read: ReadText = readText): CpuThrottling[] {
+  return groupsOf('cpu', read).flatMap((group) => {
+    if (!(quotaOf(group, read) > 0)) return [];
+    const text = read(`${group}/cpu.stat`);
+    const periods = Number(/^nr_periods (\d+)/m.exec(text)?.[1] ?? 0);
+    return { group, periods, throttledPeriods: Number(/^nr_throttled (\d+)/m.exec(text)?.[1] ?? 0) };
+  });
+}
+
+/** The increases between two readings, for the cgroup that was throttled most. */
+export function throttlingBetween(
+  before: readonly CpuThrottling[],
+  after: readonly CpuThrottling[],
+): Omit<CpuThrottling, 'group'> {
+  const increases = after.map(({ group, periods, throttledPeriods }) => {
+    // The totals of a cgroup that has just got its quota may be from an earlier one.
+    const earlier = before.find((other) => other.group === group) ?? { periods, throttledPeriods };
+    return {
+      periods: Math.max(0, periods - earlier.periods),
+      throttledPeriods: Math.max(0, throttledPeriods - earlier.throttledPeriods),
+    };
+  });
+  increases.sort((a, b) => b.throttledPeriods - a.throttledPeriods);
+  return increases[0] ?? { periods: 0, throttledPeriods: 0 };
+}
+
 /**
  * The directories of the process's cgroup and all its ancestors, for both versions of cgroups(7). A limit in any of
  * them applies.

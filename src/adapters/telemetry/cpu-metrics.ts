@@ -1,8 +1,14 @@
-/** Metrics that show whether a server would benefit from more processes. */
+/** Metrics that show whether a server would benefit from more processes or a higher CPU quota. */
 import type { MetricsRegistry } from '../../base/index.js';
-import { idleCoresBetween, readCpuTimes } from '../platform/resources.js';
+import {
+  idleCoresBetween,
+  readCpuThrottling,
+  readCpuTimes,
+  throttlingBetween,
+} from '../platform/resources.js';
 
 const SAMPLE_MS = 30_000;
+const THROTTLING_SAMPLE_MS = 2_000;
 
 /** The returned function stops the sampling. */
 export function registerCpuMetrics(metrics: MetricsRegistry, processesMax: number): () => void {
@@ -34,5 +40,28 @@ export function registerCpuMetrics(metrics: MetricsRegistry, processesMax: numbe
     'Processes that `--processes auto` would start on this server',
     () => processesMax,
   );
-  return () => clearInterval(timer);
+  const throttlingTimer = countThrottling(metrics);
+  return () => {
+    clearInterval(timer);
+    clearInterval(throttlingTimer);
+  };
+}
+
+function countThrottling(metrics: MetricsRegistry): NodeJS.Timeout {
+  const periods = metrics.counter(
+    'cpu_periods_total',
+    "Periods of the cgroup's CPU quota in which it had work to do (Linux only)",
+  );
+  const throttled = metrics.counter(
+    'cpu_throttled_periods_total',
+    'Periods in which the process was stopped because its cgroup had used up its CPU quota (Linux only)',
+  );
+  let last = readCpuThrottling();
+  return setInterval(() => {
+    const now = readCpuThrottling();
+    const increase = throttlingBetween(last, now);
+    periods.inc(increase.periods);
+    throttled.inc(increase.throttledPeriods);
+    last = now;
+  }, THROTTLING_SAMPLE_MS).unref();
 }

@@ -11,6 +11,7 @@ import {
   gather,
   type ByteReader,
   type MonoMs,
+  type PauseReport,
   type NodeId,
 } from '../../base/index.js';
 import { BusTopic, LINKED_REPLY_MS_MAX, type MessageBus } from '../../bus/index.js';
@@ -224,6 +225,7 @@ export interface ClientPauseDeps {
 export class ClientPause {
   isActive = false;
   private holdsAll = false;
+  private startMs: MonoMs = 0;
   private endMs: MonoMs = 0;
   private cancel: CancelTimer = () => undefined;
 
@@ -233,6 +235,7 @@ export class ClientPause {
   begin(durationMs: number, holdsAll: boolean): void {
     if (durationMs === 0) return;
     const endMs = this.deps.clock.monoMs() + durationMs;
+    if (!this.isActive) this.startMs = this.deps.clock.monoMs();
     this.endMs = this.isActive ? Math.max(this.endMs, endMs) : endMs;
     this.holdsAll = holdsAll || (this.isActive && this.holdsAll);
     this.isActive = true;
@@ -245,6 +248,11 @@ export class ClientPause {
     if (!this.isActive) return;
     this.isActive = false;
     this.deps.onEnd();
+  }
+
+  report(nowMs: MonoMs): PauseReport | null {
+    if (!this.isActive) return null;
+    return { forMs: Math.round(nowMs - this.startMs), leftMs: Math.round(this.endMs - nowMs) };
   }
 
   /** Whether the command has to wait for the end of the pause. */

@@ -107,6 +107,7 @@ export interface RespServerDeps {
 }
 
 export interface RespServer {
+  readonly pause: Pick<ClientPause, 'report'>;
   /** Serves a new client. `routing` and `auth` are its listener's options. */
   accept(stream: ByteStream, routing: RespRouting, auth?: RespListener['auth']): StreamHandler;
   /** Stops accepting connections, and closes each open connection as soon as it has no pending commands. */

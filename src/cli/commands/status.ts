@@ -23,7 +23,7 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT_BY_HEALTH, HEALTH_EXITS_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
-Makes the checks of quorate doctor, but waits only two seconds for each node unless you pass --timeout.
+Makes the checks of quorate doctor, but waits at most two seconds for each node unless you pass --timeout.
 Don't use it as a probe: /healthz and /readyz say whether one node should be restarted or get requests.
 To inspect a single node, even before it has joined a cluster, use quorate node show.`;
 
@@ -39,12 +39,14 @@ export function define(status: Command, { cluster }: CommandSetup): void {
 
 /** The shard table is omitted if there are more shards than this. */
 const SHARDS_SHOWN = 32;
-/** A node that hangs delays the output by at most this time. */
-const CHECK_TIMEOUT_MS = 2_000;
+/** A node that hangs delays the checks by at most this time. */
+const TIMEOUTS = { checkMs: 2_000, downNodeMs: 1_000 } as const;
 
 /** Resolves to the exit code. */
 async function showStatus(run: CommandRun): Promise<number> {
-  const examination = await examineCluster(factSourcesOf(run, run.options.timeout ?? CHECK_TIMEOUT_MS));
+  const examination = await examineCluster(
+    factSourcesOf(run, run.options.timeout === undefined ? TIMEOUTS : undefined),
+  );
   const { health, headline, outage, facts } = examination;
   const findings = examination.findings.filter(({ severity }) => severity !== 'notice');
   const { data, lines } =

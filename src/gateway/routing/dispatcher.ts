@@ -66,6 +66,7 @@ import type { Relays } from '../forwarding/relays.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandReplies, SHARD_IS_BUSY } from '../pending/command-replies.js';
 import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
+import { HangWatch } from '../pending/hang-watch.js';
 import { Mark, PendingState, PendingTable } from '../pending/pending-table.js';
 import {
   AWAITS_OUTCOME,
@@ -175,6 +176,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** The node must keep this up to date. */
   readonly busy = new BusyShards();
   private readonly table = new PendingTable();
+  readonly hangs = new HangWatch(this.table, this.busy);
   private readonly deadlines: Deadlines;
   private readonly replies: CommandReplies;
   private readonly forwarder: ShardForwarder;
@@ -763,6 +765,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.sequencer.poll();
     if (!isSweepDue) return;
     this.lastSweepMs = nowMs;
+    this.hangs.poll(nowMs, this.lastSequence);
     this.router.followLeaders();
     this.sequencer.sweep();
     this.failOverdue(nowMs);

@@ -1,13 +1,43 @@
-/** Finds servers whose processes are busy while their machines have idle cores. */
+/** Finds servers that their CPU quota throttles, or whose processes are busy while their machines have idle cores. */
 import { machineOf } from '../../base/index.js';
 import { count } from '../text.js';
-import { nodesText, type Facts, type NodeFacts } from './facts.js';
-import { notice, type Finding } from './finding.js';
+import { nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
+import { notice, problem, type Finding } from './finding.js';
 
 /** A server is busy if its processes' event loops are at work for this fraction of the time, on average. */
 const BUSY_RATIO = 0.8;
 /** A core counts as idle even if this fraction of it is used. */
 const USED_RATIO_MAX = 0.25;
+
+/** The fractions of the last minute's quota periods from which throttling is a notice and a problem. */
+const THROTTLED_RATIO_NOTICE = 0.05;
+const THROTTLED_RATIO_PROBLEM = 0.25;
+/** A node that has just started has run in few periods, and used a lot of CPU time in them. This is 30 s by default. */
+const PERIODS_MIN = 300;
+
+function throttledRatioOf(node: NodeFacts): number {
+  const { cpuPeriods = 0, throttledCpuPeriods = 0 } = reportOf(node).recent ?? {};
+  return throttledCpuPeriods / Math.max(cpuPeriods, PERIODS_MIN);
+}
+
+/** A throttled process is stopped for the rest of each period, so its disk and its network seem slow to it. */
+export function isThrottled(node: NodeFacts): boolean {
+  return throttledRatioOf(node) >= THROTTLED_RATIO_NOTICE;
+}
+
+export function findThrottledNodes({ nodes }: Facts): Finding[] {
+  const throttled = nodes.filter(isThrottled);
+  if (throttled.length === 0) return [];
+  const ratio = Math.max(...throttled.map(throttledRatioOf));
+  const report = ratio >= THROTTLED_RATIO_PROBLEM ? problem : notice;
+  return [
+    report(
+      'cpu_throttled',
+      `${nodesText(throttled.map(({ id }) => id))}: throttled by a CPU quota in up to ${Math.round(100 * ratio)}% of its periods in the last minute, which delays commands and can cause elections`,
+      "raise or remove the container's CPU limit (`--cpus` in Docker, `resources.limits.cpu` in Kubernetes, `CPUQuota` in systemd), or add nodes",
+    ),
+  ];
+}
 
 export function findIdleCores({ cluster, nodes }: Facts): Finding[] {
   if (cluster === null) return [];

@@ -6,8 +6,10 @@ import {
   numbered,
   QuorateError,
   type CommandFailure,
+  type HangReport,
   type LinkReport,
   type NodeId,
+  type PauseReport,
   type RecentCounts,
   type SlotRange,
 } from '../../base/index.js';
@@ -48,6 +50,8 @@ export interface NodeReport {
   readonly settings?: Readonly<Record<string, string | number>>;
   readonly recent?: RecentCounts;
   readonly failures?: readonly CommandFailure[];
+  readonly hang?: HangReport;
+  readonly pause?: PauseReport;
   readonly links?: readonly LinkReport[];
   /** The members from which the node has received nothing for several seconds. */
   readonly unreachable?: readonly NodeId[];
@@ -74,18 +78,25 @@ export interface Facts {
   readonly unchecked: readonly string[];
 }
 
+/** The timeouts of the calls without which there is still a result. */
+export interface CheckTimeouts {
+  readonly checkMs: number;
+  /** For a node that the coordinator considers down. It is asked anyway, because it may be loading or cut off. */
+  readonly downNodeMs: number;
+}
+
 /**
  * Where the facts come from. The command line fetches them over the network, and a node fetches them on behalf of an
  * HTTP API client.
  */
 export interface FactSources extends Pick<AdminClient, 'call'> {
-  statusOf(member: Member): Promise<StatusResponse>;
+  statusOf(member: Member, timeoutMs?: number): Promise<StatusResponse>;
   /** Resolves to null if the node doesn't respond. */
-  metricsPageOf(member: Member): Promise<string | null>;
+  metricsPageOf(member: Member, timeoutMs?: number): Promise<string | null>;
   /** Returns `call` for the node at this gRPC address. */
   readonly callAt?: ((address: string) => AdminClient['call']) | undefined;
-  /** The timeout of the calls without which there is still a result. By default, it is that of `call`. */
-  readonly checkTimeoutMs?: number | undefined;
+  /** By default, each call has the timeout of `call`. */
+  readonly timeouts?: CheckTimeouts | undefined;
 }
 
 export async function collectFacts(sources: FactSources): Promise<Facts> {
@@ -113,12 +124,15 @@ async function collectThrough(sources: FactSources): Promise<Facts> {
   if (QuorateError.is(reply) && (isAccessError(reply) || reply.code === 'WRONG_CLUSTER')) throw reply;
   const cluster = QuorateError.is(reply) ? null : reply;
   const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
-  const { checkTimeoutMs } = sources;
+  const { checkMs, downNodeMs } = sources.timeouts ?? {};
+  const down = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   const [nodes, config, advised, transactions] = await Promise.all([
-    Promise.all(members.map((member) => askNode(sources, member))),
-    cluster && orFailure(sources.call('config', { action: 'list', name: '', value: '' }, checkTimeoutMs)),
-    orFailure(sources.call('advice', {}, checkTimeoutMs)),
-    orFailure(sources.call('transactions', { forwarded: false }, checkTimeoutMs)),
+    Promise.all(
+      members.map((member) => askNode(sources, member, down.has(member.id) ? downNodeMs : checkMs)),
+    ),
+    cluster && orFailure(sources.call('config', { action: 'list', name: '', value: '' }, checkMs)),
+    orFailure(sources.call('advice', {}, checkMs)),
+    orFailure(sources.call('transactions', { forwarded: false }, checkMs)),
   ]);
   return {
     clusterId: asked.clusterId,
@@ -146,11 +160,11 @@ function describeGap(
   return silentNodes.length === 0 ? [] : [`${subject} (no response from ${nodesText(silentNodes)})`];
 }
 
-async function askNode(sources: FactSources, member: Member): Promise<NodeFacts> {
+async function askNode(sources: FactSources, member: Member, timeoutMs?: number): Promise<NodeFacts> {
   const { id, grpc } = member;
   const [reply, page] = await Promise.all([
-    orFailure(sources.statusOf(member)),
-    sources.metricsPageOf(member),
+    orFailure(sources.statusOf(member, timeoutMs)),
+    sources.metricsPageOf(member, timeoutMs),
   ]);
   const metrics = page === null ? null : new MetricsPage(page);
   if (!QuorateError.is(reply)) return { id, address: grpc, status: reply, metrics };

@@ -1,6 +1,7 @@
 /** Findings about the network between running nodes. Each kind is reported once, however many links it affects. */
 import { INTERRUPTIONS_WINDOW_MS, LATE_FRAME_MS, type NodeId } from '../../base/index.js';
 import { count } from '../text.js';
+import { isThrottled } from './cpu-findings.js';
 import { isExpectedNode, nodesText, reportOf, type Facts, type NodeFacts, type NodeReport } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 
@@ -23,7 +24,11 @@ export interface Link {
 /** Combines what the two ends of each link report. */
 export function linksOf({ nodes, clusterId }: Facts): Link[] {
   const running = nodes.filter((node) => isExpectedNode(node, clusterId));
-  const ends = running.map((node) => ({ id: node.id, report: reportOf(node), hasStalled: hasStalled(node) }));
+  const ends = running.map((node) => ({
+    id: node.id,
+    report: reportOf(node),
+    hasStalled: hasStalled(node) || isThrottled(node),
+  }));
   return ends.flatMap((a, at) =>
     ends.slice(at + 1).map((b): Link => {
       const there = a.report.links?.find(({ node }) => node === b.id);

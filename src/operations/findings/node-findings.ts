@@ -17,6 +17,7 @@ import {
 } from '../node-status.js';
 import { bytesText, count, durationText } from '../text.js';
 import { addressTaken, isNeeded } from './cluster-findings.js';
+import { isThrottled } from './cpu-findings.js';
 import { nodesText, replicasOn, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 import { linksOf, type Link } from './link-findings.js';
@@ -51,12 +52,12 @@ export function findInNodes(facts: Facts): Finding[] {
       ...checkSecret(node),
       ...checkStatus(node, clusterId, cluster, isExplained),
       ...(failing === null ? [] : [failing]),
-      ...(recent === undefined ? [] : checkRecent(id, recent, cluster, failing !== null)),
+      ...(recent === undefined ? [] : checkRecent(node, recent, cluster, failing !== null)),
     ];
     if (metrics === null) return found;
     return [
       ...found,
-      ...checkDisk(id, metrics, cluster),
+      ...checkDisk(id, metrics, facts),
       ...checkErasure(id, metrics),
       ...checkClock(id, metrics, links),
       ...checkClockMajority(id, metrics),
@@ -188,11 +189,12 @@ function checkErasure(id: number, metrics: MetricsPage): Finding[] {
 
 /** `isFailing` means that `checkFailures` has already reported this node's disk. */
 function* checkRecent(
-  id: NodeId,
+  node: NodeFacts,
   recent: RecentCounts,
   cluster: ClusterResponse | null,
   isFailing: boolean,
 ): Iterable<Finding> {
+  const { id } = node;
   const { logWrites, slowLogWrites, failedCheckpoints, rejectedConnections, fencedReplicas } = recent;
   if (recent.corruptRecords > 0 && !isFailing) {
     yield problem(
@@ -209,7 +211,11 @@ function* checkRecent(
       'run a memory test on its machine; if that passes, report a bug with the log lines that contain "suspect"',
     );
   }
-  if (slowLogWrites >= SLOW_WRITES_MIN && slowLogWrites > SLOW_WRITES_RATIO * logWrites) {
+  if (
+    slowLogWrites >= SLOW_WRITES_MIN &&
+    slowLogWrites > SLOW_WRITES_RATIO * logWrites &&
+    !isThrottled(node)
+  ) {
     yield notice(
       'log_slow',
       `node ${id}: its disk is slow: ${slowLogWrites} of its ${logWrites} log writes in the last minute took longer than ${SLOW_LOG_WRITE_MS} ms`,
@@ -312,7 +318,10 @@ function* checkReplicas(node: NodeFacts, metrics: MetricsPage): Iterable<Finding
       'quorate shard list',
     );
   }
-  if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > EVENT_LOOP_DELAY_MS_MAX / 1000) {
+  if (
+    metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > EVENT_LOOP_DELAY_MS_MAX / 1000 &&
+    !isThrottled(node)
+  ) {
     yield notice(
       'loop_slow',
       `node ${id}: its event loop is delayed by more than ${EVENT_LOOP_DELAY_MS_MAX} ms`,
@@ -354,22 +363,41 @@ function drainAdvice(id: NodeInfo['id'], cluster: ClusterResponse | null): strin
   return `${first}drain the node and replace the disk`;
 }
 
-function* checkDisk(id: number, metrics: MetricsPage, cluster: ClusterResponse | null): Iterable<Finding> {
+/** The reserve is lowered to this fraction of the free space. The rest is for the deletions and the checkpoints after them. */
+const LOWERED_RESERVE_RATIO = 1 / 4;
+const DEFAULT_RESERVE_MIB = 512;
+const MIB = 1024 * 1024;
+
+/** The settings apply to all nodes, so the value must suit the fullest disk. */
+function lowerReserve(nodes: readonly NodeFacts[]): string[] {
+  const freeBytes = Math.min(...nodes.flatMap(({ metrics }) => metrics?.values('disk_free_bytes') ?? []));
+  const reserveMib = Math.floor((LOWERED_RESERVE_RATIO * Math.max(0, freeBytes)) / MIB);
+  // Without any reserve, the next writes would fill the disk, and the node would exit.
+  if (reserveMib === 0) return [];
+  return [
+    'quorate config set disk.reserveRatio 0',
+    `quorate config set disk.reserveBytes ${Math.min(reserveMib, DEFAULT_RESERVE_MIB)}mb`,
+  ];
+}
+
+function* checkDisk(id: number, metrics: MetricsPage, { cluster, nodes }: Facts): Iterable<Finding> {
   const free = metrics.sum('disk_free_bytes');
   const reserve = metrics.sum('disk_reserve_bytes');
   const space = `only ${bytesText(free)} of disk space is free`;
-  const more = 'free up or add disk space; the node then accepts writes again automatically';
   if (free < reserve)
     yield problem(
       'disk_full',
       `node ${id} is rejecting writes: ${space}, which is less than its reserve of ${bytesText(reserve)}`,
-      more,
+      'free up or add disk space; the node then accepts writes again automatically. Deleting keys is a write too. ' +
+        'To delete keys, or if disk.reserveBytes or disk.reserveRatio is too high for this disk, lower the reserve, ' +
+        'and restore it afterward with `quorate config reset` (docs/operations/troubleshooting.md#disk-full)',
+      ...lowerReserve(nodes),
     );
   else if (free < 2 * reserve) {
     yield problem(
       'disk_nearly_full',
       `node ${id}: ${space}; it will reject writes when less than ${bytesText(reserve)} is free`,
-      'free up or add disk space',
+      'free up or add disk space, or delete keys. If the reserve is too high for this disk, lower disk.reserveBytes and disk.reserveRatio',
     );
   }
   if (metrics.sum('log_write_stalled') > 0)
@@ -427,7 +455,7 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
   const [evicted, evictors] = total((node) => reportOf(node).recent?.evictedKeys);
   if (evicted > 0) {
     const what = `${evictors}: ${count(evicted, 'key')} evicted in the last minute to free memory`;
-    const next = `if you need to keep every key, ${more}. To reject writes instead of evicting keys`;
+    const next = `a cache needs no action, because eviction is turned on. If you need to keep every key, ${more}. Only if writes should fail instead of evicting keys`;
     const rules = ruleReportsOf(nodes.map(({ status }) => status));
     const hasEvictingRule = rules.some(({ evict }) => evict !== null && evict !== 'never');
     yield isEvicting || !hasEvictingRule

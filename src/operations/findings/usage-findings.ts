@@ -1,6 +1,7 @@
 /** Findings about how the cluster is used: access, backups, prefix rules, limits and transactions. */
 import {
   FAILURE_GAP_MS_MAX,
+  HANGING_MS,
   numbered,
   type CommandFailure,
   type LimitHit,
@@ -264,6 +265,48 @@ function checkFailingPeriod(failures: readonly NodeFailure[], others: readonly F
     ? 'fix the other problems first. To see what has happened'
     : 'the other checks found no problem that explains this. Look up the error in docs/operations/troubleshooting.md, and see what has happened';
   return [problem('commands_failing', `${what}: ${errors.join(', ')}`, next, events)];
+}
+
+/** Like `findFailingCommands`, for commands that get no reply. */
+export function findHangingCommands({ nodes }: Facts, others: readonly Finding[]): Finding[] {
+  const hangs = nodes.flatMap((node) => {
+    const { hang } = reportOf(node);
+    return hang === undefined || hang.forMs < FAILING_MS_MIN ? [] : [{ ...hang, id: node.id }];
+  });
+  if (hangs.length === 0) return [];
+  const sorted = (ids: readonly number[]): number[] => [...new Set(ids)].sort((a, b) => a - b);
+  const busy = sorted(hangs.flatMap(({ busyShards }) => busyShards));
+  const shards = sorted(hangs.flatMap((hang) => hang.shards));
+  const what =
+    `commands have been hanging on ${nodesText(hangs.map(({ id }) => id))} for ${durationText(Math.max(...hangs.map(({ forMs }) => forMs)))}: ` +
+    `they wait more than ${HANGING_MS} ms for ${shards.length === 0 ? 'a cross-shard transaction' : numbered('shard', shards)}`;
+  if (busy.length > 0) {
+    const cause = `${numbered('shard', busy)} ${busy.length === 1 ? 'is' : 'are'} busy with a long request`;
+    const next = 'find the long scripts or commands, and divide their work into smaller requests';
+    return [problem('commands_hanging', `${what}, and ${cause}`, next, 'quorate slowlog')];
+  }
+  const next = others.some(({ severity }) => severity === 'problem')
+    ? 'fix the other problems first. To see the load and the slow commands'
+    : 'the other checks found no problem that explains this. Look for an overloaded node, a slow disk or slow commands';
+  return [problem('commands_hanging', what, next, 'quorate top --once', 'quorate slowlog')];
+}
+
+export function findPausedClients({ nodes }: Facts): Finding[] {
+  const paused = nodes.flatMap((node) => {
+    const { pause } = reportOf(node);
+    return pause === undefined || pause.forMs + pause.leftMs < FAILING_MS_MIN
+      ? []
+      : [{ ...pause, id: node.id }];
+  });
+  if (paused.length === 0) return [];
+  const left = durationText(Math.max(...paused.map(({ leftMs }) => leftMs)));
+  return [
+    problem(
+      'clients_paused',
+      `CLIENT PAUSE holds back the commands of Redis clients on ${nodesText(paused.map(({ id }) => id))}, for another ${left}`,
+      'wait for the pause to end. If it holds back only writes, you can end it with CLIENT UNPAUSE',
+    ),
+  ];
 }
 
 const KEYS_NAMED_MAX = 8;

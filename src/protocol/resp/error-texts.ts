@@ -25,7 +25,8 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
     "OOM the request needs more than is left of its shard's share of the memory; nothing was applied. Retry in a few seconds, or raise memory.max",
   LOW_MEMORY:
     "OOM a node is near its container's memory limit; nothing was applied. Delete keys, or run quorate doctor for advice",
-  DISK_FULL: 'MISCONF the disk is nearly full, writes are rejected; nothing was applied',
+  DISK_FULL:
+    'MISCONF the disk is nearly full, writes are rejected; nothing was applied. Free up disk space, or run quorate doctor for advice on disk.reserveBytes',
   DEADLINE_EXCEEDED: 'TRYAGAIN the command was not started in time; nothing was applied',
   TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no stable leader; nothing was applied',
   INVALID_ARGUMENT: 'ERR invalid argument; nothing was applied',

@@ -60,7 +60,7 @@ it(
     expect(rejected().length).toBeLessThan(clients.length - OPEN_FILES_MAX / 4);
     expect(node.running?.isEnded).toBe(false);
     // Administrators can still connect, and the node reports the problem.
-    expect((await sandbox.run('status', '--endpoint', node.grpc)).code).toBe(0);
+    expect((await sandbox.run('node', 'list', '--endpoint', node.grpc)).code).toBe(0);
     expect(
       await figureOf(node, 'quorate_connections_rejected_total', 'reason="open_files"'),
     ).toBeGreaterThanOrEqual(OPEN_FILES_MAX);

@@ -319,6 +319,14 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(await page.evaluate('document.documentElement.style.colorScheme')).toBe('dark');
   });
 
+  it('has the verdict of the doctor as its headline, while the disks are below their reserve', async () => {
+    await api.call('configSet', { body: { name: 'disk.reserveBytes', value: '1tb' } });
+    await see('Some requests fail or hang');
+    await page.getByRole('alert').getByText('Node 1 is rejecting writes').waitFor();
+    await api.call('configSet', { body: { name: 'disk.reserveBytes', value: '0' } });
+    await see('All nodes and shards are healthy');
+  });
+
   it('asks before a drain, and follows a move to its end', async () => {
     await open('Nodes');
     await page
@@ -385,6 +393,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
 
   it('G6 asks for a login once the cluster has users, and offers only what the user may do', async () => {
     await api.call('usersAddUser', { body: { name: 'root', rules: ['on', '>secret', 'role=admin'] } });
+    await api.call('usersAddUser', { body: { name: 'ops', rules: ['on', '>secret', '+quorate|status'] } });
     await open('Users');
     await press('New user');
     await page.getByLabel('Name', { exact: true }).fill('eve');
@@ -416,6 +425,10 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await see('hidden (no read permission)');
     expect(await page.locator('main').textContent()).not.toContain('shop:');
     await press('eve');
+    await logIn('ops', 'secret');
+    await open('Overview');
+    await see('Health unknown: the checks need the permission +quorate|metrics');
+    await press('ops');
     await logIn('root', 'secret');
     await open('Command prompt');
     expect(await page.getByRole('log').textContent()).not.toContain('shop:cart:1');

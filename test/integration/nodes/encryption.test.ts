@@ -39,8 +39,14 @@ async function start(isEncrypted: boolean) {
       await untilReady(node, 'the node has restarted');
     }
     await until(async () => {
-      const { encryption } = await cluster.quorate<{ encryption: { state: string }[] }>('status');
-      return encryption.every(({ state }) => state === 'on');
+      const { out } = await sandbox.run(
+        'status',
+        '--json',
+        '--endpoint',
+        nodes.map(({ grpc }) => grpc).join(),
+      );
+      const { encryption } = JSON.parse(out) as { encryption?: { state: string }[] };
+      return encryption?.every(({ state }) => state === 'on') === true;
     }, 'all files have the new key');
     expect(cluster.find()).toEqual([]);
     expect(String(await cluster.send([['GET', 'cold:string']]))).toContain(marker('live', 'cold-string'));

@@ -67,7 +67,7 @@ it("a server in memory reads the administrator's password from a real file", asy
   node.start();
   await untilReady(node, 'it starts');
   const login = ['--user', 'admin', '--password-file', file];
-  expect(await sandbox.run('status', '--endpoint', node.grpc, ...login)).toMatchObject({ code: 0 });
+  expect(await sandbox.run('node', 'list', '--endpoint', node.grpc, ...login)).toMatchObject({ code: 0 });
 });
 
 it('an embedded node needs no directory', async () => {

@@ -98,10 +98,6 @@ const CASES: Readonly<Record<string, Case>> = {
     labels: { slot: '7' },
     value: '23h 59m 59s',
   },
-  QuorateEvicting: {
-    ill: { 'quorate_cache_evicted_total{reason="memory"}': '0+1x400' },
-    well: { 'quorate_cache_evicted_total{reason="memory"}': flat(9) },
-  },
   QuorateMemoryNearlyFull: { ill: memory(801), well: memory(800) },
   QuorateHighLatency: { ill: replies(985), well: replies(995) },
   QuorateHighErrorRate: { ill: failures(11), well: failures(9) },

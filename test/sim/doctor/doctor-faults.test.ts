@@ -298,7 +298,7 @@ test.each(LOAD_PHASES)('a long load, while one node or all nodes are %s', async 
 
   const finishAll = restartSlowly(world, world.three, phase);
   world.run(10_000);
-  const causes = must(await world.examine(), 'findings').filter(({ kind }) => kind !== 'commands_failing');
+  const causes = must(await world.examine(), 'findings').filter(({ kind }) => !kind.startsWith('commands_'));
   expect(causes.map(({ what }) => what.split(' (')[0])).toEqual(
     [1, 2, 3].map((id) => `node ${id} is loading its data`),
   );

@@ -50,11 +50,11 @@ export class DiagnosisWorld extends DoctorWorld {
   }
 
   /**
-   * Waits until the doctor reports the cause, once, and nothing else except for its `effects` and failing commands. It
+   * Waits until the doctor reports the cause, once, and nothing else except for its `effects` and failing or hanging commands. It
    * must still say so a moment later.
    */
   async expectCause(kind: FindingKind, what: RegExp | string, effects: FindingKind[] = []): Promise<Finding> {
-    const allowed = [...effects, 'commands_failing'].filter((effect) => effect !== kind);
+    const allowed = [...effects, 'commands_failing', 'commands_hanging'].filter((effect) => effect !== kind);
     const causes = async (): Promise<Finding[]> =>
       must(await this.examine(), 'findings').filter((finding) => !allowed.includes(finding.kind));
     const endMs = this.loop.now() + NAMED_MS_MAX;

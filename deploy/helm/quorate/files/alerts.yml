@@ -83,15 +83,6 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: this cluster is more than a minute behind the source that it follows"
           description: "Next: check that `quorate follow` is running and can reach both clusters; `quorate status` shows the lag."
-      - alert: QuorateEvicting
-        expr: sum by (node) (increase(quorate_cache_evicted_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[15m])) > 0
-        for: 5m
-        labels:
-          severity: ticket
-          namespace: RELEASE_NAMESPACE
-        annotations:
-          summary: "{{ $labels.node }}: keys were evicted to free memory"
-          description: "Next: add memory if all keys must be kept, or silence this alert if the cluster is only a cache."
       - alert: QuorateMemoryNearlyFull
         expr: sum by (node) (quorate_cache_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) + sum by (node) (quorate_cache_overhead_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) > 0.9 * (sum by (node) (quorate_cache_memory_limit_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) > 0) unless sum by (node) (increase(quorate_cache_evicted_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[1h])) > 0
         for: 10m
@@ -145,7 +136,7 @@ groups:
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: free disk space is below the reserve (`disk.reserveBytes`, `disk.reserveRatio`), so the node is rejecting writes"
-          description: "Next: free up or add disk space; the node then accepts writes again automatically."
+          description: "Next: free up or add disk space, or run `quorate doctor` to see how to lower the reserve and delete keys."
       - alert: QuorateDiskNearlyFull
         expr: quorate_disk_free_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} < 2 * quorate_disk_reserve_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}
         for: 5m

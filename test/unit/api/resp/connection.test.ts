@@ -95,7 +95,7 @@ describe('many keys over shards', () => {
     for (const { shard } of harness.gateway.shards())
       harness.gateway.failing.set(shard, { reason: 'DISK_FULL', message: '' });
     expect(harness.ask(harness.connect(), 'FLUSHALL\r\n')).toBe(
-      '-MISCONF the disk is nearly full, writes are rejected; nothing was applied\r\n',
+      '-MISCONF the disk is nearly full, writes are rejected; nothing was applied. Free up disk space, or run quorate doctor for advice on disk.reserveBytes\r\n',
     );
   });
 
