@@ -9,13 +9,19 @@ DEBIAN_FOR_CI='strace:strace redis-tools:redis-cli lz4:lz4 faketime:faketime nft
   protobuf-compiler:protoc protobuf-compiler-grpc:grpc_python_plugin python3-grpcio:python:grpc
   python3-protobuf:python:google.protobuf python3-redis:python:redis python3-celery:python:celery python3-rq:python:rq
   ruby-sidekiq:sidekiq'
-DEBIAN_FOR_NIGHTLY='docker-compose:docker-compose iproute2:ip systemd:systemd-analyze'
+DEBIAN_FOR_NIGHTLY='iproute2:ip systemd:systemd-analyze'
+# Only one nightly part needs each of these, and it is skipped without them.
+DEBIAN_FOR_CONTAINERS='podman:podman buildah:buildah crun:crun netavark:/usr/lib/podman/netavark
+  aardvark-dns:/usr/lib/podman/aardvark-dns iptables:iptables debootstrap:debootstrap'
+DEBIAN_FOR_POWER_CUTS='e2fsprogs:mkfs.ext4 xfsprogs:mkfs.xfs'
+GRPCURL=grpcurl=1.9.3
 # Each entry is PACKAGE=VERSION:PROGRAM.
-CONDA_FOR_CI='seaweedfs=4.18:weed kubernetes-helm=4.2.0:helm actionlint=1.7.12:actionlint grpcurl=1.9.3:grpcurl'
+CONDA_FOR_CI="seaweedfs=4.18:weed kubernetes-helm=4.2.0:helm actionlint=1.7.12:actionlint $GRPCURL:grpcurl"
 CONDA_FOR_NIGHTLY='kubernetes-server=1.34.3:kube-apiserver etcd=3.4.16:etcd'
 # Debian's Redis has programs with the same names, so these aren't added to PATH (test/differential/servers.ts).
 REDIS=redis-server=8.8.0
 VALKEY=valkey-server=9.1.0
+COMPOSE=docker-compose=5.5.1
 LIBRARIES=test/libraries
 
 # Runs an installation up to three times, because any request to a registry may fail. Only a failure prints its output.
@@ -86,6 +92,18 @@ install_libraries() {
   lock=$LIBRARIES/package-lock.json installed=$LIBRARIES/node_modules/.installed-lock.json
   cmp -s "$lock" "$installed" && return
   npm ci --prefix "$LIBRARIES" --ignore-scripts --no-audit --no-fund && cp "$lock" "$installed"
+}
+
+# These two functions don't fail, because the part itself says what is still missing.
+install_container_tools() {
+  # shellcheck disable=SC2086
+  docker version >/dev/null 2>&1 || from_debian $DEBIAN_FOR_CONTAINERS || true
+  if programs=$(from_conda_forge "$COMPOSE"); then PATH="$programs:$PATH"; fi
+}
+
+install_power_cut_tools() {
+  # shellcheck disable=SC2086
+  from_debian $DEBIAN_FOR_POWER_CUTS || true
 }
 
 # Installs the npm packages and the tools for `ci` or for `nightly`, and makes a skipped test count as a failure.

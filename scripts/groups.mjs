@@ -9,6 +9,7 @@ const BUILD = ['scripts/build.mjs', '--if-needed'];
 const tsx = (file) => ['node_modules/tsx/dist/cli.mjs', file];
 /** Runs the program without tsx's parent process. */
 const importTsx = (file) => ['--import', 'tsx', file];
+const onImageNode = (file) => ['scripts/image/node.mjs', ...importTsx(file)];
 const bundled = (file) => ['scripts/run-bundled.mjs', file];
 const tsc = (...args) => ['node_modules/typescript-native/bin/tsc', '-p', ...args];
 
@@ -142,12 +143,22 @@ export const GROUPS = {
     },
     'memory-limit': {
       about: 'flood real nodes that run in memory cgroups',
-      steps: [BUILD, ['scripts/image/node.mjs', ...importTsx('test/memory-limit/main.ts')]],
+      steps: [BUILD, onImageNode('test/memory-limit/main.ts')],
       hasHelp: true,
     },
     failover: {
       about: 'count what Redis clients lose or repeat when their node fails',
       steps: [BUILD, tsx('test/failover/main.ts')],
+      hasHelp: true,
+    },
+    containers: {
+      about: 'build the image, and run it and the Compose file in real containers',
+      steps: [SETUP, onImageNode('test/containers/main.ts')],
+      hasHelp: true,
+    },
+    'power-cuts': {
+      about: 'cut the power of real nodes under load, on ext4 and xfs',
+      steps: [BUILD, onImageNode('test/power-cuts/main.ts')],
       hasHelp: true,
     },
   },

@@ -60,7 +60,8 @@ jobs:
     # ci.yml explains the container and the setup steps.
     container:
       image: node:20-bookworm
-      options: --init --privileged
+      # Without /dev, the container wouldn't see the loop devices that the power cuts create.
+      options: --init --privileged --volume /dev:/dev
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
@@ -80,5 +81,27 @@ jobs:
         if: failure()
         with:
           name: ${{ matrix.part }}
+          path: data/
+          if-no-files-found: ignore
+
+  # In its container, the part `containers` has to use Podman. This job runs the same checks with the runner's Docker engine.
+  docker:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: |
+          . .ci/tools.sh
+          PATH="$(image_node):$(from_conda_forge "$GRPCURL"):$PATH"
+          npm run e2e -- containers
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: docker
           path: data/
           if-no-files-found: ignore

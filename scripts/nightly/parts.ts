@@ -74,6 +74,8 @@ const EVERY_RUN: Parts = {
   ],
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
+  containers: ['install_container_tools; npm run e2e -- containers'],
+  'power-cuts': ['install_power_cut_tools; npm run e2e -- power-cuts --seed $seed'],
   'scale-out': ['npm run bench -- scale-out --only simulator'],
   'memory-limit': ['npm run e2e -- memory-limit'],
   growth: ['npm run growth -- --seed $seed'],

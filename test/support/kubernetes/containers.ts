@@ -6,7 +6,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { PROGRAM } from '../../../chaos/processes/process-cluster.js';
-import { IMAGE } from '../containers/dockerfile.js';
+import { IMAGE } from '../dockerfile.js';
 import { unsupported, type Container, type Projection, type Variable, type Volume } from './resources.js';
 
 /** The cluster's objects that a pod can refer to. */

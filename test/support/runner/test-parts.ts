@@ -14,11 +14,7 @@ export const TEST_PARTS = {
     'integration/clients/package-smoke.',
     'integration/operations/platforms.',
   ],
-  deployment: [
-    'integration/kubernetes/',
-    'integration/operations/compose.',
-    'integration/operations/systemd.',
-  ],
+  deployment: ['integration/kubernetes/', 'integration/operations/systemd.'],
   browser: ['integration/http/console', 'integration/chaos/timeline.'],
   processes: ['integration/'],
   // At their full size, these tests would keep the other libraries waiting for the cluster that they share.
@@ -39,7 +35,6 @@ const SLOW_TOOLS = {
   'integration/kubernetes/chart-api-server': 'integration/kubernetes/chart',
   'integration/kubernetes/lifecycle': 'sim/orchestrators/scale-down',
   'integration/kubernetes/recovery': 'sim/orchestrators/lost-volume',
-  'integration/operations/compose': 'sim/orchestrators/init',
   'integration/operations/platforms': 'structure/portability',
   'integration/operations/systemd': 'integration/clients/package-smoke',
 };
