@@ -58,7 +58,7 @@ export class Clients {
   async connect(listener: 'resp' | 'grpc' | 'http', count: number): Promise<net.Socket[]> {
     const opened: net.Socket[] = [];
     while (opened.length < count) {
-      const length = Math.min(CONNECTS_AT_ONCE, count - opened.length);
+      const length = Math.min(CONNECTS_AT_ONCE, Math.ceil(count) - opened.length);
       const ports = Array.from({ length }, (_, i) => this.nodes[i % this.nodes.length]?.[listener] ?? 0);
       opened.push(...(await Promise.all(ports.map((port) => this.open(port, listener === 'grpc')))));
     }
