@@ -32,13 +32,15 @@ afterAll(() => sandbox.close());
 
 interface Diagnosis {
   readonly healthy: boolean;
+  readonly health: string;
   readonly findings: readonly { readonly what: string; readonly commands: readonly string[] }[];
 }
 
 async function diagnose(endpoint: string): Promise<Diagnosis> {
   const { code, out } = await runInProcess('doctor', '--json', '--endpoint', endpoint);
   const diagnosis = JSON.parse(out) as Diagnosis;
-  expect(code).toBe(diagnosis.healthy ? 0 : 1);
+  // A node that has just died can't be checked, and isn't considered down yet.
+  expect(code).toBe(diagnosis.healthy ? 0 : diagnosis.health === 'unknown' ? 4 : 1);
   return diagnosis;
 }
 
