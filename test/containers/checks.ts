@@ -19,10 +19,12 @@ const STACK_TRACE = /^\s+at .*:\d+/m;
 export class Containers {
   readonly project = `quorate-test-${randomUUID().slice(0, 8)}`;
   readonly single = `${this.project}-single`;
+  private isRemoved = false;
 
   constructor(private readonly engine: Engine) {}
 
   docker(...words: string[]): Promise<string> {
+    assert.ok(!this.isRemoved, 'the run was interrupted');
     return succeed([this.engine.program, ...words]);
   }
 
@@ -63,11 +65,13 @@ export class Containers {
 
   /** The proxy depends on every service that uses the image. The others would have to be pulled. */
   async up(): Promise<void> {
+    assert.ok(!this.isRemoved, 'the run was interrupted');
     await this.compose('up', '--detach', '--no-build', 'proxy');
     await this.untilHealthy(this.nameOf('proxy'));
   }
 
   async remove(): Promise<void> {
+    this.isRemoved = true;
     await attempt([this.engine.program, 'rm', '--force', '--volumes', this.single]);
     await this.compose('down', '--volumes', '--timeout', '0');
   }
@@ -204,6 +208,8 @@ async function keepsDataAfterDown(containers: Containers): Promise<void> {
     assert.equal(await containers.docker('inspect', '--format', '{{.State.ExitCode}}', name), '0', log);
     assert.doesNotMatch(log, /EROFS|EACCES|Warning:/);
   }
+  // `down` would leave the anonymous volume of `init` behind. The named volumes remain.
+  await containers.compose('rm', '--force', '--volumes');
   await containers.compose('down');
   await containers.up();
   await untilReply(7381, ['GET', 'last'], 'n3');
