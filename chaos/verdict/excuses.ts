@@ -2,6 +2,7 @@
  * The one rule for what faults excuse: a fault excuses an error only while it lasts, and for a stated time afterward.
  * A check that tolerates something because of a fault must find that fault with `faultsExcusing`.
  */
+import type { FaultName } from '../faults.js';
 import type { Span } from '../report/outages.js';
 
 /** How long a fault excuses errors after it has ended, unless a check states a shorter time. It is one request timeout. */
