@@ -45,6 +45,7 @@ it(
     const problems = checks.flatMap((check) => check.problems);
     expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);
     expect(Math.min(run.near.reads.length, run.keyWatch?.writes.length ?? 0)).toBeGreaterThan(0);
+    expect(report.verdict.cores, 'the machine was measured').not.toBeNull();
     expect(run.faults.length).toBeGreaterThanOrEqual(atLeast.faults);
     expect(run.history.acknowledged).toBeGreaterThanOrEqual(atLeast.acknowledged);
   },

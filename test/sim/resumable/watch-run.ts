@@ -1,11 +1,12 @@
 /**
  * Clients watch keys, directly and through the proxy, while nodes fail and keys move. Each client has its own keys, and a
  * second connection with which it changes one of them between WATCH and EXEC, or only comes close to that. So it knows the
- * reply to every EXEC: nil if a key has changed, and a commit otherwise. Only a direct connection may get an error, and
- * never because its watch was lost.
+ * reply to every EXEC: nil if a key has changed, and a commit otherwise. Only a direct connection may get an error, only
+ * around a fault, and never because its watch was lost.
  */
 import assert from 'node:assert/strict';
 
+import { faultsExcusing } from '../../../chaos/verdict/excuses.js';
 import type { ByteStream } from '../../../src/ports/index.js';
 import { show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
@@ -99,6 +100,8 @@ function stepsFor(key: string, other: string): readonly (readonly [string[], str
 
 class Run {
   readonly counts: WatchCounts = { committed: 0, aborted: 0, failed: 0 };
+  /** Each lasts until the cluster is ready again. */
+  readonly faults: { fromMs: number; untilMs: number }[] = [];
   isStopping = false;
   running = 0;
 
@@ -142,6 +145,7 @@ class Run {
     const second = new Connection(world, this.proxy);
     let connection: Connection | null = null;
     for (let round = 1; !this.isStopping; round++) {
+      const startMs = world.loop.now();
       connection ??= new Connection(world, isDirect ? prng.pick(cluster.addresses) : this.proxy);
       const keys = Array.from({ length: 1 + prng.below(3) }, (_, i) => `${name}${round % 5}:${i}`);
       const steps = keys.map((key) => prng.pick(stepsFor(key, `other:${name}${round}`)));
@@ -160,6 +164,8 @@ class Run {
       assert.ok(!watched.includes('OUTCOMEUNKNOWN'), what);
       if (isDirect && ERROR.test(reply)) {
         counts.failed++;
+        const span = { fromMs: startMs, untilMs: world.loop.now() };
+        assert.ok(faultsExcusing(this.faults, span).length > 0, `without a fault: ${what}`);
         if (reply !== CLOSED) assert.equal(reply.includes('EXECABORT'), watched !== 'OK', what);
         const mayHaveRun = !isChanged && (reply === CLOSED || reply.includes('OUTCOMEUNKNOWN'));
         assert.ok(mayHaveRun || stored !== String(round), what);
@@ -191,10 +197,13 @@ export function runWatches(seed: number): WatchCounts {
     breakLinks();
     moveKeys(world);
     world.run(prng.below(200));
+    const fault = { fromMs: world.loop.now(), untilMs: Infinity };
+    run.faults.push(fault);
     const endFault = beginFault(world, prng.pick(cluster.machines));
     world.run(prng.pick([50, 1500, 7000]));
     endFault();
     world.until('ready', 60_000, () => (cluster.ready ? null : 'not ready'));
+    fault.untilMs = world.loop.now();
   }
   run.isStopping = true;
   world.until('stopped', 60_000, () => (run.running === 0 ? null : `${run.running} clients are running`));
