@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
 import { pulseKey, PULSE_MS } from './pulse.js';
-import { record, type ClientContext, type RespConnection } from './workers.js';
+import { record, REPLY_MS_MAX, type ClientContext, type RespConnection } from './workers.js';
 import type { WorkloadResult } from './workloads.js';
 
 /** The number of reads that are sent every `PULSE_MS`. */
@@ -27,14 +27,17 @@ export class ImpatientReader {
 
   async run(): Promise<void> {
     const { context, tags, prng } = this;
+    let lastRead = Promise.resolve();
     while (!context.isOver) {
       this.connection ??= await context
         .connectResp(context.addresses()[this.node] as string)
         .catch(() => null);
       for (let i = 0; i < READS && this.connection !== null; i++)
-        void this.read(this.connection, pulseKey(prng.pick(tags), context.nowNs()));
+        lastRead = this.read(this.connection, pulseKey(prng.pick(tags), context.nowNs()));
       await sleep(PULSE_MS);
     }
+    // Closing the connection would fail the reads in flight, without any fault. Their replies arrive in order.
+    await Promise.race([lastRead, sleep(REPLY_MS_MAX, undefined, { ref: false })]);
     this.connection?.close();
   }
 
