@@ -6,12 +6,13 @@
  * - A wrong clock lets a key expire at most 500 ms early.
  * - While the other nodes' messages reach a leader late, its shards' time runs at 90% speed. When the time catches up,
  *   keys written during that period expire early by the accumulated lag.
+ * - A shard's time may leave out a blackout, so the keys that lived through it expire that much later (T5).
  *
  * If no such fault was active during a key's lifetime, the only tolerance is for command latency.
  */
 import { CLOCK_OFFSET_MAX_MS } from '../src/base/index.js';
 import type { ExpiryBounds } from './history/check-key-model.js';
-import { faultsExcusing } from './verdict/excuses.js';
+import { excusedParts, faultsExcusing } from './verdict/excuses.js';
 
 /** The tolerance for the latency of commands and their log entries. */
 const USUAL_MS = 100;
@@ -40,5 +41,12 @@ export function expiryBounds(played: readonly Disturbance[]): ExpiryBounds {
     const clockMs = on.some(({ kind }) => kind === 'clock') ? CLOCK_OFFSET_MAX_MS : 0;
     return USUAL_MS + slowedMs('slow-net') + slowedMs('loss') + clockMs;
   };
-  return { earlyMs, lateMs: LATE_MS };
+  const blackouts = played.filter(({ kind }) => kind === 'blackout');
+  const lateMs = (fromMs: number, untilMs: number): number => {
+    let totalMs = LATE_MS;
+    for (const part of excusedParts(blackouts, { fromMs, untilMs: Infinity }, 0))
+      if (part.fromMs < untilMs + totalMs) totalMs += part.untilMs - part.fromMs;
+    return totalMs;
+  };
+  return { earlyMs, lateMs };
 }

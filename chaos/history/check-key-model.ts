@@ -43,8 +43,8 @@ export interface ExpiryBounds {
    * lifetime.
    */
   readonly earlyMs: number | ((fromMs: number, untilMs: number) => number);
-  /** How late a key may expire, because clocks differ or the timestamps in its shard's log advance too slowly. */
-  readonly lateMs: number;
+  /** How late a key may expire, because clocks differ or the timestamps in its shard's log advance too slowly. It has the same forms. */
+  readonly lateMs: ExpiryBounds['earlyMs'];
 }
 
 export const NO_EXPIRY_SLACK: ExpiryBounds = { earlyMs: 0, lateMs: 0 };
@@ -58,13 +58,15 @@ const FOREVER: Lifetime = { earliestNs: Infinity, latestNs: Infinity };
 
 export function lifetime(o: HistoryLine, bounds: ExpiryBounds): Lifetime {
   if (o.ttl_ms === undefined) return FOREVER;
-  const { earlyMs: early } = bounds;
+  const { earlyMs: early, lateMs: late } = bounds;
   const calledMs = o.call_ns / 1e6;
   const earlyMs = typeof early === 'number' ? early : early(calledMs, calledMs + o.ttl_ms);
   const earliestNs = o.call_ns + (o.ttl_ms - earlyMs) * 1e6;
+  if (o.return_ns === null) return { earliestNs, latestNs: Infinity };
   // The timestamps in a shard's log may advance 10% slower than real time while they are being corrected. The factor of
   // 1.2 allows for that.
-  const latestNs = o.return_ns === null ? Infinity : o.return_ns + (o.ttl_ms * 1.2 + bounds.lateMs) * 1e6;
+  const dueNs = o.return_ns + o.ttl_ms * 1.2 * 1e6;
+  const latestNs = dueNs + (typeof late === 'number' ? late : late(calledMs, dueNs / 1e6)) * 1e6;
   return { earliestNs, latestNs };
 }
 

@@ -5,6 +5,7 @@
  * by the length of the outages, because a shard's time can miss them (T5).
  */
 import type { ExpiryBounds } from '../../../chaos/history/check-key-model.js';
+import { GRACE_MS } from '../../../chaos/verdict/excuses.js';
 import type { FaultKind } from './fault-plan.js';
 import { CLOCK_OFFSET_MS_MAX } from './fault-world.js';
 
@@ -28,16 +29,25 @@ export interface ClockStep {
   readonly untilMs: number;
 }
 
-/** A key that existed while all clocks stepped may expire at any time, because no clock was correct. */
-export function expiryBounds(kinds: readonly FaultKind[], steps: readonly ClockStep[] = []): ExpiryBounds {
+/**
+ * A key that existed while all clocks stepped may expire at any time, because no clock was correct. `repairedMs` is when
+ * the last fault ended.
+ */
+export function expiryBounds(
+  kinds: readonly FaultKind[],
+  steps: readonly ClockStep[] = [],
+  repairedMs = Infinity,
+): ExpiryBounds {
   const { earlyMs } = USUAL;
   const sawStep = (fromMs: number, untilMs: number): boolean =>
     steps.some((step) => step.fromMs <= untilMs && fromMs <= step.untilMs);
   const mayDisagree = kinds.includes('clock') || kinds.includes('clock_jump');
   const mayMissOutages =
     steps.length > 0 || (mayDisagree && !kinds.every((kind) => FAULTS_WITHOUT_RESTARTS.has(kind)));
+  const outagesMsAfter = (fromMs: number): number =>
+    Math.min(OUTAGES_MS_MAX, Math.max(0, repairedMs + GRACE_MS - fromMs));
   return {
     earlyMs: steps.length === 0 ? earlyMs : (from, until) => (sawStep(from, until) ? Infinity : earlyMs),
-    lateMs: USUAL.lateMs + (mayMissOutages ? OUTAGES_MS_MAX : 0),
+    lateMs: (fromMs) => USUAL.lateMs + (mayMissOutages ? outagesMsAfter(fromMs) : 0),
   };
 }

@@ -181,6 +181,7 @@ class Run {
   private readonly counts = new TransactionCounts();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
+  private repairedMs = Infinity;
   private readonly steps: number;
   private readonly swarm: Swarm;
 
@@ -383,6 +384,7 @@ class Run {
 
   private recover(): void {
     this.faults.stop();
+    this.repairedMs = this.loop.now();
     for (const recordedClient of this.recordedClients) recordedClient.demandWrite();
     this.until(RECOVERY_MS_MAX, () => {
       const waiting = this.recordedClients.filter((c) => !c.wroteSince).length;
@@ -445,7 +447,7 @@ class Run {
   }
 
   private checkHistory(): void {
-    const bounds = expiryBounds(this.swarm.kinds, this.faults.clockSteps);
+    const bounds = expiryBounds(this.swarm.kinds, this.faults.clockSteps, this.repairedMs);
     const failure = checkHistory(this, bounds, SEARCH_STEPS_MAX);
     if (failure === null) return;
     const error = new Error(`key ${failure.key}: ${failure.what}\n${failure.lines}`);

@@ -22,6 +22,13 @@ test('a jump together with restarts excuses a key that outlives an outage, but n
   expect(isAllowed(null, 100, bounds)).toBe(false);
 });
 
+test('outages excuse a late key only until they have ended, and for five seconds afterward', () => {
+  const bounds = (repairedMs: number) => expiryBounds(['clock_jump', 'long_crash'], [], repairedMs);
+  expect(isAllowed('a', 25_000, bounds(15_000))).toBe(true);
+  expect(isAllowed('a', 25_000, bounds(10_000))).toBe(false);
+  expect(isAllowed('a', 7_000, bounds(-5_000))).toBe(false);
+});
+
 test('nothing is excused by jumps without restarts, or by restarts without jumps', () => {
   for (const bounds of [expiryBounds(['clock_jump', 'clock', 'transfer']), expiryBounds(['crash'])]) {
     expect(isAllowed('a', 25_000, bounds)).toBe(false);
