@@ -6,7 +6,7 @@ import type { CpuRecord } from '../processes/cpu-meter.js';
 import { lengthOf, type Span } from '../report/outages.js';
 import type { CallCounts, FailedCall } from '../workloads/numbered-calls.js';
 import { firstFew, type Check } from './check.js';
-import { excusedParts, faultsExcusing } from './excuses.js';
+import { excusedParts, faultsExcusing, GRACE_MS } from './excuses.js';
 import { speedCheck } from './verdict.js';
 
 type Fault = Span & { readonly kind: string };
@@ -15,12 +15,32 @@ type Fault = Span & { readonly kind: string };
 const EXCUSED_ERRORS: Readonly<Record<string, RegExp>> = {
   'disk-full': /^(MISCONF|EXECABORT|TRYAGAIN) /,
 };
-/** The codes of a call that ran out of time. Client libraries add prefixes, and redis-py makes class names of some. */
-const TIMEOUT_ERRORS = /CLUSTERDOWN|LOADING|OUTCOME_?UNKNOWN|TRYAGAIN|DEADLINE_EXCEEDED|UNAVAILABLE/i;
-/** The SDK's circuit breaker opens after timeouts. */
-const BREAKER_ERROR = /calls fail immediately until it recovers/;
-/** The default of `limits.requestTimeoutMs` and of the SDK's deadline, less the error of a timer. */
-const TIMEOUT_MS = 4_900;
+
+interface Timeout {
+  readonly error: RegExp;
+  /** How long a call waits before it gets this error, less the error of a timer. */
+  readonly waitMs: number;
+  /** How long the cause may outlast a shard's outage. */
+  readonly graceMs: number;
+}
+
+/** The errors of a call that ran out of time. The first match applies. */
+const TIMEOUTS: readonly Timeout[] = [
+  // A lock stays until soon after its transaction's primary shard is back (docs/operations/troubleshooting.md#locked-keys).
+  { error: /TRYAGAIN a key is locked/, waitMs: 3_900, graceMs: GRACE_MS },
+  // A node that is behind, or the SDK's circuit breaker, rejects a call because earlier calls were too slow.
+  {
+    error: /TRYAGAIN the node is overloaded|calls fail immediately until it recovers/,
+    waitMs: 0,
+    graceMs: GRACE_MS,
+  },
+  // The default of `limits.requestTimeoutMs` and of the SDK's deadline. redis-py makes class names of some codes.
+  {
+    error: /CLUSTERDOWN|LOADING|OUTCOME_?UNKNOWN|TRYAGAIN|DEADLINE_EXCEEDED|UNAVAILABLE/i,
+    waitMs: 4_900,
+    graceMs: 0,
+  },
+];
 
 /** Returns the number of calls that failed with each message. */
 export function countByText(failures: readonly FailedCall[]): Map<string, number> {
@@ -29,8 +49,8 @@ export function countByText(failures: readonly FailedCall[]): Map<string, number
   return counts;
 }
 
-function isTimeout(call: FailedCall): boolean {
-  return (TIMEOUT_ERRORS.test(call.text) && lengthOf(call) >= TIMEOUT_MS) || BREAKER_ERROR.test(call.text);
+function timeoutOf(call: FailedCall): Timeout | undefined {
+  return TIMEOUTS.find(({ error, waitMs }) => error.test(call.text) && lengthOf(call) >= waitMs);
 }
 
 function isExcused(call: FailedCall, faults: readonly Fault[]): boolean {
@@ -45,7 +65,7 @@ export function checkCalls(
   { client, calls, duplicated, lost, wrongReplies, failures }: CallCounts,
   faults: readonly Fault[] = [],
 ): Check {
-  const unexcused = failures.filter((call) => !isTimeout(call) && !isExcused(call, faults));
+  const unexcused = failures.filter((call) => timeoutOf(call) === undefined && !isExcused(call, faults));
   const problems = [
     calls === failures.length && 'no call succeeded',
     duplicated > 0 && `${duplicated} calls ran more than once`,
@@ -75,11 +95,14 @@ export function checkTimeouts(
   outages: readonly Span[] = [],
 ): Check {
   const excusedOutages = outages.flatMap((outage) => excusedParts(faults, outage));
-  const unavailableMs = (call: Span): number =>
-    excusedParts(excusedOutages, call, 0).reduce((sum, part) => sum + lengthOf(part), 0);
-  const timeouts = failures.filter(isTimeout);
+  const waitedForOutage = (call: FailedCall): boolean => {
+    const { waitMs, graceMs } = timeoutOf(call) as Timeout;
+    const parts = excusedParts(excusedOutages, call, graceMs);
+    return parts.length > 0 && parts.reduce((sum, part) => sum + lengthOf(part), 0) >= waitMs;
+  };
+  const timeouts = failures.filter((call) => timeoutOf(call) !== undefined);
   const delays = timeouts
-    .filter((call) => !isExcused(call, faults) && unavailableMs(call) < TIMEOUT_MS)
+    .filter((call) => !isExcused(call, faults) && !waitedForOutage(call))
     .map((call) => ({ ...call, text: `a call that ${describeTime(call)} failed with ${call.text}` }));
   const holds = `${timeouts.length} calls timed out${timeouts.length > 0 ? ', all while faults kept shards unavailable' : ''}`;
   return speedCheck(`${client}-timeouts`, holds, delays, cpu);

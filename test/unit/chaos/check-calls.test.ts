@@ -94,6 +94,9 @@ test('a timeout is a matter of speed, and any other error one of safety', () => 
     expect(failedChecks(text, 5_000)).toEqual(['speed']);
     expect(failedChecks(text, 100)).toEqual(['safety']);
   }
+  expect(failedChecks('TRYAGAIN a key is locked by a transaction', 4_000)).toEqual(['speed']);
+  expect(failedChecks('TRYAGAIN a key is locked by a transaction', 3_000)).toEqual(['safety']);
+  expect(failedChecks('TRYAGAIN the node is overloaded', 1)).toEqual(['speed']);
   expect(failedChecks('ERR syntax error', 8_000)).toEqual(['safety']);
   expect(failedChecks('Error: the connection was closed', 8_000)).toEqual(['safety']);
 });
@@ -111,6 +114,15 @@ test('a call may time out only if faults kept shards unavailable for its whole t
   expect(problems(30_000, [0, 14_000], [11_000, 14_500], [17_900, 30_000])).toBe(1);
   expect(problems(10_000, [0, 30_000])).toBe(0);
   expect(problems(9_000, [0, 30_000])).toBe(1);
+});
+
+test('a call may wait in vain for a lock during an outage, and for five seconds afterward', () => {
+  const problems = (fromMs: number): number => {
+    const counts = countsWith('TRYAGAIN a key is locked by a transaction', fromMs, fromMs + 4_000);
+    const outage = { fromMs: 0, untilMs: 10_000 };
+    return checkTimeouts(counts, NO_CPU_RECORD, [{ kind: 'pause', ...outage }], [outage]).problems.length;
+  };
+  expect([2_000, 11_000, 12_000].map(problems)).toEqual([0, 0, 1]);
 });
 
 test('no two calls share a counter, even if all of them cross slots', async () => {
