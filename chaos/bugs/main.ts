@@ -41,7 +41,7 @@ async function failedChecks(
     const seconds = Number(values.seconds);
     const run = await runChaos(sandbox, { nodes: NODES, seconds, seed, note: () => undefined, ...chosen });
     // Speed says nothing about whether a check finds a bug.
-    return checkRun(run).filter(({ problems, isSpeed }) => problems.length > 0 && isSpeed !== true);
+    return checkRun(run).filter(({ problems, kind }) => problems.length > 0 && kind !== 'speed');
   } finally {
     await sandbox.close();
   }

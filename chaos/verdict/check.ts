@@ -4,8 +4,8 @@ export interface Check {
   /** The property that holds if there are no problems, with supporting numbers. */
   readonly holds: string;
   readonly problems: readonly string[];
-  /** Whether the result depends on the machine's speed. All other checks are safety checks. */
-  readonly isSpeed?: true;
+  /** Set if the result depends on the machine's speed. All other checks are safety checks. */
+  readonly kind?: 'speed';
   /** What a speed check found while the machine was starved. */
   readonly unmeasurable?: readonly string[];
 }

@@ -30,7 +30,7 @@ function isStarved(cpu: CpuRecord, span: Span): boolean {
 export function speedCheck(name: string, holds: string, delays: readonly Delay[], cpu: CpuRecord): Check {
   const texts = (whileStarved: boolean): string[] =>
     firstFew(delays.filter((delay) => isStarved(cpu, delay) === whileStarved).map(({ text }) => text));
-  return { name, holds, problems: texts(false), isSpeed: true, unmeasurable: texts(true) };
+  return { name, holds, problems: texts(false), kind: 'speed', unmeasurable: texts(true) };
 }
 
 /** Turns a check of how much the whole run got done into a speed check. */
@@ -44,14 +44,14 @@ export function verdictOf(checks: readonly Check[], cpu: CpuRecord): Verdict {
   const isMeasurable =
     !isStarved(cpu, WHOLE_RUN) && checks.every(({ unmeasurable }) => !unmeasurable?.length);
   return {
-    safety: hasFailed(false) || checks.every(({ isSpeed }) => isSpeed) ? 'failed' : 'passed',
+    safety: hasFailed(false) || checks.every(({ kind }) => kind === 'speed') ? 'failed' : 'passed',
     speed: hasFailed(true) ? 'failed' : isMeasurable ? 'passed' : 'not measurable',
     cores: coresLeft(cpu, WHOLE_RUN),
   };
 }
 
 function failedChecks(checks: readonly Check[], isSpeed: boolean): Check[] {
-  return checks.filter((check) => (check.isSpeed === true) === isSpeed && check.problems.length > 0);
+  return checks.filter((check) => (check.kind === 'speed') === isSpeed && check.problems.length > 0);
 }
 
 /** One line for each verdict. */

@@ -41,7 +41,7 @@ it(
     const run = await runChaos(sandbox, { ...options, faults, atLeast, healingPauseMs, note });
     const report = reportOf(run, checkRun(run));
     // One power cut may take half of such a short run, and other tests share the machine, so only safety must pass.
-    const checks = report.checks.filter(({ isSpeed }) => isSpeed !== true);
+    const checks = report.checks.filter(({ kind }) => kind !== 'speed');
     const problems = checks.flatMap((check) => check.problems);
     expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);
     expect(Math.min(run.near.reads.length, run.keyWatch?.writes.length ?? 0)).toBeGreaterThan(0);

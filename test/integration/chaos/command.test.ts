@@ -51,7 +51,7 @@ it('checks a marked cluster, reports what it could not check, and leaves no keys
   };
   expect(safety, out + err).toBe('passed');
   // How much gets done depends on the machine.
-  const held = checks.filter(({ isSpeed, problems }) => isSpeed !== true && problems.length === 0);
+  const held = checks.filter(({ kind, problems }) => kind !== 'speed' && problems.length === 0);
   expect(held.map(({ name }) => name).join(), out + err).toBe(
     'linearizable,watch,sets,zombies,replicas,plans,course',
   );

@@ -321,7 +321,7 @@ describe('the program', () => {
       const linearizable = checks.find(({ name }) => name === 'linearizable');
       expect(linearizable?.holds, err).toMatch(/all [1-9]\d* acknowledged operations/);
       // Other tests are running at the same time, so only safety must pass.
-      expect(checks.filter(({ isSpeed, problems }) => isSpeed !== true && problems.length > 0)).toEqual([]);
+      expect(checks.filter(({ kind, problems }) => kind !== 'speed' && problems.length > 0)).toEqual([]);
     });
   }
 });

@@ -82,9 +82,7 @@ test('a timeout is a matter of speed, and any other error one of safety', () => 
   const failedChecks = (text: string, tookMs: number): string[] => {
     const counts = countsWith(text, 0, tookMs);
     const checks = [checkCalls(counts), checkTimeouts(counts, NO_CPU_RECORD)];
-    return checks
-      .filter(({ problems }) => problems.length > 0)
-      .map(({ isSpeed }) => (isSpeed ? 'speed' : 'safety'));
+    return checks.filter(({ problems }) => problems.length > 0).map(({ kind }) => kind ?? 'safety');
   };
   for (const text of [
     'CLUSTERDOWN not available',
