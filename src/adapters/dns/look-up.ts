@@ -13,6 +13,8 @@ import { localAddressesOf, queryNamesOf, sourcesOf } from './rules.js';
 
 /** The addresses, of which there is at least one, or why there are none. */
 export type Answer = readonly string[] | Exclude<DnsProblemKind, 'slow'>;
+/** The reply to one query. With `no_data`, the name exists, and may have addresses of the other family. */
+type Reply = Answer | 'no_data';
 
 /** A query is sent again after this long, to the next server. The earlier ones can still be answered. */
 const RESEND_MS = 2000;
@@ -20,8 +22,11 @@ const RESEND_MS = 2000;
 const SEARCH_IN_TURN_MS = 500;
 /** The same as the system's default, which is two attempts of 5 s. */
 const QUERY_MS_MAX = 10_000;
-/** Some networks drop all queries for one address family. So once one has addresses, the other gets only this long. */
-const OTHER_FAMILY_MS = 250;
+/**
+ * Some networks drop all queries for IPv6 addresses. Such a query gets only this long once the IPv4 query
+ * has found addresses, or that the name doesn't exist.
+ */
+const IPV6_MS = 250;
 /** Short forms of IPv4 addresses, such as `0` and `127.1`. */
 const NUMERIC = /^[\d.]+$/;
 
@@ -39,9 +44,10 @@ export async function lookUp(
   const answer = usesDns ? await search(host, queryNamesOf(host, files), signal) : 'not_found';
   // The system would ask the same silent servers, and block a thread meanwhile.
   if (typeof answer !== 'string' || answer === 'no_answer') return answer;
-  return sources.every((source) => source === 'files' || source === 'dns')
-    ? answer
-    : askSystemInTurn(host, signal);
+  if (sources.every((source) => source === 'files' || source === 'dns')) return answer;
+  const other = await askSystemInTurn(host, signal);
+  // The system reports only its last source's result. That source's "not found" mustn't hide that DNS has failed.
+  return other === 'not_found' ? answer : other;
 }
 
 /** Returns the answer for the first name that has addresses. */
@@ -90,22 +96,21 @@ function query(name: string, signal: AbortSignal): Promise<Answer> {
         addresses.length > 0 ? addresses : (answers.find((answer) => answer !== 'not_found') ?? 'not_found'),
       );
     };
-    const take = (family: 0 | 1, answer: Answer): void => {
+    const take = (family: 0 | 1, reply: Reply): void => {
+      const answer = reply === 'no_data' ? 'not_found' : reply;
       if (attempts.length === 0 || answer === 'no_answer' || answers[family] !== 'no_answer') return;
       answers[family] = answer;
       if (!answers.includes('no_answer')) return finish();
-      if (typeof answer === 'string') return;
+      if (family === 1 || reply === 'no_data' || reply === 'failed') return;
       clearTimeout(deadline);
-      deadline = setTimeout(finish, OTHER_FAMILY_MS);
+      deadline = setTimeout(() => take(1, 'no_data'), IPV6_MS);
     };
     const send = (): void => {
       try {
         const attempt = createAttempt(attempts.length);
         attempts.push(attempt);
-        if (answers[0] === 'no_answer')
-          void answerOf(attempt.resolve4(name)).then((answer) => take(0, answer));
-        if (answers[1] === 'no_answer')
-          void answerOf(attempt.resolve6(name)).then((answer) => take(1, answer));
+        if (answers[0] === 'no_answer') void replyOf(attempt.resolve4(name)).then((reply) => take(0, reply));
+        if (answers[1] === 'no_answer') void replyOf(attempt.resolve6(name)).then((reply) => take(1, reply));
       } catch {
         answers.fill('failed');
         finish();
@@ -144,19 +149,21 @@ function askSystemInTurn(host: string, signal: AbortSignal): Promise<Answer> {
   return turn;
 }
 
-function askSystem(host: string): Promise<Answer> {
+async function askSystem(host: string): Promise<Answer> {
   const ask = async (): Promise<string[]> =>
     (await dns.promises.lookup(host, { all: true })).map(({ address }) => address);
-  return answerOf(ask());
+  const reply = await replyOf(ask());
+  return reply === 'no_data' ? 'not_found' : reply;
 }
 
-async function answerOf(asked: Promise<string[]>): Promise<Answer> {
+async function replyOf(asked: Promise<string[]>): Promise<Reply> {
   try {
     const addresses = await asked;
-    return addresses.length > 0 ? addresses : 'not_found';
+    return addresses.length > 0 ? addresses : 'no_data';
   } catch (error) {
     const { code = '' } = error as NodeJS.ErrnoException;
-    if (['ENOTFOUND', 'ENODATA', 'EBADNAME'].includes(code)) return 'not_found';
+    if (code === 'ENODATA') return 'no_data';
+    if (code === 'ENOTFOUND' || code === 'EBADNAME') return 'not_found';
     return code === 'ETIMEOUT' ? 'no_answer' : 'failed';
   }
 }

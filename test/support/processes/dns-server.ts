@@ -17,6 +17,8 @@ export class DnsServer {
   readonly asked: string[] = [];
   /** While this isn't null, it collects the functions that send the answers. */
   held: (() => void)[] | null = null;
+  dropsIpv6 = false;
+  droppedCount = 0;
   private readonly socket = createSocket('udp4');
 
   static async start(): Promise<DnsServer> {
@@ -24,7 +26,7 @@ export class DnsServer {
     const { socket } = server;
     socket.on('message', (query, from) => {
       const response = server.respond(query);
-      if (response === null) return;
+      if (response === null) return void server.droppedCount++;
       const send = (): void => socket.send(response, from.port, from.address);
       if (server.held === null) send();
       else server.held.push(send);
@@ -57,7 +59,7 @@ export class DnsServer {
     if (type === TYPES.ipv4) this.asked.push(name);
     const record = this.records.get(name);
     const address = typeof record === 'object' ? record[type === TYPES.ipv4 ? 'ipv4' : 'ipv6'] : undefined;
-    if (record === 'silent' || address === 'silent') return null;
+    if (record === 'silent' || address === 'silent' || (this.dropsIpv6 && type === TYPES.ipv6)) return null;
 
     const question = query.subarray(HEADER_BYTES, at + 4);
     const header = Buffer.alloc(HEADER_BYTES);

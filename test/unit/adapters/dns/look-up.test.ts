@@ -108,6 +108,24 @@ it('E420 resolves a name while many others get no answer, and uses no thread for
   expect(system).not.toHaveBeenCalled();
 });
 
+it('goes on to the next search domain on a network that drops queries for IPv6 addresses', async () => {
+  server.dropsIpv6 = true;
+  server.records.set('db.svc.cluster.local', { ipv4: '10.0.0.1' });
+  expect(await ask('db', { resolvConf: KUBERNETES })).toEqual(['10.0.0.1']);
+});
+
+it.for([
+  ['ipv4', ['10.0.0.1', 'fd00::1']],
+  ['ipv6', ['fd00::1']],
+] as const)('asks again for a lost %s answer that may be the only usable one', async ([lost, addresses]) => {
+  const record = { ipv6: 'fd00:0:0:0:0:0:0:1', ...(lost === 'ipv4' && { ipv4: '10.0.0.1' }) };
+  server.records.set('db', { ...record, [lost]: 'silent' });
+  const answer = ask('db');
+  await expect.poll(() => server.droppedCount, POLL).toBeGreaterThan(0);
+  server.records.set('db', record);
+  expect(await answer).toEqual(addresses);
+});
+
 it('accepts a late answer to a query that it has already sent again', async () => {
   server.records.set('db', { ipv4: '10.0.0.1' });
   server.held = [];
@@ -153,6 +171,12 @@ describe("the system's resolver", () => {
     expect(system).not.toHaveBeenCalled();
     expect(await ask('printer.local', { nsswitchConf: DESKTOP })).toEqual(['10.9.9.9']);
     expect(await ask('db', { nsswitchConf: 'hosts: files' })).toBe('not_found');
+  });
+
+  it("can't turn a failure of DNS into a missing name, whose addresses would be forgotten", async () => {
+    server.records.set('db', 'failed');
+    system.mockRejectedValue(Object.assign(new Error('unknown'), { code: 'ENOTFOUND' }));
+    expect(await ask('db', { nsswitchConf: 'hosts: files dns myhostname' })).toBe('failed');
   });
 
   it('gets one name at a time', async () => {
