@@ -57,6 +57,8 @@ export interface ClientTransport {
    * every change.
    */
   watchShardMap(address: string, handler: ClientStreamHandler): { close(): void };
+  /** Starts the DNS lookup for HOST:PORT, so that a later stream doesn't have to wait for all of it. */
+  lookUpAhead?(address: string): void;
   /** What is wrong with the recent DNS lookups for HOST:PORT, or an empty string. */
   dnsProblemOf?(address: string): string;
   /** Closes all connections without calling `onEnd`. */

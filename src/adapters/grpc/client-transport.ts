@@ -128,6 +128,7 @@ export function createGrpcClientTransport(
       const call = channelTo(address).makeServerStreamRequest(SHARD_MAP_PATH, toBuffer, asIs, NO_BYTES);
       return follow(address, call, handler);
     },
+    lookUpAhead: (address) => void names.resolve(hostOf(address)).catch(() => undefined),
     dnsProblemOf,
     close() {
       stopWatch?.();

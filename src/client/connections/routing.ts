@@ -244,6 +244,8 @@ export class MapWatch {
   }
 
   start(): void {
+    // The addresses are tried in turn. If DNS is slow, each one's lookup would otherwise use up its own turn.
+    for (const address of this.owner.addresses()) this.ports.transport.lookUpAhead?.(address);
     this.open();
   }
 

@@ -1,9 +1,11 @@
-/** The SDK's connections over real sockets, when a host name resolves to a new address. */
+/** The SDK's connections over real sockets, when DNS is slow or a host name resolves to a new address. */
 import { afterEach, expect, it } from 'vitest';
 import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { createGrpcClientTransport } from '../../../../src/adapters/grpc/client-transport.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
+import { connectWith } from '../../../../src/client/index.js';
 import type { CacheHandler, MessageStreamHandler } from '../../../../src/ports/index.js';
+import { createSdkPorts } from '../../../../src/roots/sdk-ports.js';
 import { grpcServer, onlyCache } from '../../../support/clients/rpc-handlers.js';
 import { skipWithout } from '../../../support/platforms/features.js';
 
@@ -68,3 +70,13 @@ it('E157 looks a name up again soon after its address has changed', async (conte
   await first.close();
   await expect.poll(opens, { timeout: 20_000, interval: 100 }).toBe(true);
 }, 30_000);
+
+it("looks all endpoints up at once, so that slow lookups don't add up", async () => {
+  const asked = new Set<string>();
+  const names = new NameResolver(null, (host) => new Promise(() => asked.add(host)));
+  const options = { endpoints: ['a.test:1', 'b.test:1', 'c.test:1'], lazy: true };
+  const transport = createGrpcClientTransport(null, '', '', names);
+  const client = await connectWith({ ...(await createSdkPorts(options)), transport }, options);
+  closers.push(() => client.close());
+  expect([...asked].sort()).toEqual(['a.test', 'b.test', 'c.test']);
+});
