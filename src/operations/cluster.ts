@@ -23,7 +23,7 @@ export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } a
 const CONCURRENCY_MAX = 64;
 /** How long to wait for each node when probing several endpoints. */
 const PROBE_MS = 2_000;
-/** How much longer to wait if no node responded in time. On a busy machine, a TLS handshake and a login can be slow. */
+/** How much longer to wait if no node responded in time. DNS can be slow, and so can a login on a busy machine. */
 const SLOW_PROBE_MS = 8_000;
 
 const LOST_REPLIES: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
@@ -77,6 +77,8 @@ interface Probed {
   readonly status: StatusResponse | null;
   readonly isRejected: boolean;
   readonly isLate: boolean;
+  /** What was wrong with DNS, or ''. */
+  readonly dnsProblem: string;
 }
 
 /** Sends control calls to any responsive node of one cluster. */
@@ -204,7 +206,11 @@ export class AdminClient {
     // A node that denies access is running, and the actual call will report what is missing.
     const found = members[0] ?? replying[0] ?? replies.find(({ isRejected }) => isRejected);
     if (found !== undefined) return found.address;
-    throw new QuorateError('UNAVAILABLE', `no response from ${this.addresses.join(', ')}`);
+    const reasons = new Set(replies.map(({ dnsProblem }) => dnsProblem && `; ${dnsProblem}`));
+    throw new QuorateError(
+      'UNAVAILABLE',
+      `no response from ${this.addresses.join(', ')}${[...reasons].join('')}`,
+    );
   }
 
   private async probe(address: string, deadlineMs: number): Promise<Probed> {
@@ -214,9 +220,10 @@ export class AdminClient {
           address,
           status: null,
           isRejected: isAccessError(status),
-          isLate: status.code === 'DEADLINE_EXCEEDED',
+          isLate: status.code === 'DEADLINE_EXCEEDED' || isStillResolving(status),
+          dnsProblem: dnsProblemIn(status.message),
         }
-      : { address, status, isRejected: false, isLate: false };
+      : { address, status, isRejected: false, isLate: false, dnsProblem: '' };
   }
 }
 
@@ -272,6 +279,16 @@ export function isAccessError({ code }: QuorateError): boolean {
   return code === 'UNAUTHENTICATED' || code === 'PERMISSION_DENIED' || code === 'QUOTA_EXCEEDED';
 }
 
+/** Whether a call's time ran out during the lookup of the host's name. Another call can use the lookup's answer. */
+export function isStillResolving({ details }: QuorateError): boolean {
+  return details['waitingFor'] === 'DNS';
+}
+
+/** The part of a failed call's message that is about DNS, or ''. */
+export function dnsProblemIn(message: string): string {
+  return /(?:the )?DNS [^;]+/.exec(message)?.[0] ?? '';
+}
+
 /** Resolves to the `QuorateError` instead of rejecting with it. */
 export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> {
   try {
@@ -304,6 +321,8 @@ export function callControl<M extends ControlMethod>(
     control.call(address, method, request, deadlineMs, (failure, response) => {
       if (response) resolve(response);
       else if (failure?.isTimeout === true) reject(new QuorateError('DEADLINE_EXCEEDED', failure.message));
+      else if (failure?.isResolving === true)
+        reject(new QuorateError(failure.code, failure.message, { waitingFor: 'DNS' }));
       else reject(new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? 'no response'));
     });
   });

@@ -89,6 +89,8 @@ export interface ControlFailure {
   readonly message: string;
   /** For `OUTCOME_UNKNOWN`, whether the deadline expired before a response arrived. */
   readonly isTimeout?: boolean;
+  /** For `UNAVAILABLE`, whether the deadline expired during the lookup of the host's name. The lookup continues. */
+  readonly isResolving?: boolean;
 }
 
 export interface ControlClient {

@@ -100,7 +100,7 @@ function callOver<M extends ControlMethod>(
     metadata,
     { deadline },
     (error, bytes = Buffer.alloc(0)) => {
-      if (error) done(asFailure(error, address, isEncrypted, names.problemOf(hostOf(address))), null);
+      if (error) done(asFailure(error, address, isEncrypted, names), null);
       else handleDecoded(() => rpc.response.decode(plainBytes(bytes)), done);
     },
   );
@@ -179,7 +179,7 @@ function asFailure(
   error: ServiceError,
   address: string,
   isEncrypted: boolean,
-  dnsProblem: string,
+  names: NameResolver,
 ): ControlFailure {
   const reason = error.metadata.get(REASON_KEY)[0];
   if (typeof reason === 'string' && Object.hasOwn(ERROR_REASONS, reason)) {
@@ -192,9 +192,12 @@ function asFailure(
     };
   }
   if (NEVER_SENT.test(error.details)) {
+    const dnsProblem = names.problemOf(hostOf(address));
+    const isResolving = error.details.includes('waiting for name resolution');
     return {
       code: 'UNAVAILABLE',
       message: `${address} can't be reached: ${connectionFailureText(error.details, isEncrypted, dnsProblem)}`,
+      ...(isResolving && { isResolving }),
     };
   }
   if (error.code === status.DEADLINE_EXCEEDED) {

@@ -39,7 +39,7 @@ export function define(status: Command, { cluster }: CommandSetup): void {
 
 /** The shard table is omitted if there are more shards than this. */
 const SHARDS_SHOWN = 32;
-/** A node that hangs delays the checks by at most this time. */
+/** A node that hangs delays the checks by at most this time, and a slow lookup of its name by twice as much. */
 const TIMEOUTS = { checkMs: 2_000, downNodeMs: 1_000 } as const;
 
 /** Resolves to the exit code. */

@@ -1,5 +1,6 @@
 /** The finding about slow or failing DNS (docs/decisions/0175-name-resolution.md). */
 import type { DnsProblem } from '../../ports/index.js';
+import { dnsProblemIn } from '../cluster.js';
 import { membersKnownTo } from '../node-status.js';
 import { isExpectedNode, nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { notice, type Finding } from './finding.js';
@@ -44,9 +45,7 @@ export function withDnsFinding(facts: Facts, found: readonly Finding[]): Finding
 /** Why the calls to nodes that may be running failed, if DNS was the reason. */
 function problemsOfThisMachine({ cluster, nodes }: Facts): string[] {
   const dead = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
-  return nodes.flatMap(({ id, failure = '' }) =>
-    dead.has(id) ? [] : (/(?:the )?DNS [^;]+/.exec(failure) ?? []),
-  );
+  return nodes.flatMap(({ id, failure = '' }) => (dead.has(id) ? [] : dnsProblemIn(failure) || []));
 }
 
 function describe(where: string, texts: readonly string[]): string[] {

@@ -21,7 +21,7 @@ import type {
   StatusResponse,
   StuckTransaction,
 } from '../../ports/index.js';
-import { isAccessError, orFailure, type AdminClient } from '../cluster.js';
+import { isAccessError, isStillResolving, orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
 import {
   addressProblemsOf,
@@ -128,7 +128,9 @@ async function collectThrough(sources: FactSources): Promise<Facts> {
   const down = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   const [nodes, config, advised, transactions] = await Promise.all([
     Promise.all(
-      members.map((member) => askNode(sources, member, down.has(member.id) ? downNodeMs : checkMs)),
+      members.map((member) =>
+        askNode(sources, member, down.has(member.id) ? downNodeMs : checkMs, !down.has(member.id)),
+      ),
     ),
     cluster && orFailure(sources.call('config', { action: 'list', name: '', value: '' }, checkMs)),
     orFailure(sources.call('advice', {}, checkMs)),
@@ -160,7 +162,13 @@ function describeGap(
   return silentNodes.length === 0 ? [] : [`${subject} (no response from ${nodesText(silentNodes)})`];
 }
 
-async function askNode(sources: FactSources, member: Member, timeoutMs?: number): Promise<NodeFacts> {
+/** A slow lookup says nothing about a node, so `mayRepeat` gives it one more timeout. */
+async function askNode(
+  sources: FactSources,
+  member: Member,
+  timeoutMs: number | undefined,
+  mayRepeat: boolean,
+): Promise<NodeFacts> {
   const { id, grpc } = member;
   const [reply, page] = await Promise.all([
     orFailure(sources.statusOf(member, timeoutMs)),
@@ -168,6 +176,7 @@ async function askNode(sources: FactSources, member: Member, timeoutMs?: number)
   ]);
   const metrics = page === null ? null : new MetricsPage(page);
   if (!QuorateError.is(reply)) return { id, address: grpc, status: reply, metrics };
+  if (mayRepeat && isStillResolving(reply)) return askNode(sources, member, timeoutMs, false);
   // A call that never got a connection is `UNAVAILABLE`, whatever the reason.
   const isLate = reply.code === 'DEADLINE_EXCEEDED' || reply.message.includes('timed out');
   return { id, address: grpc, status: null, isLate, failure: reply.message, metrics };

@@ -1,4 +1,5 @@
 /** Findings about what couldn't be checked. Without them, missing facts would look like a healthy cluster. */
+import { dnsProblemIn } from '../cluster.js';
 import { isExpectedNode, nodesText, type Facts, type NodeFacts } from './facts.js';
 import { unknown, type Finding } from './finding.js';
 
@@ -26,10 +27,11 @@ function findUnreachableNodes({ cluster, clusterId, nodes }: Facts): Finding[] {
   const addresses = missed.slice(0, ADDRESSES_NAMED_MAX).map(({ address }) => address);
   if (missed.length > addresses.length) addresses.push('...');
   const [they, were] = missed.length === 1 ? ['it', "wasn't"] : ['they', "weren't"];
+  const dns = missed.map(({ failure = '' }) => dnsProblemIn(failure)).find((problem) => problem !== '');
   return [
     unknown(
       'node_unreachable',
-      `${namesOf(missed)} (${addresses.join(', ')}) didn't respond to this machine, so ${they} ${were} checked`,
+      `${namesOf(missed)} (${addresses.join(', ')}) didn't respond to this machine, so ${they} ${were} checked${dns ? `; ${dns}` : ''}`,
       'the other nodes had contact a few seconds ago. If this persists, run the command on a machine that can reach ' +
         'the advertised addresses, or open the console, which checks through a node. To try an address',
       `quorate node show --endpoint ${first.address}`,

@@ -706,6 +706,7 @@ describe('control over gRPC', () => {
     expect((await call('new.example:7600', 'status', {}, 100)).failure).toMatchObject({
       code: 'UNAVAILABLE',
       message: expect.stringContaining("new.example:7600 can't be reached: DNS "),
+      isResolving: true,
     });
   });
 

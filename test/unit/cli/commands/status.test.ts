@@ -53,6 +53,41 @@ describe('status', () => {
     });
   });
 
+  describe('with slow DNS', () => {
+    /** The first `calls` calls for each node's status time out during the lookup. */
+    function slowDns(calls: number, cluster = makeCluster()): FakeCluster {
+      const control: FakeCluster = new FakeCluster((asked) => {
+        const message = `${asked.address} can't be reached: DNS doesn't answer for ${asked.address.slice(0, 2)}`;
+        return /^n\d/.test(asked.address) && statusCalls(control, asked.address) <= calls
+          ? { code: 'UNAVAILABLE', message, isResolving: true }
+          : replyAs(cluster, asked);
+      });
+      return control;
+    }
+    const statusCalls = ({ asked }: FakeCluster, at: string): number =>
+      asked.filter(({ address, method }) => address === at && method === 'status').length;
+
+    it.each(['127.0.0.1:1', 'n1:1,n2:1'])('waits for the lookups, starting from %s', async (endpoints) => {
+      expect(await runCommand(['status', '--endpoint', endpoints], slowDns(1))).toMatchObject({ code: 0 });
+    });
+
+    it('names DNS if it gives up', async () => {
+      const status = (endpoints: string) =>
+        runCommand(['status', '--endpoint', endpoints], slowDns(Infinity));
+      expect((await status('127.0.0.1:1')).out).toContain("weren't checked; DNS doesn't answer for n1");
+      expect((await status('n1:1,n2:1')).err).toContain("from n1:1, n2:1; DNS doesn't answer for n1");
+    });
+
+    it("doesn't wait longer for the name of a node that is down", async () => {
+      const control = slowDns(
+        1,
+        makeCluster({ nodes: [1, 2, 3].map((id) => makeNode(id, { isAlive: id < 3 })) }),
+      );
+      await runCommand(['status', '--endpoint', '127.0.0.1:1'], control);
+      expect([statusCalls(control, 'n2:1'), statusCalls(control, 'n3:1')]).toEqual([2, 1]);
+    });
+  });
+
   it("doesn't mistake a rejected user for a missing coordinator", async () => {
     const control = new FakeCluster((asked) =>
       asked.method === 'cluster'
