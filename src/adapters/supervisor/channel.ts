@@ -31,7 +31,7 @@ export type ProcessState = 'starting' | 'listening' | 'ready';
 export type ToProcess =
   | { readonly order: ProcessOrder }
   | { readonly connectionFor: string }
-  | { readonly isServerReady: true }
+  | { readonly isServerReady: boolean }
   | { readonly serverProblem: string }
   | { readonly othersResidentBytes: number };
 
@@ -42,7 +42,7 @@ export type ToSupervisor = ProcessState | 'heartbeat' | number;
 const REPORTED_CHANGE_BYTES = 2 * 1024 * 1024;
 
 export class SupervisorChannel {
-  /** True until every one of the server's processes has become ready at least once. */
+  /** True until every one of the server's processes has become ready, and again while one that hung is being replaced. */
   isServerStarting = true;
   /** Says which of the server's processes don't respond, or is ''. */
   serverProblem = '';
@@ -66,7 +66,7 @@ export class SupervisorChannel {
     return new Promise((resolve) => {
       process.on('message', (message: ToProcess, socket) => {
         if ('order' in message) resolve(message.order);
-        else if ('isServerReady' in message) this.isServerStarting = false;
+        else if ('isServerReady' in message) this.isServerStarting = !message.isServerReady;
         else if ('serverProblem' in message) this.serverProblem = message.serverProblem;
         else if ('othersResidentBytes' in message) this.othersResidentBytes = message.othersResidentBytes;
         // The client may have disconnected while the connection was being passed.

@@ -190,6 +190,9 @@ export class Supervisor {
       if (slot.missedHeartbeats === slot.missedHeartbeatsMax) {
         logger.error('a process has hung, and will be killed and restarted', { process: number, silentMs });
         running.signal('SIGKILL');
+        // The replacement's first heartbeat ends the hang, but it serves its shards only once it is ready.
+        slot.wasReady = false;
+        for (const other of this.slots) other.running?.notifyServerReady(false);
       } else if (slot.missedHeartbeats === UNRESPONSIVE_HEARTBEATS && running.state !== 'starting') {
         logger.warn("a process doesn't respond, so the server's probes fail", { process: number, silentMs });
         slot.isUnresponsive = true;
@@ -252,7 +255,7 @@ export class Supervisor {
     const { slots, deps } = this;
     // One process serves `/readyz` for the whole server, so none reports ready until all have caught up.
     if (slots.every(({ wasReady }) => wasReady))
-      for (const { running } of slots) if (running?.state === 'ready') running.notifyServerReady();
+      for (const { running } of slots) if (running?.state === 'ready') running.notifyServerReady(true);
     if (slots.length === 0 || (this.phase === 'stopping' && slots.every(({ running }) => running === null))) {
       deps.onEnded(this.exitCode);
     } else if (
@@ -293,8 +296,8 @@ export interface SupervisedProcess {
   readonly residentBytes: number;
   /** `listener` is an index into `clientAddresses`. */
   pass(socket: Socket, listener: number): void;
-  /** Notifies the process that every one of the server's processes has become ready at least once. */
-  notifyServerReady(): void;
+  /** Says whether every one of the server's processes has become ready since the start, or since it hung. */
+  notifyServerReady(isReady: boolean): void;
   /** `problem` says which processes don't respond, or is ''. */
   notifyServerProblem(problem: string): void;
   notifyOthersResidentBytes(bytes: number): void;
@@ -359,8 +362,8 @@ export class ForkedProcess implements SupervisedProcess {
     });
   }
 
-  notifyServerReady(): void {
-    this.child.send({ isServerReady: true } satisfies ToProcess, () => undefined);
+  notifyServerReady(isServerReady: boolean): void {
+    if (this.state !== 'starting') this.child.send({ isServerReady } satisfies ToProcess, () => undefined);
   }
 
   notifyServerProblem(serverProblem: string): void {

@@ -55,7 +55,8 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
         backlog: 0,
         pass: () => note('pass'),
         signal: note,
-        notifyServerReady: () => void told.add(order.number),
+        notifyServerReady: (isReady: boolean) =>
+          void (isReady ? told.add(order.number) : told.delete(order.number)),
         notifyServerProblem: (problem: string) => void problems.set(order.number, problem),
         residentBytes: 0,
         notifyOthersResidentBytes: (bytes: number) => void othersBytes.set(order.number, bytes),
@@ -162,6 +163,11 @@ describe('a supervisor', () => {
     server.silent.clear();
     expect(server.after(600_000)).toBe('');
     expect(server.problems.get(2)).toBe('');
+    // The server is alive again, but not ready before the replacement is.
+    server.become('listening', 1);
+    expect([...server.told]).toEqual([]);
+    server.become('ready', 1);
+    expect([...server.told]).toEqual([1, 2]);
   });
 
   it('kills no process that is often busy, or that is paused together with it', () => {
