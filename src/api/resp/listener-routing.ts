@@ -130,6 +130,8 @@ export class ListenerRouting {
     const leader = directory.leaderOf(shard);
     if (leader === 0 || leader === directory.nodeId) return '';
     if (anyReplica && directory.servesAnyReads(shard)) return '';
+    // As in Redis, a replica serves subscribers of shard channels. Not every client follows a redirect on a subscriber's connection.
+    if (command.name.endsWith('subscribe') && followedShards(directory).includes(shard)) return '';
     // Don't redirect if the slot has just moved. The new leader may not have the new map yet, and would send the client
     // back.
     if (this.hasJustMoved(slot, shard)) return '';

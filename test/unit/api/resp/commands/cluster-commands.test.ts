@@ -151,6 +151,13 @@ describe('a moved listener', () => {
     expect(ask(moved, 'SCAN', '0')).toContain(keyOf(1));
   });
 
+  it('serves the shard channels of the shards that it follows, if it is listed as a replica', () => {
+    expect(ask(moved, 'SSUBSCRIBE', keyOf(1))).toMatch(/^-MOVED/);
+    harness.directory.leaders.set(3, 1);
+    expect(ask(moved, 'SUNSUBSCRIBE', keyOf(1))).toContain('sunsubscribe');
+    expect(ask(moved, 'SSUBSCRIBE', keyOf(1))).not.toMatch(/^-/);
+  });
+
   it('also covers a shard without a leader, which no other node would', () => {
     for (const shard of [1, 2]) ask(forward, 'SET', keyOf(shard), 'v');
     harness.directory.leaders.delete(1);
