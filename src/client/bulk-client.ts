@@ -184,10 +184,12 @@ export class BulkClient {
     return this.wallMs + this.clockOffsetMs;
   }
 
-  async syncClock(): Promise<void> {
-    const beforeMs = this.wallMs;
+  /** Measures the offset of the cluster's clock, and returns by how much it has changed. */
+  async syncClock(): Promise<number> {
+    const [beforeMs, assumedMs] = [this.wallMs, this.clockOffsetMs];
     const { nowMs } = await this.run(scanCall({ ...ALL_SLOTS, hash: 0 }, { count: 1 }));
-    if (nowMs !== 0) this.clockOffsetMs = clockOffsetOf(nowMs, beforeMs, this.wallMs, this.clockOffsetMs);
+    if (nowMs !== 0) this.clockOffsetMs = clockOffsetOf(nowMs, beforeMs, this.wallMs, assumedMs);
+    return this.clockOffsetMs - assumedMs;
   }
 
   /**

@@ -48,6 +48,8 @@ const POLL_MS = 50;
 const PROMOTION_POLL_MS = 100;
 
 const RETRY_MS = 2000;
+/** A smaller change of the clocks' offset may come from drift, and doesn't justify copying everything again. */
+const CLOCK_JUMP_MS_MIN = 2000;
 /** Errors that a retry wouldn't fix. */
 const FINAL: ReadonlySet<ErrorReason> = new Set([
   'INVALID_ARGUMENT',
@@ -161,7 +163,14 @@ async function follow(
     });
   if (!claim.isResumed) await splitAhead(admin, await deps.measure(), onProgress);
 
-  const following = new Following({ ...deps, claim, stateFile, note, wallMs: () => bulk.wallMs });
+  const following = new Following({
+    ...deps,
+    claim,
+    stateFile,
+    note,
+    wallMs: () => bulk.wallMs,
+    syncClock: () => bulk.syncClock(),
+  });
   let promoted: boolean;
   try {
     promoted = await reporting(
@@ -239,7 +248,12 @@ export interface FollowingDeps {
   readonly stateFile: StateFile;
   /** The current time on the clock that the source's timestamps use. */
   wallMs(): number;
+  /** See `BulkClient.syncClock`. */
+  syncClock(): Promise<number>;
 }
+
+/** The cluster's clock or this process' has jumped, so recent expiries were converted by a wrong offset. */
+class ClockJumped extends Error {}
 
 /**
  * Copies the source's changes with a `Mirror` until the cluster is promoted or the caller interrupts. Reports progress
@@ -267,6 +281,11 @@ class Following {
         await this.attempt(signal);
       } catch (error) {
         if (error instanceof Promoted) return;
+        if (error instanceof ClockJumped) {
+          note("the cluster's clock or this machine's has jumped, so all keys are being copied again");
+          this.position = null;
+          continue;
+        }
         if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
@@ -345,6 +364,7 @@ class Following {
             source.recheck?.();
           }
           mirror.isUrgent = request !== null;
+          if (Math.abs(await this.deps.syncClock()) >= CLOCK_JUMP_MS_MIN) throw new ClockJumped();
         } catch (error) {
           // Keep copying while the meta group is unavailable.
           if (!QuorateError.is(error) || FINAL.has(error.code)) throw error;

@@ -197,6 +197,20 @@ test("a key keeps its TTL when the source's clock is behind", () => {
   });
 });
 
+test("a key keeps its TTL when the target's clock jumps forward", () => {
+  const world = new FollowingWorld(8, 1);
+  const jumpMs = 1_200_000;
+  return world.play(async (source, target) => {
+    await untilComplete(world, follow(world, 'jumping'));
+    for (const { clock } of world.target.cluster.machines) clock.wallOffsetMs += jumpMs;
+    const expiresAtMs = new BulkClient(source).wallMs + 600_000;
+    await world.write(source, [stateOf('a', '1', 0, expiresAtMs)]);
+    await world.until(() => target.has('a'));
+    const [copy] = await new BulkClient(target).read(0, [Buffer.from('a')]);
+    expect(copy?.expiresAtMs).toBeCloseTo(expiresAtMs + jumpMs, -3);
+  });
+});
+
 test('a value that outgrows one write, and then one message, is copied completely', () => {
   const world = new FollowingWorld(9, 1);
   const digestOf = async (client: CacheClient): Promise<object> => {
