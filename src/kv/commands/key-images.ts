@@ -6,14 +6,21 @@
  *           | the string, or (u32 length | piece)… of a collection
  *
  * The tick (state/request-clock.ts) makes TIME increase for the scripts that write a key, whichever shard runs them.
+ *
+ * If a shard only estimates the wall clock, the estimate may be corrected while an image is on its way, which would
+ * shorten the key's life (docs/decisions/0038-wrong-clocks.md). The form then has the flag `ESTIMATED`, the tick is at
+ * least the estimated time, and the importing shard extends the expiries by how much later its own time is.
  */
 import {
+  aheadOfWallMsOf,
   ByteReader,
   ByteWriter,
+  CLOCK_AGREEMENT_MS,
   elementsOfPiece,
   shiftPiece,
   typeOfPiece,
   shiftExpiry,
+  shiftFieldExpiry,
   type CollectionType,
 } from '../../base/index.js';
 import {
@@ -45,6 +52,7 @@ const IMPORT_KEY = { id: 501, isWrite: true };
  * `groups` image is a whole stream whose entries and expiry haven't changed, so WATCH ignores it.
  */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3, groups: 4 } as const;
+const ESTIMATED = 0x80;
 /** What has changed about a key: only its expiry, only a stream's consumer groups, or anything else. */
 export type KeyChange = 'expiry' | 'groups' | 'value';
 export const IMAGE_HEAD_BYTES = 17;
@@ -95,9 +103,24 @@ export function* imageOfFound(
   const { found } = c.state;
   const isString = found.type === STRING_TYPE;
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
-  w.u8(!exists ? Form.absent : change !== 'value' ? Form[change] : isString ? Form.string : Form.collection);
+  const form = !exists
+    ? Form.absent
+    : change !== 'value'
+      ? Form[change]
+      : isString
+        ? Form.string
+        : Form.collection;
+  // A transaction keeps the offset of its first round, even if the shard has corrected it since.
+  const { wallOffset } = c.state;
+  const isEstimated = wallOffset.isEstimated || c.aheadOfWallMs > aheadOfWallMsOf(wallOffset);
+  w.u8(isEstimated ? form | ESTIMATED : form);
   w.u64(exists ? shiftExpiry(found.expiryMs, -c.aheadOfWallMs) : 0);
-  w.u64(c.clock.lastUs);
+  w.u64(
+    Math.max(
+      c.clock.lastUs,
+      isEstimated ? Math.min(Math.floor(c.wallMs) * 1000, Number.MAX_SAFE_INTEGER) : 0,
+    ),
+  );
   if (!exists || !hasValue) return w.view();
   c.work.retain(c.foundLength);
   if (isString) {
@@ -135,13 +158,17 @@ function* runImportKey(c: CommandContext): Pausable<void> {
   const { args, state } = c;
   const event = integerAt(args, 3) as EventName;
   const image = new ByteReader(args.bytes, args.start(2), args.end(2));
-  const [form, wallExpiryMs, clockUs] = [image.u8(), image.u64(), image.u64()];
+  const [head, wallExpiryMs, clockUs] = [image.u8(), image.u64(), image.u64()];
+  const form = head & ~ESTIMATED;
   if (form > Form.groups || !EVENT_NAMES.includes(event)) throw malformed('image of a key');
   c.clock.advanceTo(clockUs);
+  const laterMs = Math.floor(c.wallMs - clockUs / 1000);
+  const extraMs = head !== form && laterMs > CLOCK_AGREEMENT_MS ? laterMs : 0;
   // The key hadn't expired on the source shard's clock, but this shard's clock may be ahead.
-  const expiryMs = wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs, true));
+  const expiryMs =
+    wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs + extraMs, true));
   if (form === Form.collection || form === Form.groups) {
-    const collection = yield* collectionOf(c, image);
+    const collection = yield* collectionOf(c, image, extraMs);
     collection.expiryMs = expiryMs;
     c.saveAs(collection, 1, event, form === Form.collection);
     return putOk(c.out);
@@ -158,7 +185,7 @@ function* runImportKey(c: CommandContext): Pausable<void> {
 }
 
 /** @throws ShortBytesError */
-function* collectionOf(c: CommandContext, image: ByteReader): Pausable<Collection> {
+function* collectionOf(c: CommandContext, image: ByteReader, extraMs: number): Pausable<Collection> {
   let collection: Collection | null = null;
   let name: CollectionType | null = null;
   do {
@@ -166,7 +193,8 @@ function* collectionOf(c: CommandContext, image: ByteReader): Pausable<Collectio
     if (typeOfPiece(piece) !== (name ??= typeOfPiece(piece))) throw malformed('pieces of two types');
     collection ??= c.create(valueTypeNamed(name));
     for (const element of elementsOfPiece(piece)) {
-      if (!addElement(c, collection, element, c.timestampMs + 1)) throw malformed('element of an image');
+      const extended = name === 'hash' ? shiftFieldExpiry(element, extraMs) : element;
+      if (!addElement(c, collection, extended, c.timestampMs + 1)) throw malformed('element of an image');
       if (c.shouldPause()) yield;
     }
   } while (image.remaining > 0);
@@ -175,7 +203,7 @@ function* collectionOf(c: CommandContext, image: ByteReader): Pausable<Collectio
 }
 
 function growthOfImage(growth: Growth, args: Arguments): void {
-  const form = args.bytes[args.start(2)];
+  const form = (args.bytes[args.start(2)] ?? 0) & ~ESTIMATED;
   const length = Math.max(0, lengthOf(args, 2) - IMAGE_HEAD_BYTES);
   if (form === Form.string) growth.replace(1, length);
   else if (form === Form.collection || form === Form.groups)

@@ -40,6 +40,7 @@ export interface ReplicatedRules extends Pick<
 type Fields =
   | 'clusterVersion'
   | 'timestampMs'
+  | 'wallOffset'
   | 'clock'
   | 'lastVersion'
   | 'budget'

@@ -143,6 +143,7 @@ export function* runWithRemoteKeys(
   c.touchesKeys = true;
   scratch.clusterVersion = state.clusterVersion;
   scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
+  scratch.wallOffset = state.wallOffset;
   scratch.lastVersion = scratch.timestampMs % 2 ** 32;
   inner.nowMs = scratch.timestampMs;
   inner.beginRequest(new ByteWriter(64));

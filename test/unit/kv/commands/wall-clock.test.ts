@@ -1,6 +1,7 @@
 /** Absolute times in commands while the shard's time is ahead of the wall clock. The entry records the offset. */
 import { expect, test } from 'vitest';
-import { withWallOffset, NO_WALL_OFFSET } from '../../../../src/base/index.js';
+import { ByteWriter, withWallOffset, NO_WALL_OFFSET } from '../../../../src/base/index.js';
+import { encodeImportKey } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, cmd, encodeEntry, KvDriver, type Shown } from '../kv-driver.js';
 
@@ -55,3 +56,26 @@ test('a script gets the wall clock from TIME, but only in an entry that has it',
   expect(applyAhead(d, time)).toEqual([`=:${WALL_MS / 1000}\r\n`]);
   expect(d.run(time)).toBe(`=:${d.nowMs / 1000}\r\n`);
 });
+
+test.each([
+  ['a key', cmd.set('k', 'v', { px: 5000 }), cmd.ttl('k'), 5000n],
+  [
+    'a field',
+    call('hsetex', 'k', 'px', 5000, 'fields', 1, 'f', 'v'),
+    call('hpttl', 'k', 'fields', 1, 'f'),
+    [5000n],
+  ],
+])(
+  '%s keeps its time if the estimated time is corrected while its image is on its way',
+  (_name, write, ttl, left) => {
+    const [source, target] = [new KvDriver({}, WALL_MS), new KvDriver({}, WALL_MS)];
+    const estimated = { ...NO_WALL_OFFSET, isEstimated: true };
+    const [, image] = source.applyEntry(
+      withWallOffset(encodeEntry(WALL_MS, [write, call('export-key', 'k', 1000)]), estimated),
+    );
+    const w = new ByteWriter();
+    encodeImportKey(w, 0, Buffer.from('k'), Buffer.from(String(image).slice(1), 'latin1'));
+    target.applyEntry(withWallOffset(encodeEntry(WALL_MS, [w.view()]), { ...NO_WALL_OFFSET, lagMs: 60_000 }));
+    expect(target.read(ttl)).toEqual(left);
+  },
+);
