@@ -73,6 +73,22 @@ const TIME_MUTANTS: readonly Mutant[] = [
     replace:
       '      const local = data.slice();\n      new DataView(local.buffer).setBigUint64(1, BigInt(host.clusterClock.nowMs()));\n      replica.machine.apply(index, term, local, this);\n',
   },
+  {
+    name: 'one-clock-is-a-majority',
+    rule: "the cluster's time follows a clock only if a majority of the machines agree with it",
+    arena: { kind: 'node', faults: ['clock_jump'] },
+    file: 'src/host/cluster-clock.ts',
+    find: 'supportOf(clockMs) >= majority',
+    replace: 'supportOf(clockMs) >= Math.min(1, majority)',
+  },
+  {
+    name: 'own-clock-without-majority',
+    rule: 'without a majority of clocks, a node continues the agreed time instead of using its own clock',
+    arena: { kind: 'node', faults: ['clock_jump', 'long_crash'] },
+    file: 'src/host/cluster-clock.ts',
+    find: "    this.foundBy = 'nobody';\n",
+    replace: "    this.foundBy = 'nobody';\n    this.baseMs = ownBaseMs;\n",
+  },
 ];
 
 const ROUTING_MUTANTS: readonly Mutant[] = [
