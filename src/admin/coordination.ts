@@ -176,7 +176,7 @@ export class Coordination {
       isAlive: (node) => liveness.isAlive(node),
       canReach: (witness, node) => view.reachability.canReach(witness, node),
       leaderOf,
-      wallMs: () => clock.wallMs(),
+      wallMs: () => this.deps.host.clusterClock.nowMs(),
       monoMs: () => clock.monoMs(),
       after: (delayMs, run) => {
         const runUnlessStopped = (): void => (this.isStopped ? undefined : run());

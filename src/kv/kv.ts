@@ -16,6 +16,8 @@ import {
   encodeUtf8,
   ENTRY_HEADER_BYTES,
   ENTRY_VERSION,
+  hasCommand,
+  hasWallOffset,
   historyOfTerm,
   KNOWN_VERSIONS,
   readU32,
@@ -833,9 +835,14 @@ class ShardKv implements Kv, LocalState {
     frame.reset(data);
     try {
       if (frame.u8() !== ENTRY_VERSION) return false;
-      const timestampMs = frame.u64();
+      let timestampMs = frame.u64();
       for (let left = frame.u32(); left > 0; left--) frame.skip(frame.u32());
-      state.wallOffset = readWallOffset(frame, timestampMs);
+      const offset = readWallOffset(frame, timestampMs);
+      // The entry of `shard recover` has the cluster's time, because its node may not have applied the entries that have
+      // the offset. Taking that time as it is would shorten the life of every key by the lag.
+      if (hasWallOffset(state.wallOffset) && hasCommand(data, Op.recovered))
+        timestampMs = state.wallOffset.isEstimated ? state.timestampMs : timestampMs - state.wallOffset.lagMs;
+      else state.wallOffset = offset;
       const aheadOfWallMs = aheadOfWallMsOf(state.wallOffset);
       this.writes.context.aheadOfWallMs = aheadOfWallMs;
       this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));

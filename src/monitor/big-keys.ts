@@ -3,7 +3,15 @@
  * on request, and then pauses for a time proportional to the number of keys. A request during the pause gets the keys
  * that the last scan found, with their current sizes.
  */
-import { copyBytes, decodeLatin1, type GroupId, type MonoMs } from '../base/index.js';
+import {
+  aheadOfWallMsOf,
+  copyBytes,
+  decodeLatin1,
+  NO_WALL_OFFSET,
+  shiftExpiry,
+  type GroupId,
+  type MonoMs,
+} from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { databaseOfCursor, KEY_BYTES_SHOWN_MAX } from '../kv/index.js';
@@ -96,6 +104,8 @@ export class BigKeys {
     const { item } = this;
     const { found, cursor } = search;
     const shard = search.shards.at(-1) as GroupId;
+    const machine = this.deps.host.replica(shard)?.machine;
+    const toWallMs = -aheadOfWallMsOf(machine?.wallOffset ?? NO_WALL_OFFSET);
     const visit = (): void => {
       search.keys++;
       const valueBytes = item.valueEnd - item.valueStart;
@@ -107,12 +117,12 @@ export class BigKeys {
         shard,
         type: typeNameOf(item.type),
         valueBytes,
-        expiresMs: item.expiryMs,
+        expiresMs: shiftExpiry(item.expiryMs, toWallMs),
       };
       found.splice(found.findLastIndex((other) => other.valueBytes >= valueBytes) + 1, 0, row);
       found.length = Math.min(found.length, TOP_KEYS_MAX);
     };
-    search.cursor = this.deps.host.replica(shard)?.machine.sweep?.(cursor, item, visit) ?? 0;
+    search.cursor = machine?.sweep?.(cursor, item, visit) ?? 0;
     if (search.cursor === 0) search.shards.pop();
   }
 

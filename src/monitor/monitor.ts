@@ -211,7 +211,7 @@ export class Monitor implements NodeService {
     const replica = host.replica(group);
     if (replica?.serves !== true) return reply(noLeaderOf(group), null);
     const slots = estimateSlotSizes(replica.machine, view.map.placements);
-    const [links, neededSlots] = [linksOf(replica, this.deps.clock), neededSlotsOf(replica, this.deps.clock)];
+    const [links, neededSlots] = [linksOf(replica), neededSlotsOf(replica)];
     reply(null, { slots, slotUses: this.figures.slotUses(), links, neededSlots });
   }
 

@@ -120,7 +120,7 @@ export class ShardMeter {
         byLoad:
           (load ?? 0) < splitLoad * SPREAD_LOAD_RATIO ? undefined : splitPointOf(ownership, this.uses()),
         bySize: tenure?.sizes?.range === ownership ? tenure.sizes.point : undefined,
-        links: linksOf(replica, this.deps.clock),
+        links: linksOf(replica),
       };
     });
   }
@@ -161,9 +161,9 @@ export class ShardMeter {
   }
 
   /** A link has parts of key names, which erasure can't remove while it is stored. Any `addLinks` drops the expired ones. */
-  private dropExpiredLinks({ group, machine }: Replica): void {
-    const links = machine.memory?.links ?? [];
-    if (recentLinks(links, this.deps.clock.wallMs()).length < links.length) this.addLinks(group, []);
+  private dropExpiredLinks(replica: Replica): void {
+    const links = replica.machine.memory?.links ?? [];
+    if (recentLinks(links, replica.logTimeMs()).length < links.length) this.addLinks(replica.group, []);
   }
 
   private addLinks(group: GroupId, links: readonly LinkedKeys[]): void {
@@ -183,20 +183,23 @@ export class ShardMeter {
 
 /**
  * A shard's key links that haven't expired. The shard itself expires links by the timestamps of its log entries, which
- * don't advance while it is idle. This function therefore checks each link's age against the wall clock.
+ * don't advance while it is idle. This function therefore checks each link's age against the log clock.
  */
-export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
-  const { memory } = machine;
-  return memory === undefined ? [] : activeLinks(memory.links, memory.ownership.placements, clock.wallMs());
+export function linksOf(replica: Replica): ShardUsage['links'] {
+  const { memory } = replica.machine;
+  return memory === undefined
+    ? []
+    : activeLinks(memory.links, memory.ownership.placements, replica.logTimeMs());
 }
 
 /** The slots of the placements that the shard's requests have recently needed. */
-export function neededSlotsOf({ machine: { memory } }: Replica, clock: Clock): Slot[] {
+export function neededSlotsOf(replica: Replica): Slot[] {
+  const { memory } = replica.machine;
   if (memory === undefined) return [];
   const { placements } = memory.ownership;
   const slotsOf = (link: LinkedKeys): Slot[] =>
     keysToPlace(link, link.isPlaced ? NO_PLACEMENTS : placements).flatMap(
       (keys) => (placements.findWider(keys) ?? placements.find(keys))?.slot ?? [],
     );
-  return [...new Set(recentLinks(memory.links, clock.wallMs()).flatMap(slotsOf))];
+  return [...new Set(recentLinks(memory.links, replica.logTimeMs()).flatMap(slotsOf))];
 }

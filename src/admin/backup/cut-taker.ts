@@ -205,7 +205,7 @@ export class CutTaker {
       fail(failure);
     };
     this.askAll(leaders, 'pause', pauseMsMax, giveUp, (first) => {
-      const timeMs = Math.ceil(this.deps.clock.wallMs());
+      const timeMs = Math.ceil(this.deps.host.clusterClock.wallMs());
       resume(fail, (second) => {
         for (const [id, { position }] of first.shards) {
           const now = second.shards.get(id)?.position;

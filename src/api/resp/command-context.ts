@@ -67,7 +67,8 @@ export interface CommandServer {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
-  /** For TIME. */
+  /** These two are for TIME. */
+  readonly clusterWallMs: () => number;
   readonly requestClock: RequestClock;
   readonly entropy: Entropy;
   readonly input: InputBudget;

@@ -77,6 +77,7 @@ export interface RespServerDeps {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
+  readonly clusterWallMs: () => number;
   readonly timers: Timers;
   readonly entropy: Entropy;
   readonly logger: Logger;
@@ -157,6 +158,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
+  readonly clusterWallMs: () => number;
   readonly timers: Timers;
   readonly requestClock = new RequestClock();
   readonly entropy: Entropy;
@@ -214,6 +216,7 @@ class Server implements RespServer, ConnectionDeps {
     this.gateway = gateway;
     this.directory = directory;
     this.clock = deps.clock;
+    this.clusterWallMs = deps.clusterWallMs;
     this.timers = timers;
     this.entropy = deps.entropy;
     this.input = deps.input;

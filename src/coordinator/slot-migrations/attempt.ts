@@ -407,7 +407,6 @@ export class Attempt {
     const floor = {
       lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
       clockUs: Math.max(0, ...summaries.map(({ clockUs }) => clockUs)),
-      watchEpochs: latestEpochsOf(summaries.map(({ watchEpochs }) => watchEpochs)),
     };
     // Most sources have the same fences, so keep only the highest of each session.
     const ascending = summaries
@@ -449,18 +448,20 @@ export class Attempt {
   }
 
   /** The parts of the sources' summaries that have times, converted to the target's time. */
-  private timesFor(target: Participant): Pick<Summary, 'timestampMs' | 'links'> {
+  private timesFor(target: Participant): Pick<Summary, 'timestampMs' | 'links' | 'watchEpochs'> {
     const summaries = this.sources.map((source) => {
-      const { timestampMs, links } = must(source.last?.summary, "a source's summary");
+      const { timestampMs, links, watchEpochs } = must(source.last?.summary, "a source's summary");
       const shift = (timeMs: number): number => shiftExpiry(timeMs, shiftMsOf(source, target));
       return {
         timestampMs: shift(timestampMs),
         links: links.map((link) => ({ ...link, usedMs: shift(link.usedMs) })),
+        watchEpochs: { ...watchEpochs, rewoundMs: shift(watchEpochs.rewoundMs) },
       };
     });
     const timestampMs = Math.max(0, ...summaries.map((summary) => summary.timestampMs));
     const links = summaries.flatMap((summary) => summary.links);
-    return { timestampMs, links: NO_LINKS.with(links, timestampMs).list };
+    const watchEpochs = latestEpochsOf(summaries.map((summary) => summary.watchEpochs));
+    return { timestampMs, links: NO_LINKS.with(links, timestampMs).list, watchEpochs };
   }
 
   // ---- resuming a copy

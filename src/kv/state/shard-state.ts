@@ -478,7 +478,7 @@ export class ShardState {
    * highest version that it is known to have used. The change feed can't have gaps in its versions, so it restarts.
    */
   skipVersions(usedVersion: number): void {
-    const byTime = this.timestampMs * VERSIONS_PER_MS;
+    const byTime = (this.timestampMs + this.wallOffset.lagMs) * VERSIONS_PER_MS;
     const version = Math.min(
       byTime > usedVersion ? byTime : usedVersion + VERSION_MARGIN,
       SKIPPED_VERSION_MAX,

@@ -361,6 +361,7 @@ export class RespHarness {
       gateway: routing.gateway,
       directory: this.directory,
       clock: this.time,
+      clusterWallMs: () => this.time.wallMs(),
       timers: this.time,
       entropy: this.entropy,
       logger: { ...SILENT, trace: this.trace },

@@ -29,10 +29,13 @@ const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
 const NO_DISK = 'ERR this node keeps nothing on disk (--storage memory); use quorate export';
 
-/** Replies with this node's wall clock time, as seconds and microseconds. No two calls get the same time. */
+/**
+ * Replies with the cluster's time, as seconds and microseconds, because clients compute absolute expiries from it. No two
+ * calls get the same time.
+ */
 function runTime(c: CommandContext): void {
-  const { clock, requestClock } = c.server;
-  const wallMs = clock.wallMs();
+  const { clusterWallMs, requestClock } = c.server;
+  const wallMs = clusterWallMs();
   requestClock.followBack(wallMs);
   const timeUs = requestClock.tick(wallMs);
   const w = c.beginReply();
@@ -169,7 +172,7 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     ...SERVER,
     name: 'time',
     since: '2.6.0',
-    summary: "Get this node's current time",
+    summary: "Get the cluster's current time",
     run: runTime,
   },
   {
