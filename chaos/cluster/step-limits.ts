@@ -6,7 +6,8 @@ import { until } from '../processes/process-cluster.js';
 import type { Delay } from '../verdict/verdict.js';
 
 const STUCK_FACTOR = 3;
-const STUCK_MS_MIN = 120_000;
+/** Whatever takes this long is stuck, even on a starved machine. */
+export const STUCK_MS_MIN = 120_000;
 
 export class StepLimits {
   private slowSteps: Delay[] | null = null;

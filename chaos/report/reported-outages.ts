@@ -9,13 +9,23 @@ export interface ReportedFault extends Span {
   readonly node: number;
 }
 
-/** Faults that only move replicas or slots. Clients must not notice them, so they excuse no errors. */
-const MOVES: readonly string[] = ['migrate', 'membership', 'split', 'merge', 'move-slots'];
+/** Faults that are routine operations of a healthy cluster. */
+const ROUTINE: readonly string[] = [
+  'migrate',
+  'membership',
+  'split',
+  'merge',
+  'move-slots',
+  'transfer',
+  'checkpoint',
+];
+/** Clients must not notice these faults, so they excuse no errors. */
+const EXCUSES_NO_ERROR: readonly string[] = [...ROUTINE, 'clock'];
 /** Faults that don't take out any node. */
-const AFFECTS_NO_NODE: readonly string[] = [...MOVES, 'slow-net', 'transfer', 'checkpoint', 'disconnect'];
+const AFFECTS_NO_NODE: readonly string[] = [...ROUTINE, 'slow-net', 'disconnect'];
 
 export function mayCauseErrors({ kind }: Pick<ReportedFault, 'kind'>): boolean {
-  return !MOVES.includes(kind);
+  return !EXCUSES_NO_ERROR.includes(kind);
 }
 
 export function affectsNode({ kind }: Pick<ReportedFault, 'kind'>): boolean {

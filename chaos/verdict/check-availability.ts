@@ -3,11 +3,12 @@
  * single fault within two seconds, and the summary shows both the longest outage and the longest single-fault outage. A
  * run only fails if an outage was so long that something must have been stuck.
  */
+import { STUCK_MS_MIN } from '../cluster/step-limits.js';
 import type { CpuRecord } from '../processes/cpu-meter.js';
 import { during, lengthOf } from '../report/outages.js';
 import type { OneFaultOutage, Outage, RangeReport, ReportedFault } from '../report/reported-outages.js';
 import { describeSlots } from '../slot-ranges.js';
-import type { Check } from './check.js';
+import { firstFew, type Check } from './check.js';
 import { speedCheck } from './verdict.js';
 
 const OUTAGE_MS_MAX = 10_000;
@@ -35,7 +36,7 @@ export function checkAvailability(
   ranges: readonly Omit<RangeReport, 'longest' | 'leaders'>[],
   cpu: CpuRecord,
 ): Check {
-  const stuck = ranges.flatMap((range) =>
+  const delays = ranges.flatMap((range) =>
     outagesWithQuorum(range)
       .filter((outage) => lengthOf(outage) > OUTAGE_MS_MAX)
       .map((outage) => {
@@ -45,5 +46,8 @@ export function checkAvailability(
       }),
   );
   const holds = `no shard was unavailable for ${OUTAGE_MS_MAX / 1000} s while a majority of its replicas were healthy`;
-  return speedCheck('availability', holds, stuck, cpu);
+  // Like a step that is stuck, such an outage fails safety. Otherwise a starved machine would hide a shard that hangs.
+  const stuck = delays.filter((outage) => lengthOf(outage) >= STUCK_MS_MIN).map(({ text }) => text);
+  if (stuck.length > 0) return { name: 'availability', holds, problems: firstFew(stuck) };
+  return speedCheck('availability', holds, delays, cpu);
 }

@@ -8,6 +8,9 @@ import {
   takenByOthers,
   type CpuRecord,
 } from '../../../chaos/processes/cpu-meter.js';
+import { mayCauseErrors } from '../../../chaos/report/reported-outages.js';
+import { checkAvailability } from '../../../chaos/verdict/check-availability.js';
+import { checkTimeouts } from '../../../chaos/verdict/check-calls.js';
 import { describeCheck, type Check } from '../../../chaos/verdict/check.js';
 import {
   asSpeedCheck,
@@ -49,6 +52,28 @@ test.each([
   ['lost data on a starved machine', UNSAFE, [OUTAGE], STARVED, 'failed, not measurable, 1'],
 ])('the verdicts and the exit code for %s', (_, safety, delays, cpu, expected) => {
   expect(outcomeOf([safety, speedCheck('availability', 'no outage', delays, cpu)], cpu)).toBe(expected);
+});
+
+test("starvation doesn't hide a shard that is stuck", () => {
+  const outcome = (untilMs: number, faulty: number): string => {
+    const outages = [{ shard: 1, fromMs: 0, untilMs, replicas: 3, faulty }];
+    return outcomeOf([SAFE, checkAvailability([{ firstSlot: 0, lastSlot: 9, outages }], STARVED)], STARVED);
+  };
+  expect(outcome(119_000, 1)).toBe('passed, not measurable, 77');
+  expect(outcome(120_000, 1)).toBe('failed, not measurable, 1');
+  expect(outcome(120_000, 2)).toBe('passed, not measurable, 77');
+});
+
+test.each([
+  ['kill', 'passed, passed, 0'],
+  ['clock', 'passed, failed, 6'],
+  ['checkpoint', 'passed, failed, 6'],
+  ['transfer', 'passed, failed, 6'],
+])('the verdicts for a call that times out during the fault %s', (kind, expected) => {
+  const failures = [{ ...OUTAGE, text: 'CLUSTERDOWN the shard is not available' }];
+  const counts = { client: 'proxy', calls: 2, duplicated: 0, lost: 0, wrongReplies: 0, failures };
+  const faults = [{ ...OUTAGE, kind }].filter(mayCauseErrors);
+  expect(outcomeOf([SAFE, checkTimeouts(counts, IDLE, faults, [OUTAGE])], IDLE)).toBe(expected);
 });
 
 test('safety does not pass without a check', () => {
