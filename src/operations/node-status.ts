@@ -4,10 +4,20 @@ import type { ClusterResponse, StatusResponse } from '../ports/index.js';
 import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
 import { isAccessError, orFailure, type AdminClient } from './cluster.js';
 
-export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
-  if (json === '') return {};
-  const value: unknown = JSON.parse(json);
-  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+type ParsedStatus = Readonly<Record<string, unknown>>;
+
+/** The checks read a status once for each shard or other node, and it grows with both. */
+const parsedStatuses = new WeakMap<StatusResponse, ParsedStatus>();
+
+/** All callers share the result, so they must not change it. */
+export function parseStatus(status: StatusResponse): ParsedStatus {
+  let parsed = parsedStatuses.get(status);
+  if (parsed === undefined) {
+    const value: unknown = status.json === '' ? null : JSON.parse(status.json);
+    parsed = typeof value === 'object' && value !== null ? (value as ParsedStatus) : {};
+    parsedStatuses.set(status, parsed);
+  }
+  return parsed;
 }
 
 /** Describes the progress of a node that is loading its data. Returns null if it isn't, or another node has responded. */
