@@ -123,12 +123,15 @@ async function type(shell: Running, commands: string): Promise<void> {
   const typed = IS_RELEASE_TEST
     ? commands.replace(/^alias quorate=.*/, "alias quorate='npx quorate'")
     : commands;
-  shell.process.stdin?.write(`${withOwnPorts(typed)}echo ${BLOCK_END}\n`);
+  // The verdict also covers this machine's free disk space, CPU quota and speed, so it may be anything.
+  const tolerant = typed.replace(/^quorate status$/m, '$& || [[ $? == [14] ]]');
+  shell.process.stdin?.write(`${withOwnPorts(tolerant)}echo ${BLOCK_END}\n`);
   // If a command fails, the shell exits, but the jobs that it started keep its output open.
   const isOver = (): boolean => shell.out.includes(`${BLOCK_END}\n`) || shell.process.exitCode !== null;
   await until(isOver, `the end of ${commands}`);
   expect(shell.process.exitCode, `${commands}${shell.out}${shell.err}`).toBeNull();
   expect(shell.out, commands).toContain(printedBy(commands).trimEnd());
+  if (tolerant !== typed) expect(shell.out).toContain(': 3 nodes, 1 shard, ');
 }
 
 async function showsFourNodes(): Promise<boolean> {
