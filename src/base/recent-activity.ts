@@ -10,7 +10,7 @@ export const LATE_FRAME_MS = 150;
 /** A period of failing commands ends after this long without an error. */
 export const FAILURE_GAP_MS_MAX = 10_000;
 
-/** A command that has waited this long, while none of its client's earlier commands finished, is hanging. */
+/** A command that has waited this long or until its deadline, while none of its client's earlier commands finished, is hanging. */
 export const HANGING_MS = 500;
 
 export interface RecentCounts {
@@ -20,7 +20,7 @@ export interface RecentCounts {
   readonly slowLogWrites: number;
   /** Those that could not be written or loaded. */
   readonly failedCheckpoints: number;
-  /** Those that were rejected because of the open file limit or the memory limit. */
+  /** Those that were rejected because of a limit on connections, open files or memory. */
   readonly rejectedConnections: number;
   /** The periods of the CPU quota in which the process ran, and those in which it used up the quota. */
   readonly cpuPeriods: number;

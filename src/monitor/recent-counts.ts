@@ -53,7 +53,10 @@ export class RecentCounter implements NodeService {
       logWrites: new Increase(MINUTE_MS, logWritesAbove(0)),
       slowLogWrites: new Increase(MINUTE_MS, logWritesAbove(SLOW_LOG_WRITE_MS / 1000)),
       failedCheckpoints: new Increase(MINUTE_MS, sum('snapshots_failed_total', 'write', 'load')),
-      rejectedConnections: new Increase(MINUTE_MS, sum('connections_rejected_total', 'open_files', 'memory')),
+      rejectedConnections: new Increase(
+        MINUTE_MS,
+        sum('connections_rejected_total', 'limit', 'open_files', 'memory'),
+      ),
       cpuPeriods: new Increase(MINUTE_MS, sum('cpu_periods_total')),
       throttledCpuPeriods: new Increase(MINUTE_MS, sum('cpu_throttled_periods_total')),
       corruptRecords: new Increase(HOUR_MS, sum('log_corrupt_records_total')),

@@ -20,6 +20,7 @@ const FAILING_KINDS: ReadonlySet<FindingKind> = new Set([
   'clients_paused',
   'commands_failing',
   'commands_hanging',
+  'connections_rejected',
   'disk_full',
   'memory_full',
   'memory_low',

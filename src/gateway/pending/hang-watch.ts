@@ -20,7 +20,7 @@ export class HangWatch {
   private oldSequence = 0;
   private firstMs: MonoMs = 0;
   private lastMs: MonoMs = -Infinity;
-  private shards: readonly GroupId[] = [];
+  private readonly shards = new Set<GroupId>();
 
   constructor(
     private readonly table: PendingTable,
@@ -36,23 +36,27 @@ export class HangWatch {
       this.oldSequence = first.sequence;
       checks.shift();
     }
-    const shards = new Set<GroupId>();
-    let isAnyHanging = false;
     for (let pendingIndex = 0; table.count > 0 && pendingIndex < table.indexEnd; pendingIndex++) {
-      if (!this.isHanging(pendingIndex, nowMs)) continue;
-      isAnyHanging = true;
-      if (table.stateOf(pendingIndex) !== PendingState.transaction) shards.add(table.shardOf(pendingIndex));
+      if (table.stateOf(pendingIndex) === PendingState.free) continue;
+      if (table.sequenceOf(pendingIndex) <= this.oldSequence) this.onOverdue(pendingIndex, nowMs);
     }
-    if (!isAnyHanging) return;
+  }
+
+  /** Call this when a command reaches its deadline, which its client may have set to less than `HANGING_MS`. */
+  onOverdue(pendingIndex: number, nowMs: MonoMs): void {
+    const { table, shards } = this;
+    if (!this.isHanging(pendingIndex, nowMs)) return;
     if (nowMs - this.lastMs > GAP_MS_MAX) this.firstMs = nowMs - HANGING_MS;
+    if (nowMs !== this.lastMs) shards.clear();
     this.lastMs = nowMs;
-    this.shards = [...shards];
+    if (table.stateOf(pendingIndex) !== PendingState.transaction) shards.add(table.shardOf(pendingIndex));
   }
 
   /** Returns null if no command has hung in the last two seconds. */
   report(nowMs: MonoMs): HangReport | null {
-    const { firstMs, lastMs, shards, busy } = this;
+    const { firstMs, lastMs, busy } = this;
     if (nowMs - lastMs > GAP_MS_MAX) return null;
+    const shards = [...this.shards];
     return {
       forMs: Math.round(lastMs - firstMs),
       shards,
@@ -64,7 +68,6 @@ export class HangWatch {
   private isHanging(pendingIndex: number, nowMs: MonoMs): boolean {
     const { table } = this;
     const state = table.stateOf(pendingIndex);
-    if (state === PendingState.free || table.sequenceOf(pendingIndex) > this.oldSequence) return false;
     // Only the front ends' clients may cross shards. The node's own requests, such as a migration's, may be slow.
     const { mayCrossShards, queue } = table.clientOf(pendingIndex);
     if (mayCrossShards !== true || table.olderOf(pendingIndex) >= 0) return false;

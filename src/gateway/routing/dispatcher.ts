@@ -780,6 +780,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       const state = table.stateOf(pendingIndex);
       if (state === PendingState.free || table.deadlineOf(pendingIndex) > nowMs) continue;
       if (this.deadlines.of(pendingIndex) > nowMs) continue;
+      this.hangs.onOverdue(pendingIndex, nowMs);
       // The transaction's coordinator enforces the deadline.
       if (state === PendingState.transaction) continue;
       if (this.sessionWrites.onOverdue(pendingIndex)) continue;

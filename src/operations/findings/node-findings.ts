@@ -232,10 +232,11 @@ function* checkRecent(
     );
   }
   if (rejectedConnections > 0) {
-    yield notice(
+    yield problem(
       'connections_rejected',
-      `node ${id}: ${count(rejectedConnections, 'client connection')} rejected in the last minute because of its open file limit or its memory limit`,
-      "its log says which. Raise the open file limit (`ulimit -n`) or the container's memory limit, or look for clients that leak connections",
+      `node ${id}: ${count(rejectedConnections, 'client connection')} rejected in the last minute because of a limit on connections, open files or memory`,
+      'the metric quorate_connections_rejected_total says which. Look for clients that leak connections, or raise ' +
+        "limits.connectionsMax, limits.grpcConnectionsMax, the open file limit (`ulimit -n`) or the container's memory limit",
     );
   }
 }

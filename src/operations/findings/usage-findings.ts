@@ -279,7 +279,7 @@ export function findHangingCommands({ nodes }: Facts, others: readonly Finding[]
   const shards = sorted(hangs.flatMap((hang) => hang.shards));
   const what =
     `commands have been hanging on ${nodesText(hangs.map(({ id }) => id))} for ${durationText(Math.max(...hangs.map(({ forMs }) => forMs)))}: ` +
-    `they wait more than ${HANGING_MS} ms for ${shards.length === 0 ? 'a cross-shard transaction' : numbered('shard', shards)}`;
+    `they wait more than ${HANGING_MS} ms, or until their deadline, for ${shards.length === 0 ? 'a cross-shard transaction' : numbered('shard', shards)}`;
   if (busy.length > 0) {
     const cause = `${numbered('shard', busy)} ${busy.length === 1 ? 'is' : 'are'} busy with a long request`;
     const next = 'find the long scripts or commands, and divide their work into smaller requests';

@@ -82,6 +82,13 @@ test('a frozen node degrades the cluster, and delays `status` by at most two sec
   await expectVerdict(world, 'degraded', 1);
 });
 
+test("the checks parse each node's status only once", async () => {
+  const world = await DoctorWorld.settled(8, 1);
+  const parse = vi.spyOn(JSON, 'parse');
+  expect((await world.quorate('status')).code).toBe(0);
+  expect(parse.mock.calls.filter(([text]) => text.includes('"unserved"'))).toHaveLength(3);
+});
+
 test("the verdict is unknown if no node's advertised address is reachable", async () => {
   const world = await DoctorWorld.settled(2, 1);
   for (const { settings } of world.three) world.hidden.add(settings.grpc);
@@ -142,6 +149,23 @@ test('writes that a read-only cluster keeps rejecting fail the verdict', async (
   }
   await expectVerdict(world, 'failing', 1);
 });
+
+test('a node that rejects connections at its limit fails the verdict', async () => {
+  const world = await DoctorWorld.settled(2, 1);
+  expect(connect(world).ask('PING')).toEqual(['PONG']);
+  world.set('limits.connectionsMax', '1');
+  world.run(1_000);
+  expect(connect(world).take(1)).toEqual(['ERR max number of clients reached']);
+  await expectVerdict(world, 'failing', 1);
+  expectProbesPass(world);
+});
+
+test.for([1, 2, 3, 4, 5])(
+  'a new cluster is healthy as soon as its nodes are ready (seed %i)',
+  async (seed) => {
+    await expectVerdict(new DoctorWorld(4, seed), 'healthy', 0);
+  },
+);
 
 test('finding commands_hanging: a long script holds up its shard, although no command fails', async () => {
   const createNode = pausingNode(nodeUnderTest(null), () => ({ sliceSteps: 100, turnMs: 16, speedup: 0 }));
