@@ -36,6 +36,9 @@ import { Parsed, RespParser, type ParserLimits } from './parser.js';
 
 const TOO_SLOW =
   'ERR the client sent the command too slowly while the node was low on memory for incoming requests';
+const NO_MEMORY =
+  'OOM the node is too near its memory limit for a command of this size; nothing was applied. ' +
+  'Send smaller commands, or raise the limit';
 const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this length.';
 
 /** What a connection needs from its server. */
@@ -622,7 +625,14 @@ export class Connection
   }
 
   disconnect(): void {
-    if (this.phase !== 'closed') this.cutOff('client_memory');
+    if (this.phase === 'closed') return;
+    const hasLargeInput = (this.holdsCommand && isLarge(this.parser.heldBytes)) || this.waitsForBuffer;
+    const isOwedReplies = this.pendingCount > 0 || this.flow.heldBytes(this.runner.replies.keptBytes) > 0;
+    if (this.phase !== 'open' || !hasLargeInput || isOwedReplies) return this.cutOff('client_memory');
+    // Without an error, the client would only reconnect and send the same command again.
+    this.deps.metrics.cutOff('client_memory');
+    this.runner.rejectInput(NO_MEMORY);
+    this.endNow();
   }
 
   get readProgress(): number {

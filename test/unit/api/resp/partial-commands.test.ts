@@ -37,6 +37,16 @@ describe('partially received commands', () => {
     expect(silent?.ended).toBe(true);
     expect(waiting?.paused).toBe(false);
   });
+
+  it('a large one gets an error if its client is disconnected near the memory limit', () => {
+    const harness = new RespHarness();
+    const client = harness.connect();
+    harness.send(client, multibulk('SET', 'a', 'v'.repeat(INPUT_BYTES_MAX)).slice(0, -10));
+    client.handler?.holder?.disconnect();
+    harness.settle();
+    expect(client.text).toMatch(/^-OOM the node is too near its memory limit .*\r\n$/);
+    expect([client.ended, harness.input.bytes]).toEqual([true, 0]);
+  });
 });
 
 describe('open transactions', () => {
