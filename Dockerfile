@@ -38,7 +38,8 @@ STOPSIGNAL SIGTERM
 # This checks liveness, not readiness, so a node that is waiting for its cluster is healthy.
 # A node with TLS also accepts this check in plaintext.
 # The check counts toward the container's memory limit, so it runs in the shell instead of starting Node.js.
+# It can't see flags or a settings file, so another port must be set with QUORATE_HTTP.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=6 \
-  CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/7700 && printf 'GET /healthz HTTP/1.0\\r\\nHost: 127.0.0.1\\r\\n\\r\\n' >&3 && read -t 3 -r _ status _ <&3 && [[ $status = 200 ]]"]
+  CMD ["bash", "-c", "port=${QUORATE_HTTP:-7700}; exec 3<>/dev/tcp/127.0.0.1/${port##*:} && printf 'GET /healthz HTTP/1.0\\r\\nHost: 127.0.0.1\\r\\n\\r\\n' >&3 && read -t 3 -r _ status _ <&3 && [[ $status = 200 ]]"]
 ENTRYPOINT ["node", "dist/bin/quorate.js"]
 CMD ["server"]

@@ -179,8 +179,9 @@ it('E177 real clients use every port with TLS, and clients without TLS get an er
   expect((await fetch(`http://127.0.0.1:${ports.http}/readyz`)).status).toBe(200);
   if (process.platform === 'linux') {
     const [, command = ''] = /^HEALTHCHECK .*\n +CMD (.+)/m.exec(readFileSync('Dockerfile', 'utf8')) ?? [];
-    const [program = '', ...args] = JSON.parse(command.replace('7700', String(ports.http))) as string[];
-    expect(spawnSync(program, args).status).toBe(0);
+    const [program = '', ...args] = JSON.parse(command) as string[];
+    const env = { ...process.env, QUORATE_HTTP: `0.0.0.0:${ports.http}` };
+    expect(spawnSync(program, args, { env }).status).toBe(0);
   }
   if (!hasTool('redis-cli'))
     context.skip('all clients passed except redis-cli, which is not installed (apt-get install redis-tools)');
