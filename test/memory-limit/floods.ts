@@ -124,6 +124,14 @@ export const FLOODS = {
   'transaction-readers': resp(300, () =>
     repeat(2, command('MULTI'), command('GET', 'large'), command('EXEC')),
   ),
+  // These connections are closed normally, so the kernel keeps their unsent replies.
+  'popping-readers': resp(1000, () =>
+    Buffer.concat([
+      command('RPUSH', 'jobs', 'job'),
+      command('LPOP', 'jobs'),
+      repeat(60, command('GET', 'medium')),
+    ]),
+  ),
   writers: resp(300, () => command('SET', 'written', randomBytes(8 * MIB))),
   'small-writers': resp(3000, () => repeat(2, command('SET', 'written', randomBytes(200 * KIB)))),
   'largest-commands': resp(8, () => command('MSET', ...pairs(6, 10 * MIB))),

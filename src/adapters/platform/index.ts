@@ -23,5 +23,4 @@ export {
   requestStop,
   SHARING_OUTPUT,
   STOP_SIGNALS,
-  GLIBC_FILE,
 } from './processes.js';

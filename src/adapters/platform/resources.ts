@@ -15,8 +15,9 @@ export function machineMemoryBytes(read: ReadText = readText): number {
   return lowest([totalmem(), process.constrainedMemory(), ...limits]);
 }
 
+/** Above `memory.high`, the kernel doesn't kill a process, but almost stops it. */
 function memoryLimitOf(group: string, read: ReadText): number {
-  return Number(read(`${group}/memory.max`) || read(`${group}/memory.limit_in_bytes`));
+  return lowest(['max', 'high', 'limit_in_bytes'].map((name) => Number(read(`${group}/memory.${name}`))));
 }
 
 /** The cgroup with the lowest memory limit, or null if no cgroup has a limit below the machine's memory. */
@@ -28,17 +29,20 @@ export function limitingMemoryGroup(read: ReadText = readText): string | null {
 
 /** The fields of `memory.stat` for memory that the kernel can't reclaim, in cgroups v1 and v2. */
 const UNRECLAIMABLE = {
-  v1: /^(?:total_rss|total_shmem) (\d+)/gm,
-  v2: /^(?:anon|shmem|sock|slab_unreclaimable|kernel_stack|pagetables) (\d+)/gm,
+  v1: /^(total_rss|total_shmem) (\d+)/gm,
+  v2: /^(anon|shmem|sock|slab_unreclaimable|kernel_stack|pagetables) (\d+)/gm,
 };
 
-/** The memory of a cgroup's processes and sockets, without cached files and code. */
-export function groupUsedBytes(group: string, read: ReadText = readText): number {
+/** The memory of a cgroup's processes and sockets, without cached files and code. The processes count up to `processBytesMax`. */
+export function groupUsedBytes(group: string, processBytesMax: number, read: ReadText = readText): number {
   const stat = read(`${group}/memory.stat`);
   const isV1 = stat.includes('total_rss');
   let usedBytes = isV1 ? Number(read(`${group}/memory.kmem.tcp.usage_in_bytes`)) : 0;
-  for (const [, bytes] of stat.matchAll(isV1 ? UNRECLAIMABLE.v1 : UNRECLAIMABLE.v2))
-    usedBytes += Number(bytes);
+  for (const [, name, bytes] of stat.matchAll(isV1 ? UNRECLAIMABLE.v1 : UNRECLAIMABLE.v2))
+    usedBytes += Math.min(
+      Number(bytes),
+      name === 'anon' || name === 'total_rss' ? processBytesMax : Infinity,
+    );
   return usedBytes;
 }
 

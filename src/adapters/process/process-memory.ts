@@ -6,13 +6,15 @@ import {
   limitingMemoryGroup,
   readSocketQueues,
 } from '../platform/resources.js';
-import { disconnectLargestClients } from '../tcp/client-holders.js';
+import { disconnectLargestClients, limitKernelSendQueues } from '../tcp/client-holders.js';
 import { collectGarbageNow, triggerMarking } from './garbage-collection.js';
 import { MemoryLimiter } from './memory-limiter.js';
 import { trimNativeHeap } from './native-heap.js';
 
 /** The program's code must stay in memory. The kernel can evict it, but the node then freezes. */
 const CODE_BYTES = 48 * 1024 * 1024;
+/** Other programs in the cgroup count up to this fraction of the limit. Disconnecting clients can't make up for more. */
+const OTHER_PROGRAMS_SHARE = 1 / 4;
 const WARN_EVERY_MS = 60_000;
 
 /** `withOthers` adds the resident memory of the server's other processes. */
@@ -47,13 +49,18 @@ export function limitMemory(
 ): { readonly countsSockets: boolean; readonly stop: () => void } {
   const limiting = ownsGroup ? limitingMemoryGroup() : null;
   // Some sandboxes show a cgroup's limit, but not its use.
-  const group = limiting !== null && groupUsedBytes(limiting) > 0 ? limiting : null;
+  const group = limiting !== null && groupUsedBytes(limiting, Infinity) > 0 ? limiting : null;
   const countsSockets = group !== null && groupCountsSockets(group);
+  if (countsSockets) limitKernelSendQueues();
   let warnedAtMs = -Infinity;
   const stop = new MemoryLimiter({
     processes,
     limitBytes: () => memory.limitBytes(),
-    usedBytes: () => (group === null ? memory.residentBytes() : groupUsedBytes(group) + CODE_BYTES),
+    usedBytes() {
+      const residentBytes = memory.residentBytes();
+      if (group === null) return residentBytes;
+      return groupUsedBytes(group, residentBytes + memory.limitBytes() * OTHER_PROGRAMS_SHARE) + CODE_BYTES;
+    },
     collectGarbage: collectGarbageNow,
     afterEvent: (run) => process.nextTick(run),
     disconnectClients(excessBytes) {

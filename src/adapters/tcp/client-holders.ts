@@ -5,6 +5,7 @@
 import { fstatSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import type { ClientHolder } from '../../ports/index.js';
+import { loadGlibcFunction, type GlibcFunction } from '../platform/glibc.js';
 
 /** A connection that holds less is never disconnected. The limit on connections leaves room for all of them. */
 const HELD_BYTES_MIN = 4 * 1024;
@@ -15,12 +16,34 @@ const SPARED_BYTES = 8 * 1024 * 1024;
 const PAUSE_BYTES_PER_MS = 100 * 1024;
 const PAUSE_MS_MAX = 500;
 
+const IPPROTO_TCP = 6;
+const TCP_NOTSENT_LOWAT = 25;
+/** The kernel accepts more bytes for a client only while fewer than this are unsent. Bytes in flight don't count. */
+const KERNEL_UNSENT_BYTES = Int32Array.of(64 * 1024);
+
 const holders = new Map<Socket, ClientHolder>();
+let setSocketOption: GlibcFunction | null = null;
+
+/**
+ * From now on, new clients' unread replies stay in the process, which can drop them. Otherwise the kernel takes
+ * several MiB for each client, and keeps them for minutes after an ordinary close.
+ */
+export function limitKernelSendQueues(): void {
+  setSocketOption ??= loadGlibcFunction('int setsockopt(int, int, int, const int *, unsigned int)');
+}
 
 /** Registers a connection until its socket closes. */
 export function addClientHolder(socket: Socket, holder: ClientHolder): void {
   if (socket.destroyed) return;
   holders.set(socket, holder);
+  // This fails for a Unix socket, whose buffer is small anyway.
+  setSocketOption?.(
+    handleOf(socket)?.fd ?? -1,
+    IPPROTO_TCP,
+    TCP_NOTSENT_LOWAT,
+    KERNEL_UNSENT_BYTES,
+    KERNEL_UNSENT_BYTES.byteLength,
+  );
   socket.once('close', () => holders.delete(socket));
 }
 

@@ -101,11 +101,27 @@ it('in cgroups v2, the cgroup with the lowest limit counts, with its sockets and
       'anon 1000\nfile 50000\nkernel_stack 1\npagetables 2\nsec_pagetables 70000\nsock 300\nshmem 40\nanon_thp 900\nslab_reclaimable 60000\nslab_unreclaimable 4',
   });
   const group = limitingMemoryGroup(read) ?? '';
-  expect([group, groupUsedBytes(group, read), groupCountsSockets(group, read)]).toEqual([
+  expect([group, groupUsedBytes(group, Infinity, read), groupCountsSockets(group, read)]).toEqual([
     '/sys/fs/cgroup/pod',
     1347,
     true,
   ]);
+});
+
+it("a service's memory.high is its limit, so the other services of its slice don't count", () => {
+  const read = readerOf({
+    '/proc/self/cgroup': '0::/slice/service',
+    '/sys/fs/cgroup/slice/service/memory.max': 'max',
+    '/sys/fs/cgroup/slice/service/memory.high': String(LIMIT_BYTES / 2),
+    '/sys/fs/cgroup/slice/memory.max': String(LIMIT_BYTES),
+    '/sys/fs/cgroup/slice/memory.high': 'max',
+  });
+  expect(limitingMemoryGroup(read)).toBe('/sys/fs/cgroup/slice/service');
+});
+
+it("a shared cgroup's processes count only up to a bound, but its sockets count in full", () => {
+  const used = (stat: string): number => groupUsedBytes('g', 100, readerOf({ 'g/memory.stat': stat }));
+  expect([used('anon 9000\nsock 300'), used('total_rss 9000')]).toEqual([400, 100]);
 });
 
 it('in cgroups v1, sockets count only if they have a limit, and a cgroup without a memory limit is ignored', () => {
@@ -117,7 +133,7 @@ it('in cgroups v1, sockets count only if they have a limit, and a cgroup without
     'g/memory.kmem.tcp.usage_in_bytes': '300',
   };
   const read = (limit: string) => readerOf({ ...files, 'g/memory.kmem.tcp.limit_in_bytes': limit });
-  expect([limitingMemoryGroup(read('')), groupUsedBytes('g', read('4096'))]).toEqual([null, 1340]);
+  expect([limitingMemoryGroup(read('')), groupUsedBytes('g', Infinity, read('4096'))]).toEqual([null, 1340]);
   expect(['4096', noLimit, ''].map((limit) => groupCountsSockets('g', read(limit)))).toEqual([
     true,
     false,

@@ -1,11 +1,20 @@
 /** Which clients a server disconnects near its memory limit, and the internals of Node.js that it relies on for that. */
 import { once } from 'node:events';
+import { fstatSync } from 'node:fs';
 import http2 from 'node:http2';
 import net, { type AddressInfo } from 'node:net';
 import tls from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-import { largestOf, pauseNativeReads, resetConnection } from '../../../../src/adapters/tcp/client-holders.js';
+import { readSocketQueues } from '../../../../src/adapters/platform/resources.js';
+import { trimNativeHeap } from '../../../../src/adapters/process/native-heap.js';
+import {
+  addClientHolder,
+  limitKernelSendQueues,
+  largestOf,
+  pauseNativeReads,
+  resetConnection,
+} from '../../../../src/adapters/tcp/client-holders.js';
 import { TestAuthority } from '../../../support/certificates.js';
 
 const MIB = 1024 * 1024;
@@ -57,6 +66,21 @@ it.each([false, true])('a reset reaches the client (TLS: %s)', async (hasTls) =>
   await once(server, 'close');
   expect(await failed).toMatchObject([{ code: 'ECONNRESET' }]);
 });
+
+it.for([false, true])(
+  "the kernel takes little for a client that doesn't read (TLS: %s)",
+  async (hasTls, context) => {
+    if (!trimNativeHeap()) context.skip('this needs glibc and the optional package koffi');
+    const [server, client] = await connect(hasTls);
+    client.pause();
+    limitKernelSendQueues();
+    addClientHolder(server, { heldBytes: 0, disconnect: () => undefined });
+    server.write(Buffer.alloc(8 * MIB));
+    await runTurns();
+    const { fd } = (server as unknown as { _handle: { fd: number } })._handle;
+    expect(readSocketQueues().get(fstatSync(fd).ino)).toBeLessThan(MIB / 4);
+  },
+);
 
 it.each([false, true])('an HTTP/2 connection is served again after a pause (TLS: %s)', async (hasTls) => {
   const [socket, client] = await connect(hasTls);
