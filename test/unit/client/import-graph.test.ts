@@ -8,7 +8,8 @@ const SDK_FILES = [
   /^src\/(base|ports|topology|client)\//,
   /^src\/codec\/cache\//,
   /^src\/adapters\/(sdk\/.*|system|tcp\/(address|buffers))\.ts$/,
-  /^src\/adapters\/grpc\/(channels|client-transport)\.ts$/,
+  /^src\/adapters\/grpc\/(channels|client-transport|open-channel)\.ts$/,
+  /^src\/adapters\/(dns\/.*|platform\/(operating-system|resolver-files))\.ts$/,
   /^src\/adapters\/tls\/(certificate.*|client-tls)\.ts$/,
 ];
 const SDK_PACKAGES = ['@grpc/grpc-js', '@msgpack/msgpack', '@opentelemetry/api', 'devalue'];
