@@ -5,7 +5,14 @@
  */
 import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/base/index.js';
 import type { FeedReply } from '../../src/group/index.js';
-import { EventKind, FEED_START, FeedEvents, type FeedPosition, type FeedResult } from '../../src/kv/index.js';
+import {
+  EventKind,
+  FEED_START,
+  FeedEvents,
+  Prior,
+  type FeedPosition,
+  type FeedResult,
+} from '../../src/kv/index.js';
 import { Item, STRING_TYPE } from '../../src/store/index.js';
 
 export class FeedViolation extends Error {
@@ -173,7 +180,13 @@ export class FeedCopy {
       case EventKind.deleted:
       case EventKind.expired:
       case EventKind.evicted:
-        failIf(!items.delete(key), `removal event for the missing key ${show(key)}`);
+        if (reader.prior === Prior.sameType)
+          failIf(!items.delete(key), `removal event for the missing key ${show(key)}`);
+        else
+          failIf(
+            items.has(key) !== (reader.prior === Prior.expired),
+            `the removal event for ${show(key)} has the wrong prior content`,
+          );
         return true;
       case EventKind.flushed:
         failIf(reader.keyEnd > reader.keyStart, 'a flush event has a key');

@@ -55,7 +55,10 @@ export const EventName = {
 export type EventName = (typeof EventName)[keyof typeof EventName];
 export const EVENT_CLASSES = 'glhszzt$$';
 
-/** What the key of a `set` event held before. `expired` is a value that had expired, but hadn't been reaped. */
+/**
+ * What the key of a `set` event held before. `expired` is a value that had expired, but hadn't been reaped. A `deleted`
+ * event has `nothing` or `expired` if its request created the key too. That event leaves the stored items unchanged.
+ */
 export const Prior = { sameType: 0, nothing: 1, otherType: 2, expired: 3 } as const;
 export type Prior = (typeof Prior)[keyof typeof Prior];
 

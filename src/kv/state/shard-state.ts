@@ -790,7 +790,8 @@ export class ShardState {
     const item = new Item();
     item.setKey(bytes, start, end);
     item.hash = this.lookupHash;
-    this.onDatabaseChange(EventKind.deleted, this.database, item, () => undefined);
+    const prior = this.lookupType === EXPIRED ? Prior.expired : Prior.nothing;
+    this.onDatabaseChange(EventKind.deleted, this.database, item, () => undefined, prior);
     this.watches.onWrite(this.database, item, this.undoableVersion);
   }
 
@@ -893,15 +894,28 @@ export class ShardState {
   }
 
   /** Call after a change that isn't to a stored item. Records a change feed event. `event` only supplies that event's key. */
-  private onDatabaseChange(kind: EventKind, database: number, event: Item, undo: () => void): void {
+  private onDatabaseChange(
+    kind: EventKind,
+    database: number,
+    event: Item,
+    undo: () => void,
+    prior: Prior = Prior.sameType,
+  ): void {
     const selectAgain = (): void => void (this.table = this.databases.toWrite(this.database));
     selectAgain();
     this.lastVersion++;
-    if (this.journal === null) return this.feed.record(kind, this.lastVersion, database, event);
-    this.journal.saveCallback(kind, database, event, () => {
-      undo();
-      selectAgain();
-    });
+    if (this.journal === null)
+      return this.feed.record(kind, this.lastVersion, database, event, EventName.ofKind, prior);
+    this.journal.saveCallback(
+      kind,
+      database,
+      event,
+      () => {
+        undo();
+        selectAgain();
+      },
+      prior,
+    );
   }
 
   /** Drops the undo journal of a request that will never finish. */

@@ -320,8 +320,14 @@ export class UndoJournal {
    * Saves a change that affects whole databases. `undo` reverts the change. `event` only supplies the key field of
    * the change feed event. That field is empty for a flush, and holds the other database's number for a swap.
    */
-  saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
-    this.beginRecord(kind, database, event).u8(Undo.call);
+  saveCallback(
+    kind: EventKind,
+    database: number,
+    event: Item,
+    undo: () => void,
+    prior: Prior = Prior.sameType,
+  ): void {
+    this.beginRecord(kind, database, event, EventName.ofKind, prior).u8(Undo.call);
     this.callbacks.push(undo);
     this.state.work.spendMemory(RECORD_BYTES);
   }
