@@ -261,8 +261,10 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   const ownsGroup = settings.internal.memoryLimitBytes === 0 && nodesHere() === 1;
   const limiter = limitMemory(processMemory, { processes, ownsGroup, logger });
   const ports = createNodePorts(settings, {
-    connectionRoom: () =>
-      connectionRoom(settings, processMemory.limitBytes() / processes, limiter.countsSockets),
+    connectionRoom: () => ({
+      ...connectionRoom(settings, processMemory.limitBytes() / processes, limiter.countsSockets),
+      closedCount: limiter.closedCount() / processes,
+    }),
     requestLog,
     clock: systemClock,
     timers: systemTimers,

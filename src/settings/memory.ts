@@ -219,6 +219,8 @@ export interface ConnectionRoom {
   /** The memory for open connections, without their requests and replies. */
   readonly bytesMax: number;
   readonly countMax: number;
+  /** Closed connections whose replies the kernel still keeps. They count as Redis clients toward `countMax`. */
+  readonly closedCount?: number;
 }
 
 /**

@@ -13,6 +13,7 @@ import {
   http2Frame,
   PREFACE,
 } from '../support/clients/raw-http2.js';
+import { pace } from '../support/real-time.mjs';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -114,6 +115,16 @@ const resp =
 const pairs = (count: number, bytes: number): Word[] =>
   Array.from({ length: count }, (_, i) => [`{a}${i}`, randomBytes(bytes)]).flat();
 
+/** These connections are closed normally, so the kernel keeps their unsent replies. */
+const poppingReaders = resp(1000, () =>
+  Buffer.concat([
+    command('RPUSH', 'jobs', 'job'),
+    command('LPOP', 'jobs'),
+    repeat(60, command('GET', 'medium')),
+  ]),
+);
+const WAVE_MS = 2000;
+
 export const FLOODS = {
   readers: resp(2000, () => repeat(60, command('GET', 'medium'))),
   'small-readers': resp(2000, () => repeat(100, command('GET', 'small'))),
@@ -124,14 +135,13 @@ export const FLOODS = {
   'transaction-readers': resp(300, () =>
     repeat(2, command('MULTI'), command('GET', 'large'), command('EXEC')),
   ),
-  // These connections are closed normally, so the kernel keeps their unsent replies.
-  'popping-readers': resp(1000, () =>
-    Buffer.concat([
-      command('RPUSH', 'jobs', 'job'),
-      command('LPOP', 'jobs'),
-      repeat(60, command('GET', 'medium')),
-    ]),
-  ),
+  'popping-readers': poppingReaders,
+  async 'returning-readers'(clients, scale) {
+    for (let wave = 0; wave < 8; wave++) {
+      await poppingReaders(clients, scale);
+      await pace(WAVE_MS);
+    }
+  },
   writers: resp(300, () => command('SET', 'written', randomBytes(8 * MIB))),
   'small-writers': resp(3000, () => repeat(2, command('SET', 'written', randomBytes(200 * KIB)))),
   'largest-commands': resp(8, () => command('MSET', ...pairs(6, 10 * MIB))),

@@ -52,17 +52,29 @@ export function groupCountsSockets(group: string, read: ReadText = readText): bo
   return limit === '' ? /^sock /m.test(read(`${group}/memory.stat`)) : Number.isSafeInteger(Number(limit));
 }
 
+/** The TCP sockets of this network namespace. A socket that no process has open has the inode 0. */
+function readSockets(read: ReadText): { inode: number; unsentBytes: number; unreadBytes: number }[] {
+  const table = `${read('/proc/self/net/tcp')}\n${read('/proc/self/net/tcp6')}`;
+  return [...table.matchAll(/^ *\d+: \S+ \S+ \S+ (\w+):(\w+)(?: +\S+){4} +(\d+)/gm)].map(
+    ([, unsent = '', unread = '', inode]) => ({
+      inode: Number(inode),
+      unsentBytes: parseInt(unsent, 16),
+      unreadBytes: parseInt(unread, 16),
+    }),
+  );
+}
+
 /** The bytes in the send and receive queues of each TCP socket that has any, by the socket's inode. */
 export function readSocketQueues(read: ReadText = readText): Map<number, number> {
   const queues = new Map<number, number>();
-  const table = `${read('/proc/self/net/tcp')}\n${read('/proc/self/net/tcp6')}`;
-  for (const [, unsent = '', unread = '', inode] of table.matchAll(
-    /^ *\d+: \S+ \S+ \S+ (\w+):(\w+)(?: +\S+){4} +(\d+)/gm,
-  )) {
-    const bytes = parseInt(unsent, 16) + parseInt(unread, 16);
-    if (bytes > 0) queues.set(Number(inode), bytes);
-  }
+  for (const { inode, unsentBytes, unreadBytes } of readSockets(read))
+    if (unsentBytes + unreadBytes > 0) queues.set(inode, unsentBytes + unreadBytes);
   return queues;
+}
+
+/** The number of closed sockets whose unsent bytes the kernel still keeps. The end of a stream counts as one byte. */
+export function countClosedSockets(read: ReadText = readText): number {
+  return readSockets(read).filter(({ inode, unsentBytes }) => inode === 0 && unsentBytes > 1).length;
 }
 
 /** A container can be resized while it runs, so its limit is read again after this time. */

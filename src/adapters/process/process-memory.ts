@@ -1,6 +1,7 @@
 /** Measures a server's memory, and keeps it below its limit. */
 import type { Logger, ProcessMemory } from '../../ports/index.js';
 import {
+  countClosedSockets,
   groupCountsSockets,
   groupUsedBytes,
   limitingMemoryGroup,
@@ -16,6 +17,7 @@ const CODE_BYTES = 48 * 1024 * 1024;
 /** Other programs in the cgroup count up to this fraction of the limit. Disconnecting clients can't make up for more. */
 const OTHER_PROGRAMS_SHARE = 1 / 4;
 const WARN_EVERY_MS = 60_000;
+const COUNT_CLOSED_EVERY_MS = 250;
 
 /** `withOthers` adds the resident memory of the server's other processes. */
 export function createProcessMemory(
@@ -46,13 +48,21 @@ export interface LimitMemoryOptions {
 export function limitMemory(
   memory: ProcessMemory,
   { processes, ownsGroup, logger }: LimitMemoryOptions,
-): { readonly countsSockets: boolean; readonly stop: () => void } {
+): { readonly countsSockets: boolean; readonly closedCount: () => number; readonly stop: () => void } {
   const limiting = ownsGroup ? limitingMemoryGroup() : null;
   // Some sandboxes show a cgroup's limit, but not its use.
   const group = limiting !== null && groupUsedBytes(limiting, Infinity) > 0 ? limiting : null;
   const countsSockets = group !== null && groupCountsSockets(group);
   if (countsSockets) limitKernelSendQueues();
   let warnedAtMs = -Infinity;
+  // Counting reads the kernel's table of all sockets, so it begins when memory is short, and ends when none is left.
+  const closed = { count: 0, dueAtMs: Infinity };
+  const closedCount = (): number => {
+    if (performance.now() < closed.dueAtMs) return closed.count;
+    closed.count = countClosedSockets();
+    closed.dueAtMs = closed.count === 0 ? Infinity : performance.now() + COUNT_CLOSED_EVERY_MS;
+    return closed.count;
+  };
   const stop = new MemoryLimiter({
     processes,
     limitBytes: () => memory.limitBytes(),
@@ -65,6 +75,7 @@ export function limitMemory(
     afterEvent: (run) => process.nextTick(run),
     disconnectClients(excessBytes) {
       const count = disconnectLargestClients(excessBytes, countsSockets ? readSocketQueues() : new Map());
+      if (countsSockets) closed.dueAtMs = 0;
       if (count === 0 || performance.now() - warnedAtMs < WARN_EVERY_MS) return;
       warnedAtMs = performance.now();
       logger.warn('memory is near its limit, so the clients that hold the most were disconnected', {
@@ -74,5 +85,5 @@ export function limitMemory(
       });
     },
   }).start();
-  return { countsSockets, stop };
+  return { countsSockets, closedCount, stop };
 }

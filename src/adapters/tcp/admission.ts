@@ -113,12 +113,16 @@ export class ClientSockets {
   /** Returns whether the socket is admitted. If not, it is closed after a best-effort write of `rejection`. */
   admit(protocol: ClientProtocol, socket: Socket, rejection: Uint8Array | null, hasTls = false): boolean {
     const { clientsMax, room } = this.options;
-    const { bytesMax = Infinity, countMax = Infinity } = room?.() ?? {};
+    const { bytesMax = Infinity, countMax = Infinity, closedCount = 0 } = room?.() ?? {};
     const kinds = protocol === 'sentinel' ? ([protocol, 'resp'] as const) : [protocol];
     const isUsedUp = (used: Usage, max: number): boolean =>
       used.resp + used.grpc >= max || kinds.some((kind) => used[kind] >= max * SHARES[kind]);
     const lacksFiles = isUsedUp(this.open, clientsMax);
-    if (lacksFiles || isUsedUp(this.open, countMax) || isUsedUp(this.bytes, bytesMax)) {
+    const inKernel = {
+      ...this.open,
+      resp: Math.max(this.open.resp, Math.min(this.open.resp + closedCount, countMax * SHARES.resp)),
+    };
+    if (lacksFiles || isUsedUp(inKernel, countMax) || isUsedUp(this.bytes, bytesMax)) {
       if (rejection !== null) socket.write(rejection);
       socket.destroy();
       this.reportRejection(lacksFiles ? 'open_files' : 'memory');

@@ -6,6 +6,7 @@ import {
   groupUsedBytes,
   limitingMemoryGroup,
   readSocketQueues,
+  countClosedSockets,
 } from '../../../../src/adapters/platform/resources.js';
 import { MemoryLimiter } from '../../../../src/adapters/process/memory-limiter.js';
 import { ALLOCATIONS, ByteWriter, ClientMemory, InputBudget } from '../../../../src/base/index.js';
@@ -149,4 +150,12 @@ it("the kernel's queues are read by the socket's inode", () => {
     '/proc/self/net/tcp6': row('00000000:000000FF', 73),
   });
   expect(Object.fromEntries(readSocketQueues(read))).toEqual({ 71: 4112, 73: 255 });
+  const closed = ['00001000:00000000', '00000001:00000000', '00000000:00001000'].map((queues) =>
+    row(queues, 0),
+  );
+  expect(
+    countClosedSockets(
+      readerOf({ '/proc/self/net/tcp': [...closed, row('00001000:00000000', 71)].join('\n') }),
+    ),
+  ).toBe(1);
 });

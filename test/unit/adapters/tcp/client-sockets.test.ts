@@ -95,6 +95,14 @@ it('a connection that was rejected for lack of memory fits once another has clos
   expect(admit('resp').admitted).toBe(true);
 });
 
+it('closed connections whose replies the kernel keeps take the room of Redis clients, but not of administrators', () => {
+  const room = { bytesMax: Infinity, countMax: 16, closedCount: 1000 };
+  const { admit } = createWorld(Infinity, () => room);
+  expect([admit('resp').admitted, admit('grpc').admitted]).toEqual([false, true]);
+  room.closedCount = 13;
+  expect([admit('resp').admitted, admit('resp').admitted]).toEqual([true, false]);
+});
+
 it('rejections are logged once a minute', () => {
   const { world, admit } = createWorld(0);
   for (let i = 0; i < 100; i++) admit('resp');
