@@ -6,8 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { META_GROUP, Prng } from '../src/base/index.js';
 import type { ClusterResponse } from '../src/ports/index.js';
-import type { CacheClient } from '../src/client/index.js';
-import { connect, QuorateError, type ConnectOptions } from '../src/roots/sdk.js';
+import { connectWith, type CacheClient } from '../src/client/index.js';
+import { createSdkPorts } from '../src/roots/sdk-ports.js';
+import { QuorateError, type ConnectOptions } from '../src/roots/sdk.js';
 import { toOperation } from './history/evictions.js';
 import { History } from './history/history-record.js';
 import { startCpuMeter } from './processes/cpu-meter.js';
@@ -17,6 +18,7 @@ import { Attempts } from './attempts.js';
 import { Backups } from './backups.js';
 import { AppendClients } from './clients/appends.js';
 import { Bank } from './clients/bank.js';
+import { CallOrder } from './clients/call-order.js';
 import { runFinalReads } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
@@ -120,8 +122,12 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const proxy = options.workloads.includes('proxy')
     ? await startProxy(sandbox, cluster.respAddresses, [...PROXY_FLAGS, ...access.proxyFlags])
     : null;
+  const callOrder = new CallOrder();
   // Without circuit breakers every call is really attempted, so failures reflect the cluster and not the client.
-  const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
+  const sdk = await connected(
+    { endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false },
+    callOrder,
+  );
   const [watched, nearReaders] = await Promise.all([
     beginWatch(sdk),
     Promise.all(
@@ -179,7 +185,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     ...[queueClients, bank, appendClients, proxyClients].flatMap((own) => (own === null ? [] : [own.run()])),
     near.run(),
     watcher.run(),
-    ...workersOf(context, prng, options).map((worker) => worker.run()),
+    ...workersOf(context, prng, options, callOrder).map((worker) => worker.run()),
     ...cluster.respAddresses.map((_, node) =>
       new ImpatientReader(context, tagsOf(ranges), prng.stream(`reader ${node}`), node).run(),
     ),
@@ -284,10 +290,12 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
  * Connects an SDK client, and retries on UNAVAILABLE. On a busy machine, nodes may be ready but still not respond in
  * time.
  */
-export async function connected(options: ConnectOptions): Promise<CacheClient> {
+export async function connected(options: ConnectOptions, order?: CallOrder): Promise<CacheClient> {
   let sdk: CacheClient | null = null;
   const isThere = async (): Promise<boolean> => {
-    sdk = await connect(options).catch((error: unknown) => {
+    const ports = await createSdkPorts(options);
+    order?.observe(ports.transport);
+    sdk = await connectWith(ports, options).catch((error: unknown) => {
       if (QuorateError.is(error) && error.code === 'UNAVAILABLE') return null;
       throw error;
     });
@@ -297,7 +305,12 @@ export async function connected(options: ConnectOptions): Promise<CacheClient> {
   return sdk as unknown as CacheClient;
 }
 
-export function workersOf(context: ClientContext, prng: Prng, options: ChaosOptions): readonly Worker[] {
+export function workersOf(
+  context: ClientContext,
+  prng: Prng,
+  options: ChaosOptions,
+  order = new CallOrder(),
+): readonly Worker[] {
   const workloads = clientWorkloads(options.workloads);
   const mix = defaultMix(workloads);
   const mixForSdk = sdkMix(workloads);
@@ -307,11 +320,11 @@ export function workersOf(context: ClientContext, prng: Prng, options: ChaosOpti
   );
   const sdk = Array.from(
     { length: mixForSdk.workloads.length > 0 ? SDK_WORKERS : 0 },
-    (_, i) => new SdkWorker(context, prng.stream(`sdk ${i}`), mixForSdk),
+    (_, i) => new SdkWorker(context, prng.stream(`sdk ${i}`), mixForSdk, order),
   );
   const large = [
     new RespWorker(context, prng.stream('large resp'), LARGE_MIX),
-    new SdkWorker(context, prng.stream('large sdk'), LARGE_MIX),
+    new SdkWorker(context, prng.stream('large sdk'), LARGE_MIX, order),
   ];
   return [...resp, ...sdk, ...(workloads.includes('large') ? large : [])];
 }

@@ -1,20 +1,22 @@
 /**
- * The clients of a chaos run, which use real sockets. Each is a closed loop that sends a request, waits, and records
- * the reply. Redis clients connect to any node and switch nodes when the connection is lost. SDK clients share one
- * connection to the cluster.
+ * The clients of a chaos run, which use real sockets. Each is a closed loop that sends requests, waits, and records
+ * the replies. Redis clients connect to any node and switch nodes when the connection is lost. SDK clients share one
+ * connection to the cluster, and often make several calls without awaiting them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
+import type { CallOrder } from './call-order.js';
 import { asScript, valueInError } from './scripted-requests.js';
-import type { History, HistoryValue } from '../history/history-record.js';
+import type { History, HistoryValue, OpenOperation } from '../history/history-record.js';
 import { ReplyError, type RespClient, type Reply } from './resp-client.js';
 import { askSdk } from './sdk-calls.js';
 import { drawConsistency } from './read-consistency.js';
 import { recordedValue } from './values.js';
 import {
   draw,
+  isMember,
   twinOf,
   workloadOf,
   type WorkloadResult,
@@ -24,6 +26,11 @@ import {
 
 export const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
+const SDK_BURST_MAX = 4;
+/** The probability that a request of a burst uses the key of the request before it. */
+const SAME_KEY_CHANCE = 0.6;
+/** The probability that a burst pauses for a moment, so that the next request finds the earlier ones already sent. */
+const GAP_CHANCE = 0.3;
 /**
  * The backoff after a failure. If many clients retried immediately, their load would prevent a restarting node from
  * becoming ready.
@@ -53,9 +60,9 @@ export async function record(
   { history, nowNs }: ClientContext,
   client: number,
   asked: ClientRequest,
-  ask: (asked: ClientRequest) => Promise<WorkloadResult>,
+  ask: (asked: ClientRequest, operation: OpenOperation) => Promise<WorkloadResult>,
 ): Promise<WorkloadResult> {
-  const operation = {
+  const operation: OpenOperation = {
     client,
     op: asked.op,
     key: asked.key,
@@ -63,15 +70,15 @@ export async function record(
     expected: null,
     ttlMs: asked.ttlMs ?? 0,
     callNs: nowNs(),
-    // Each client has one request in flight at a time, so real time orders its requests.
+    // Only real time orders the requests, unless `ask` notes a stronger promise in the operation.
     connection: client,
     position: 0,
     order: 'none',
     expectedVersion: asked.expectedVersion,
     staleMs: asked.maxStalenessMs,
-  } as const;
+  };
   history.begin(operation);
-  const result = await ask(asked);
+  const result = await ask(asked, operation);
   history.end(operation, result.status, result.output, nowNs(), result.version);
   return result;
 }
@@ -81,20 +88,22 @@ export interface RequestMix {
   readonly workloads: readonly ClientWorkload[];
   /** The maximum pause between a reply and the next request. */
   readonly pauseMsMax: number;
+  /** The most requests that a client makes before it awaits them. */
+  readonly burstMax: number;
 }
 
 /** The default request mix for most clients. */
 export function defaultMix(workloads: readonly ClientWorkload[]): RequestMix {
-  return { workloads: workloads.filter((name) => name !== 'large'), pauseMsMax: PAUSE_MS_MAX };
+  return { workloads: workloads.filter((name) => name !== 'large'), pauseMsMax: PAUSE_MS_MAX, burstMax: 1 };
 }
 
 /** The request mix for SDK clients. The `transaction` workload only runs over the Redis protocol. */
 export function sdkMix(workloads: readonly ClientWorkload[]): RequestMix {
-  return defaultMix(workloads.filter((name) => name !== 'transaction'));
+  return { ...defaultMix(workloads.filter((name) => name !== 'transaction')), burstMax: SDK_BURST_MAX };
 }
 
 /** These requests are infrequent, because one large value costs as much as hundreds of small values. */
-export const LARGE_MIX: RequestMix = { workloads: ['large'], pauseMsMax: 3_000 };
+export const LARGE_MIX: RequestMix = { workloads: ['large'], pauseMsMax: 3_000, burstMax: 1 };
 /** The longest a client sleeps before checking whether the run has ended. */
 const REST_MS_MAX = 100;
 
@@ -120,22 +129,47 @@ export abstract class Worker {
   }
 
   async run(): Promise<void> {
-    const { context, prng } = this;
-    const { workloads, pauseMsMax } = this.mix;
+    const { context, prng, mix } = this;
     while (!context.isOver) {
-      const asked = draw(prng.pick(workloads), {
-        prng,
-        nowMs: context.nowNs() / 1e6,
-        unique: () => `${this.client}.${++this.count}`,
-        versionOf: (key) => this.versions.get(key),
-      });
-      const ask = (what: ClientRequest): Promise<WorkloadResult> => this.ask(what);
-      const { status, version } = await record(context, this.client, this.refine(asked), ask);
-      if (version !== undefined) this.versions.set(asked.key, version);
-      if (status === 'unknown') this.client = context.history.freshClient();
-      await rest(context, status === 'ok' ? prng.below(pauseMsMax) : AFTER_FAILURE_MS);
+      const count = 1 + prng.below(mix.burstMax);
+      const results = await this.sendBurst(count);
+      if (results[0]?.status === 'unknown') this.client = context.history.freshClient();
+      // The pause grows with the burst, so that bursts don't add to the load.
+      const isOk = results.every(({ status }) => status === 'ok');
+      await rest(context, count * (isOk ? prng.below(mix.pauseMsMax) : AFTER_FAILURE_MS));
     }
     this.close();
+  }
+
+  private async sendBurst(count: number): Promise<WorkloadResult[]> {
+    const { context, prng } = this;
+    let asked = this.drawRequest();
+    const results = [this.send(this.client, asked)];
+    while (results.length < count) {
+      // The race makes a request that throws during the gap fail the run, and not the process.
+      if (prng.chance(GAP_CHANCE)) await Promise.race([sleep(1), Promise.all(results)]);
+      // A member of the `set` workload must be written only once.
+      asked = this.drawRequest(!isMember(asked.key) && prng.chance(SAME_KEY_CHANCE) ? asked.key : undefined);
+      results.push(this.send(context.history.freshClient(), asked));
+    }
+    return Promise.all(results);
+  }
+
+  private drawRequest(onKey?: string): ClientRequest {
+    const { context, prng } = this;
+    const asked = draw(workloadOf(onKey ?? '') ?? prng.pick(this.mix.workloads), {
+      prng,
+      nowMs: context.nowNs() / 1e6,
+      unique: () => `${this.client}.${++this.count}`,
+      versionOf: (key) => this.versions.get(onKey ?? key),
+    });
+    return this.refine({ ...asked, key: onKey ?? asked.key });
+  }
+
+  private async send(client: number, asked: ClientRequest): Promise<WorkloadResult> {
+    const result = await record(this.context, client, asked, (what, operation) => this.ask(what, operation));
+    if (result.version !== undefined) this.versions.set(asked.key, result.version);
+    return result;
   }
 
   protected close(): void {}
@@ -145,17 +179,27 @@ export abstract class Worker {
     return asked;
   }
 
-  protected abstract ask(asked: ClientRequest): Promise<WorkloadResult>;
+  protected abstract ask(asked: ClientRequest, operation: OpenOperation): Promise<WorkloadResult>;
 }
 
 /** An SDK client. It uses session writes, version-conditional writes, and reads at every consistency level. */
 export class SdkWorker extends Worker {
+  /** All workers of `context.sdk` share `order`, because the SDK orders their calls among each other too. */
+  constructor(
+    context: ClientContext,
+    prng: Prng,
+    mix: RequestMix,
+    private readonly order: CallOrder,
+  ) {
+    super(context, prng, mix);
+  }
+
   protected override refine(asked: ClientRequest): ClientRequest {
     return asked.op === 'get' ? { ...asked, ...drawConsistency(this.prng) } : asked;
   }
 
-  protected ask(asked: ClientRequest): Promise<WorkloadResult> {
-    return askSdk(this.context.sdk, asked);
+  protected ask(asked: ClientRequest, operation: OpenOperation): Promise<WorkloadResult> {
+    return this.order.track(operation, asked, () => askSdk(this.context.sdk, asked));
   }
 }
 

@@ -69,7 +69,7 @@ export type OrderPromise = 'all' | 'writes' | 'none';
 
 /**
  * An operation in flight. `connection` and `position` (the send order on that connection) are only used by the order
- * check.
+ * check. They and `order` may be set after the operation has begun.
  */
 export interface OpenOperation {
   readonly isEviction?: true;
@@ -80,10 +80,10 @@ export interface OpenOperation {
   readonly expected: HistoryValue;
   readonly ttlMs: number;
   readonly callNs: number;
-  readonly connection: number;
-  readonly position: number;
+  connection: number;
+  position: number;
   /** Defaults to `all`. */
-  readonly order?: OrderPromise;
+  order?: OrderPromise;
   readonly expectedVersion?: number | undefined;
   readonly staleMs?: number | undefined;
 }

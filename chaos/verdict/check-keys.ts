@@ -22,7 +22,12 @@ export function checkKeys(
   let checked = 0;
   for (const [key, operations] of keys) {
     const failure = checkHistory({ operations }, bounds, stepsMax);
-    if (failure !== null) problems.push(`key ${key}: ${failure.what}\n${failure.lines}`);
+    if (failure !== null) {
+      const isOnlyOrder =
+        !failure.isUndecided && checkHistory(withoutOrder(operations), bounds, stepsMax) === null;
+      const kind = isOnlyOrder ? "linearizable, but not in the order of the SDK's calls: " : '';
+      problems.push(`key ${key}: ${kind}${failure.what}\n${failure.lines}`);
+    }
     if (failure?.isUndecided === true) continue;
     checked += operations.filter(({ status }) => status === 'ok').length;
   }
@@ -33,4 +38,8 @@ export function checkKeys(
     holds: `each of ${keys.size} keys has one order that explains all ${checked} acknowledged operations`,
     problems: firstFew(problems),
   };
+}
+
+function withoutOrder(operations: readonly RecordedOperation[]): Pick<History, 'operations'> {
+  return { operations: operations.map((each) => ({ ...each, asked: { ...each.asked, order: 'none' } })) };
 }

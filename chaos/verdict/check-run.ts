@@ -27,6 +27,7 @@ import { checkQueues } from './check-queues.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
+import { checkUnawaited } from './check-unawaited.js';
 import { checkWatch } from './check-watch.js';
 import { asSpeedCheck, speedCheck } from './verdict.js';
 
@@ -65,6 +66,8 @@ export function checkRun(run: Evidence): Check[] {
     checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, watchedCounts(run)),
   ];
   if (options.atLeast?.faultsOfEachKind !== undefined) amounts.push(checkFaultCounts(run));
+  if (clientWorkloads(options.workloads).some((name) => name === 'register' || name === 'counter'))
+    amounts.push(checkUnawaited(history.operations));
   if (options.evicts) amounts.push(checkEvictions(run));
   if (run.metrics) amounts.push(checkTier(run.metrics));
   if (options.faults.some(isSlotMigrationFault))
