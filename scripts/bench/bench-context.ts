@@ -20,7 +20,7 @@ export interface BenchContext {
   readonly hasMoved: boolean;
   /** Arguments for Node.js itself, such as profiler flags. */
   readonly nodeArgs: readonly string[];
-  /** A command that Quorate's nodes are run under, such as strace. */
+  /** A command that the servers of Quorate, Redis and etcd are run under, such as strace. */
   readonly tracer?: readonly string[];
   /** Each row's last rate, if the servers stay up between rounds. A row with a known rate skips its warm-up. */
   readonly lastRates?: Map<string, number>;

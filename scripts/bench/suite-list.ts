@@ -21,6 +21,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/programs.js'),
   },
   {
+    name: 'ycsb',
+    summary: "YCSB's workloads A, B and C through one client: read and write latency, also on a slow disk",
+    load: () => import('./suites/ycsb.js'),
+  },
+  {
     name: 'fill',
     summary: 'write amplification, rate and restart time with 4 million keys',
     load: () => import('./suites/fill.js'),

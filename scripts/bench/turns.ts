@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BenchContext, RunningSystem } from './bench-context.js';
 import { cpuSecondsOf, until } from './processes/children.js';
 import {
+  driveApplication,
   driveFromGo,
   driveGrpcJs,
   driveRedisBenchmark,
@@ -19,6 +20,7 @@ import {
   fillEtcd,
   fillResp,
   runRedisBenchmark,
+  warmSecondsOf,
 } from './processes/drivers.js';
 import type { Driven } from './processes/drivers.js';
 import { parseFailover } from './processes/parse-output.js';
@@ -486,6 +488,17 @@ async function driveClusterRow(
   const needsMap = ['map', 'spread', 'oneshard'].includes(row.system);
   if (needsMap && !context.hasMoved) throw new Error('this build has no listener with routing=moved');
   const spread = spreadTarget(cluster);
+  if (row.system === 'sdk' && row.load === 'ycsb-b') {
+    const [driven] = await driveApplication(context, {
+      client: 'sdk',
+      endpoints: addressesOf(cluster.grpcPorts),
+      pids,
+      workloads: [row.load],
+      callers: row.clients,
+      warmSeconds: warmSecondsOf(context),
+    });
+    return driven as Driven;
+  }
   if (isYcsb(row.load))
     return driveYcsb(context, row, {
       address: spread.addresses[0] ?? '',

@@ -9,7 +9,7 @@ import { PART_MINUTES_MAX } from './progress.js';
 import { runSteps } from './shell.js';
 
 const DIRECTORY = 'build/nightly';
-/** The guard runs the base with this checkout's flags, settings and SDK. Update this when older commits no longer accept them. */
+/** The guard runs the base with this checkout's flags and settings. Update this when older commits no longer accept them. */
 const GUARD_BASE_OLDEST = '65f5b0d3';
 
 const git = (...args: string[]): string => execFileSync('git', args, { encoding: 'utf8' }).trim();

@@ -2,10 +2,10 @@
  * SDK load in a separate process: `clients` workers share one SDK client, each with `pipeline` operations in flight.
  * Each operation is randomly a read or a write. The same load can run through ioredis for comparison.
  */
-import type { CacheClient as SdkClient } from '../../../src/roots/sdk.js';
 import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { Random, keyName } from './random.js';
+import { connectIoredis, connectSdk } from './shared-clients.js';
 
 export interface SdkLoadConfig extends Timing {
   /** The path of the `client` entry point in the build under test, or null to use ioredis. */
@@ -17,16 +17,11 @@ export interface SdkLoadConfig extends Timing {
   readonly valueBytes: number;
 }
 
-/** The part of the SDK that is used here. */
-interface CacheClient {
-  get(key: string): Promise<unknown>;
-  set(key: string, value: Buffer): Promise<unknown>;
-  close(): unknown;
-}
-
 const config = readConfig<SdkLoadConfig>();
 const meter = new Meter(config);
-const client = await (config.sdkFile === null ? connectIoredis() : connectSdk(config.sdkFile));
+const client = await (config.sdkFile === null
+  ? connectIoredis(config.endpoints[0] ?? '')
+  : connectSdk(config.sdkFile, config.endpoints));
 const value = Buffer.alloc(config.valueBytes, 120);
 let inFlight = 0;
 
@@ -36,30 +31,6 @@ await finished;
 await untilNoneInFlight(() => inFlight);
 meter.print();
 await client.close();
-
-async function connectSdk(file: string): Promise<CacheClient> {
-  const sdk = (await import(file)) as {
-    connect(options: { endpoints: readonly string[] }): Promise<SdkClient>;
-  };
-  const cache = await sdk.connect({ endpoints: config.endpoints });
-  // Store the same bytes as the Redis client does, without an envelope.
-  const asBytes = { as: 'bytes' } as const;
-  return {
-    get: (key) => cache.get(key, asBytes),
-    set: (key, bytes) => cache.set(key, bytes, asBytes),
-    close: () => cache.close(),
-  };
-}
-
-async function connectIoredis(): Promise<CacheClient> {
-  const { Redis } = await import('ioredis');
-  const redis = new Redis(`redis://${config.endpoints[0]}`, { enableAutoPipelining: true });
-  return {
-    get: (key) => redis.getBuffer(key),
-    set: (key, bytes) => redis.set(key, bytes),
-    close: () => redis.quit(),
-  };
-}
 
 async function keepBusy(seed: number): Promise<void> {
   const random = new Random(seed);

@@ -37,6 +37,9 @@ export const YCSB_LOADS = ['ycsb-a', 'ycsb-b', 'ycsb-c', 'ycsb-d', 'ycsb-e', 'yc
 
 export type YcsbLoad = (typeof YCSB_LOADS)[number];
 
+/** The workloads that only read and overwrite single keys, which any client can do. */
+export type ApplicationWorkload = 'ycsb-a' | 'ycsb-b' | 'ycsb-c';
+
 export function isYcsb(load: string): load is YcsbLoad {
   return load.startsWith('ycsb-');
 }

@@ -6,6 +6,7 @@ import path from 'node:path';
 
 import type { BenchContext } from '../bench-context.js';
 import { cpuSecondsOf } from './children.js';
+import type { ApplicationLoadConfig, ApplicationResult } from '../load/application-load.js';
 import type { GrpcLoadConfig } from '../load/grpc-load.js';
 import type { LoadResult } from '../load/meter.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
@@ -261,6 +262,31 @@ export async function driveSdk(
     ...keysOf(context),
   };
   return drivenFrom(await runGenerator(context, 'sdk-load.ts', config), [], 0);
+}
+
+/** Runs YCSB workloads through one shared client. Returns a result for each. */
+export async function driveApplication(
+  context: BenchContext,
+  load: Pick<
+    ApplicationLoadConfig,
+    'client' | 'endpoints' | 'pids' | 'workloads' | 'callers' | 'warmSeconds'
+  >,
+): Promise<Driven[]> {
+  const config: ApplicationLoadConfig = {
+    ...load,
+    ...keysOf(context),
+    seconds: context.options.seconds,
+    sdkFile: sdkFileOf(context),
+  };
+  const results = await runGenerator<ApplicationResult[]>(context, 'application-load.ts', config);
+  return results.map((result) => {
+    const { sample, reads } = drivenFrom(result.all, [], 0);
+    const latencyOf = (kind: 'reads' | 'writes'): Pick<Sample, 'reads' | 'writes'> => {
+      const { operations, p50Ms, p99Ms } = result[kind];
+      return operations === 0 ? {} : { [kind]: { p50Ms, p99Ms } };
+    };
+    return { sample: { ...sample, ...latencyOf('reads'), ...latencyOf('writes') }, reads };
+  });
 }
 
 /** Returns the figures of a row of load/sdk-cases.ts. */

@@ -23,6 +23,7 @@ import type { Results } from './samples.js';
 import { SIZING_PARTS, sizingTable, type SizingPart } from './sizing-tables.js';
 import { median } from './statistics.js';
 import type { Figures } from './targets.js';
+import { ycsbTables } from './ycsb-figures.js';
 
 const PAGE = 'docs/reference/benchmarks.md';
 const COMPARISON_PAGE = 'docs/get-started/comparison.md';
@@ -176,6 +177,7 @@ function benchmarksPage(root: string): string {
   return withBlocks(root, PAGE, {
     'npm run bench -- targets --docs': tablesOf(root, 'targets', floorTables),
     'npm run bench -- programs --docs': tablesOf(root, 'programs', programTables),
+    'npm run bench -- ycsb --docs': tablesOf(root, 'ycsb', ycsbTables),
     'npm run bench -- fill --docs': tablesOf(root, 'fill', fillTable),
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),
   });
@@ -189,7 +191,7 @@ function comparisonPage(root: string): string {
 }
 
 function targetsPage(root: string): string {
-  const tables = ['programs', 'targets', 'fill'].map((suite) => tablesOf(root, suite, targetTable));
+  const tables = ['programs', 'targets', 'ycsb', 'fill'].map((suite) => tablesOf(root, suite, targetTable));
   return withBlocks(root, TARGETS_PAGE, { 'npm run docs': tables.join('\n') });
 }
 
@@ -237,6 +239,6 @@ export function docsTable({ conditions, rows }: SavedResults, ids = Object.keys(
 }
 
 /** Extracts the first version number from a program's output, or returns the whole text if it has none. */
-function versionIn(text: string): string {
+export function versionIn(text: string): string {
   return /\d+(\.\d+)+/.exec(text)?.[0] ?? text;
 }

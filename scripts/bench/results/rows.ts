@@ -132,6 +132,7 @@ export const ROWS: readonly Row[] = [
   row('sdk', 'cluster', 'mix', 64, 1),
   row('sdk', 'cluster', 'mix', 64, 16, QUICK),
   row('sdk', 'cluster', 'mix', 256, 16),
+  row('sdk', 'cluster', 'ycsb-b', 64, 1),
   { ...row('sdk', 'sdk', 'other', 1, 1), id: 'sdk.near-hit' },
   { ...row('sdk', 'sdk', 'other', 10_000, 1), id: 'sdk.stampede' },
   { ...row('sdk', 'sdk', 'other', 1, 1), id: 'sdk.set-many' },

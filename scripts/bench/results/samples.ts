@@ -5,6 +5,11 @@ export interface Figure {
   readonly unit: string;
 }
 
+export interface Latency {
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+}
+
 export interface Sample {
   /** The number of operations that succeeded within `seconds`. */
   readonly operations: number;
@@ -12,6 +17,9 @@ export interface Sample {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  /** The latency of each kind of operation, if the generator tells them apart and the row has any. */
+  readonly reads?: Latency;
+  readonly writes?: Latency;
   /** CPU time during the measurement, for the load generator and for all server processes. */
   readonly clientCpuSeconds: number;
   readonly serverCpuSeconds: number;

@@ -72,6 +72,13 @@ export const TARGETS: readonly Target[] = [
   ...ofFloor('reads.1x1', 0.74, 0.7, 0.95),
   atMost('5,000 requests per second, half writes: p99 / floor', 'node.mix.5000-per-second.p99/floor', 1.3, 1),
   atLeast('SDK, pipelined, half writes: rate / RESP', 'sdk.mix.64x16/spread', 0.85, 1),
+  atLeast('SDK, YCSB: rate with 5% writes / with only reads', 'sdk.ycsb-b/ycsb-c', 0.55, 0.9),
+  atMost(
+    'SDK, YCSB with 5% writes: median read on a slow disk / on a fast one',
+    'sdk.ycsb-b.slow.read-p50/fast',
+    1.5,
+    1,
+  ),
   atMost('fill: bytes written per byte of log', 'fill.written', 3.5, 2),
   atMost('fill: bytes rewritten by compactions per byte of log', 'fill.compacted', 0.1),
   atLeast('fill: rate / rate on a small cluster', 'fill.rate/small', 0.7, 0.9),

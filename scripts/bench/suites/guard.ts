@@ -12,7 +12,7 @@ import { measureCluster, measureClusterRow, measureRow } from '../turns.js';
 import { buildCommit } from '../guard/base-build.js';
 import { describeVerdicts, exitCodeOf, checkRow } from '../guard/verdict.js';
 
-const DEFAULT_ROWS = 'spread,writes,reads';
+const DEFAULT_ROWS = 'spread,writes,reads,sdk.ycsb-b.64x1';
 const OPTIONS = {
   base: { type: 'string', default: 'HEAD~1' },
   'base-program': { type: 'string' },
@@ -29,9 +29,9 @@ const OPTIONS = {
 
 export const HELP = `npm run bench -- guard [options]
 
-Builds another commit (the base), and measures it and this checkout alternately: first plain commands on three nodes,
-and then Quorate's rows of the programs suite. For every row, the median per-round ratio must be within both limits.
-This takes about 30 minutes.
+Builds another commit (the base), and measures it and this checkout alternately: first plain commands and YCSB's
+workload B on three nodes, and then Quorate's rows of the programs suite. Each build is measured with its own SDK. For
+every row, the median per-round ratio must be within both limits. This takes about 30 minutes.
 
   --base COMMIT         the commit to compare with (default ${OPTIONS.base.default})
   --base-program FILE   compare with a prebuilt quorate.js instead of a commit
@@ -117,18 +117,28 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
 async function measureInTurns(
   context: BenchContext,
   rows: readonly Row[],
-  sides: readonly { name: string; results: Results; cluster: RunningQuorate }[],
+  sides: readonly { name: string; program: string; results: Results; cluster: RunningQuorate }[],
 ): Promise<void> {
-  const warmUp = { context, number: 0, hasTime: () => true, print: () => undefined };
-  for (const { name, cluster } of sides) {
+  const warmUp = { number: 0, hasTime: () => true, print: () => undefined };
+  for (const { name, program, cluster } of sides) {
     print(`warming up ${name}`);
-    await measureCluster({ ...warmUp, results: new Results() }, rows, cluster);
+    await measureCluster(
+      { ...warmUp, context: { ...context, program }, results: new Results() },
+      rows,
+      cluster,
+    );
   }
   for (let number = 0; number < context.options.rounds; number++) {
     print(`round ${number + 1} of ${context.options.rounds}`);
     for (const row of rows) {
-      for (const { name, results, cluster } of rotate(sides, number)) {
-        const round = { ...warmUp, number, results, print: (line: string) => print(`  ${name}, ${line}`) };
+      for (const { name, program, results, cluster } of rotate(sides, number)) {
+        const round = {
+          ...warmUp,
+          context: { ...context, program },
+          number,
+          results,
+          print: (line: string) => print(`  ${name}, ${line}`),
+        };
         await measureRow(round, row, cluster, () => measureClusterRow(round, row, cluster));
       }
     }

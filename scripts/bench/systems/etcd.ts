@@ -7,6 +7,7 @@ import path from 'node:path';
 
 import type { BenchContext, RunningSystem } from '../bench-context.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { keyName } from '../load/random.js';
 import { hasTool, until, type Children } from '../processes/children.js';
 
 export interface RunningEtcd extends RunningSystem {
@@ -16,6 +17,9 @@ export interface RunningEtcd extends RunningSystem {
 const MEMBERS = 3;
 const BUILD_MS_MAX = 300_000;
 const START_MS_MAX = 30_000;
+/** etcd's default limit for the operations in a transaction. */
+const FILL_KEYS = 128;
+const FILL_CALLERS = 8;
 
 /** Builds the load generator if needed. Returns its path, or the reason why it can't be built. */
 export async function buildEtcdLoad(
@@ -51,7 +55,7 @@ export async function startEtcd(context: BenchContext, directory: string): Promi
     context.children.start(
       `etcd ${name}`,
       // prettier-ignore
-      ['etcd', '--name', name, '--data-dir', path.join(directory, name),
+      [...(context.tracer ?? []), 'etcd', '--name', name, '--data-dir', path.join(directory, name),
         '--listen-peer-urls', peerUrl(i), '--initial-advertise-peer-urls', peerUrl(i),
         '--listen-client-urls', clientUrl(i), '--advertise-client-urls', clientUrl(i),
         '--initial-cluster', cluster, '--initial-cluster-state', 'new',
@@ -70,6 +74,44 @@ export async function startEtcd(context: BenchContext, directory: string): Promi
       await Promise.all(members.map((member) => member.stop()));
     },
   };
+}
+
+/** Writes every key once, without the Go load generator. */
+export async function fillEtcdOverHttp({ options }: BenchContext, etcd: RunningEtcd): Promise<void> {
+  const leader = await etcdLeaderOf(etcd);
+  const value = btoa('x'.repeat(options.valueBytes));
+  let next = 0;
+  const fill = async (): Promise<void> => {
+    while (next < options.keys) {
+      const success = Array.from({ length: Math.min(FILL_KEYS, options.keys - next) }, () => ({
+        requestPut: { key: btoa(keyName(next++)), value },
+      }));
+      await post(leader, 'kv/txn', { success });
+    }
+  };
+  await Promise.all(Array.from({ length: FILL_CALLERS }, fill));
+}
+
+export async function etcdLeaderOf({ endpoints }: RunningEtcd): Promise<string> {
+  for (const endpoint of endpoints) {
+    const status = await post<{ header: { member_id: string }; leader: string }>(
+      endpoint,
+      'maintenance/status',
+      {},
+    );
+    if (status.leader === status.header.member_id) return endpoint;
+  }
+  throw new Error('etcd has no leader');
+}
+
+async function post<T>(endpoint: string, method: string, request: object): Promise<T> {
+  const response = await fetch(`http://${endpoint}/v3/${method}`, {
+    method: 'POST',
+    body: JSON.stringify(request),
+    signal: AbortSignal.timeout(START_MS_MAX),
+  });
+  if (response.status !== 200) throw new Error(`etcd's ${method} failed: ${await response.text()}`);
+  return (await response.json()) as T;
 }
 
 async function isHealthy(url: string): Promise<boolean> {

@@ -21,7 +21,7 @@ export async function startRedis(
 ): Promise<RunningRespServer> {
   const [port = 0] = await freePorts(1);
   // prettier-ignore
-  const args = [...command, '--port', String(port), '--bind', '127.0.0.1', '--dir', directory, '--save', '',
+  const args = [...(context.tracer ?? []), ...command, '--port', String(port), '--bind', '127.0.0.1', '--dir', directory, '--save', '',
     '--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0', ...more];
   const child = context.children.start('redis-server', args, path.join(directory, 'server.log'), directory);
   await until(() => isListening(port), 'redis-server is listening', START_MS_MAX);

@@ -11,6 +11,7 @@ import { Results } from '../../../scripts/bench/results/samples.js';
 import type { Sample } from '../../../scripts/bench/results/samples.js';
 import { figuresOf, checkTargets, TARGET_ROW_SETS, TARGETS } from '../../../scripts/bench/results/targets.js';
 import type { Verdict } from '../../../scripts/bench/results/targets.js';
+import { ycsbFiguresOf, ycsbTables } from '../../../scripts/bench/results/ycsb-figures.js';
 
 function sample(perSecond: number, more: Partial<Sample> = {}): Sample {
   const figures = {
@@ -76,7 +77,9 @@ describe('a target', () => {
     for (const { id } of TARGET_ROW_SETS.flat()) results.add(id, 0, sample(1000));
     for (const setup of SETUPS)
       for (const program of PROGRAM_NAMES) results.add(`${setup}.${program}`, 0, sample(1000));
-    const figures = { ...figuresOf(results), ...programFiguresOf(results) };
+    for (const id of ['sdk.ycsb-b.fast', 'sdk.ycsb-b.slow', 'sdk.ycsb-c.fast'])
+      results.add(id, 0, sample(1000, { reads: { p50Ms: 1, p99Ms: 2 } }));
+    const figures = { ...figuresOf(results), ...programFiguresOf(results), ...ycsbFiguresOf(results) };
     const missing = TARGETS.filter(({ figure }) => !(figure in figures)).map(({ figure }) => figure);
     expect(missing).toEqual([
       'fill.written',
@@ -173,4 +176,20 @@ describe('the table of rows', () => {
       ]),
     ).toBe('a    bb\nccc  d   e');
   });
+});
+
+it('the ycsb suite pairs its ratios by round, and shows reads and writes apart', () => {
+  const results = new Results();
+  const add = (id: string, round: number, perSecond: number, readMs: number, more = {}): void =>
+    results.add(id, round, sample(perSecond, { reads: { p50Ms: readMs, p99Ms: 9 }, ...more }));
+  const writes = { p50Ms: 12, p99Ms: 30 };
+  add('sdk.ycsb-c.fast', 0, 1000, 1);
+  add('sdk.ycsb-c.fast', 1, 3000, 1);
+  add('sdk.ycsb-b.fast', 0, 600, 2, { writes });
+  add('sdk.ycsb-b.slow', 0, 200, 3, { writes });
+  const figures = ycsbFiguresOf(results);
+  expect(figures).toMatchObject({ 'sdk.ycsb-b/ycsb-c': 0.6, 'sdk.ycsb-b.slow.read-p50/fast': 1.5 });
+  const [fast, slow] = ycsbTables(figures).split('Slow disk');
+  expect(fast).toContain('| C: only reads | Quorate, SDK | 2,000 | 1.00 | 9.00 |  |  |');
+  expect(slow).toContain('| B: 5% writes | Quorate, SDK | 200 | 3.00 | 9.00 | 12.00 | 30.00 |');
 });
