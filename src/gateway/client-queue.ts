@@ -96,8 +96,8 @@ export class ClientQueue {
   /** The newest request's index in the table of pending commands, or -1. The table maintains it. */
   newestIndex = -1;
   /**
-   * A number that is sent with the client's commands. While a command waits for a lock, the leader keeps later commands
-   * with the same number behind it. Clients may share a number. It is 0 until the first command is sent.
+   * A number that is sent with the client's commands. While a command waits for a lock or for memory, the leader keeps
+   * later commands with the same number behind it. Clients may share a number. It is 0 until the first command is sent.
    */
   id = 0;
   /** See `SHARED_QUEUE`. It must be set before the first command is sent. */
@@ -151,8 +151,7 @@ export class ClientQueue {
     const ordered = this.orderedOf(shard);
     if (!isInLog(flags) && ordered === 0) return flags;
     const inLog = isWrite ? flags : withFlag(flags, CommandFlag.readInLog);
-    if (this.readsOf(shard) > 0) return withFlag(inLog, CommandFlag.afterReads);
-    return isWrite && ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
+    return this.readsOf(shard) > 0 ? withFlag(inLog, CommandFlag.afterReads) : inLog;
   }
 
   add(shard: GroupId, isOrdered: boolean): void {

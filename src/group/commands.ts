@@ -26,17 +26,20 @@ export const CommandFlag = {
   /** The connection has reads pending on the shard, and this command must not be applied until they are answered. */
   afterReads: 0x20,
   /**
-   * Marks a write whose connection has nothing else pending on the shard. If the write needs no memory, it may overtake
-   * writes that are waiting for memory.
-   */
-  alone: 0x40,
-  /**
    * Marks a blocking command whose client hasn't been woken, and so goes after the clients that wait for its keys. Its
    * result may be `KvError.othersWaiting` (gateway/blocking/waiters-first.ts).
    */
   newPop: 0x80,
 } as const;
 export type CommandFlag = (typeof CommandFlag)[keyof typeof CommandFlag];
+
+/**
+ * A *queue ID* identifies a command's client. While a command waits for a lock or for memory, the leader keeps the later
+ * commands with the same ID behind it. This ID is for commands that need no order, such as the leader's own.
+ */
+export const NO_QUEUE = 0;
+/** For restores and erasures. A restore's flush must not pass the waiting writes of an earlier attempt. */
+export const ADMIN_QUEUE = 1;
 
 /**
  * This bit of a queue ID marks a connection that unrelated callers share, and whose client retries a command for a locked

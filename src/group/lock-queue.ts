@@ -46,7 +46,7 @@ import {
   type ShardTransactions,
 } from '../kv/index.js';
 import { EntryKind } from '../raft/index.js';
-import { CommandFlag, SHARED_QUEUE, withFlag, type CommandSink } from './commands.js';
+import { CommandFlag, NO_QUEUE, SHARED_QUEUE, withFlag, type CommandSink } from './commands.js';
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
@@ -72,7 +72,6 @@ const SEAL_WAITS_FOR_MS = 2 * LOCK_WAIT_MS_MAX;
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
 
-const NO_QUEUE = 0;
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
 const WHOLE_SHARD: LockSet = { locks: [], isWholeShard: true, isRead: false };
 const LOCKED = Uint8Array.of(Tag.error, KvError.locked);
@@ -82,7 +81,13 @@ const SEND_AGAIN = Uint8Array.of(Tag.int, 0, 0, 0, 0, 0, 0, 0, 0);
 const footprint = new Footprint();
 
 /** Passes a command to the log or to the read queue, depending on its flags. */
-export type PassCommand = (command: Uint8Array, sink: CommandSink, token: number, flags: number) => void;
+export type PassCommand = (
+  command: Uint8Array,
+  sink: CommandSink,
+  token: number,
+  flags: number,
+  queueId: number,
+) => void;
 
 /** A command that is waiting for a lock, or whose result the queue must inspect. */
 class QueuedCommand implements CommandSink {
@@ -330,15 +335,15 @@ export class LockQueue {
   private send(queued: QueuedCommand): void {
     const { command, token, queueId, isPrepare } = queued;
     if (!isPrepare && !(queued.isUncertain && this.mayHaveLocks))
-      return this.pass(command, queued.sink, token, queued.flags);
+      return this.pass(command, queued.sink, token, queued.flags, queueId);
     assert(!this.inFlight.has(queued), 'a command left the lock queue twice');
     this.inFlight.add(queued);
     if (isPrepare) this.claimed.add(queued.claim);
     else if (queueId !== NO_QUEUE) this.backlogs.set(queueId, 0);
     // The read queue keeps reads in order only if they have the same sink (the object that receives the result). This
     // command's sink is now its `QueuedCommand` instead of its connection. The command therefore goes through the log,
-    // with flags that keep it after earlier reads and after writes that are waiting for memory.
-    this.pass(command, queued, token, withFlag(CommandFlag.readInLog, CommandFlag.afterReads));
+    // with a flag that keeps it after earlier reads.
+    this.pass(command, queued, token, withFlag(CommandFlag.readInLog, CommandFlag.afterReads), queueId);
   }
 
   /** Returns true if the command was requeued because it hit a lock on a key that it didn't declare. */

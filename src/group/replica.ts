@@ -40,7 +40,15 @@ import type {
 import type { CheckpointMeta, CheckpointPointer } from '../storage/index.js';
 import { ApplyBatching } from './apply-batching.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
-import { CommandFlag, hasFlag, isInLog, withFlag, type CommandSink, type WriteGate } from './commands.js';
+import {
+  CommandFlag,
+  hasFlag,
+  isInLog,
+  NO_QUEUE,
+  withFlag,
+  type CommandSink,
+  type WriteGate,
+} from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
 import type { HostServices } from './host-services.js';
 import { LogClock } from './log-clock.js';
@@ -216,13 +224,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       },
       options.appliedIndex,
     );
-    this.locks = new LockQueue(this, host, (command, sink, token, flags) => {
-      if (isInLog(flags)) this.addWrite(command, 0, command.length, sink, token, flags);
+    this.locks = new LockQueue(this, host, (command, sink, token, flags, queueId) => {
+      if (isInLog(flags)) this.addWrite(command, 0, command.length, sink, token, flags, queueId);
       else this.addRead(command, 0, command.length, sink, token, flags, false);
     });
     this.applyBatching = new ApplyBatching(this.raft);
     this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
-      this.submitWrite(command.buffer, 0, command.length, this.redelivery, 0, CommandFlag.alone),
+      this.submitWrite(command.buffer, 0, command.length, this.redelivery, 0),
     );
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
     this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));
@@ -385,9 +393,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /**
    * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Of
-   * the `flags` (commands.ts), only `afterReads` and `alone` are used. `queueId` identifies the connection, or is 0 for
-   * none. Commands with the same queue id stay in order if one of them has to wait for a lock. A large command
-   * (`isLarge`) must not be modified afterward.
+   * the `flags` (commands.ts), only `afterReads` is used. For `queueId`, see `NO_QUEUE`. A large command (`isLarge`)
+   * must not be modified afterward.
    */
   submitWrite(
     command: Uint8Array,
@@ -396,7 +403,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags = 0,
-    queueId = 0,
+    queueId = NO_QUEUE,
   ): void {
     const { gate } = this;
     if (gate !== null && gate.isNeededFor(command, start, end, queueId))
@@ -418,7 +425,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const isQueued =
       locks.isNeededFor(command[start] as number) &&
       locks.take(command, start, end, sink, token, withFlag(flags, CommandFlag.write), queueId);
-    if (!isQueued) this.addWrite(command, start, end, sink, token, flags);
+    if (!isQueued) this.addWrite(command, start, end, sink, token, flags, queueId);
   }
 
   private addWrite(
@@ -428,11 +435,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags: number,
+    queueId: number,
   ): void {
     const barrier = hasFlag(flags, CommandFlag.afterReads) ? this.reads.barrier : 0;
-    const isAlone = hasFlag(flags, CommandFlag.alone);
     if (this.group !== META_GROUP && maySetExpiry(command[start] as number)) this.logClock.hasNewWrite = true;
-    this.writes.addWrite(command, start, end, barrier, sink, token, isAlone);
+    this.writes.addWrite(command, start, end, barrier, sink, token, queueId);
     this.host.onWriteSubmitted(this);
   }
 
@@ -449,7 +456,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     token: number,
     flags = 0,
     isWitnessed = false,
-    queueId = 0,
+    queueId = NO_QUEUE,
   ): void {
     const { locks } = this;
     if (
@@ -744,8 +751,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       isApplyBehind: () => this.applier.hasEntries,
       batchesMax: () => this.batchesInFlightMax,
       takeWriteSteps: () => memory.takeWriteSteps(),
-      submit: (command, sink) =>
-        this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),
+      submit: (command, sink) => this.submitWrite(command.buffer, 0, command.length, sink, 0),
       endEntry: () => this.writes.endEntry(),
     });
   }

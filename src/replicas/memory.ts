@@ -27,7 +27,7 @@ import {
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
-import { NO_REPLY, CommandFlag, type Replica, type Machine } from '../group/index.js';
+import { NO_REPLY, type Replica, type Machine } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeSetBudget, type Rule, type Kv } from '../kv/index.js';
 import { SHARED_ARENAS, type EvictionPolicy } from '../store/index.js';
@@ -300,7 +300,7 @@ export class Memory {
     this.pending.set(group, nowMs + RETRY_MS);
     this.w.reset();
     encodeSetBudget(this.w, share);
-    replica.submitWrite(this.w.buffer, 0, this.w.length, NO_REPLY, 0, CommandFlag.alone);
+    replica.submitWrite(this.w.buffer, 0, this.w.length, NO_REPLY, 0);
   }
 
   private sendAccessStats(nowMs: MonoMs): void {

@@ -5,7 +5,7 @@
  * crash can't leave a shard blocked in the middle of a slot migration.
  */
 import { ByteWriter } from '../base/index.js';
-import { CommandFlag, type CommandSink, type Replica } from '../group/index.js';
+import { type CommandSink, type Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeSetOwnership } from '../protocol/index.js';
 import { ownershipOf } from '../meta/index.js';
@@ -63,6 +63,6 @@ export class ShardOwnership {
       });
     const sink: CommandSink = { onResult: () => restFor(REST_MS), onRejected: () => restFor(RETRY_MS) };
     this.busy.add(replica);
-    replica.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone);
+    replica.submitWrite(command.buffer, 0, command.length, sink, 0);
   }
 }

@@ -21,7 +21,7 @@ import {
   type SlotRange,
 } from '../base/index.js';
 import type { ShardSettings } from '../coordinator/index.js';
-import { NO_REPLY, CommandFlag, type Replica } from '../group/index.js';
+import { NO_REPLY, type Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import {
   encodeRaiseVersion,
@@ -61,7 +61,7 @@ const HASH_TAG = /^[^{]*\{[^}]+\}/;
 function submitAlone(replica: Replica, encode: (w: ByteWriter) => void): void {
   const w = new ByteWriter(256);
   encode(w);
-  replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0, CommandFlag.alone);
+  replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0);
 }
 
 export interface PrefixRulesDeps {

@@ -4,7 +4,7 @@
 import { encodeRouteStatus } from '../../kv/index.js';
 import { Tag } from '../../protocol/index.js';
 import { ByteReader, ByteWriter, Consistency, reasonFromNumber, type ErrorReason } from '../../base/index.js';
-import { readFlags, type CommandSink, type Replica } from '../../group/index.js';
+import { ADMIN_QUEUE, readFlags, type CommandSink, type Replica } from '../../group/index.js';
 import type { ControlFailure, Timers } from '../../ports/index.js';
 
 const REJECTIONS: Partial<Record<ErrorReason, string>> = {
@@ -39,7 +39,7 @@ export function catchUp(
 }
 
 export function write(replica: Replica, command: ByteWriter, done: Done): void {
-  replica.submitWrite(command.buffer, 0, command.length, sinkFor(replica, done), 0);
+  replica.submitWrite(command.buffer, 0, command.length, sinkFor(replica, done), 0, 0, ADMIN_QUEUE);
 }
 
 function sinkFor({ group }: Replica, done: Done): CommandSink {

@@ -20,7 +20,14 @@
  * - No write is held for longer than `HOLD_MS_MAX`. A new pop waits only for a check of its keys, and for claims.
  */
 import { assert, copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../../base/index.js';
-import { CommandFlag, hasFlag, type CommandSink, type Replica, type WriteGate } from '../../group/index.js';
+import {
+  CommandFlag,
+  hasFlag,
+  NO_QUEUE,
+  type CommandSink,
+  type Replica,
+  type WriteGate,
+} from '../../group/index.js';
 import { commandOfCall } from '../../kv/index.js';
 import { KvError, Op, PartFlag, partFlagsOf, Tag } from '../../protocol/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
@@ -32,7 +39,6 @@ export const HOLD_MS_MAX = 250;
 /** If the held commands would exceed this size, all of them are released. */
 const HELD_BYTES_MAX = 8 * 1024 * 1024;
 const HELD_OVERHEAD_BYTES = 256;
-const NO_QUEUE = 0;
 const OTHERS_WAITING = Uint8Array.of(Tag.error, KvError.othersWaiting);
 
 /** The state of a shard's lines when a new pop arrived. */

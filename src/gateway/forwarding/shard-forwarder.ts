@@ -394,9 +394,9 @@ export class ShardForwarder {
 // A forwarded command's flags are sent in the bits above the hop count. The leader needs them because it can't see the
 // client's connection or that connection's other pending commands.
 //
-// Two bits have one meaning on a read, and another on a write (see `CommandFlag`).
+// One bit has one meaning on a read, and another on a write (see `CommandFlag`).
 
-const HopFlag = { quorum: 0x20, newPop: 0x20, readInLog: 0x40, alone: 0x40, afterReads: 0x80 } as const;
+const HopFlag = { quorum: 0x20, newPop: 0x20, readInLog: 0x40, afterReads: 0x80 } as const;
 const HOP_COUNT_MASK = 0x1f;
 
 /** Encodes a command's flags with a hop count of 1, for the first hop from the node that the client is connected to. */
@@ -406,7 +406,6 @@ export function encodeHops(flags: number): number {
     (consistencyOf(flags) === Consistency.quorum ? HopFlag.quorum : 0) |
     (hasFlag(flags, CommandFlag.readInLog) ? HopFlag.readInLog : 0) |
     (hasFlag(flags, CommandFlag.newPop) ? HopFlag.newPop : 0) |
-    (hasFlag(flags, CommandFlag.alone) ? HopFlag.alone : 0) |
     (hasFlag(flags, CommandFlag.afterReads) ? HopFlag.afterReads : 0)
   );
 }
@@ -419,9 +418,8 @@ export function hopCountOf(hops: number): number {
 export function decodeHops(hops: number, isWrite: boolean): number {
   const order = (hops & HopFlag.afterReads) !== 0 ? CommandFlag.afterReads : 0;
   if (isWrite) {
-    const isAlone = order === 0 && (hops & HopFlag.alone) !== 0;
     const newPop = (hops & HopFlag.newPop) !== 0 ? CommandFlag.newPop : 0;
-    return CommandFlag.write + order + newPop + (isAlone ? CommandFlag.alone : 0);
+    return CommandFlag.write + order + newPop;
   }
   const consistency = (hops & HopFlag.quorum) !== 0 ? Consistency.quorum : Consistency.linearizable;
   return consistency + order + ((hops & HopFlag.readInLog) !== 0 ? CommandFlag.readInLog : 0);

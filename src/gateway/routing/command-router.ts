@@ -13,6 +13,7 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import {
+  ADMIN_QUEUE,
   CommandFlag,
   hasFlag,
   isInLog,
@@ -69,7 +70,7 @@ export class CommandRouter {
   private readonly delaying = new Set<ShardRoute>();
   /** A cache, because each command looks up its route several times in a row. */
   private lastRoute: ShardRoute | null = null;
-  private lastQueueId = 0;
+  private lastQueueId = ADMIN_QUEUE;
   private isStepScheduled = false;
   private isStopped = false;
 
@@ -266,7 +267,7 @@ export class CommandRouter {
   }
 
   private nextQueueId(): number {
-    return (this.lastQueueId = (this.lastQueueId % (SHARED_QUEUE - 1)) + 1);
+    return (this.lastQueueId = Math.max(ADMIN_QUEUE + 1, (this.lastQueueId + 1) % SHARED_QUEUE));
   }
 
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
@@ -553,7 +554,7 @@ export class CommandRouter {
       mustWait ||= !table.has(pendingIndex, Mark.late);
       sessionWrites.wrapResolve(pendingIndex);
       const { buffer, length } = sessionWrites.wrapped;
-      this.send(route, pendingIndex, buffer, 0, length, CommandFlag.write + CommandFlag.alone);
+      this.send(route, pendingIndex, buffer, 0, length, CommandFlag.write);
     }
     return mustWait;
   }

@@ -27,10 +27,13 @@
  *   transfer of slots between shards (a slot migration) may have temporarily reduced the budgets. This wait lasts up to
  *   `LONG_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
  *
+ * A write for which nothing can free memory doesn't wait at all (`mayFreeMemory`).
+ *
  * Invariants:
- * - A connection's commands stay in order, so a waiting write blocks the commands after it.
- * - A command that needs no memory is never rejected here. If its connection has no other pending command, the command
- *   is marked `urgent` and overtakes the waiting commands of other connections.
+ * - A client's commands stay in order, so a waiting write blocks the later commands with its queue ID.
+ * - Writes that need memory get it in the order of their arrival. All other commands pass them (`mayPass`), and take
+ *   nothing that they wait for.
+ * - A command that needs no memory is never rejected here.
  * - The applied items plus this leader's in-flight writes stay within the budget. Overwrites may exceed it slightly
  *   (see `MemoryReservations.mayOverwrite`).
  */
@@ -47,10 +50,20 @@ import {
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import { encodeSetCeiling, growth, growthOf, limitGrowth, mayMoveValues, type Kv } from '../../kv/index.js';
+import {
+  encodeSetCeiling,
+  Footprint,
+  growth,
+  growthOf,
+  limitGrowth,
+  LockTable,
+  mayMoveValues,
+  type KeyHasher,
+  type Kv,
+} from '../../kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../store/index.js';
-import { Tag } from '../../protocol/index.js';
-import { NO_REPLY, type CommandSink } from '../commands.js';
+import { isWriteOp, Op, Tag } from '../../protocol/index.js';
+import { NO_QUEUE, NO_REPLY, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { Machine } from '../machine.js';
 import { pinnedBytesMax, shardBytesMax } from '../pinned-memory.js';
@@ -114,6 +127,8 @@ interface Growth {
 interface BatchGrowth extends Growth {
   /** The number of commands that may remove a value from its key without freeing its memory, such as a rename. */
   moves: number;
+  /** The number of commands other than reads. */
+  writes: number;
   /** Whether any command exceeds the whole budget by itself. Such a command's growth isn't counted. */
   hasTooLarge: boolean;
 }
@@ -138,6 +153,11 @@ export class WriteAdmission implements CommandSink {
   private waitsForCeiling = false;
   /** The last admission attempt delayed a write to slow its client down. */
   private isSlowed = false;
+  /**
+   * In the last admission attempt, the first waiting write would have lacked memory even without the writes in flight.
+   * Otherwise overwrites must wait too, because the memory that they reserve could keep it out forever.
+   */
+  private mayOverwritesPass = false;
   /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
   /** When a write was last rejected because memory was full. */
@@ -180,17 +200,6 @@ export class WriteAdmission implements CommandSink {
   /** Whether `admit` should be called again, to retry waiting writes or to evict. */
   get isDue(): boolean {
     return this.due;
-  }
-
-  /**
-   * Whether this command needs no memory and may therefore overtake commands that are waiting for memory. Always false
-   * for a shard without a budget or a ceiling, because commands don't wait there.
-   */
-  needsNoMemory(command: Uint8Array, start: number, end: number): boolean {
-    const { memory } = this;
-    if (memory === undefined) return false;
-    const isUnlimited = memory.budget.bytesMax === 0 && memory.budget.itemsMax === 0 && !this.hasCeiling;
-    return !isUnlimited && !growthOf(command, start, end);
   }
 
   /** Whether writes are waiting, or the shard is over budget and can evict items. */
@@ -251,6 +260,7 @@ export class WriteAdmission implements CommandSink {
    */
   admit(batches: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = this.waitsForCeiling = this.isSlowed = false;
+    this.mayOverwritesPass = false;
     const { memory } = this;
     if (memory === undefined) return batches;
     const { bytesMax, itemsMax } = memory.budget;
@@ -277,14 +287,7 @@ export class WriteAdmission implements CommandSink {
       this.replica.raft.wake(false);
       this.replica.markDirty();
     }
-    return this.waiting.some(({ batch }) => batch.urgent)
-      ? this.withUrgent([...admitted], stampMs)
-      : admitted;
-  }
-
-  private withUrgent(admitted: WriteBatch[], stampMs: number): WriteBatch[] {
-    this.waiting = this.waiting.filter((item) => this.takeUrgent(item, stampMs, admitted));
-    return admitted;
+    return this.waiting.length === 0 ? admitted : this.withPassing(admitted, stampMs);
   }
 
   private mustSlowDown(item: WaitingBatch, memory: Kv): boolean {
@@ -292,31 +295,6 @@ export class WriteAdmission implements CommandSink {
     if (excessBytes <= 0 || !this.isBudgetTemporary) return false;
     const delayMs = (SLOWDOWN_MS_MAX * excessBytes) / (SHARD_BYTES_MAX - UNCHECKED_BYTES_MAX);
     return this.host.clock.monoMs() - item.sinceMs < delayMs && growthLeft(item, memory).bytes > 0;
-  }
-
-  /** Moves a waiting batch's urgent commands to `admitted`. Returns false if the batch is then empty. */
-  private takeUrgent(item: WaitingBatch, stampMs: number, admitted: WriteBatch[]): boolean {
-    if (!item.batch.urgent) return true;
-    const { batch, next, offset } = item;
-    const isUrgent = new Set(batch.urgent);
-    const urgent: number[] = [];
-    const others: number[] = [];
-    for (let i = next; i < batch.count; i++) (isUrgent.has(i) ? urgent : others).push(i);
-    item.batch = { ...batch, urgent: null };
-    if (urgent.length === 0) return true;
-    const taken = pickBatch(batch, next, offset, batch.count, others);
-    item.batch = pickBatch(batch, next, offset, batch.count, urgent);
-    item.next = 0;
-    item.offset = ENTRY_HEADER_BYTES;
-    this.waitingCount -= taken.count;
-    this.waitingBytes -= taken.data.length - ENTRY_HEADER_BYTES;
-    const reservation = this.reservations.create();
-    for (let at = ENTRY_HEADER_BYTES; at < taken.data.length; at += 4 + readU32(taken.data, at))
-      this.reservations.noteCommand(reservation, taken.data, at + 4, at + 4 + readU32(taken.data, at));
-    admitted.push(withReservation(this.withCeiling(taken, stampMs, reservation), stampMs, reservation));
-    if (others.length > 0) return true;
-    this.waitingBytes -= ENTRY_HEADER_BYTES;
-    return false;
   }
 
   /** Releases a batch's reservation after the batch was applied or failed to be appended. */
@@ -393,6 +371,7 @@ export class WriteAdmission implements CommandSink {
     if (!left.hasTooLarge && this.fitsNow(left)) {
       reservations.add(reservation, left.bytes, left.items);
       reservations.addMoves(reservation, left.moves);
+      reservations.addInTurn(reservation, left.writes);
       this.waitsForCheckpoint = false;
       item.next = batch.count;
       item.offset = batch.data.length;
@@ -401,11 +380,15 @@ export class WriteAdmission implements CommandSink {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
       const verdict = growthIn(this.memory as Kv, batch.data, start, end) ? this.decide(item) : 'admitted';
-      if (verdict === 'waits') break;
+      if (verdict === 'waits') {
+        this.mayOverwritesPass = this.lacksMoreThanReserved(growth);
+        break;
+      }
       // A script (whose growth is only an estimate) may free memory, so it must be able to run when memory is full.
       if (verdict === 'admitted' || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
         reservations.noteCommand(reservation, batch.data, start, end);
+        if (isWriteOp(batch.data[start] as number)) reservations.addInTurn(reservation, 1);
       } else {
         (rejected ??= []).push(item.next);
         this.reject(batch, item.next, verdict, start, end);
@@ -499,12 +482,7 @@ export class WriteAdmission implements CommandSink {
     const isWaitOver = this.isWaitOver(sinceMs);
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
-    // A script runs even when memory is full, so it stops waiting once no eviction is in flight. Otherwise, with
-    // nothing to evict, every script that takes jobs from a full queue would wait for the whole timeout.
-    const isEvictionOver =
-      evictor === null ||
-      this.postponesEviction ||
-      (growth.isEstimate && reservations.evictionsInFlight === 0);
+    const isEvictionOver = isSettled ? !this.mayFreeMemory : evictor === null || this.postponesEviction;
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
     if (!fits) this.lackedAtMs = nowMs;
     if (this.mayPassWhileFull()) return 'admitted';
@@ -521,6 +499,29 @@ export class WriteAdmission implements CommandSink {
     if (isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0) return 'SHARD_FULL';
     // A budget also fails to grow without a coordinator, or while another shard has no leader.
     return this.hasNodeSpareMemory ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
+  }
+
+  /**
+   * Whether waiting may bring the memory that the write in `growth` lacks, other than through a larger budget. The
+   * evictor has just been asked for victims, so it has found none if no eviction is in flight.
+   */
+  private get mayFreeMemory(): boolean {
+    const { reservations } = this;
+    if ((this.memory as Kv).evictor === null || this.postponesEviction) return false;
+    if (reservations.evictionsInFlight > 0) return true;
+    // A script runs even when memory is full. If it waited, so would every script that takes jobs from a full queue.
+    if (growth.isEstimate) return false;
+    // The writes ahead of it may delete keys, or add evictable ones. Those that pass it don't count, because they may
+    // never end.
+    return reservations.writesInTurn > 0 || !this.lacksMoreThanReserved(growth);
+  }
+
+  /** Whether the growth wouldn't fit even if the writes in flight turned out to add nothing. */
+  private lacksMoreThanReserved({ bytes, items }: Growth): boolean {
+    const { reservations } = this;
+    return (
+      this.bytesToFree(bytes) > reservations.bytes || reservations.excessItems(items) > reservations.items
+    );
   }
 
   /** Whether a slot migration has temporarily reduced the budgets of all shards. */
@@ -548,11 +549,13 @@ export class WriteAdmission implements CommandSink {
    * the overwrite would then need the freed memory. The reservation keeps other writes from taking that memory.
    */
   private mayPassWhileFull(): boolean {
-    const memory = this.memory as Kv;
-    if (memory.mayWriteToDisk()) return true;
+    return (this.memory as Kv).mayWriteToDisk() || this.isHarmlessOverwrite();
+  }
+
+  private isHarmlessOverwrite(): boolean {
     const { reservations } = this;
     if (!this.isSettled || reservations.isPinnedExcess(0)) return false;
-    return reservations.mayOverwrite(growth.bytes) && memory.addsNothing();
+    return reservations.mayOverwrite(growth.bytes) && (this.memory as Kv).addsNothing();
   }
 
   private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
@@ -568,6 +571,56 @@ export class WriteAdmission implements CommandSink {
       start,
       end,
     );
+  }
+
+  // ---- commands that pass the waiting writes -------------------------------------------------------------------
+
+  /** Moves the commands that don't have to wait from the waiting batches to `admitted`. */
+  private withPassing(admitted: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
+    const { reservations } = this;
+    const line = new WaitingLine(this.replica.machine as KeyHasher);
+    for (const item of this.waiting) {
+      const { batch, next, offset } = item;
+      const reservation = reservations.create();
+      const passing: number[] = [];
+      const staying: number[] = [];
+      for (let i = next, end = offset; i < batch.count; i++) {
+        const start = end + 4;
+        end = start + readU32(batch.data, end);
+        const queueId = batch.queueIds[i] as number;
+        if (line.hasQueue(queueId) || !this.mayPass(batch.data, start, end, line)) {
+          line.add(queueId, batch.data, start, end);
+          staying.push(i);
+          continue;
+        }
+        reservations.add(reservation, growth.bytes, growth.items);
+        reservations.noteCommand(reservation, batch.data, start, end);
+        passing.push(i);
+      }
+      if (passing.length === 0) continue;
+      const taken = pickBatch(batch, next, offset, batch.count, staying);
+      item.batch = pickBatch(batch, next, offset, batch.count, passing);
+      item.next = 0;
+      item.offset = ENTRY_HEADER_BYTES;
+      this.waitingCount -= taken.count;
+      this.waitingBytes -= taken.data.length - ENTRY_HEADER_BYTES;
+      const ready = withReservation(this.withCeiling(taken, stampMs, reservation), stampMs, reservation);
+      admitted = appended(admitted, ready);
+      if (staying.length > 0) continue;
+      // The next write may be one that doesn't have to wait.
+      if (item === this.waiting[0]) this.wake();
+      this.waiting = this.waiting.filter((other) => other !== item);
+      this.waitingBytes -= ENTRY_HEADER_BYTES;
+    }
+    return admitted;
+  }
+
+  /** Whether the command may pass other clients' commands. If so, `growth` is what it has to reserve. */
+  private mayPass(bytes: Uint8Array, start: number, end: number, line: WaitingLine): boolean {
+    if (growthIn(this.memory as Kv, bytes, start, end))
+      return this.mayOverwritesPass && !this.ceiling.isCritical && this.isHarmlessOverwrite();
+    // The waiting commands have left the lock queue. If one of their keys were locked now, they would fail.
+    return bytes[start] !== Op.prepare || !line.usesKeysOf(bytes, start, end);
   }
 
   // ---- evictions -----------------------------------------------------------------------------------------------
@@ -588,9 +641,14 @@ export class WriteAdmission implements CommandSink {
     const items = reservations.excessItems(wanted.items);
     if ((bytes === 0 && items === 0) || evictor === null || !this.isSettled) return;
     if (this.replica.machine.isPaused === true || this.postponesEviction) return;
-    let freedBytes = bytes > 0 ? evictor.choose(bytes, EVICT_COUNT_MAX, victims) : 0;
-    const missing = Math.min(EVICT_COUNT_MAX, items) - victims.length;
-    if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);
+    let freedBytes = 0;
+    // A write fails if there are no victims. The first try skips those that were chosen for entries that got lost.
+    const triesMax = wanted.items > 0 && reservations.evictionsInFlight === 0 ? 2 : 1;
+    for (let tries = 0; tries < triesMax && victims.length === 0; tries++) {
+      if (bytes > 0) freedBytes += evictor.choose(bytes, EVICT_COUNT_MAX, victims);
+      const missing = Math.min(EVICT_COUNT_MAX, items) - victims.length;
+      if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);
+    }
     reservations.addFreed(reservation, freedBytes, victims.length);
     this.evictsForCount = bytes === 0;
   }
@@ -615,14 +673,47 @@ export class WriteAdmission implements CommandSink {
   }
 }
 
+const footprint = new Footprint();
+
+/** The commands that keep waiting, up to the one that `withPassing` is looking at. */
+class WaitingLine {
+  private readonly queueIds = new Set<number>();
+  /** The commands whose keys aren't in `keys` yet. They are read only if a `prepare` asks. */
+  private readonly unread: { readonly bytes: Uint8Array; readonly start: number; readonly end: number }[] =
+    [];
+  private readonly keys = new LockTable();
+
+  constructor(private readonly hasher: KeyHasher) {}
+
+  add(queueId: number, bytes: Uint8Array, start: number, end: number): void {
+    if (queueId !== NO_QUEUE) this.queueIds.add(queueId);
+    this.unread.push({ bytes, start, end });
+  }
+
+  hasQueue(queueId: number): boolean {
+    return this.queueIds.has(queueId);
+  }
+
+  usesKeysOf(bytes: Uint8Array, start: number, end: number): boolean {
+    for (const each of this.unread.splice(0)) this.keys.add(this.keysOf(each.bytes, each.start, each.end));
+    return this.keys.blocks(this.keysOf(bytes, start, end));
+  }
+
+  private keysOf(bytes: Uint8Array, start: number, end: number): Footprint {
+    const keys = footprint.read(this.hasher, bytes, start, end);
+    keys.isWholeShard ||= keys.isUncertain;
+    return keys;
+  }
+}
+
 const EMPTY_BATCH: WriteBatch = {
   data: new Uint8Array(ENTRY_HEADER_BYTES),
   count: 0,
   sinks: [],
   tokens: [],
+  queueIds: [],
   readBarrier: 0,
   reads: 0,
-  urgent: null,
   reservation: null,
 };
 
@@ -641,7 +732,7 @@ function isTooLarge(budget: BudgetLimits): boolean {
 
 /** Returns the total growth of the batch's waiting commands. */
 function growthLeft({ batch, next, offset }: WaitingBatch, memory: Kv): BatchGrowth {
-  const sum = { bytes: 0, items: 0, moves: 0, hasTooLarge: false };
+  const sum = { bytes: 0, items: 0, moves: 0, writes: 0, hasTooLarge: false };
   for (let i = next, from = offset; i < batch.count; i++) {
     const end = from + 4 + readU32(batch.data, from);
     if (growthIn(memory, batch.data, from + 4, end) && isTooLarge(memory.budget)) {
@@ -651,6 +742,7 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: Kv): BatchGro
       sum.items += growth.items;
     }
     if (mayMoveValues(batch.data, from + 4, end)) sum.moves++;
+    if (isWriteOp(batch.data[from + 4] as number)) sum.writes++;
     from = end;
   }
   return sum;
@@ -668,12 +760,15 @@ const OVERWRITE_SHARE = 1 / 16;
  */
 class MemoryReservations {
   private leadership = 0;
-  private bytes = 0;
-  private items = 0;
+  /** What the writes in flight may add. */
+  bytes = 0;
+  items = 0;
   private freedBytes = 0;
   private freedItems = 0;
   private moves = 0;
   evictionsInFlight = 0;
+  /** See `MemoryReservation.writesInTurn`. */
+  writesInTurn = 0;
 
   constructor(private readonly machine: Machine) {}
 
@@ -681,11 +776,19 @@ class MemoryReservations {
   restart(): void {
     this.leadership++;
     this.bytes = this.items = this.freedBytes = this.freedItems = 0;
-    this.evictionsInFlight = this.moves = 0;
+    this.evictionsInFlight = this.moves = this.writesInTurn = 0;
   }
 
   create(): MemoryReservation {
-    return { leadership: this.leadership, bytes: 0, items: 0, freedBytes: 0, freedItems: 0, moves: 0 };
+    return {
+      leadership: this.leadership,
+      bytes: 0,
+      items: 0,
+      freedBytes: 0,
+      freedItems: 0,
+      moves: 0,
+      writesInTurn: 0,
+    };
   }
 
   add(reservation: MemoryReservation, bytes: number, items: number): void {
@@ -705,6 +808,11 @@ class MemoryReservations {
     this.moves += moves;
   }
 
+  addInTurn(reservation: MemoryReservation, writes: number): void {
+    reservation.writesInTurn += writes;
+    this.writesInTurn += writes;
+  }
+
   addFreed(reservation: MemoryReservation, bytes: number, items: number): void {
     reservation.freedBytes += bytes;
     reservation.freedItems += items;
@@ -721,6 +829,7 @@ class MemoryReservations {
     this.freedBytes -= reservation.freedBytes;
     this.freedItems -= reservation.freedItems;
     this.moves -= reservation.moves;
+    this.writesInTurn -= reservation.writesInTurn;
     if (reservation.freedItems > 0) this.evictionsInFlight--;
     return true;
   }

@@ -25,7 +25,7 @@ import {
 } from '../../base/index.js';
 import { hasTag, isWriteOp, putError } from '../../protocol/index.js';
 import { versionErrorOf } from '../../kv/index.js';
-import type { CommandSink } from '../commands.js';
+import { NO_QUEUE, type CommandSink } from '../commands.js';
 
 /** How much memory a proposed batch will add when it is applied, and how much it will free. */
 export interface MemoryReservation {
@@ -44,6 +44,8 @@ export interface MemoryReservation {
    * write to its old key can't count on reusing that memory.
    */
   moves: number;
+  /** The number of writes that were admitted in their turn, and not by passing a write that waits. */
+  writesInTurn: number;
 }
 
 /**
@@ -69,6 +71,8 @@ export interface WriteBatch {
   readonly count: number;
   readonly sinks: readonly CommandSink[];
   readonly tokens: readonly number[];
+  /** Each command's queue ID (see `NO_QUEUE`). */
+  readonly queueIds: readonly number[];
   /**
    * Reads are batched too, and each read batch has an id (`ReadQueue.barrier`). This write batch must not be applied
    * until the read batches up to this id are answered, because those reads were sent earlier on the same connections.
@@ -78,11 +82,6 @@ export interface WriteBatch {
    * How many of the commands are reads. They go through the log because their connection has earlier writes pending.
    */
   readonly reads: number;
-  /**
-   * The positions of the urgent commands, in ascending order, or null if there are none. They may overtake commands
-   * that are waiting for memory (see write-admission.ts).
-   */
-  readonly urgent: readonly number[] | null;
   /**
    * The memory that admission control reserved for the batch. Null before admission, and if the shard has no budget.
    */
@@ -94,9 +93,9 @@ export class WriteBatchBuilder {
   private readonly slab = new Slab();
   private sinks: CommandSink[] = [];
   private tokens: number[] = [];
+  private queueIds: number[] = [];
   private readBarrier = 0;
   private reads = 0;
-  private urgent: number[] | null = null;
   count = 0;
 
   constructor() {
@@ -121,13 +120,13 @@ export class WriteBatchBuilder {
     readBarrier: number,
     sink: CommandSink,
     token: number,
-    isUrgent = false,
+    queueId = NO_QUEUE,
   ): void {
     if (!isWriteOp(command[start] as number)) this.reads++;
-    if (isUrgent) (this.urgent ??= []).push(this.count);
     appendCommand(this.writer, command, start, end);
     this.sinks.push(sink);
     this.tokens.push(token);
+    this.queueIds.push(queueId);
     if (readBarrier > this.readBarrier) this.readBarrier = readBarrier;
     this.count++;
   }
@@ -143,18 +142,18 @@ export class WriteBatchBuilder {
       count: this.count,
       sinks: this.sinks,
       tokens: this.tokens,
+      queueIds: this.queueIds,
       readBarrier: this.readBarrier,
       reads: this.reads,
-      urgent: this.urgent,
       reservation: null,
     };
     this.writer.reset();
     beginEntry(this.writer);
     this.sinks = [];
     this.tokens = [];
+    this.queueIds = [];
     this.readBarrier = 0;
     this.reads = 0;
-    this.urgent = null;
     this.count = 0;
     return batch;
   }
@@ -166,7 +165,7 @@ export class WriteBatchBuilder {
  */
 export function largeBatchOf(
   command: Uint8Array,
-  fields: Pick<WriteBatch, 'sinks' | 'tokens' | 'readBarrier' | 'urgent'>,
+  fields: Pick<WriteBatch, 'sinks' | 'tokens' | 'queueIds' | 'readBarrier'>,
   timestampMs: number,
   buffers: LargeBuffers,
   user: BufferUser,
@@ -184,9 +183,9 @@ export function largeBatchOf(
   const data = buffers
     .prepare(end + WALL_OFFSET_BYTES_MAX, { isWanted: () => user.isWanted(), onReady }, command, commandAt)
     .bytes.subarray(HEADROOM_BYTES, end);
-  const { sinks, tokens, readBarrier, urgent } = fields;
+  const { sinks, tokens, queueIds, readBarrier } = fields;
   const reads = isWriteOp(command[0] as number) ? 0 : 1;
-  return { data, count: 1, sinks, tokens, readBarrier, reads, urgent, reservation: null };
+  return { data, count: 1, sinks, tokens, queueIds, readBarrier, reads, reservation: null };
 }
 
 /** Returns the data of `largeBatchOf` with more bytes before and after it. Returns null for any other batch. */
@@ -208,7 +207,7 @@ export function dataWithWallOffset(batch: WriteBatch, offset: WallOffset): Uint8
 
 /**
  * Returns a new batch with the commands at positions [first, last), except those in `skipped` (in ascending order).
- * Command `first` starts at offset `at` in `batch.data`. The new batch keeps the timestamp and has no urgent commands.
+ * Command `first` starts at offset `at` in `batch.data`. The new batch keeps the timestamp.
  */
 export function pickBatch(
   batch: WriteBatch,
@@ -218,11 +217,12 @@ export function pickBatch(
   skipped: readonly number[] | null = null,
 ): WriteBatch {
   const isAll = first === 0 && last === batch.count && (skipped?.length ?? 0) === 0;
-  if (isAll && isLarge(batch.data.length)) return { ...batch, urgent: null, reservation: null };
+  if (isAll && isLarge(batch.data.length)) return { ...batch, reservation: null };
   const w = new ByteWriter(ENTRY_HEADER_BYTES + batch.data.length - at);
   beginEntry(w);
   const sinks: CommandSink[] = [];
   const tokens: number[] = [];
+  const queueIds: number[] = [];
   let reads = 0;
   let nextSkipped = 0;
   for (let i = first; i < last; i++) {
@@ -236,6 +236,7 @@ export function pickBatch(
     appendCommand(w, batch.data, start, end);
     sinks.push(batch.sinks[i] as CommandSink);
     tokens.push(batch.tokens[i] as number);
+    queueIds.push(batch.queueIds[i] as number);
     if (!isWriteOp(batch.data[start] as number)) reads++;
   }
   finishEntry(w, entryStampMs(batch.data), sinks.length);
@@ -245,9 +246,9 @@ export function pickBatch(
     count: sinks.length,
     sinks,
     tokens,
+    queueIds,
     readBarrier,
     reads,
-    urgent: null,
     reservation: null,
   };
 }
@@ -263,8 +264,8 @@ export function withReservation(
 ): WriteBatch {
   stampEntry(batch.data, stampMs);
   // A spread's shape wouldn't survive an idle period (see `keepShape`).
-  const { data, count, sinks, tokens, readBarrier, reads, urgent } = batch;
-  return { data, count, sinks, tokens, readBarrier, reads, urgent, reservation };
+  const { data, count, sinks, tokens, queueIds, readBarrier, reads } = batch;
+  return { data, count, sinks, tokens, queueIds, readBarrier, reads, reservation };
 }
 
 /** Like `withReservation`, but also prepends a command. */
@@ -287,9 +288,9 @@ export function withLeadingCommand(
     count: batch.count + 1,
     sinks: [sink, ...batch.sinks],
     tokens: [0, ...batch.tokens],
+    queueIds: [NO_QUEUE, ...batch.queueIds],
     readBarrier: batch.readBarrier,
     reads: batch.reads,
-    urgent: batch.urgent,
     reservation,
   };
 }

@@ -138,12 +138,11 @@ export class WriteQueue {
     readBarrier: number,
     sink: CommandSink,
     token: number,
-    isAlone: boolean,
+    queueId: number,
   ): void {
     if (!this.open.fits(end - start)) this.seal();
-    const isUrgent = isAlone && this.admission.needsNoMemory(command, start, end);
-    if (!isLarge(end - start)) return this.open.add(command, start, end, readBarrier, sink, token, isUrgent);
-    const fields = { sinks: [sink], tokens: [token], readBarrier, urgent: isUrgent ? [0] : null };
+    if (!isLarge(end - start)) return this.open.add(command, start, end, readBarrier, sink, token, queueId);
+    const fields = { sinks: [sink], tokens: [token], queueIds: [queueId], readBarrier };
     this.addLarge(command.subarray(start, end), fields);
   }
 

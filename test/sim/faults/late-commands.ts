@@ -4,7 +4,6 @@
  * to the leaders.
  */
 import { ByteReader, equalBytes, META_GROUP, type GroupId, type Prng } from '../../../src/base/index.js';
-import { CommandFlag } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { Op } from '../../../src/protocol/index.js';
 import { encodeSlotMigrationStep, openSlotMigration } from '../../../src/meta/index.js';
@@ -73,7 +72,7 @@ export function submitTo(
     if (life === null) continue;
     const { clusterNode } = life.node as unknown as { readonly clusterNode: { readonly host: Host } };
     loop.schedule(life.owner, 0, () =>
-      clusterNode.host.replica(group)?.submitWrite(command, 0, command.length, IGNORE, 0, CommandFlag.alone),
+      clusterNode.host.replica(group)?.submitWrite(command, 0, command.length, IGNORE, 0),
     );
   }
 }

@@ -19,6 +19,7 @@ import { SUBSCRIBER_MUTANTS } from './subscriber-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
 import { TRANSACTION_MUTANTS } from './transaction-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
+import { WAIT_MUTANTS } from './wait-mutants.js';
 import { WATCH_MUTANTS } from './watch-mutants.js';
 import { WITNESS_MUTANTS } from './witness-mutants.js';
 import { WORK_MUTANTS } from './work-mutants.js';
@@ -43,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TIER_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...UPGRADE_MUTANTS,
+  ...WAIT_MUTANTS,
   ...WATCH_MUTANTS,
   ...WITNESS_MUTANTS,
   ...WORK_MUTANTS,

@@ -26,6 +26,7 @@ import {
   STEPS,
   TransactionWorld,
 } from './transaction-world.js';
+import { WAIT_SCENARIOS } from './wait-scenarios.js';
 
 const INCREMENT_ALL = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end";
 /** The script needs an extra round, in which the primary shard also holds locks. */
@@ -382,4 +383,5 @@ export const TRANSACTION_SCENARIOS = {
   memoryFull: (seed: number) => finishDespite(seed, 'rule:k*', 'max-memory=1kb evict=never'),
   oppositeOrders,
   readsAfterCommit,
+  ...WAIT_SCENARIOS,
 } as const;

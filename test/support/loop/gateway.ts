@@ -43,7 +43,6 @@ export interface Handed {
   readonly kind: 'write' | 'read';
   readonly afterReads: boolean;
   readonly isRead: boolean;
-  readonly isAlone: boolean;
   readonly sink: CommandSink;
   readonly token: number;
   /** The flags of a read that bypasses the log, or 0 for any other command. */
@@ -106,7 +105,6 @@ export class FakeReplica {
       kind,
       afterReads: hasFlag(flags, CommandFlag.afterReads),
       isRead: !hasFlag(flags, CommandFlag.write),
-      isAlone: hasFlag(flags, CommandFlag.alone),
       sink,
       token,
       readFlags: kind === 'read' ? readFlags(consistencyOf(flags), maxStalenessMsOf(flags)) : 0,

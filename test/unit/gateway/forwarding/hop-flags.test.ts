@@ -6,9 +6,8 @@ import { decodeHops, encodeHops, hopCountOf } from '../../../../src/gateway/forw
 
 test.each([
   ['a write', CommandFlag.write],
-  ['a write that is alone', CommandFlag.write + CommandFlag.alone],
   ['a write that follows reads', CommandFlag.write + CommandFlag.afterReads],
-  ['a new pop', CommandFlag.write + CommandFlag.alone + CommandFlag.newPop],
+  ['a new pop', CommandFlag.write + CommandFlag.newPop],
   ['a read in the log', CommandFlag.readInLog],
   ['a read in the log that follows reads', CommandFlag.readInLog + CommandFlag.afterReads],
   ['a read', Consistency.linearizable],

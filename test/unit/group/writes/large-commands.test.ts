@@ -80,7 +80,7 @@ test('E114 a command that is rejected during its copy is returned whole, and is 
 test('E114 an eviction and the wall clock are added to the entry in place', () => {
   const sink = new RecordingSink();
   const due: (() => void)[] = [];
-  const fields = { sinks: [sink], tokens: [1], readBarrier: 0, urgent: null };
+  const fields = { sinks: [sink], tokens: [1], queueIds: [0], readBarrier: 0 };
   const batch = largeBatchOf(LARGE, fields, 1000, new LargeBuffers((run) => due.push(run)), {
     isWanted: () => true,
     onReady: vi.fn(),
@@ -88,7 +88,15 @@ test('E114 an eviction and the wall clock are added to the entry in place', () =
   while (due.length > 0) due.shift()?.();
   const evict = new ByteWriter();
   evict.bytes(new Uint8Array(8200).fill(7));
-  const reservation = { leadership: 0, bytes: 0, items: 0, freedBytes: 0, freedItems: 0, moves: 0 };
+  const reservation = {
+    leadership: 0,
+    bytes: 0,
+    items: 0,
+    freedBytes: 0,
+    freedItems: 0,
+    moves: 0,
+    writesInTurn: 0,
+  };
   const picked = pickBatch(batch, 0, ENTRY_HEADER_BYTES);
   const data = dataWithWallOffset(withLeadingCommand(picked, evict, sink, 2000, reservation), {
     ...NO_WALL_OFFSET,

@@ -2,10 +2,10 @@
  * Writes under a memory budget: which are proposed, which wait and which are rejected. Evictions must precede the
  * writes that need them.
  */
-import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
 import { encodeSetBudget, MARKER_LEASE_MS } from '../../../../src/kv/index.js';
+import { NO_QUEUE } from '../../../../src/group/index.js';
 import { isCall, MarkerAction, Op } from '../../../../src/protocol/index.js';
 import { EntryKind } from '../../../../src/raft/index.js';
 import type { EvictionPolicy } from '../../../../src/store/index.js';
@@ -51,12 +51,12 @@ class Shard {
   budget(bytesMax: number, itemsMax = 0): void {
     const w = new ByteWriter();
     encodeSetBudget(w, { version: ++this.version, bytesMax, itemsMax });
-    this.write(0, w.take());
+    this.write(0, w.take(), NO_QUEUE);
   }
 
-  write(token: number, command: Uint8Array): void {
+  write(token: number, command: Uint8Array, queueId = 1): void {
     this.sink.quiet = true;
-    this.t.replica.submitWrite(command, 0, command.length, this.sink, token);
+    this.t.replica.submitWrite(command, 0, command.length, this.sink, token, 0, queueId);
     this.sink.quiet = false;
   }
 
@@ -243,7 +243,7 @@ describe('an overwrite in a full shard', () => {
 });
 
 describe('a write that does not fit', () => {
-  it('waits, along with all later commands, and proceeds once memory is free', () => {
+  it('waits, along with its client’s later commands, and proceeds once memory is free', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
     // These writes aren't applied yet, so there are no eviction candidates, and the next write waits.
     for (const [token, name] of ['aa', 'bb', 'cc', 'dd'].entries()) shard.set(token, name);
@@ -302,6 +302,19 @@ describe('a write that does not fit', () => {
     shard.set(3, 'zz');
     shard.settle();
     expect(shard.told()).toEqual(['3: ok']);
+  });
+
+  it('E432 fails immediately if nothing can be evicted, unless a write ahead of it may free memory', () => {
+    const shard = new Shard(2 * ITEM_BYTES, 'volatile');
+    shard.fill(2);
+    shard.set(1, 'zz');
+    shard.settle();
+    expect(shard.told()).toEqual(['1: rejected OUT_OF_MEMORY']);
+    shard.write(2, delCommand(key(0)));
+    shard.set(3, 'zz');
+    shard.set(4, 'zy');
+    shard.settle();
+    expect(shard.told()).toEqual(['2: 1', '3: ok', '4: rejected OUT_OF_MEMORY']);
   });
 
   it('E340 waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
@@ -461,7 +474,7 @@ describe('a shard without a budget', () => {
   });
 });
 
-describe('a command that needs no memory and is its connection’s only pending command', () => {
+describe('another client’s command that needs no memory', () => {
   /** A shard whose leader may not evict yet, so writes that need memory wait. */
   function waitingShard(): Shard {
     const shard = new Shard(2 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
@@ -470,15 +483,15 @@ describe('a command that needs no memory and is its connection’s only pending 
     return shard;
   }
 
-  function writeAlone(shard: Shard, token: number, command: Uint8Array): void {
-    shard.t.replica.submitWrite(command, 0, command.length, shard.sink, token, CommandFlag.alone);
+  function writeAsOther(shard: Shard, token: number, command: Uint8Array): void {
+    shard.write(token, command, 2);
   }
 
   it('overtakes waiting writes, in a batch of such commands', () => {
     const shard = waitingShard();
     expect(shard.ops(2).flat()).toEqual(['set', 'set']);
-    writeAlone(shard, 4, delCommand('aa'));
-    writeAlone(shard, 5, delCommand('bb'));
+    writeAsOther(shard, 4, delCommand('aa'));
+    writeAsOther(shard, 5, delCommand('bb'));
     shard.t.turn();
     expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del', 'del']);
     for (let i = 0; i < 4; i++) shard.settle();
@@ -486,13 +499,47 @@ describe('a command that needs no memory and is its connection’s only pending 
     expect(shard.t.replica.hasClientWork).toBe(false);
   });
 
+  it('E430 passes as soon as its own client has no write waiting', () => {
+    const shard = new Shard(2 * ITEM_BYTES, 'none');
+    shard.t.replica.setSpareMemory(true, false);
+    shard.fill(2);
+    shard.write(1, setCommand('xx', VALUE), 2);
+    shard.set(2, 'yy', VALUE + VALUE);
+    shard.write(3, getCommand('xx'), 2);
+    shard.write(4, getCommand('yy'));
+    shard.tickFor(100);
+    expect(shard.told()).toEqual([]);
+    shard.budget(3 * ITEM_BYTES);
+    shard.tickFor(100);
+    expect(shard.told().slice(1)).toEqual(['1: ok', `3: "${VALUE}"`]);
+  });
+
+  it('E431 may be an overwrite, until overwrites are all that keeps the waiting write out', () => {
+    const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1, 2, 3]);
+    shard.t.replica.setSpareMemory(true, false);
+    shard.fill(2);
+    shard.set(1, 'zz');
+    /** Each overwrite arrives while the one before it is in flight. */
+    const overwriteFor = (rounds: number): string[] => {
+      for (let i = 0; i < rounds; i++) {
+        writeAsOther(shard, 2, setCommand(key(0), VALUE));
+        shard.t.acknowledge();
+        shard.t.settle();
+      }
+      return shard.told();
+    };
+    expect(new Set(overwriteFor(5))).toEqual(new Set(['2: ok']));
+    shard.budget(3 * ITEM_BYTES);
+    expect(overwriteFor(5)).toContain('1: ok');
+  });
+
   it('is split out of a mixed batch, whose other commands keep their order', () => {
     const shard = waitingShard();
     shard.set(4, 'ee');
-    writeAlone(shard, 5, delCommand('aa'));
+    writeAsOther(shard, 5, delCommand('aa'));
     shard.write(6, delCommand('bb'));
     shard.write(7, getCommand('cc'));
-    writeAlone(shard, 8, delCommand('xx'));
+    writeAsOther(shard, 8, delCommand('xx'));
     shard.t.turn();
     expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del', 'del']);
     for (let i = 0; i < 6; i++) shard.settle();
@@ -506,7 +553,7 @@ describe('a command that needs no memory and is its connection’s only pending 
     shard.set(0, 'aa');
     shard.set(1, 'bb');
     shard.set(2, 'cc');
-    writeAlone(shard, 3, delCommand('aa'));
+    writeAsOther(shard, 3, delCommand('aa'));
     shard.t.turn();
     expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del']);
     shard.t.world.run(ADMISSION_WAIT_MS);
