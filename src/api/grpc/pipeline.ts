@@ -45,7 +45,15 @@ import {
   type UnorderedWindow,
   type Waiting,
 } from '../../gateway/port.js';
-import { beginCommand, hasSession, HeaderFlag, Op, putPrevious, SessionKind } from '../../protocol/index.js';
+import {
+  beginCommand,
+  hasSession,
+  HeaderFlag,
+  isWriteOp,
+  Op,
+  putPrevious,
+  SessionKind,
+} from '../../protocol/index.js';
 import { appendRequeue, encodeAcknowledge, REQUEUE_FOR_CLIENT } from '../../kv/index.js';
 import type { CallerOutput, MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import { StreamFlowControl, type StreamTurns, type TurnTaker } from '../stream-flow-control.js';
@@ -156,6 +164,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   /** The total size of the pending operations' commands. */
   private commandBytes = 0;
   private readonly blocking: PipelineBlocking;
+  /** The gateway's client for the reads with `Operation.independent`, which keeps them apart from the stream's writes. */
+  private independentReads: GatewayClient | null = null;
   private readonly order = new SessionOrder(() => this.deps.metrics.requeued());
   readonly wake = (): void => this.deps.turns.schedule(this);
   /**
@@ -523,8 +533,14 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       if (isInSession) request.withHome({ ...deps.sessionFields, shard });
       return this.window.submit(this.separateClient(), request, NO_SHARD);
     }
-    const client = order === Order.none ? this.separateClient() : this;
-    this.window.submit(client, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard), shard);
+    if (reader.shard === 0) request.toSlot(slot);
+    else request.toShard(shard);
+    if (order === Order.none) return this.window.submit(this.separateClient(), request, shard);
+    if (!reader.isIndependent || isWriteOp(scratch.buffer[0] as number))
+      return this.window.submit(this, request, shard);
+    this.independentReads ??= this.separateClient();
+    this.independentReads.queue.isShared ||= order === Order.strict;
+    this.window.submit(this.independentReads, request, shard, true);
   }
 
   /** A client that confirms its pops can safely continue on another node. */
@@ -611,14 +627,17 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   /**
-   * Returns a client for one unordered operation. In the stream's own queue, the operation would hold back all later
+   * Returns a client with a queue of its own. In the stream's queue, an unordered operation would hold back all later
    * ones until it finished. That would delay every caller of the SDK client, because they all share this stream.
    */
   private separateClient(): GatewayClient {
+    const { guard } = this;
     return {
       queue: new ClientQueue(),
       mayCrossShards: true,
-      linkOwner: this.linkOwner,
+      get linkOwner() {
+        return guard.login.principal.permissions.linkOwner;
+      },
       window: this.window,
       onWaiting: (token, why) => this.onWaiting(token, why),
       onResult: (token, bytes, start, end) => this.onResult(token, bytes, start, end),

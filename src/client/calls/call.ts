@@ -30,6 +30,7 @@ export class Call<T> implements ClientOperation {
   private reject: ((error: unknown) => void) | null = null;
   database = 0;
   otherKeys = NO_KEYS;
+  listsAllKeys = false;
   value: Uint8Array = EMPTY_BYTES;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;
   expiryMs = 0;

@@ -213,7 +213,9 @@ export class CollectionKey<T> {
   private callOf(command: CollectionCommand<unknown>, usualOptions: readonly string[]): Call<DecodedReply> {
     checkOptions(command.options, [...usualOptions, ...(command.ownOptions ?? [])]);
     const [name, ...args] = command.words();
-    return knownCall(this.key, name, args.map(encodeArgument));
+    const call = knownCall(this.key, name, args.map(encodeArgument));
+    call.listsAllKeys = true;
+    return call;
   }
 }
 

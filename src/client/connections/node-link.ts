@@ -206,7 +206,7 @@ export class NodeLink {
   /**
    * Adds an operation to the message that `flush` sends. `leftMs` is the time until its deadline. `sequence` and
    * `lowestPending` apply only to a write in a session (see `RequestHeader` in cache.proto). See
-   * `PipelineRequestWriter.inShard` for `shard` and `isResolve`.
+   * `PipelineRequestWriter.inShard` for `shard`, `isResolve` and `isIndependent`.
    */
   add(
     inFlight: InFlight,
@@ -220,6 +220,7 @@ export class NodeLink {
     shard = 0,
     isResolve = false,
     order: Order = Order.strict,
+    isIndependent = false,
   ): void {
     const bytes = operationBytes(operation);
     if (this.batchCount > 0 && (order !== this.header.order || !this.fits(operation, bytes, leftMs, session)))
@@ -239,7 +240,7 @@ export class NodeLink {
       this.writer.begin(this.header);
     }
     if (session !== null) this.writer.inSession(sequence, lowestPending);
-    this.writer.inShard(shard, isResolve);
+    this.writer.inShard(shard, isResolve, isIndependent);
     writeOperation(this.writer, id, operation);
     this.batchCount++;
     this.batchBytes += bytes;

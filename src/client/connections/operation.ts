@@ -54,6 +54,8 @@ export interface ClientOperation {
   readonly database?: number;
   /** Its keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
+  /** Set for a transaction or a `call` that is known to use no keys but `key` and `otherKeys`. */
+  readonly listsAllKeys?: boolean;
   /** The value to write. For a transaction, a scan or a `call` (any Redis command), this is the encoded message. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
@@ -112,6 +114,11 @@ export function isReplicaRead(operation: ClientOperation): boolean {
 
 export function isOnAllKeys({ kind }: ClientOperation): boolean {
   return kind === OperationKind.clear || kind === OperationKind.scan;
+}
+
+/** Whether the operation may use keys that it doesn't list, as a script or a clear does. */
+export function hasUnknownKeys({ kind, listsAllKeys }: ClientOperation): boolean {
+  return isShardKind(kind) && listsAllKeys !== true;
 }
 
 /** The keys on which the operation keeps its place in the call order. */

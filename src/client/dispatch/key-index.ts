@@ -3,8 +3,8 @@
  * writes are *superseded*, because a later operation on their key has completed or may have taken effect. If a superseded
  * write is rejected, it must not be retried, because it would then take effect after that later operation.
  *
- * No lookup is needed while all operations are in their shards' streams and are answered in order, as they almost always
- * are. So new operations are kept in a plain list, and their keys are hashed only when a lookup needs them.
+ * No lookup is needed while a client only reads or only writes, and its operations are answered in order. So new operations
+ * are kept in a plain list, and their keys are hashed only when a lookup needs them.
  */
 import { equalBytes } from '../../base/index.js';
 
@@ -16,6 +16,9 @@ export interface IndexedOperations {
   keysOf(pendingIndex: number): readonly Uint8Array[];
   isWrite(pendingIndex: number): boolean;
 }
+
+/** What an operation is to a later one on its key. One that is `ahead` runs first in any case, and so do those before it. */
+export type Relation = 'awaited' | 'ahead' | 'unrelated';
 
 /** One key of one operation. Keys with the same 32-bit hash share a list. */
 class KeyUse {
@@ -112,6 +115,28 @@ export class KeyIndex {
       let other = use.isWrite ? use.before : use.earlierWrite();
       for (; other !== null; other = other.isWrite ? null : other.before)
         if (other.pendingIndex !== pendingIndex && matches(other.pendingIndex)) return other.pendingIndex;
+    }
+    return NONE;
+  }
+
+  /** Whether an earlier write shares a key with this operation. */
+  followsWrite(pendingIndex: number): boolean {
+    for (const use of this.usesOf(pendingIndex)) if (use.earlierWrite() !== null) return true;
+    return false;
+  }
+
+  /**
+   * Returns an earlier operation that shares a key with this one and that it has to wait for, or -1. Reads count too. On each
+   * key, it looks only at the closest operation that isn't `unrelated`.
+   */
+  findClosest(pendingIndex: number, relationOf: (earlier: number, later: number) => Relation): number {
+    for (const use of this.usesOf(pendingIndex)) {
+      for (let other = use.before; other !== null; other = other.before) {
+        const relation =
+          other.pendingIndex === pendingIndex ? 'unrelated' : relationOf(other.pendingIndex, pendingIndex);
+        if (relation === 'awaited') return other.pendingIndex;
+        if (relation === 'ahead') break;
+      }
     }
     return NONE;
   }

@@ -8,7 +8,7 @@
 import { assert, QuorateError, type MonoMs } from '../../base/index.js';
 import { isRead, orderedKeysOf, type ClientOperation } from '../connections/operation.js';
 import type { ClientSession } from './client-session.js';
-import { KeyIndex, type IndexedOperations } from './key-index.js';
+import { KeyIndex, type IndexedOperations, type Relation } from './key-index.js';
 
 const CAPACITY_MIN = 8192;
 /** A table with a larger capacity than this shrinks when its last operation is removed. */
@@ -234,6 +234,16 @@ export class OperationTable {
   /** See `KeyIndex.findEarlier`. */
   findEarlierOnKeys(pendingIndex: number, matches: (earlier: number) => boolean): number {
     return this.keys.findEarlier(pendingIndex, matches);
+  }
+
+  /** Whether an earlier write to one of the operation's keys is pending. */
+  followsWrite(pendingIndex: number): boolean {
+    return this.keys.followsWrite(pendingIndex);
+  }
+
+  /** See `KeyIndex.findClosest`. */
+  findClosestOnKeys(pendingIndex: number, relationOf: (earlier: number, later: number) => Relation): number {
+    return this.keys.findClosest(pendingIndex, relationOf);
   }
 
   /** Whether a later operation on the same key has completed or may have taken effect. */

@@ -44,7 +44,7 @@ import {
   type OperationBatch,
   type PendingLimits,
 } from './operation-table.js';
-import { isUnordered, Lane, ShardQueues, type ShardQueue } from './shard-queues.js';
+import { isIndependent, isUnordered, Lane, ShardQueues, type ShardQueue } from './shard-queues.js';
 
 /** How long a rejected operation waits before it is retried. */
 const RETRY_BACKOFF = new Backoff(10, 500);
@@ -428,6 +428,7 @@ export class RequestDispatcher {
       queue.lane !== Lane.replica && shard !== NO_SHARD ? shard : 0,
       table.isInDoubt(pendingIndex),
       isUnordered(queue) ? Order.none : Order.strict,
+      isIndependent(queue),
     );
   }
 

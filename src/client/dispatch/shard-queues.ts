@@ -8,10 +8,13 @@
  * - After a failure, the queue waits until it has nothing in flight. It looks up the outcome of each write that is *in
  *   doubt*, because its response was lost. It then sends the operations that haven't run again, in order and with new
  *   sequence numbers. After they complete, it continues with the operations that were never sent.
+ * - A read is *independent* if no pending write may change its result. It goes in another queue, and the node doesn't order it
+ *   with the stream's writes (docs/decisions/0178-independent-reads.md). So the two queues wait for each other's earlier
+ *   operations on the same key.
  * - An operation with keys in several shards goes in another queue. So does one that is rejected for a lock or for memory,
  *   which *steps aside*.
- * - An operation is *held* until the earlier operations on its keys have ended, or are ahead of it in the same stream. Two
- *   reads don't wait for each other, and operations on other keys pass it.
+ * - An operation is *held* until the earlier operations on its keys have ended, or are ahead of it in the same stream. Operations
+ *   on other keys pass it. A read doesn't wait for another read that spans shards or has stepped aside.
  * - A write is *superseded*, and isn't retried, if a later operation on its key has completed or may have taken effect.
  *   That happens without a session, or after an error that the shard stores. A transaction counts as an operation on all
  *   of its keys, and a clear as an operation on every key.
@@ -40,6 +43,7 @@ import { DEADLINE_MS_DEFAULT } from '../client-options.js';
 import {
   clusterWasReplaced,
   dependsOnCluster,
+  hasUnknownKeys,
   isOnAllKeys,
   isOutcome,
   isRead,
@@ -56,6 +60,7 @@ import {
 import { NO_SHARD } from '../connections/routing.js';
 import { InFlight } from '../connections/send-windows.js';
 import { ClientSessions, type ClientSession } from './client-session.js';
+import type { Relation } from './key-index.js';
 import {
   createList,
   NO_INDEX,
@@ -69,12 +74,13 @@ import {
 const WHOLE_ATTEMPT_MS = 2500;
 
 /**
- * A shard's queues. Only the main one is ordered.
+ * A shard's queues. `main` has the writes, and the reads that depend on them.
+ * - `reads` has the independent reads, in order.
  * - `replica` has the reads that any replica can serve.
  * - `aside` has the operations that have stepped aside.
  * - `across` has the operations with keys in several shards whose first key is in this one, which stores their replies.
  */
-export const Lane = { main: 0, replica: 1, aside: 2, across: 3 } as const;
+export const Lane = { main: 0, replica: 1, aside: 2, across: 3, reads: 4 } as const;
 export type Lane = (typeof Lane)[keyof typeof Lane];
 
 /** Pending operations, in lists that are each in call order. `Stream` is the type of the stream that carries them. */
@@ -92,6 +98,8 @@ export class ShardQueue<Stream> {
   readonly mayStepAside = new Set<ClientOperation>();
   /** What `sent` takes of the queue's send window. */
   readonly inFlight = new InFlight();
+  /** The number of its writes with unknown keys. No read is independent of those in its shard's main queue. */
+  unknownWrites = 0;
   /** The number of writes in `sent`, and their session. */
   sentWrites = 0;
   session: ClientSession | null = null;
@@ -135,7 +143,21 @@ export class ShardQueue<Stream> {
 
 /** Whether each of the queue's operations is sent and retried regardless of the others. */
 export function isUnordered({ lane }: ShardQueue<unknown>): boolean {
-  return lane >= Lane.aside;
+  return lane === Lane.aside || lane === Lane.across;
+}
+
+/** Whether the node may run the queue's operations before the stream's earlier writes. */
+export function isIndependent({ lane }: ShardQueue<unknown>): boolean {
+  return lane === Lane.reads || lane === Lane.replica;
+}
+
+/** Whether the queue keeps its operations in call order, together with the shard's other such queue. */
+function isInLine({ lane }: ShardQueue<unknown>): boolean {
+  return lane === Lane.main || lane === Lane.reads;
+}
+
+function isEmpty<Stream>(queue: ShardQueue<Stream>): boolean {
+  return queue.fresh.count + queue.rejected.count + queue.sent.count + queue.held.count === 0;
 }
 
 /** Whether the queue has something to send. */
@@ -161,7 +183,9 @@ export class ShardQueues<Stream> {
   private barriers: number[] = [];
   /** The first barrier, or Infinity if there is none. Operations with a higher number must wait. */
   private sendableUpTo = Infinity;
-  /** The pending operations that have ever been held or unordered. While there are none, no key has to be looked up. */
+  /** The number of pending writes. */
+  private writeCount = 0;
+  /** The pending operations that have ever been held or unordered. While there are none, `holds` has nothing to find. */
   private readonly outOfLine = new Set<number>();
   /** Those of them that have been held. */
   private readonly onceHeld = new Set<number>();
@@ -182,22 +206,30 @@ export class ShardQueues<Stream> {
 
   /** Adds a newly called operation, and returns its index in the table. */
   add(operation: ClientOperation, deadline: MonoMs, batch: OperationBatch | null): number {
-    const queue = this.queueFor(operation, isReplicaRead(operation) ? Lane.replica : Lane.main);
-    const pendingIndex = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
-    this.table.insert(queue.fresh, pendingIndex);
+    const { table } = this;
+    let queue = this.queueFor(operation, isReplicaRead(operation) ? Lane.replica : Lane.main);
+    const pendingIndex = table.add(operation, queue.index, deadline, operationBytes(operation), batch);
+    if (!isRead(operation)) {
+      this.writeCount++;
+      if (hasUnknownKeys(operation)) queue.unknownWrites++;
+    } else if (queue.lane === Lane.main && queue.unknownWrites === 0 && !hasUnknownKeys(operation)) {
+      if (this.writeCount === 0 || !table.followsWrite(pendingIndex)) queue = this.laneOf(queue, Lane.reads);
+      table.setQueue(pendingIndex, queue.index);
+    }
+    table.insert(queue.fresh, pendingIndex);
     if (isUnordered(queue)) this.outOfLine.add(pendingIndex);
     this.markReady(queue);
     return pendingIndex;
   }
 
-  /** An operation for the main queue goes to `Lane.across` if it has keys in other shards. */
+  /** An operation that would be in line goes to `Lane.across` if it has keys in other shards. */
   private queueFor(operation: ClientOperation, lane: Lane): ShardQueue<Stream> {
     const { key, database = 0, otherKeys = NO_KEYS } = operation;
     const main = this.mainQueueOf(database, key);
-    if (lane !== Lane.main) return this.laneOf(main, lane);
-    for (const other of otherKeys)
-      if (this.mainQueueOf(database, other) !== main) return this.laneOf(main, Lane.across);
-    return main;
+    if (lane === Lane.main || lane === Lane.reads)
+      for (const other of otherKeys)
+        if (this.mainQueueOf(database, other) !== main) return this.laneOf(main, Lane.across);
+    return lane === Lane.main ? main : this.laneOf(main, lane);
   }
 
   private mainQueueOf(database: number, key: Uint8Array): ShardQueue<Stream> {
@@ -320,9 +352,9 @@ export class ShardQueues<Stream> {
       this.leaveSession(pendingIndex, queue);
       mayStepAside &&= !isOnAllKeys(operation);
       if (table.rejectionOf(pendingIndex)?.code === 'SEVERAL_SHARDS')
-        this.move(pendingIndex, this.laneOf(queue, Lane.across), Place.fresh);
+        this.move(pendingIndex, this.laneOf(queue.main, Lane.across), Place.fresh);
       else if (mayStepAside && queue.mayStepAside.has(operation) && this.isFirstOnKeys(pendingIndex))
-        this.move(pendingIndex, this.laneOf(queue, Lane.aside), Place.fresh);
+        this.move(pendingIndex, this.laneOf(queue.main, Lane.aside), Place.fresh);
     }
     queue.mayStepAside.clear();
   }
@@ -344,6 +376,15 @@ export class ShardQueues<Stream> {
       if (this.isRemapDue && isOnAllKeys(operation)) return NO_INDEX;
       if (scriptTrials.size > 0 && scriptTrials.has(hashBytes(operation.key))) return NO_INDEX;
       if (this.outOfLine.size > 0 && this.holds(pendingIndex, queue)) continue;
+      const earlier = this.findAwaitedInLine(pendingIndex, queue);
+      if (earlier !== NO_INDEX) {
+        if (queue.lane === Lane.reads) this.hold(pendingIndex, queue, earlier);
+        // That read waits for one in the main queue, and stopping for it would cost the writes a whole commit.
+        else if (table.placeOf(earlier) === Place.held) this.move(earlier, queue, Place.fresh);
+        // Later writes wait too, so that they stay in order. The read takes one round trip, or steps aside.
+        else return NO_INDEX;
+        continue;
+      }
       const isBarrier = table.numberOf(pendingIndex) === this.sendableUpTo;
       return isBarrier && this.queues.some(this.isBeforeBarrier) ? NO_INDEX : pendingIndex;
     }
@@ -351,18 +392,54 @@ export class ShardQueues<Stream> {
 
   /** Holds the operation if it would otherwise overtake an earlier one. */
   private holds(pendingIndex: number, queue: ShardQueue<Stream>): boolean {
-    const { table, waiters } = this;
+    const { table } = this;
+    // `findAwaitedInLine` takes care of the independent reads.
     const isAhead = (other: number): boolean =>
-      !isUnordered(queue) && table.queueOf(other) === queue.index && table.placeOf(other) === Place.sent;
+      !isUnordered(queue) &&
+      (this.queueOf(other) === queue.others[Lane.reads] ||
+        (table.queueOf(other) === queue.index && table.placeOf(other) === Place.sent));
     const earlier = isOnAllKeys(table.operation(pendingIndex))
       ? this.findPassed(queue, table.numberOf(pendingIndex))
       : table.findEarlierOnKeys(pendingIndex, (other) => !isAhead(other));
-    if (earlier === NO_INDEX) return false;
+    if (earlier !== NO_INDEX) this.hold(pendingIndex, queue, earlier);
+    return earlier !== NO_INDEX;
+  }
+
+  private hold(pendingIndex: number, queue: ShardQueue<Stream>, earlier: number): void {
+    const { waiters } = this;
     waiters.set(earlier, (waiters.get(earlier) ?? new Set<number>()).add(pendingIndex));
     this.onceHeld.add(pendingIndex);
     this.move(pendingIndex, queue, Place.held);
-    return true;
   }
+
+  /**
+   * The node doesn't order a shard's main queue with its independent reads. Returns an earlier operation in the other one that
+   * this operation could overtake, or `NO_INDEX`. A write would show its value to an earlier read, and a read could return an
+   * older value than an earlier read that is still in the log.
+   */
+  private findAwaitedInLine(pendingIndex: number, queue: ShardQueue<Stream>): number {
+    const { table } = this;
+    const { main } = queue;
+    const reads = main.others[Lane.reads];
+    // An operation that is sent again has already waited.
+    if (reads === undefined || !isInLine(queue) || table.placeOf(pendingIndex) !== Place.fresh)
+      return NO_INDEX;
+    if (queue === main ? isEmpty(reads) : isEmpty(main) && reads.held.count === 0) return NO_INDEX;
+    if (!hasUnknownKeys(table.operation(pendingIndex)))
+      return table.findClosestOnKeys(pendingIndex, this.relationOf);
+    const number = table.numberOf(pendingIndex);
+    const lists = [reads.held, reads.fresh, reads.rejected, reads.sent];
+    return lists.find((list) => hasEarlier(table, list, number))?.first ?? NO_INDEX;
+  }
+
+  private readonly relationOf = (earlier: number, later: number): Relation => {
+    const first = this.queueOf(earlier);
+    const second = this.queueOf(later);
+    if (first.main !== second.main || !isInLine(first)) return 'unrelated';
+    if (first !== second) return 'awaited';
+    if (this.table.placeOf(earlier) !== Place.held) return 'ahead';
+    return second.lane === Lane.reads ? 'awaited' : 'unrelated';
+  };
 
   wasHeld(pendingIndex: number): boolean {
     return this.onceHeld.has(pendingIndex);
@@ -517,6 +594,8 @@ export class ShardQueues<Stream> {
       this.markSuperseded(pendingIndex, queue);
     if (place === Place.sent) this.removeSent(pendingIndex, queue, operation);
     else table.remove(listOf(queue, place), pendingIndex);
+    if (!isRead(operation)) this.writeCount--;
+    this.onLeaving(queue, operation);
     if (this.outOfLine.size > 0 && this.outOfLine.delete(pendingIndex)) this.onceHeld.delete(pendingIndex);
     if (this.waiters.size > 0) this.wakeWaitersOf(pendingIndex);
     if (queue.isLosingKeys) this.markReady(queue);
@@ -558,12 +637,11 @@ export class ShardQueues<Stream> {
     if (!isUnknown && this.givesUp(pendingIndex, reason, now)) return error;
     table.setRejection(pendingIndex, doubt ?? error);
     if (!isUnknown && isUnordered(queue)) this.leaveSession(pendingIndex, queue);
-    if (queue.lane === Lane.main) {
-      if (!isUnknown && concernsOperation(reason)) queue.mayStepAside.add(table.operation(pendingIndex));
-      // Reads don't wait for memory. If one has passed the write, that write is superseded.
-      if (session !== null && !isLackOfMemory(reason))
-        queue.firstMissed = Math.min(queue.firstMissed, table.numberOf(pendingIndex));
-    }
+    if (isInLine(queue) && !isUnknown && concernsOperation(reason))
+      queue.mayStepAside.add(table.operation(pendingIndex));
+    // Reads don't wait for memory. If one has passed the write, that write is superseded.
+    if (queue.lane === Lane.main && session !== null && !isLackOfMemory(reason))
+      queue.firstMissed = Math.min(queue.firstMissed, table.numberOf(pendingIndex));
     // A read that the replica is too old for goes to the leader as a new operation. As a retry it would stop the leader's
     // queue for a round trip, and a stream of such reads would starve the shard's writes. During a clear it is a retry,
     // or a rejected clear and the read could wait for each other.
@@ -665,7 +743,17 @@ export class ShardQueues<Stream> {
     table.setQueue(pendingIndex, to.index);
     table.insert(listOf(to, place), pendingIndex);
     if (place === Place.held || isUnordered(to)) this.outOfLine.add(pendingIndex);
-    if (to !== from) this.markReady(to);
+    if (to === from) return;
+    const operation = table.operation(pendingIndex);
+    this.onLeaving(from, operation);
+    if (!isRead(operation) && hasUnknownKeys(operation)) to.unknownWrites++;
+    this.markReady(to);
+  }
+
+  private onLeaving(queue: ShardQueue<Stream>, operation: ClientOperation): void {
+    if (!isRead(operation) && hasUnknownKeys(operation)) queue.unknownWrites--;
+    // The main queue may have stopped for this read.
+    if (queue.lane === Lane.reads && queue.main.fresh.count > 0) this.markReady(queue.main);
   }
 
   /** A copy, so the lists may change while it is used. */

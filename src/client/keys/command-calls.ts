@@ -31,7 +31,7 @@ import {
   KEY_BYTES_MAX,
   type Key,
 } from '../keys-and-values.js';
-import { keyIndexesOf } from './command-keys.js';
+import { keyIndexesOf, listsAllKeys } from './command-keys.js';
 import { READ_COMMANDS } from './read-commands.js';
 
 /** A string is sent as UTF-8, and a number as decimal text. */
@@ -108,7 +108,7 @@ export class CommandCalls {
     const send = (indexes: readonly number[]): Promise<DecodedReply | number> =>
       this.deps.runner.run('call', whole, () => {
         const [key = EMPTY_BYTES, ...otherKeys] = indexes.map((at) => args[at] ?? EMPTY_BYTES);
-        return Object.assign(commandCall(key, body, isRead), { otherKeys });
+        return Object.assign(commandCall(key, body, isRead), { otherKeys, listsAllKeys: listsAllKeys(name) });
       });
 
     const blocking = blockingCommandOf(command, args);

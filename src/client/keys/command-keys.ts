@@ -3,6 +3,7 @@
  * compares this file with the server's registry.
  */
 import { wordOf } from '../blocking/blocking-commands.js';
+import { READ_COMMANDS } from './read-commands.js';
 
 /** Returns the keys' indexes in the arguments, which don't include the command's name. */
 type FindKeys = (args: readonly Uint8Array[]) => number[];
@@ -53,4 +54,28 @@ const BY_NAME = new Map(
 /** Returns the keys' indexes, or null if the command's only key is its first argument, or the command is unknown. */
 export function keyIndexesOf(name: string, args: readonly Uint8Array[]): number[] | null {
   return BY_NAME.get(name)?.flatMap((find) => find(args)) ?? null;
+}
+
+/** A script may use keys that it doesn't declare, and the patterns of SORT_RO name other keys. */
+const USE_OTHER_KEYS: ReadonlySet<string> = new Set(['eval', 'eval_ro', 'fcall', 'fcall_ro', 'sort_ro']);
+
+/** The writes whose only key is their first argument. */
+const ONE_KEY_WRITES: ReadonlySet<string> = new Set(
+  `append bitfield decr decrby delex delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat hgetdel
+  hgetex hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby incrbyfloat increx
+  linsert lpop lpush lpushx lrem lset ltrim move persist pexpire pexpireat pfadd psetex restore rpop rpush rpushx sadd
+  set setbit setex setnx setrange spop srem xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xidmprecord xnack
+  xsetid xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex zremrangebyrank zremrangebyscore`.split(
+    /\s+/,
+  ),
+);
+
+/**
+ * Whether a read of other keys than those in the command's arguments is independent of it. That is false for an unknown
+ * command, which a newer server may have.
+ */
+export function listsAllKeys(name: string): boolean {
+  return (
+    !USE_OTHER_KEYS.has(name) && (ONE_KEY_WRITES.has(name) || READ_COMMANDS.has(name) || BY_NAME.has(name))
+  );
 }

@@ -32,7 +32,7 @@ import {
   type ExpiryOptions,
   type ReadOptions,
 } from '../client-options.js';
-import { errorOf, writeOperation } from '../connections/operation.js';
+import { errorOf, hasUnknownKeys, writeOperation } from '../connections/operation.js';
 import { lossyTextOf, encodeCallKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
@@ -223,6 +223,7 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
     return { applied, results: results as ResultsOf<Steps> };
   });
   call.otherKeys = steps.map((step) => step.key).filter((other) => !equalBytes(other, key));
+  call.listsAllKeys = !steps.some(hasUnknownKeys);
   call.value = concatBytes([writer.finish(), TRANSACTION_COMPARISONS.encode({ comparisons })]);
   return call;
 }

@@ -54,6 +54,7 @@ export class PipelineRequestWriter {
   private lowestPending = 0;
   private shard = 0;
   private isResolve = false;
+  private isIndependent = false;
 
   /** The number of operations since `begin`. */
   get count(): number {
@@ -84,9 +85,10 @@ export class PipelineRequestWriter {
 
   /**
    * Sets the next operation's shard, or 0 for none. With `isResolve`, the operation isn't executed. It only asks for
-   * the outcome of an earlier attempt.
+   * the outcome of an earlier attempt. With `isIndependent`, a read isn't ordered with the stream's writes.
    */
-  inShard(shard: number, isResolve: boolean): void {
+  inShard(shard: number, isResolve: boolean, isIndependent = false): void {
+    this.isIndependent = isIndependent;
     this.shard = shard;
     this.isResolve = isResolve;
   }
@@ -207,7 +209,8 @@ export class PipelineRequestWriter {
       integerFieldBytes(this.sequence) +
       integerFieldBytes(this.lowestPending) +
       (this.shard === 0 ? 0 : LONG_TAG_BYTES + varintBytes(this.shard)) +
-      (this.isResolve ? LONG_TAG_BYTES + 1 : 0);
+      (this.isResolve ? LONG_TAG_BYTES + 1 : 0) +
+      (this.isIndependent ? LONG_TAG_BYTES + 1 : 0);
     w.reserve(1 + varintBytes(bytes) + bytes);
     const target = w.buffer;
     let at = w.length;
@@ -225,6 +228,8 @@ export class PipelineRequestWriter {
     if (this.shard !== 0)
       at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.shard), this.shard);
     if (this.isResolve) at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.resolve), 1);
+    if (this.isIndependent)
+      at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.independent), 1);
     this.inShard(0, false);
     this.sequence = 0;
     this.lowestPending = 0;
@@ -272,6 +277,7 @@ export class PipelineRequestReader implements ExpirySlots {
   lowestPending = 0;
   shard = 0;
   isResolve = false;
+  isIndependent = false;
 
   private readonly r = new WireReader();
 
@@ -318,6 +324,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.lowestPending = 0;
     this.shard = 0;
     this.isResolve = false;
+    this.isIndependent = false;
     this.clearKind(OperationKind.none);
     const outerEnd = r.enter();
     while (!r.atEnd) {
@@ -331,6 +338,7 @@ export class PipelineRequestReader implements ExpirySlots {
       else if (tag === OperationTag.lowestPending) this.lowestPending = r.uint64();
       else if (tag === OperationTag.shard) this.shard = r.uint32();
       else if (tag === OperationTag.resolve) this.isResolve = r.bool();
+      else if (tag === OperationTag.independent) this.isIndependent = r.bool();
       else {
         const field = tag >>> 3;
         const isKind = (field >= OperationKind.get && field <= OperationKind.persist) || isShardKind(field);

@@ -40,7 +40,7 @@ const SHORT_RESULT_BYTES_MAX = 1024;
 const IDLE_COMMAND_BYTES_MAX = 1024;
 const IDLE_REPLIES_MAX = 256;
 const IDLE_MS = 1000;
-/** Shards share this many lanes. */
+/** Shards share this many pairs of lanes. */
 const LANE_COUNT = 64;
 /** Reads to repeat hold back all of their client's requests, so they fail if their shard sends no result for this long. */
 const STALL_MS = 500;
@@ -229,14 +229,18 @@ export class UnorderedWindow<Long extends SliceEncoder> extends SharedWindow<Lon
     return this.toRepeatCount > 0;
   }
 
-  /** Submits a request. `shard` is the shard that it goes to, or negative if it isn't ordered with other requests. */
-  submit(client: GatewayClient, request: Request, shard: GroupId): void {
+  /**
+   * Submits a request. `shard` is the shard that it goes to, or negative if it isn't ordered with other requests. An independent
+   * read is ordered only with other such reads.
+   */
+  submit(client: GatewayClient, request: Request, shard: GroupId, isIndependent = false): void {
     const { bytes, start, end } = request;
     const isWrite = isWriteOp(bytes[start] as number);
     const writeKind = hasSession(bytes, start) ? Kind.stored : Kind.write;
     const reply = this.add(request.token, isWrite ? writeKind : Kind.read);
     reply.client = client;
-    const lane = (reply.lane = shard < 0 ? null : (this.lanes[shard % LANE_COUNT] ??= new Lane()));
+    const lane = (reply.lane =
+      shard < 0 ? null : (this.lanes[2 * (shard % LANE_COUNT) + Number(isIndependent)] ??= new Lane()));
     if (lane !== null) {
       assert(lane.toRepeat.length === 0, 'a request overtook a read to repeat');
       lane.pendingCount++;

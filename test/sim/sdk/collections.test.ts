@@ -215,8 +215,8 @@ test(
     await list.pushRight(['a']);
     await world.sleep(500);
     for (const machine of world.cluster.machines) world.cluster.pause(machine);
-    const calls = [list.size({ deadline: 100 }), list.pushRight(['b'], { deadline: 100 })];
-    expect(await Promise.all(calls.map(codeOf))).toEqual(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
+    const calls = [list.pushRight(['b'], { deadline: 100 }), list.size({ deadline: 100 })];
+    expect(await Promise.all(calls.map(codeOf))).toEqual(['OUTCOME_UNKNOWN', 'DEADLINE_EXCEEDED']);
     for (const machine of world.cluster.machines) world.cluster.resume(machine);
     world.killAllBut(1);
     await world.sleep(3000);

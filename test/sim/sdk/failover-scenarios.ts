@@ -21,6 +21,7 @@ import { splitting } from '../slot-migrations/requests.js';
 import { A, INCREMENT, NEAR_A, TransactionWorld } from '../transactions/transaction-world.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld, gate } from '../worlds/cache-world.js';
+import { ORDER_SCENARIOS } from './order-scenarios.js';
 
 /** Resolves once the fault has ended. */
 type Fault = (world: CacheWorld, cache: CacheClient, round: number) => Promise<void>;
@@ -119,6 +120,18 @@ export const WORK = {
       expected.push('INVALID_ARGUMENT', 'INVALID_ARGUMENT');
     }
     assert.deepEqual(await Promise.all(calls), expected);
+  },
+  // A read that is called before a write of its key is independent, so it isn't sent with that write.
+  'reads before writes': async (cache, round) => {
+    const calls = ['b', '{b}near', 'a'].flatMap((key) => [
+      cache.get(key).then((count) => count ?? 0),
+      cache.increment(key),
+      cache.get(key),
+    ]);
+    assert.deepEqual(
+      await Promise.all(calls),
+      [0, 1, 2].flatMap(() => [round - 1, round, round]),
+    );
   },
   'blocking pops and moves': async (cache, round, calm) => {
     const wait = { wait: '30s' } as const;
@@ -438,6 +451,8 @@ function nodeIsCutOff(seed: number): Promise<void> {
 
 /** For the mutants. */
 export const SDK_SCENARIOS = {
+  ...ORDER_SCENARIOS,
+  readsBeforeWrites: (seed: number) => interrupt(seed, 'reads before writes', 'a broken connection'),
   acrossShards: (seed: number) => interrupt(seed, 'writes across shards', 'a broken connection'),
   popsAfterDeath: (seed: number) => interrupt(seed, 'blocking pops and moves', 'the death of their node'),
   forwardedWritesStayInOrder,

@@ -161,7 +161,7 @@ export type ExpiryWhen = (typeof ExpiryWhen)[keyof typeof ExpiryWhen];
 export const CacheSetCondition = { none: 0, ifAbsent: 1, ifPresent: 2 } as const;
 export type CacheSetCondition = (typeof CacheSetCondition)[keyof typeof CacheSetCondition];
 
-export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestPending: 96, shard: 136, resolve: 144, fieldMax: 18 } as const;
+export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestPending: 96, shard: 136, resolve: 144, independent: 152, fieldMax: 19 } as const;
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 

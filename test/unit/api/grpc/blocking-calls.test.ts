@@ -8,7 +8,7 @@ import { STREAM_BLOCKING_CALLS_MAX } from '../../../../src/api/grpc/limits.js';
 import { ByteWriter, decodeUtf8, EMPTY_BYTES } from '../../../../src/base/index.js';
 import { WireReader } from '../../../../src/base/protobuf/index.js';
 import { blockingCommandOf } from '../../../../src/client/blocking/blocking-commands.js';
-import { keyIndexesOf } from '../../../../src/client/keys/command-keys.js';
+import { keyIndexesOf, listsAllKeys } from '../../../../src/client/keys/command-keys.js';
 import { READ_COMMANDS } from '../../../../src/client/keys/read-commands.js';
 import {
   CALL_OPERATION,
@@ -196,6 +196,19 @@ it('the SDK finds the keys of every command', () => {
       expect.soft(keyIndexesOf(words[0] as string, words.slice(1).map(utf8)) ?? [0], name).toEqual(expected);
     }
   }
+});
+
+it('the SDK knows which commands name all of the keys that they use', () => {
+  const commands = kv.COMMANDS.filter(({ id, flags }) => id !== 0 && !flags.includes('blocking'));
+  const unlisted = commands.filter(({ name }) => !listsAllKeys(name.split('|')[0] as string));
+  expect(unlisted.filter(({ keys }) => keys.length > 0).map(({ name }) => name)).toEqual(['sort_ro']);
+  const others = [
+    ...commands.filter(({ keys }) => keys.length === 0).map(({ name }) => name),
+    'eval',
+    'fcall_ro',
+    'newer',
+  ];
+  expect(others.filter(listsAllKeys)).toEqual([]);
 });
 
 it('the SDK knows which commands only read', () => {

@@ -171,7 +171,7 @@ describe('rejected operations', () => {
     ['set b, set c, transaction ab', 'set b: UNAVAILABLE, set c'],
     ['transaction ab, transaction ac, get b', 'transaction a: UNAVAILABLE, transaction a'],
     ['transaction ab, transaction ad, transaction cb', 'transaction a: UNAVAILABLE, transaction a'],
-    ['set a, get b, clear x', 'set a: UNAVAILABLE, get b'],
+    ['set a, get a, clear x', 'set a: UNAVAILABLE, get a'],
     ['clear x, set a', 'clear x: UNAVAILABLE'],
   ] as const)('consider all keys of a transaction or a clear: %s', ([calls, repeated]) => {
     const client = new Client();
@@ -225,7 +225,7 @@ describe('rejected operations', () => {
 describe('lost operations', () => {
   it('are retried if they are reads, but not if they are writes without a session', () => {
     const client = new Client();
-    const [read, write] = [client.call('get', 'a'), client.call('set', 'a')];
+    const [write, read] = [client.call('set', 'a'), client.call('get', 'a')];
     client.send('one');
     const { queues } = client;
     expect(queues.mayRepeatSent(queues.queueOf(read))).toBe(false);
@@ -260,12 +260,14 @@ describe('lost operations', () => {
 
   it('make the reads behind them run again', () => {
     const client = new Client(true);
-    const [before, write, after] = [
+    const [first, before, write, after] = [
+      client.call('set', 'a'),
       client.call('get', 'a'),
       client.call('set', 'a'),
       client.call('get', 'a'),
     ];
     client.send('one');
+    client.queues.release(first);
     client.reject(write, 'OUTCOME_UNKNOWN');
     expect([before, after].map((read) => client.queues.repeatsRead(read))).toEqual([false, true]);
     client.queues.release(before);
@@ -273,6 +275,69 @@ describe('lost operations', () => {
     client.reject(write, 'NOT_APPLIED');
     expect(client.send('one')).toEqual(['set a', 'get a']);
     expect(client.queues.repeatsRead(after)).toBe(false);
+  });
+});
+
+describe('an independent read', () => {
+  const laneOf = (client: Client, pendingIndex: number): Lane => client.queues.queueOf(pendingIndex).lane;
+
+  it('is one that no pending write can affect', () => {
+    const client = new Client();
+    const write = client.call('transaction', 'a', { otherKeys: [encodeUtf8('b')], listsAllKeys: true });
+    const lanes = (): Lane[] => ['a', 'b', 'c'].map((key) => laneOf(client, client.call('get', key)));
+    expect(lanes()).toEqual([Lane.main, Lane.main, Lane.reads]);
+    const unknown = client.call('transaction', 'x');
+    client.queues.release(write);
+    expect(lanes()).toEqual([Lane.main, Lane.main, Lane.main]);
+    client.queues.release(unknown);
+    expect(lanes()).toEqual([Lane.reads, Lane.reads, Lane.reads]);
+  });
+
+  it('is sent while writes wait for a retry', () => {
+    const client = new Client();
+    const [rejected] = [client.call('set', 'a'), client.call('set', 'b')];
+    client.send('one');
+    client.reject(rejected);
+    for (const key of ['a', 'c']) client.call('get', key);
+    expect(client.send('one')).toEqual(['get c']);
+  });
+
+  it.each(['set', 'transaction'] as const)(
+    'stops the writes at a %s that could change its result',
+    (kind) => {
+      const client = new Client();
+      const read = client.call('get', 'a');
+      client.call('set', 'b');
+      client.call(kind, kind === 'set' ? 'a' : 'x');
+      client.call('set', 'c');
+      expect(client.send('one')).toEqual(['get a', 'set b']);
+      client.queues.release(read);
+      expect(client.send('one')).toEqual([kind === 'set' ? 'set a' : 'transaction x', 'set c']);
+    },
+  );
+
+  it('holds back only the writes to its key once it waits for a lock', () => {
+    const client = new Client();
+    const read = client.call('get', 'a');
+    for (const key of ['a', 'b']) client.call('set', key);
+    client.send('one');
+    client.reject(read, 'OVERLOADED');
+    expect(client.send('one').sort()).toEqual(['get a', 'set b']);
+    client.queues.release(read);
+    expect(client.send('one')).toEqual(['set a']);
+  });
+
+  it.each([false, true])('waits for an earlier read in the log, unless a write follows: %s', (isFollowed) => {
+    const client = new Client();
+    const [write, inLog] = [client.call('set', 'a'), client.call('get', 'a')];
+    client.send('one');
+    client.queues.release(write);
+    const reads = ['a', 'a', 'b'].map((key) => client.call('get', key));
+    expect(client.send('one')).toEqual(['get b']);
+    if (isFollowed) client.call('set', 'a');
+    else client.queues.release(inLog);
+    expect(client.send('one')).toEqual(['get a', 'get a', ...(isFollowed ? ['set a'] : [])]);
+    expect(laneOf(client, reads[1] as number)).toBe(isFollowed ? Lane.main : Lane.reads);
   });
 });
 
