@@ -37,6 +37,13 @@ export interface Evictor {
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
   /**
+   * What the policy's least valuable evictable items are worth, in about uses per second for each item, or Infinity if
+   * a bounded search finds no evictable item. Shards with the same policy can be compared by it, whether or not they
+   * are evicting. It falls toward 0 while a shard is idle. Call it regularly, about once a second, because these calls
+   * are the evictor's only clock.
+   */
+  marginalValue(nowMs: number): number;
+  /**
    * Returns access stats for the other replicas (see `AccessStats`). The array has at most `countMax` elements, and is
    * empty if there are no stats yet.
    */
@@ -84,6 +91,10 @@ class SamplingEvictor implements Evictor {
   private cursor = 0;
   private highestVersion = 0;
   private events = 0;
+  /** Decaying sums of the uses, and of the time in which they happened. */
+  private uses = 0;
+  private usesMs = 0;
+  private valuedAtMs: number | null = null;
   /** The moving average of the items' charges, or 0 before the first item is visited. */
   private meanCharge = 0;
 
@@ -124,6 +135,7 @@ class SamplingEvictor implements Evictor {
 
   onRead(hash: number, hit: boolean): void {
     this.events++;
+    this.uses++;
     if (this.ranking === null) return;
     this.ranking.onRead(hash, hit);
     (this.stats as AccessStats).onRead(hash, hit);
@@ -131,6 +143,7 @@ class SamplingEvictor implements Evictor {
 
   onWrite(hash: number, isNew: boolean): void {
     this.events++;
+    this.uses++;
     if (this.ranking !== null) this.ranking.onWrite(hash, isNew);
   }
 
@@ -161,6 +174,28 @@ class SamplingEvictor implements Evictor {
     // replica lost its leadership or the command was lost. Allow them to be chosen again.
     if (into.length === first) this.recentVictims.clear();
     return charge;
+  }
+
+  marginalValue(nowMs: number): number {
+    const elapsedMs = nowMs - (this.valuedAtMs ?? nowMs - 1000);
+    this.valuedAtMs = nowMs;
+    const { itemCount } = this.source;
+    const usesPerSecond = (1000 * this.uses) / Math.max(1, (this.usesMs += elapsedMs));
+    const decay = 0.5 ** (elapsedMs / 5000);
+    this.uses *= decay;
+    this.usesMs *= decay;
+    if (itemCount === 0) return Infinity;
+    this.begin().fit(itemCount);
+    for (let pages = 0; pages < PAGES_MAX; pages++) {
+      this.samplePage(0);
+      this.victims.length = this.nextVictim = 0;
+      if (this.count === 0) continue;
+      this.histogram.findLowest(1 - SHARE);
+      const highest = this.histogram.upTo;
+      this.histogram.findLowest(SHARE);
+      return ((usesPerSecond / itemCount) * (1 + this.histogram.upTo)) / (1 + highest);
+    }
+    return Infinity;
   }
 
   takeAccessStats(countMax: number): Uint32Array {

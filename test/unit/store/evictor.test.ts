@@ -163,6 +163,20 @@ describe.each(POLICIES)('policy %s', (policy) => {
     expect(shard.evictor.memoryBytes).toBeLessThanOrEqual(2000 * 5 + 24 * 1024);
   });
 
+  it('values the items of a busy shard above those of an idle one, although neither evicts', () => {
+    const [busy, idle] = [filled(policy, 1000), filled(policy, 1000)];
+    let [busyValue, idleValue] = [0, 0];
+    for (let second = 0; second < 30; second++) {
+      for (let key = 0; key < 1000; key++) busy.ask(key);
+      busyValue = busy.evictor.marginalValue(1000 * second);
+      idleValue = idle.evictor.marginalValue(1000 * second);
+    }
+    expect(busyValue).toBeGreaterThan(0.1);
+    expect(busyValue).toBeLessThan(4);
+    expect(idleValue).toBeLessThan(busyValue / 10);
+    expect(new Shard(policy, 10).evictor.marginalValue(0)).toBe(Infinity);
+  });
+
   it('a follower that received the accesses keeps the items that the leader would keep', () => {
     const leader = filled(policy, 1000);
     const prng = new Prng(3);
