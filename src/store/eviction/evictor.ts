@@ -37,12 +37,14 @@ export interface Evictor {
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
   /**
-   * What the policy's least valuable evictable items are worth, in about uses per second for each item, or Infinity if
-   * a bounded search finds no evictable item. Shards with the same policy can be compared by it, whether or not they
-   * are evicting. It falls toward 0 while a shard is idle. Call it regularly, about once a second, because these calls
-   * are the evictor's only clock.
+   * What it would cost to evict `chargeMin` bytes and `countMin` items: the worth of the most valuable item that would
+   * have to go, in about uses per second. It is Infinity if a bounded sample finds too little to evict. The amounts
+   * matter, because a few unused keys beside one large and busy key make only a little memory cheap.
+   *
+   * Shards with the same policy can be compared by it, whether or not they are evicting. It falls toward 0 while a shard
+   * is idle. Call it regularly, about once a second, because these calls are the evictor's only clock.
    */
-  marginalValue(nowMs: number): number;
+  marginalValue(nowMs: number, chargeMin: number, countMin: number): number;
   /**
    * Returns access stats for the other replicas (see `AccessStats`). The array has at most `countMax` elements, and is
    * empty if there are no stats yet.
@@ -59,6 +61,7 @@ const SHARE = 0.05;
 const SHARE_MAX = 0.5;
 /** The maximum number of pages sampled in one call. A page has about 48 items. */
 const PAGES_MAX = 128;
+const VALUED_PAGES_MAX = 8;
 /**
  * The maximum number of extra items that a call chooses if sampling found too few. Each extra item is the
  * lowest-scoring one on another page.
@@ -95,6 +98,8 @@ class SamplingEvictor implements Evictor {
   private uses = 0;
   private usesMs = 0;
   private valuedAtMs: number | null = null;
+  /** Includes the items that can't be evicted. */
+  private visitedCount = 0;
   /** The moving average of the items' charges, or 0 before the first item is visited. */
   private meanCharge = 0;
 
@@ -176,7 +181,7 @@ class SamplingEvictor implements Evictor {
     return charge;
   }
 
-  marginalValue(nowMs: number): number {
+  marginalValue(nowMs: number, chargeMin: number, countMin: number): number {
     const elapsedMs = nowMs - (this.valuedAtMs ?? nowMs - 1000);
     this.valuedAtMs = nowMs;
     const { itemCount } = this.source;
@@ -186,14 +191,23 @@ class SamplingEvictor implements Evictor {
     this.usesMs *= decay;
     if (itemCount === 0) return Infinity;
     this.begin().fit(itemCount);
-    for (let pages = 0; pages < PAGES_MAX; pages++) {
-      this.samplePage(0);
-      this.victims.length = this.nextVictim = 0;
-      if (this.count === 0) continue;
-      this.histogram.findLowest(1 - SHARE);
-      const highest = this.histogram.upTo;
-      this.histogram.findLowest(SHARE);
-      return ((usesPerSecond / itemCount) * (1 + this.histogram.upTo)) / (1 + highest);
+    const sample: { score: number; charge: number }[] = [];
+    this.visitedCount = 0;
+    for (let pages = 0; pages < VALUED_PAGES_MAX && this.visitedCount < itemCount; pages++) {
+      this.count = this.victims.length = this.nextVictim = 0;
+      this.cursor = this.source.sweep(this.cursor, this.item, this.visit);
+      for (let i = 0; i < this.count; i++)
+        sample.push({ score: this.scores[i] as number, charge: this.charges[i] as number });
+    }
+    sample.sort((a, b) => a.score - b.score);
+    const scale = itemCount / this.visitedCount;
+    const highest = sample.at(-1)?.score ?? 0;
+    let [charge, count] = [0, 0];
+    for (const each of sample) {
+      charge += each.charge * scale;
+      count += scale;
+      if (charge >= chargeMin && count >= countMin)
+        return ((usesPerSecond / itemCount) * (1 + each.score)) / (1 + highest);
     }
     return Infinity;
   }
@@ -260,6 +274,7 @@ class SamplingEvictor implements Evictor {
   /** Called for each item of the page. */
   private visitItem(): void {
     const { item } = this;
+    this.visitedCount++;
     if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version) || !this.mayEvict(item)) return;
     const i = this.count++;
     if (item.version > this.highestVersion) this.highestVersion = item.version;

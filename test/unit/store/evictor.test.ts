@@ -168,13 +168,14 @@ describe.each(POLICIES)('policy %s', (policy) => {
     let [busyValue, idleValue] = [0, 0];
     for (let second = 0; second < 30; second++) {
       for (let key = 0; key < 1000; key++) busy.ask(key);
-      busyValue = busy.evictor.marginalValue(1000 * second);
-      idleValue = idle.evictor.marginalValue(1000 * second);
+      busyValue = busy.evictor.marginalValue(1000 * second, 0, 50);
+      idleValue = idle.evictor.marginalValue(1000 * second, 0, 50);
     }
     expect(busyValue).toBeGreaterThan(0.1);
     expect(busyValue).toBeLessThan(4);
     expect(idleValue).toBeLessThan(busyValue / 10);
-    expect(new Shard(policy, 10).evictor.marginalValue(0)).toBe(Infinity);
+    expect(new Shard(policy, 10).evictor.marginalValue(0, 0, 1)).toBe(Infinity);
+    expect(idle.evictor.marginalValue(30_000, 2 ** 30, 0)).toBe(Infinity);
   });
 
   it('a follower that received the accesses keeps the items that the leader would keep', () => {
