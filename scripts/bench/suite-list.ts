@@ -26,6 +26,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/ycsb.js'),
   },
   {
+    name: 'hit-ratio',
+    summary: 'hit ratios of full caches, compared with Redis, memcached, exact LRU, S3-FIFO and the optimum',
+    load: () => import('./suites/hit-ratio.js'),
+  },
+  {
     name: 'fill',
     summary: 'write amplification, rate and restart time with 4 million keys',
     load: () => import('./suites/fill.js'),

@@ -300,7 +300,7 @@ export function driveSdkCase(
   return runGenerator(context, 'sdk-cases.ts', config, SDK_CASE_MS_MAX + limitMs(context));
 }
 
-function sdkFileOf({ program }: BenchContext): string {
+export function sdkFileOf({ program }: BenchContext): string {
   return path.join(path.dirname(program), '..', 'entries', 'client.js');
 }
 

@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { table } from '../../docs/table.js';
+import { hitRatioChart, hitRatioTables } from '../hit-ratio/figures.js';
 import type { Conditions } from '../processes/machine.js';
 import {
   fillTable,
@@ -32,6 +33,7 @@ const RESULTS_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const SIZING_PAGE = 'docs/operations/sizing.md';
 const SIZING_FILE = 'docs/benchmarks/sizing.json';
+const HIT_RATIO_CHART = 'docs/benchmarks/hit-ratio.svg';
 const NOT_MEASURED = 'Not measured yet.\n';
 const END = '<!-- end -->\n';
 
@@ -67,12 +69,14 @@ const COMPARED = [
   'single.writes.50x16',
 ];
 
-/** Each page with measured tables, and the function that returns it with regenerated tables. */
+/** Each page or chart with measured figures, and the function that regenerates it. */
 export const MEASURED_PAGES: Readonly<Record<string, (root: string) => string>> = {
   [PAGE]: benchmarksPage,
   [COMPARISON_PAGE]: comparisonPage,
   [TARGETS_PAGE]: targetsPage,
   [SIZING_PAGE]: sizingPage,
+  [HIT_RATIO_CHART]: (root) =>
+    hitRatioChart(load<SavedFigures>(root, FIGURES_FILE)['hit-ratio']?.figures ?? {}),
 };
 
 export interface SavedResults {
@@ -178,6 +182,7 @@ function benchmarksPage(root: string): string {
     'npm run bench -- targets --docs': tablesOf(root, 'targets', floorTables),
     'npm run bench -- programs --docs': tablesOf(root, 'programs', programTables),
     'npm run bench -- ycsb --docs': tablesOf(root, 'ycsb', ycsbTables),
+    'npm run bench -- hit-ratio --docs': tablesOf(root, 'hit-ratio', hitRatioTables),
     'npm run bench -- fill --docs': tablesOf(root, 'fill', fillTable),
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),
   });

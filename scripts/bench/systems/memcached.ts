@@ -17,17 +17,18 @@ const FILL_KEYS = 1000;
 /** A generous allowance for the key, the header and slab class rounding. */
 const ITEM_BYTES = 256;
 
-/** Starts memcached and writes all of the benchmark's keys. It gets enough memory to avoid evictions. */
+/** Starts memcached and writes all of the benchmark's keys. Unless `more` sets a limit, it has memory for all of them. */
 export async function startMemcached(
   context: BenchContext,
   directory: string,
+  more: readonly string[] = [],
 ): Promise<RunningSystem & { readonly address: string }> {
   const { keys, valueBytes } = context.options;
   const [port = 0] = await freePorts(1);
   const megabytes = 1024 + Math.ceil((2 * keys * (valueBytes + ITEM_BYTES)) / 2 ** 20);
   // prettier-ignore
   const args = ['memcached', '--listen', '127.0.0.1', '--port', port, '--memory-limit', megabytes,
-    '--user', os.userInfo().username];
+    '--user', os.userInfo().username, ...more];
   const child = context.children.start(
     'memcached',
     args.map(String),

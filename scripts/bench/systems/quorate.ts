@@ -138,12 +138,18 @@ export async function leaderPortOf(cluster: RunningQuorate): Promise<number> {
 }
 
 /** Disables automatic splits, so that the shard count stays as the benchmark requested. */
-async function disableAutoSplit(
+function disableAutoSplit(context: BenchContext, nodes: RunningQuorate, directory: string): Promise<void> {
+  return setClusterSetting(context, nodes, directory, 'shards.autoSplit', 'off');
+}
+
+export async function setClusterSetting(
   context: BenchContext,
   nodes: RunningQuorate,
   directory: string,
+  name: string,
+  value: string,
 ): Promise<void> {
-  const args = ['config', 'set', 'shards.autoSplit', 'off', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
+  const args = ['config', 'set', name, value, '--yes', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
   await context.children.run(
     'quorate config',
     [process.execPath, context.program, ...args],
