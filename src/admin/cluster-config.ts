@@ -85,7 +85,7 @@ function rowOf(
 const ROW = {
   isDefault: false,
   accepts:
-    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile redeliver=true ordered=true',
+    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile-lru redeliver=true ordered=true',
   help: 'a rule for the keys with this prefix',
 };
 

@@ -23,7 +23,12 @@ import type { MessageBus } from '../bus/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import type { Clock, ControlMethods, ReadProcess, Timers } from '../ports/index.js';
-import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../settings/index.js';
+import {
+  clusterSettingsOf,
+  readClusterSetting,
+  REDIS_POLICY_NAMES,
+  type NodeSettings,
+} from '../settings/index.js';
 import { SHARED_ARENAS } from '../store/index.js';
 import type {
   ClusterView,
@@ -40,14 +45,6 @@ import type { UserAdministration } from './access/user-administration.js';
 
 /** How often to sample memory use to find its peak. */
 const PEAK_CHECK_MS = 5_000;
-
-/** The Redis names for the eviction policies. */
-const REDIS_POLICIES = {
-  none: 'noeviction',
-  lru: 'allkeys-lru',
-  lfu: 'allkeys-lfu',
-  volatile: 'volatile-lru',
-} as const;
 
 export interface RedisOperationsDeps {
   readonly host: Host;
@@ -156,7 +153,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       ['appendonly', settings.storage === 'disk' ? 'yes' : 'no'],
       ['appendfsync', settings.storage === 'disk' && settings.log.sync ? 'always' : 'no'],
       ['maxmemory', String(memory.ownLimits.bytesMax)],
-      ['maxmemory-policy', REDIS_POLICIES[memory.clusterSettings.evictionPolicy]],
+      ['maxmemory-policy', REDIS_POLICY_NAMES[memory.clusterSettings.evictionPolicy]],
       ['client-output-buffer-limit', outputLimits(settings)],
       ['notify-keyspace-events', clusterSettingsOf(view.state).keyspaceEvents],
       ['proto-max-bulk-len', String(settings.limits.valueBytesMax)],
@@ -214,6 +211,10 @@ export class RedisOperations implements NodeOperations, NodeService {
     const { meta, view, elections } = this.deps;
     const read = value === '' ? ({ ok: true, value: '' } as const) : readClusterSetting(name, value);
     if (!read.ok) return done(read.problem);
+    // The cluster setting can only lower a node's own limit, so a higher value would have no effect.
+    const { bytesMax } = this.deps.memory.configuredLimits;
+    if (name === 'memory.max' && bytesMax > 0 && Number(value) > bytesMax)
+      return done(`argument must be at most ${bytesMax}, which is this node's memory.max`);
     elections.run<MetaResult>(
       META_GROUP,
       (attempted) => meta.set(name, read.value, attempted),
@@ -256,7 +257,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       peakAtMs: this.peakAtMs,
       dataBytes: replicas.reduce((sum, { machine }) => sum + (machine.memory?.bytes ?? 0), 0),
       arenas: SHARED_ARENAS.figures,
-      policy: REDIS_POLICIES[memory.clusterSettings.evictionPolicy],
+      policy: REDIS_POLICY_NAMES[memory.clusterSettings.evictionPolicy],
     };
   }
 

@@ -2,6 +2,7 @@
 export * from './addresses/index.js';
 export * from './allocations.js';
 export * from './assert.js';
+export * from './lease-values.js';
 export * from './backoff.js';
 export * from './bounded-queue.js';
 export * from './bytes.js';

@@ -9,6 +9,8 @@ import {
   equalBytes,
   isBytes,
   LONE_SURROGATE,
+  OWNER_DIGITS,
+  OWNER_PREFIX,
   QuorateError,
   SLOT_COUNT,
   slotOfKey,
@@ -217,17 +219,11 @@ export function hashTagOf(slot: Slot): string {
   return `{${tagNumbers[slot]}}`;
 }
 
-/**
- * A held lock's value starts with this prefix and random digits that identify the owner. If an application uses the
- * lock to elect a leader, the fencing token and the leader's name follow, each after a space.
- */
-const OWNER_PREFIX = 'held by ';
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
-const RANDOM_BYTES = 16;
-const OWNER_BYTES = PREFIX_BYTES.length + 2 * RANDOM_BYTES;
 
+/** The server recognizes this value, and never evicts its key (base/lease-values.ts). */
 export function drawLockValue(entropy: Entropy): Uint8Array {
-  return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(RANDOM_BYTES)));
+  return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(OWNER_DIGITS / 2)));
 }
 
 export function withHolder(owner: Uint8Array, token: number, name: string): Uint8Array {
@@ -240,9 +236,4 @@ export function holderOf(value: Uint8Array): { token: number; name: string } | n
   const text = exactTextOf(value.subarray(PREFIX_BYTES.length)) ?? '';
   const [, token, name] = /^[0-9a-f]{32} ([0-9]+) (.+)$/s.exec(text) ?? [];
   return name === undefined ? null : { token: Number(token), name };
-}
-
-export function isLockValue(value: Uint8Array): boolean {
-  if (value.length !== OWNER_BYTES) return holderOf(value) !== null;
-  return equalBytes(value.subarray(0, PREFIX_BYTES.length), PREFIX_BYTES);
 }

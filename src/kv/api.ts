@@ -231,6 +231,11 @@ export interface Kv extends StateMachine, ValueLengths {
   encodeRuleCommand(rule: Rule, out: ByteWriter, pending?: PendingEvictions): RuleCommand;
   /** Chooses the items to evict. Null if there is no budget, or if neither the policy nor any rule allows eviction. */
   readonly evictor: Evictor | null;
+  /**
+   * The part of `charge` that evicting items or moving them to disk can free, by default under the current policy. It
+   * is counted with every change, and includes items that a transaction or a slot migration holds for the moment.
+   */
+  evictableBytes(policy?: EvictionPolicy): number;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
   /**

@@ -39,11 +39,11 @@ import {
   defragmentAfterEntry,
   defragmentAfterSlice,
   Digest,
-  endMsOf,
   PIECE_BYTES,
   reclaimAfterWork,
   type Budget,
   type ColdTier,
+  POLICY_PARTS,
   type EvictionPolicy,
   type Evictor,
   type Item,
@@ -62,7 +62,7 @@ import {
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
-import { encodeDemote, encodeEvict } from './requests/internal-commands.js';
+import { encodeEvict } from './requests/internal-commands.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, keepSnapshotShapes, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
@@ -75,6 +75,7 @@ import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner, STORED_BYTES_PER_STEP } from './requests/request-runner.js';
 import { ResultStreamer } from './result-streamer.js';
 import { encodeRuleCommand, type RuleCommand } from './requests/rule-commands.js';
+import { EvictableItems } from './state/evictable.js';
 import { PendingEvictions } from './rules/rule-evictor.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
@@ -617,12 +618,15 @@ class ShardKv implements Kv, LocalState {
 
   get evictor(): Evictor | null {
     const { evictor, rules } = this.state;
-    return evictor !== null && (this.policyInForce !== 'none' || rules.hasItemsToEvict) ? evictor : null;
+    return evictor !== null && (this.policy !== 'none' || rules.hasItemsToEvict) ? evictor : null;
+  }
+
+  evictableBytes(policy = this.policy): number {
+    return new EvictableItems(this.state, POLICY_PARTS[policy].scope).bytes;
   }
 
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void {
-    if (this.policyInForce === 'none' && this.rules.hasTier) encodeDemote(out, items);
-    else encodeEvict(out, items);
+    encodeEvict(out, items, POLICY_PARTS[this.policy].scope);
   }
 
   mayWriteToDisk(): boolean {
@@ -649,41 +653,29 @@ class ShardKv implements Kv, LocalState {
     this.policy = policy;
     this.evictionSeed = seed;
     this.state.evictor = null;
-    this.state.countsUses = policy === 'lfu';
+    this.state.countsUses = POLICY_PARTS[policy].order === 'lfu';
     this.onBudget();
   }
 
   private onRules(former: ShardRules): void {
-    const needsNewRanking =
-      this.policyInForce === 'none' && former.evictionPolicy !== this.rules.evictionPolicy;
-    if (needsNewRanking || (this.policy === 'volatile' && former.hasTier !== this.rules.hasTier))
+    if (this.policy === 'none' && former.evictionOrder !== this.rules.evictionOrder)
       this.setEviction(this.policy, this.evictionSeed);
-  }
-
-  /**
-   * The eviction policy to apply. `volatile` must never drop an item that has no expiry. But with a cold tier, the
-   * evictor also chooses such items, to move them to disk. If the disk filled up before the move, the `evict` command
-   * would drop them. So with a cold tier, `volatile` is treated as `none`. The leader then proposes `demote` instead of
-   * `evict`, and `demote` keeps the items.
-   */
-  private get policyInForce(): EvictionPolicy {
-    return this.policy === 'volatile' && this.rules.hasTier ? 'none' : this.policy;
   }
 
   /** Creates or drops the evictor. It takes memory, so it exists only while there is a budget. */
   private onBudget(): void {
     const { state } = this;
-    const evictsByDefault = this.policyInForce !== 'none';
-    const needsExpiry = this.policy === 'volatile';
-    const policy = evictsByDefault ? this.policy : state.rules.evictionPolicy;
-    const mayEvict = (item: Item): boolean =>
-      (!state.placements.isQueue(state.databases.sweptDatabase) &&
-        state.mayChange(state.databases.sweptDatabase, item) &&
-        state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || endMsOf(item) !== 0))) ||
-      state.rules.mayDemote(item);
+    const { scope } = POLICY_PARTS[this.policy];
+    const order = POLICY_PARTS[this.policy].order ?? state.rules.evictionOrder;
     const { bytesMax, itemsMax } = state.budget;
-    if (policy === 'none' || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;
-    else state.evictor ??= createEvictor(policy, state.databases.inMemory, this.evictionSeed, mayEvict);
+    if (order === null || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;
+    else
+      state.evictor ??= createEvictor(
+        order,
+        state.databases.inMemory,
+        this.evictionSeed,
+        new EvictableItems(state, scope),
+      );
   }
 
   figures(): KvStats {

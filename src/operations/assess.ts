@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 
-import { defaultMemoryMax, readKeyspaceEvents } from '../settings/index.js';
+import { defaultMemoryMax, policyOfRedisName, readKeyspaceEvents } from '../settings/index.js';
 import { assessCommands, checkLibraries } from './assessment/commands.js';
 import { Concerns, DEFAULT_LIMITS, type Concern, type Support } from './assessment/concerns.js';
 import { assessKeys, type KeyCensus } from './assessment/keys.js';
@@ -147,8 +147,8 @@ async function settingsOf(connection: RedisConnection, concerns: Concerns): Prom
   // Without a memory limit, Redis never evicts, whatever its policy.
   const policy =
     memory.get('maxmemory') === '0'
-      ? undefined
-      : concerns.support.evictionPolicies.get(memory.get('maxmemory_policy') ?? '');
+      ? 'none'
+      : closestPolicy(memory.get('maxmemory_policy'), connection.address, concerns);
   const [, classes] = listOf(await connection.callIfAllowed('CONFIG', 'GET', 'notify-keyspace-events'));
   const events = classes === undefined ? null : readKeyspaceEvents(textOf(classes));
   if (events === null)
@@ -158,9 +158,22 @@ async function settingsOf(connection: RedisConnection, concerns: Concerns): Prom
       connection.address,
     );
   return {
-    ...(policy !== undefined && policy !== 'none' && { 'eviction.policy': policy }),
+    ...(policy !== 'none' && { 'eviction.policy': policy }),
     ...(events !== null && events !== '' && { 'notify.keyspaceEvents': events }),
   };
+}
+
+/** Warns if the policy differs from the server's. It never evicts keys that the server's policy keeps. */
+function closestPolicy(name: string | undefined, address: string, concerns: Concerns): string {
+  const same = policyOfRedisName(name ?? '');
+  if (same !== undefined) return same;
+  const closest = policyOfRedisName(name?.replace(/-.*/, '-lru') ?? '') ?? 'none';
+  const what =
+    name === undefined
+      ? 'maxmemory-policy is hidden; if the server evicts keys, set eviction.policy'
+      : `maxmemory-policy ${name} isn't supported; the closest eviction.policy is ${closest}`;
+  concerns.add('warning', what, address);
+  return closest;
 }
 
 /** Returns the number of commands seen. */

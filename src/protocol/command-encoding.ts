@@ -19,7 +19,7 @@
  *
  * Internal commands, which never come from clients (requests/internal-commands.ts):
  *
- *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
+ *   reap, evict, evictExpiring, evictForRules, demote: u32 count | (u64 hash | u64 version)…
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
  *   setWorkLimits: state/work-limits.ts          setCeiling: u64 bytes
@@ -122,6 +122,8 @@ export const Op = {
   promote: 231,
   /** Makes the shard assign versions above those of the old cluster from now on. Returns OK. */
   skipVersions: 232,
+  /** Returns the number of items removed. */
+  evictExpiring: 233,
   /** For the next four ops, see slot-migration-encoding.ts. */
   setOwnership: 240,
   seal: 241,

@@ -29,7 +29,7 @@ import {
 } from '../coordinator/index.js';
 import { NO_REPLY, type Replica, type Machine } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { encodeSetBudget, type Rule, type Kv } from '../kv/index.js';
+import { encodeSetBudget, type Kv } from '../kv/index.js';
 import { SHARED_ARENAS, type EvictionPolicy } from '../store/index.js';
 import {
   isRetired,
@@ -179,6 +179,11 @@ export class Memory {
   /** The current cluster settings. */
   get clusterSettings(): ClusterSettings {
     return this.settings;
+  }
+
+  /** The limits in this node's own settings. */
+  get configuredLimits(): NodeLimits {
+    return this.deps.limits;
   }
 
   /** The limits of this node's whole server (all of its processes), or the cluster's limits if they are lower. */
@@ -413,38 +418,21 @@ export class Memory {
 }
 
 /**
- * Estimates the memory used by evictable keys and by orphaned keys (keys that the shard holds but doesn't own). It
+ * The memory used by evictable keys, and an estimate for orphaned keys (keys that the shard holds but doesn't own). It
  * assumes that orphaned keys resemble the shard's own keys. An orphaned key can move to disk, but is never evicted.
  */
 export function partsOfCharge(
   machine: Machine,
   policy: EvictionPolicy,
 ): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
-  const { charge, itemCount, rules, queueBytes } = machine.memory as Kv;
+  const memory = machine.memory as Kv;
+  const { charge, itemCount, rules } = memory;
   const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
   if (charge === 0 || itemCount + coldItems === 0) return { orphanedBytes: 0, evictableBytes: 0 };
   const ownRatio = Math.min(1, items / (itemCount + coldItems));
-  const expiring = (machine.databaseStats?.() ?? []).reduce((sum, each) => sum + each.expiringItems, 0);
-  const ratioOf = (eviction: EvictionPolicy | Rule['eviction']): number => {
-    if (eviction === 'inherited') return ratioOf(policy);
-    if (eviction === 'volatile') return (ownRatio * expiring) / Math.max(1, items);
-    return eviction === 'none' || eviction === 'never' ? 0 : ownRatio;
-  };
-  const bytesOf = (parent: Rule | null): number =>
-    rules.list.reduce(
-      (left, rule) => (rule.parent === parent ? left - rule.usage.bytesInMemory : left),
-      parent?.usage.bytesInMemory ?? charge - rules.indexCharge,
-    );
-  const evictable = rules.list.reduce(
-    (sum, rule) =>
-      sum +
-      bytesOf(rule) * (rule.hasDiskRoom ? 1 : ratioOf(rule.eviction)) +
-      (rule.index?.charge ?? 0) * (rule.hasTier ? 0 : ratioOf(rule.eviction)),
-    bytesOf(null) * ratioOf(policy),
-  );
   return {
     orphanedBytes: Math.round(charge * (1 - ownRatio)),
-    evictableBytes: Math.max(0, Math.floor(Math.min(evictable, charge - queueBytes))),
+    evictableBytes: Math.floor(memory.evictableBytes(policy) * (rules.hasTier ? 1 : ownRatio)),
   };
 }
 

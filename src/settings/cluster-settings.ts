@@ -31,8 +31,22 @@ import { MEMORY_BYTES_MIN } from './schema.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 
 /** With `none`, nothing is evicted, and writes above the memory limit are rejected. */
-const EVICTION_POLICIES = ['none', 'lru', 'lfu', 'volatile'] as const;
+const EVICTION_POLICIES = ['none', 'lru', 'lfu', 'volatile-lru', 'volatile-lfu', 'volatile-ttl'] as const;
 type EvictionPolicyName = (typeof EVICTION_POLICIES)[number];
+
+/** Each policy's name in Redis' `maxmemory-policy`. Redis' other policies aren't implemented. */
+export const REDIS_POLICY_NAMES: Readonly<Record<EvictionPolicyName, string>> = {
+  'volatile-lru': 'volatile-lru',
+  'volatile-lfu': 'volatile-lfu',
+  'volatile-ttl': 'volatile-ttl',
+  lru: 'allkeys-lru',
+  lfu: 'allkeys-lfu',
+  none: 'noeviction',
+};
+
+export function policyOfRedisName(name: string): EvictionPolicyName | undefined {
+  return EVICTION_POLICIES.find((policy) => REDIS_POLICY_NAMES[policy] === name);
+}
 
 /** Whether something happens automatically, or waits for an administrator. */
 const AUTOMATIONS = ['auto', 'manual'] as const;
@@ -183,7 +197,7 @@ const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 const OPERATOR_ROWS = {
   'eviction.policy': {
-    help: 'which keys are evicted when memory is full; the policy none rejects writes that need more memory; the policy volatile works like lru, but evicts only keys with a TTL',
+    help: 'which keys are evicted when memory is full; the policy none rejects writes that need more memory; the volatile policies evict only keys with a TTL, and volatile-ttl those that expire soonest',
     fallback: 'none',
     ...oneOf(EVICTION_POLICIES),
   },

@@ -9,14 +9,24 @@ export {
   chargeOfItem,
   COLD_ITEM_CHARGE_BYTES,
   isLargestBudget,
-  ITEM_CHARGE_BYTES,
   itemsLimit,
   NO_BUDGET,
   SHARD_BYTES_MAX,
   type Budget,
 } from './eviction/budget.js';
-export { createEvictor, type EvictionPolicy, type Evictor, type SweepSource } from './eviction/evictor.js';
+export {
+  createEvictor,
+  type EvictionCandidates,
+  type Evictor,
+  type SweepSource,
+} from './eviction/evictor.js';
 export { FrequencyRanking } from './eviction/frequency-ranking.js';
+export {
+  POLICY_PARTS,
+  type EvictionOrder,
+  type EvictionPolicy,
+  type EvictionScope,
+} from './eviction/policies.js';
 export type { Ranking } from './eviction/ranking.js';
 export { RecencyRanking } from './eviction/recency-ranking.js';
 export { SHARED_ARENAS, type ArenaFigures } from './table/arenas.js';
@@ -29,7 +39,8 @@ export {
   reclaimFreedMemory,
 } from './table/reclaim.js';
 export { endMsOf, nextExpiryMsOf, watchedVersionOf } from './table/field-expiry.js';
-export { Item, STRING_TYPE } from './table/item.js';
+export { Item, ITEM_CHARGE_BYTES, STRING_TYPE } from './table/item.js';
+export { LifetimeCharges, lifetimeOf, type Lifetime } from './table/lifetimes.js';
 export { HUGE_COLLECTION_BYTES } from './table/large-items.js';
 export type { ItemRef } from './table/table.js';
 export { bytesOnlyHeldBy } from './table/tree.js';

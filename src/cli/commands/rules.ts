@@ -66,7 +66,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
       '--max-disk <SIZE>',
       'how much data can move to disk when memory is full, across the cluster, not counting replication',
     )
-    .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among keys with a TTL)')
+    .option('--evict <POLICY>', 'never, lfu, lru, or volatile-lru (lru among keys with a TTL)')
     .option('--redeliver', "requeue a popped element if the client's node crashes before it replies")
     .option('--ordered', 'index these keys for fast range scans, which takes extra memory')
     .addHelpText('after', SET_HELP);

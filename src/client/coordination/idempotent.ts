@@ -2,14 +2,14 @@
  * Runs a function once per key across the cluster, and returns its result to every caller that uses the key. While the
  * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically.
  */
-import { copyBytes, QuorateError } from '../../base/index.js';
+import { copyBytes, isLockValue, QuorateError } from '../../base/index.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
 import { checkFunction, checkOptions, parseDuration, type Duration } from '../arguments.js';
-import { encodeKey, isLockValue, type Key } from '../keys-and-values.js';
+import { encodeKey, type Key } from '../keys-and-values.js';
 import { compareAndSetCall } from '../keys/operations.js';
 import { Lease, readLeaseTtl } from './lock.js';
 
@@ -51,7 +51,8 @@ export async function idempotent<T>(
   for (;;) {
     const found = (await lease.read(call)) ?? (await lease.take(call));
     if (found === 'taken') break;
-    if (found !== null && !isLockValue(found.value)) return resultOf(deps, found.value) as T;
+    if (found !== null && !isLockValue(found.value, 0, found.value.length))
+      return resultOf(deps, found.value) as T;
     if (await polling.next()) continue;
     throw new QuorateError(
       'DEADLINE_EXCEEDED',

@@ -1,5 +1,5 @@
 /** Calls that visit all shards: scanning, deleting by prefix, and clearing. */
-import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
+import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange, isLockValue } from '../../base/index.js';
 import { RangeScan, type RangeQuery } from '../../codec/cache/index.js';
 import { BatchError } from '../calls/batch-call.js';
 import type { ReplyReader } from '../calls/call.js';
@@ -8,7 +8,7 @@ import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import { clusterWasReplaced, deadlinePassed } from '../connections/operation.js';
 import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
-import { decodeString, exactTextOf, encodeKey, isLockValue, type Key } from '../keys-and-values.js';
+import { decodeString, exactTextOf, encodeKey, type Key } from '../keys-and-values.js';
 import { clearCall, deleteCall, pageCall, readCall } from './operations.js';
 import { scanPages } from './scan-pages.js';
 
@@ -121,7 +121,7 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
 export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<void> {
   const call = sharedDeadlineIfGiven(deps, options);
   const isNoLock: ReplyReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
-    found && !isLockValue(bytes.subarray(valueStart, valueEnd));
+    found && !isLockValue(bytes, valueStart, valueEnd);
   for await (const keys of pagesOf(deps, encodeKey(prefix, 'prefix'), call)) {
     const mayDelete = await deps.runner
       .runMany('clear', call, () => ({

@@ -160,6 +160,8 @@ export class WriteAdmission implements CommandSink {
   private mayOverwritesPass = false;
   /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
+  /** The evictor has found no victim yet, but there may be some in the pages that it hasn't reached. */
+  private isSearching = false;
   /** When a write was last rejected because memory was full. */
   rejectedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /**
@@ -448,7 +450,8 @@ export class WriteAdmission implements CommandSink {
       return 'admitted';
     // Nothing is evicted while an entry is paused.
     const mayEvictSoon = this.replica.machine.isPaused === true && (this.memory as Kv).evictor !== null;
-    const isEvicting = !isCritical && (reservations.evictionsInFlight > 0 || mayEvictSoon);
+    const isEvicting =
+      !isCritical && (reservations.evictionsInFlight > 0 || this.isSearching || mayEvictSoon);
     if ((isEvicting || ceiling.mayEndSoon) && !this.isWaitOver(sinceMs)) {
       this.waitsForCeiling = true;
       return 'waits';
@@ -490,7 +493,11 @@ export class WriteAdmission implements CommandSink {
     if (fits) return 'OVERLOADED';
     const mayWaitLonger = nowMs - sinceMs < LONG_WAIT_MS;
     // A new leader starts to evict once it knows the shard's size.
-    if (!isEvictionOver && !growth.isEstimate && (reservations.evictionsInFlight > 0 || !isSettled))
+    if (
+      !isEvictionOver &&
+      !growth.isEstimate &&
+      (reservations.evictionsInFlight > 0 || this.isSearching || !isSettled)
+    )
       return mayWaitLonger && !this.isQueueFull ? 'waits' : 'OVERLOADED';
     if (this.mayBudgetGrow) {
       if (mayWaitLonger) return this.isQueueFull ? 'OVERLOADED' : 'waits';
@@ -503,7 +510,7 @@ export class WriteAdmission implements CommandSink {
 
   /**
    * Whether waiting may bring the memory that the write in `growth` lacks, other than through a larger budget. The
-   * evictor has just been asked for victims, so it has found none if no eviction is in flight.
+   * evictor has just been asked for victims, so there are none if no eviction is in flight and its search is over.
    */
   private get mayFreeMemory(): boolean {
     const { reservations } = this;
@@ -511,6 +518,7 @@ export class WriteAdmission implements CommandSink {
     if (reservations.evictionsInFlight > 0) return true;
     // A script runs even when memory is full. If it waited, so would every script that takes jobs from a full queue.
     if (growth.isEstimate) return false;
+    if (this.isSearching) return true;
     // The writes ahead of it may delete keys, or add evictable ones. Those that pass it don't count, because they may
     // never end.
     return reservations.writesInTurn > 0 || !this.lacksMoreThanReserved(growth);
@@ -636,6 +644,7 @@ export class WriteAdmission implements CommandSink {
   private reserveVictims(wanted: Growth, reservation: MemoryReservation): void {
     const { reservations, victims } = this;
     if (victims.length > 0) victims.length = 0;
+    this.isSearching = false;
     const { evictor } = this.memory as Kv;
     const bytes = this.bytesToFree(wanted.bytes);
     const items = reservations.excessItems(wanted.items);
@@ -651,6 +660,9 @@ export class WriteAdmission implements CommandSink {
     }
     reservations.addFreed(reservation, freedBytes, victims.length);
     this.evictsForCount = bytes === 0;
+    // If few keys are evictable, the search takes several turns. Evictions in flight wake the writes themselves.
+    this.isSearching = reservations.evictionsInFlight === 0 && evictor.isSearching;
+    if (this.isSearching) this.wake();
   }
 
   /** Returns the final batch to propose, including its `evict` command if there is one. */

@@ -72,21 +72,6 @@ export function isMoveTarget(name: number): boolean {
   return name === EventName.rename_to || name === EventName.move_to;
 }
 
-/**
- * Whether this value is the placeholder that the SDK stores while it loads a missing key's real value
- * (docs/decisions/0119-sdk-values.md). Watches hide writes of the placeholder. By the time a watch reads such an event,
- * the real value may have replaced the placeholder, so the event itself is marked with the name `lease`.
- */
-export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
-  return (
-    end - start === 4 &&
-    bytes[start] === 0xff &&
-    bytes[start + 1] === 0x51 &&
-    bytes[start + 2] === 0x08 &&
-    bytes[start + 3] === 0x02
-  );
-}
-
 /** Length of an event without its key. */
 export const EVENT_HEAD_BYTES = 17;
 

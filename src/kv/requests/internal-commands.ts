@@ -7,8 +7,8 @@
  * - `evictForRules` is `evict` for prefixes that exceed their limits, and removes no more items than necessary.
  *   If the rules for an item's key prefix allow more data on disk, both eviction commands move the item there instead
  *   of removing it.
- * - `demote` replaces `evict` when the cluster's policy forbids eviction, and moves items to disk. An item that doesn't
- *   fit on disk is kept, unless its own rule allows eviction.
+ * - `evictExpiring` replaces `evict` when the cluster's policy evicts only keys that expire, and `demote` when it evicts
+ *   none. An item that was chosen to move to disk, but no longer fits there, is thus kept unless it may be evicted.
  * - `promote` moves cold items back into memory. It identifies them by hash alone, because the version of a constantly
  *   written key would already be out of date. An item that doesn't fit stays on disk. Promoted items displace colder
  *   ones through `evict`.
@@ -45,6 +45,7 @@ import {
   HASH,
   PROMOTE_COUNT_MAX,
   type Budget,
+  type EvictionScope,
   type ItemRef,
   type StoredItem,
 } from '../../store/index.js';
@@ -80,12 +81,11 @@ export function encodeReap(w: ByteWriter, items: readonly ItemRef[]): void {
   encodeItemRefs(w, Op.reap, items);
 }
 
-export function encodeEvict(w: ByteWriter, items: readonly ItemRef[]): void {
-  encodeItemRefs(w, Op.evict, items);
-}
+const EVICT_OPS = { all: Op.evict, expiring: Op.evictExpiring, none: Op.demote } as const;
 
-export function encodeDemote(w: ByteWriter, items: readonly ItemRef[]): void {
-  encodeItemRefs(w, Op.demote, items);
+/** `scope` is that of the cluster's policy. */
+export function encodeEvict(w: ByteWriter, items: readonly ItemRef[], scope: EvictionScope = 'all'): void {
+  encodeItemRefs(w, EVICT_OPS[scope], items);
 }
 
 export function encodeEvictForRules(w: ByteWriter, items: readonly ItemRef[]): void {
@@ -125,12 +125,13 @@ export function encodeRecovered(w: ByteWriter, sessionClockMs: number): void {
  */
 export function runRemoveItems(
   context: CommandContext,
-  kind: 'reap' | 'evict' | 'demote' | 'evictForRules',
+  kind: 'reap' | 'evict' | 'evictForRules',
+  scope: EvictionScope = 'none',
 ): void {
   const { reader, state } = context;
   const { found, timestampMs } = state;
   const count = readItemRefCount(reader, kind);
-  const freesMemory = kind === 'evict' || kind === 'demote';
+  const freesMemory = kind === 'evict';
   // The rules, and the item's tier, may have changed since the leader chose it.
   const goesToDisk = (): boolean =>
     freesMemory ? state.rules.mayDemote(found) : kind !== 'reap' && state.rules.isToDemote(found);
@@ -138,7 +139,7 @@ export function runRemoveItems(
     if (!state.mayChange(database, found)) return false;
     if (kind === 'reap') return found.expiryMs !== 0 && found.expiryMs <= timestampMs;
     if (state.placements.isQueue(database)) return false;
-    if (freesMemory) return !found.isCold && state.rules.mayEvict(found, kind === 'evict');
+    if (freesMemory) return !found.isCold && state.rules.mayEvict(found, scope);
     return state.rules.isExcess(found);
   };
   const isWanted = (database: number): boolean =>

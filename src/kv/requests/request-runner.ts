@@ -309,9 +309,11 @@ export class RequestRunner {
       case Op.reap:
         return runRemoveItems(context, 'reap');
       case Op.evict:
-        return runRemoveItems(context, 'evict');
+        return runRemoveItems(context, 'evict', 'all');
+      case Op.evictExpiring:
+        return runRemoveItems(context, 'evict', 'expiring');
       case Op.demote:
-        return runRemoveItems(context, 'demote');
+        return runRemoveItems(context, 'evict', 'none');
       case Op.evictForRules:
         return runRemoveItems(context, 'evictForRules');
       case Op.promote:

@@ -15,6 +15,7 @@ import { beginCommand, DATABASE_COUNT, expectEnd, Op, putInt, putOk } from '../.
 import { LOCK_CONFLICT } from '../lock-table.js';
 import {
   chargeOfItem,
+  lifetimeOf,
   SHARD_BYTES_MAX,
   type Item,
   type ItemRef,
@@ -129,7 +130,7 @@ export function encodeRuleCommand(
     if (!hasPrefixOf(rule, item) || pending.has(item)) return false;
     const database = databases.sweptDatabase;
     const mayDelete = !state.placements.isQueue(database) && state.mayChange(database, item);
-    return (mayDelete && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
+    return (mayDelete && rules.mayEvict(item, 'none')) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
   };
   const releases: (() => void)[] = [];
   const choose = (from: RuleEvictor | null, source: SweepSource, excess: number): ItemRef[] => {
@@ -228,6 +229,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
       if (rule.usage.isCounted(database, hash)) continue;
       rule.usage.add(database, chargeOfItem(found), 1);
       if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
+      else rule.usage.chargesIn(database).add(lifetimeOf(found), chargeOfItem(found));
     }
     if (longest !== null && outlives(longest, found, timestampMs)) {
       // Keys that can't be changed now because of a slot migration are skipped. The scan is repeated after the slot

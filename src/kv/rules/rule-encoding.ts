@@ -13,7 +13,7 @@ import { putKey } from '../../protocol/index.js';
  * A rule's eviction policies. The array index is stored on disk. `inherited` uses the policy of the rule with the next
  * shorter matching prefix, or else the cluster's policy.
  */
-const EVICTIONS = ['inherited', 'never', 'lru', 'lfu', 'volatile'] as const;
+const EVICTIONS = ['inherited', 'never', 'lru', 'lfu', 'volatile-lru'] as const;
 export type RuleEviction = (typeof EVICTIONS)[number];
 
 const HAS_DISK = 0x80;

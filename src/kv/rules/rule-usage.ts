@@ -6,10 +6,12 @@
  *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo
  *
  * Invariant: `bytes` and `items` count the prefix's items, expired or not, whose hashes are below `countedTo`.
- * `coldBytes` and `coldItems` count the subset that is on disk, and are recomputed from a snapshot's cold items.
+ * `coldBytes` and `coldItems` count the subset that is on disk, and `charges` the rest. Those are recomputed from a
+ * snapshot's items.
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
 import { DATABASE_COUNT } from '../../protocol/index.js';
+import { LifetimeCharges } from '../../store/index.js';
 
 /** The exclusive upper bound for hashes. */
 export const END_OF_HASHES = 2 ** 32;
@@ -19,6 +21,7 @@ class DatabaseUsage {
   items = 0;
   coldBytes = 0;
   coldItems = 0;
+  charges = new LifetimeCharges();
   countedTo = 0;
   /**
    * Items with lower hashes have had the rule's TTL applied. This value is at most `countedTo`, and is reset to 0 when
@@ -58,6 +61,11 @@ export class RuleUsage {
     this.coldItems += items;
   }
 
+  /** The charges of the database's counted items that are in memory. */
+  chargesIn(database: number): LifetimeCharges {
+    return this.of(database).charges;
+  }
+
   get bytesInMemory(): number {
     return this.bytes - this.coldBytes;
   }
@@ -87,6 +95,7 @@ export class RuleUsage {
     const { bytes, items, coldBytes, coldItems } = this.of(database);
     this.add(database, -bytes, -items);
     this.addCold(database, -coldBytes, -coldItems);
+    this.of(database).charges = new LifetimeCharges();
     this.advance(database, END_OF_HASHES);
   }
 

@@ -2,6 +2,7 @@
  * A rule sets options, such as a TTL or a memory limit, for the keys with a given prefix. `Rule` is an active rule in a
  * shard: its options, the options that it inherits from rules with shorter prefixes, and its usage.
  */
+import { POLICY_PARTS, type EvictionScope } from '../../store/index.js';
 import { OrderedIndex } from './ordered-index.js';
 import type { RuleEviction, RuleOptions } from './rule-encoding.js';
 import { RuleEvictor } from './rule-evictor.js';
@@ -24,6 +25,8 @@ export class Rule {
   readonly ttlMs: number;
   /** This rule's eviction policy, or that of the nearest parent that has one. */
   readonly eviction: RuleEviction;
+  /** The keys that `eviction` allows to be evicted, or null if the cluster's policy decides. */
+  readonly scope: EvictionScope | null;
   /** Whether `eviction` allows items to be evicted regardless of the cluster's policy. */
   readonly evicts: boolean;
   /**
@@ -64,7 +67,8 @@ export class Rule {
     this.ttlMs = Math.min(ttlMs || Infinity, parent?.ttlMs ?? Infinity);
     if (former !== null && this.ttlMs < former.ttlMs) this.usage.scanAgain();
     this.eviction = eviction === 'inherited' && parent !== null ? parent.eviction : eviction;
-    this.evicts = this.eviction !== 'inherited' && this.eviction !== 'never';
+    this.scope = scopeOf(this.eviction);
+    this.evicts = this.scope !== null && this.scope !== 'none';
     this.redelivers = options.redeliver === true || parent?.redelivers === true;
     this.diskBytesMax = diskBytesMax;
     this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
@@ -123,15 +127,10 @@ export class Rule {
   private ceilingOf(limitBytes: number): number {
     return this.evicts ? withOverdraft(limitBytes) : limitBytes;
   }
+}
 
-  /**
-   * Whether the rule allows evicting an item with this expiry. Returns `byDefault` if the rule defers to the cluster's
-   * policy.
-   */
-  mayEvict(expiryMs: number, byDefault: boolean): boolean {
-    if (this.eviction === 'inherited') return byDefault;
-    return this.eviction === 'volatile' ? expiryMs !== 0 : this.evicts;
-  }
+function scopeOf(eviction: RuleEviction): EvictionScope | null {
+  return eviction === 'inherited' ? null : POLICY_PARTS[eviction === 'never' ? 'none' : eviction].scope;
 }
 
 function withOverdraft(limitBytes: number): number {

@@ -11,9 +11,11 @@ import { PREFIX_FULL } from '../../protocol/index.js';
 import {
   chargeOfItem,
   Digest,
-  endMsOf,
   Item,
-  type EvictionPolicy,
+  lifetimeOf,
+  type EvictionOrder,
+  type EvictionScope,
+  type Lifetime,
   type StoredItem,
   type Table,
 } from '../../store/index.js';
@@ -181,15 +183,15 @@ export class ShardRules {
     return rule?.options.prefix.length === prefix.length ? rule : null;
   }
 
-  /** Whether the item may be evicted. Returns `byDefault` if no rule decides. */
-  mayEvict(item: StoredItem, byDefault: boolean): boolean {
-    return this.ruleOf(item)?.mayEvict(endMsOf(item), byDefault) ?? byDefault;
+  /** Whether the item may be evicted. `byDefault` applies if no rule decides. */
+  mayEvict(item: StoredItem, byDefault: EvictionScope): boolean {
+    return isInScope(item, this.ruleOf(item)?.scope ?? byDefault);
   }
 
   /** Whether the item may be evicted, and one of its rules needs to evict items from the item's tier. */
   isExcess(item: StoredItem): boolean {
     let rule = this.ruleOf(item);
-    if (rule?.mayEvict(endMsOf(item), false) !== true) return false;
+    if (!isInScope(item, rule?.scope ?? 'none')) return false;
     while (rule !== null && (item.isCold ? rule.coldExcessBytes : rule.excessBytes) === 0) rule = rule.parent;
     return rule !== null;
   }
@@ -212,13 +214,13 @@ export class ShardRules {
   }
 
   /**
-   * The policy that picks the items to evict or demote when the shard is full and the cluster's policy is `none`. It
+   * The order that picks the items to evict or demote when the shard is full and the cluster's policy is `none`. It
    * applies only to items whose rule allows eviction or demotion.
    */
-  get evictionPolicy(): EvictionPolicy {
+  get evictionOrder(): EvictionOrder | null {
     if (this.list.some(({ eviction }) => eviction === 'lfu')) return 'lfu';
     if (this.list.some(({ evicts }) => evicts)) return 'lru';
-    return this.hasTier ? 'lfu' : 'none';
+    return this.hasTier ? 'lfu' : null;
   }
 
   /** Whether any rule that evicts or demotes has items in memory. */
@@ -226,13 +228,6 @@ export class ShardRules {
     for (const rule of this.list)
       if (rule.usage.itemsInMemory > 0 && (rule.evicts || rule.hasDiskRoom)) return true;
     return false;
-  }
-
-  /** The charge of the item with this key, expired or not; 0 if there is none. */
-  private chargeIn(table: Table, hash: number, bytes: Uint8Array, start: number, end: number): number {
-    const charge = table.find(hash, bytes, start, end, this.present, false) ? chargeOfItem(this.present) : 0;
-    this.present.release();
-    return charge;
   }
 
   /**
@@ -245,7 +240,12 @@ export class ShardRules {
     const rule = this.ruleOf(item);
     item.isCold = false;
     if (rule === null) return;
-    const replaced = this.chargeIn(table, item.hash, item.keyBytes, item.keyStart, item.keyEnd);
+    const { present } = this;
+    // An expired item counts until it is removed.
+    const exists = table.find(item.hash, item.keyBytes, item.keyStart, item.keyEnd, present, false);
+    const replaced = exists ? chargeOfItem(present) : 0;
+    const replacedLifetime = exists && !present.isCold ? lifetimeOf(present) : null;
+    present.release();
     grow(
       this,
       rule,
@@ -258,19 +258,26 @@ export class ShardRules {
     );
     if (replaced === 0) addToIndexes(rule, database, item, shard.work);
     limitExpiry(rule, item, nowMs);
-    const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
+    const coldBefore = replacedLifetime === null ? replaced : 0;
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
+    if (replacedLifetime !== null) addInMemory(rule, database, item.hash, replacedLifetime, -replaced);
+    if (!item.isCold) addInMemory(rule, database, item.hash, lifetimeOf(item), chargeOfItem(item));
   }
 
   /** Call before the item's value is edited in place and grows by `addedBytes`. Throws `PREFIX_FULL`. */
   beforeEdit(database: number, item: StoredItem, addedBytes: number): void {
-    grow(this, this.ruleOf(item), database, item.hash, addedBytes, false, null, false);
+    const rule = this.ruleOf(item);
+    grow(this, rule, database, item.hash, addedBytes, false, null, false);
+    addInMemory(rule, database, item.hash, lifetimeOf(item), addedBytes);
   }
 
-  /** Call before the item is stored with a new expiry. Caps the expiry at the rule's TTL. */
-  beforeExpiry(item: StoredItem, nowMs: number): void {
+  /** Sets the expiry with which the found item is about to be stored, capped at the rule's TTL. */
+  setExpiry({ database, timestampMs }: WrittenShard, item: StoredItem, expiryMs: number): void {
     const rule = this.ruleOf(item);
-    if (rule !== null) limitExpiry(rule, item, nowMs);
+    if (!item.isCold) addInMemory(rule, database, item.hash, lifetimeOf(item), -chargeOfItem(item));
+    item.expiryMs = expiryMs;
+    if (rule !== null) limitExpiry(rule, item, timestampMs);
+    if (!item.isCold) addInMemory(rule, database, item.hash, lifetimeOf(item), chargeOfItem(item));
   }
 
   /** Counts an item that is removed (-1) or restored (1), regardless of the limits. */
@@ -281,6 +288,13 @@ export class ShardRules {
       rule.index?.onChange(database, item, change, work);
     }
     if (item.isCold) this.countCold(database, item, change);
+    else this.countInMemory(database, item, change);
+  }
+
+  /** Counts an item that is added to (1) or removed from (-1) memory. */
+  countInMemory(database: number, item: StoredItem, change: 1 | -1): void {
+    const rule = this.ruleOf(item);
+    if (rule !== null) addInMemory(rule, database, item.hash, lifetimeOf(item), change * chargeOfItem(item));
   }
 
   /** Counts an item that is added to (1) or removed from (-1) the cold tier. */
@@ -289,9 +303,11 @@ export class ShardRules {
     if (rule !== null) addCold(rule, database, item.hash, change * chargeOfItem(item), change);
   }
 
-  /** Indexes an item that was loaded from a snapshot. */
+  /** Indexes an item that was loaded from a snapshot, and counts what the snapshot's header doesn't. */
   onLoaded(database: number, item: StoredItem): void {
     if (this.indexes.length > 0) addToIndexes(this.ruleOf(item), database, item, null);
+    if (item.isCold) this.countCold(database, item, 1);
+    else this.countInMemory(database, item, 1);
   }
 
   onRead(hash: number, bytes: Uint8Array, start: number, end: number, hit: boolean): void {
@@ -326,7 +342,14 @@ export function outlives(rule: Pick<Rule, 'ttlMs'>, item: StoredItem, nowMs: num
 
 function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
   if (outlives(longest, item, nowMs)) item.expiryMs = nowMs + longest.ttlMs;
-  if (longest.hasTier || longest.mayEvict(endMsOf(item), false)) longest.searchAgain();
+  if (longest.hasTier || isInScope(item, longest.scope ?? 'none')) longest.searchAgain();
+}
+
+/** Every decision to evict an item passes through here, at the leader and again when the command is applied. */
+function isInScope(item: StoredItem, scope: EvictionScope): boolean {
+  if (scope === 'none') return false;
+  const lifetime = lifetimeOf(item);
+  return lifetime === 'expiring' || (lifetime === 'lasting' && scope === 'all');
 }
 
 /**
@@ -353,6 +376,17 @@ function addToIndexes(
   work: WorkBudget | null,
 ): void {
   for (let rule = longest; rule !== null; rule = rule.parent) rule.index?.onChange(database, item, 1, work);
+}
+
+function addInMemory(
+  longest: Rule | null,
+  database: number,
+  hash: number,
+  lifetime: Lifetime,
+  bytes: number,
+): void {
+  for (let rule = longest; rule !== null; rule = rule.parent)
+    if (rule.usage.isCounted(database, hash)) rule.usage.chargesIn(database).add(lifetime, bytes);
 }
 
 function addCold(longest: Rule, database: number, hash: number, bytes: number, items: number): void {

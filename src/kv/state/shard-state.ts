@@ -14,6 +14,7 @@ import {
   copyBytes,
   EMPTY_BYTES,
   initialOwnership,
+  isLoadLease,
   hasKey,
   hasSlot,
   hasSlots,
@@ -61,7 +62,7 @@ import {
   SLICED_RESULT_BYTES_MAX,
   type Arguments,
 } from '../../protocol/index.js';
-import { EventKind, EventName, isLoadLease, Prior } from '../feed/feed-events.js';
+import { EventKind, EventName, Prior } from '../feed/feed-events.js';
 import { appendField, truncateFields } from '../feed/changed-fields.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
@@ -660,6 +661,7 @@ export class ShardState {
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
+    // Watches hide a loader's placeholder. The real value may replace it before they read the event, so the event says so.
     const isLease =
       (name === EventName.ofKind || name === EventName['set expire']) &&
       isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
@@ -761,8 +763,8 @@ export class ShardState {
   /** Gives the found item a new expiry (0 for none) and a new version. */
   putFoundWithExpiry(expiryMs: number): void {
     const { found } = this;
-    found.expiryMs = expiryMs;
-    if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
+    if (this.rules.isEmpty) found.expiryMs = expiryMs;
+    else this.rules.setExpiry(this, found, expiryMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, found.expiryMs === 0 ? EventName.persist : EventName.ofKind);
     if (this.watches.clear.size > 0) this.watches.onWrite(this.database, found, this.undoableVersion);
@@ -803,6 +805,7 @@ export class ShardState {
     const { found, rules, database } = this;
     found.isCold = !found.isCold;
     rules.countCold(database, found, found.isCold ? 1 : -1);
+    rules.countInMemory(database, found, found.isCold ? -1 : 1);
     this.cold.counters?.[found.isCold ? 'demoted' : 'promoted'].inc();
     this.work.shortenSlice(stepsForWrite(found));
     this.table.put(found);

@@ -547,13 +547,12 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   /**
    * Every item in a snapshot must pass through this method, because a subclass (`SnapshotReader`) overrides it to read
-   * backups. The rule usage in the header doesn't say which items are cold, so cold items are counted here.
+   * backups.
    */
   protected addItem(state: ShardState, item: Item, buffer?: LargeBuffer): void {
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
     state.rules.onLoaded(state.database, item);
     state.table.load(item, buffer);
-    if (item.isCold) state.rules.countCold(state.database, item, 1);
   }
 }
 

@@ -14,8 +14,6 @@ export interface Support {
     readonly value: { readonly setting: string } | { readonly fixed: string };
     readonly errors?: readonly string[];
   }[];
-  /** Quorate's eviction policy for each of Redis'. */
-  readonly evictionPolicies: ReadonlyMap<string, string>;
 }
 
 /**

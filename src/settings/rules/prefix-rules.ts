@@ -13,7 +13,7 @@ export const RULES_MAX = 128;
 const PREFIX_LENGTH_MAX = 58;
 const TTL_MS_MAX = 3650 * 86_400_000;
 const BYTES_MIN = 1024;
-const EVICTIONS = ['never', 'lfu', 'lru', 'volatile'] as const;
+const EVICTIONS = ['never', 'lfu', 'lru', 'volatile-lru'] as const;
 const PATTERN = /^[^*?[\\'"\s\p{C}]*\*$/u;
 
 export interface PrefixRule {

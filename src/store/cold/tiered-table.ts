@@ -34,6 +34,10 @@ export class TieredTable implements Table {
     return this.hot.contentBytes + this.cold.contentBytes;
   }
 
+  get charges(): Table['charges'] {
+    return this.hot.charges;
+  }
+
   get expiringCount(): number {
     return this.hot.expiringCount + this.cold.expiringCount;
   }

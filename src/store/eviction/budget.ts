@@ -2,7 +2,7 @@
  * A shard's memory budget, and what each item is charged against it. Both are functions of replicated state alone, so
  * that every replica computes the same sum.
  */
-import type { StoredItem } from '../table/item.js';
+import { ITEM_CHARGE_BYTES, type StoredItem } from '../table/item.js';
 
 export interface Budget {
   /**
@@ -17,12 +17,6 @@ export interface Budget {
 }
 
 export const NO_BUDGET: Budget = { version: 0, bytesMax: 0, itemsMax: 0 };
-
-/**
- * The bytes charged for an item in addition to its key and value. They cover its header, its index entry and its share
- * of the space that overwritten or deleted items occupy until compaction.
- */
-export const ITEM_CHARGE_BYTES = 16;
 
 /**
  * The memory that an item still uses after it has moved to disk (the cold tier): its slot in the filter

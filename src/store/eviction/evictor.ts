@@ -12,14 +12,23 @@
 import { Item } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
 import { chargeOfItem } from './budget.js';
+import { ExpiryRanking, secondsLeftAt } from './expiry-ranking.js';
 import { FrequencyRanking } from './frequency-ranking.js';
+import type { EvictionOrder } from './policies.js';
 import { HOTNESS_MAX, SCORE_LIMIT, type Ranking } from './ranking.js';
 import { RecencyRanking } from './recency-ranking.js';
 
-/**
- * `none` evicts nothing and rejects writes that don't fit. `volatile` applies `lru` to the items that have an expiry.
- */
-export type EvictionPolicy = 'none' | 'lru' | 'lfu' | 'volatile';
+/** The items that may be evicted. */
+export interface EvictionCandidates {
+  /** Their charges. It may be too high, but is 0 only if there are none. */
+  readonly bytes: number;
+  /** The shard's time, to compare with their expiries. */
+  readonly timestampMs: number;
+  /** Call it only while the item is being swept. */
+  has(item: Item): boolean;
+}
+
+const ALL_ITEMS: EvictionCandidates = { bytes: Infinity, timestampMs: 0, has: () => true };
 
 export interface Evictor {
   /** Memory usage in bytes, ignoring a few KiB of overhead. */
@@ -36,10 +45,13 @@ export interface Evictor {
    * An item's charge is the number of bytes that it counts against the shard's budget.
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
+  /** After `choose` has found nothing: whether calling it again may find items, in pages that it hasn't reached yet. */
+  readonly isSearching: boolean;
   /**
    * What it would cost to evict `chargeMin` bytes and `countMin` items: the worth of the most valuable item that would
    * have to go, in about uses per second. It is Infinity if a bounded sample finds too little to evict. The amounts
-   * matter, because a few unused keys beside one large and busy key make only a little memory cheap.
+   * matter, because a few unused keys beside one large and busy key make only a little memory cheap. With the order
+   * `ttl`, an item is worth the seconds until it expires.
    *
    * Shards with the same policy can be compared by it, whether or not they are evicting. It falls toward 0 while a shard
    * is idle. Call it regularly, about once a second, because these calls are the evictor's only clock.
@@ -67,6 +79,8 @@ const VALUED_PAGES_MAX = 8;
  * lowest-scoring one on another page.
  */
 const MORE_MAX = 64;
+/** A search that wraps around twice has covered the whole table. */
+const WHOLE_SEARCH_ENDS = 2;
 /** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
 const PAGE_ITEMS_MAX = 512;
 /** `choose` keeps surplus victims for its next call, but drops them if more than this many reads and writes pass. */
@@ -79,12 +93,12 @@ const STALE_EVENTS = 4096;
 const RECENT_VICTIMS = 2048;
 
 export function createEvictor(
-  policy: Exclude<EvictionPolicy, 'none'>,
+  policy: EvictionOrder,
   source: SweepSource,
   seed: number,
-  mayEvict: (item: Item) => boolean = () => true,
+  candidates = ALL_ITEMS,
 ): Evictor {
-  return new SamplingEvictor(policy, source, seed, mayEvict);
+  return new SamplingEvictor(policy, source, seed, candidates);
 }
 
 class SamplingEvictor implements Evictor {
@@ -126,12 +140,16 @@ class SamplingEvictor implements Evictor {
    * protect every item on most pages from eviction.
    */
   private pagesLeft = 0;
+  /** How often the cursor has wrapped around since it passed a candidate, or since `searchedBytes` changed. */
+  private endsPassed = 0;
+  /** The candidates' charges at the last call of `choose`. */
+  private searchedBytes = 0;
 
   constructor(
-    private readonly policy: Exclude<EvictionPolicy, 'none'>,
+    private readonly policy: EvictionOrder,
     private readonly source: SweepSource,
     private readonly seed: number,
-    private readonly mayEvict: (item: Item) => boolean,
+    private readonly candidates: EvictionCandidates,
   ) {}
 
   get memoryBytes(): number {
@@ -154,7 +172,10 @@ class SamplingEvictor implements Evictor {
 
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number {
     const { source } = this;
-    if (source.itemCount === 0 || chargeMin <= 0 || countMax <= 0) return 0;
+    const { bytes } = this.candidates;
+    if (bytes !== this.searchedBytes) this.endsPassed = 0;
+    this.searchedBytes = source.itemCount === 0 ? 0 : bytes;
+    if (this.searchedBytes === 0 || chargeMin <= 0 || countMax <= 0) return 0;
     this.begin().fit(source.itemCount);
     if (this.events > STALE_EVENTS) this.victims.length = this.nextVictim = 0;
     this.events = 0;
@@ -175,10 +196,14 @@ class SamplingEvictor implements Evictor {
       if (found === 0) break;
       charge += found;
     }
-    // If nothing was found, the remaining candidates may all have been chosen before but never evicted, because this
+    // If none is in the table, the remaining candidates may all have been chosen before but never evicted, because this
     // replica lost its leadership or the command was lost. Allow them to be chosen again.
-    if (into.length === first) this.recentVictims.clear();
+    if (into.length === first && !this.isSearching && this.recentVictims.clear()) this.endsPassed = 0;
     return charge;
+  }
+
+  get isSearching(): boolean {
+    return this.searchedBytes > 0 && this.endsPassed < WHOLE_SEARCH_ENDS;
   }
 
   marginalValue(nowMs: number, chargeMin: number, countMin: number): number {
@@ -206,8 +231,9 @@ class SamplingEvictor implements Evictor {
     for (const each of sample) {
       charge += each.charge * scale;
       count += scale;
-      if (charge >= chargeMin && count >= countMin)
-        return ((usesPerSecond / itemCount) * (1 + each.score)) / (1 + highest);
+      if (charge < chargeMin || count < countMin) continue;
+      if (this.policy === 'ttl') return secondsLeftAt(each.score);
+      return ((usesPerSecond / itemCount) * (1 + each.score)) / (1 + highest);
     }
     return Infinity;
   }
@@ -230,6 +256,7 @@ class SamplingEvictor implements Evictor {
     if (this.ranking !== null) return this.ranking;
     const { itemCount } = this.source;
     this.stats = new AccessStats(this.source);
+    if (this.policy === 'ttl') return (this.ranking = new ExpiryRanking(this.candidates));
     this.ranking =
       this.policy === 'lfu' ? new FrequencyRanking(itemCount, this.seed) : new RecencyRanking(itemCount);
     return this.ranking;
@@ -254,6 +281,8 @@ class SamplingEvictor implements Evictor {
     this.count = 0;
     this.victims.length = this.nextVictim = 0;
     this.cursor = this.source.sweep(this.cursor, this.item, this.visit);
+    if (this.count > 0) this.endsPassed = 0;
+    else if (this.cursor === 0) this.endsPassed++;
     const { histogram, scores, victims } = this;
     histogram.findLowest(share);
     let most = this.carry;
@@ -275,7 +304,8 @@ class SamplingEvictor implements Evictor {
   private visitItem(): void {
     const { item } = this;
     this.visitedCount++;
-    if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version) || !this.mayEvict(item)) return;
+    if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version) || !this.candidates.has(item))
+      return;
     const i = this.count++;
     if (item.version > this.highestVersion) this.highestVersion = item.version;
     const score = (this.ranking as Ranking).score(item, this.recencyOf(item.version));
@@ -343,8 +373,11 @@ class RecentVictims {
     return this.versions[version % RECENT_VICTIMS] === version;
   }
 
-  clear(): void {
+  /** Returns false if there were none. */
+  clear(): boolean {
+    const hadAny = this.versions.some((version) => version !== 0);
     this.versions.fill(0);
+    return hadAny;
   }
 }
 

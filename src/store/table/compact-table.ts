@@ -13,7 +13,7 @@
 import { assert, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
 import { Digest, STRIPED_BYTES_MIN } from './hashing.js';
-import { Item, STRING_TYPE } from './item.js';
+import { Item, ITEM_CHARGE_BYTES, STRING_TYPE } from './item.js';
 import {
   BorrowedValue,
   DeferredDigests,
@@ -25,6 +25,7 @@ import {
 import { compareRecord, forgetPages, type Forest } from './tree.js';
 import { dueMsOf } from './field-expiry.js';
 import type { LargeBuffer, RequestHolds } from './large-buffers.js';
+import { LifetimeCharges, lifetimeOf } from './lifetimes.js';
 import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
 import { UNTIDY_TABLES, type UntidyTable } from './reclaim.js';
@@ -72,6 +73,7 @@ export interface KeyHash {
 export class CompactTable implements Table, UntidyTable {
   itemCount = 0;
   contentBytes = 0;
+  charges = new LifetimeCharges();
   expiringCount = 0;
   /** The sum of the expiry times. It is kept in whole seconds so that it stays exact for any number of items. */
   private expirySeconds = 0;
@@ -193,6 +195,8 @@ export class CompactTable implements Table, UntidyTable {
     const dueMs = dueMsOf(item);
     assert(lookupSlot !== NO_LOOKUP, 'put without a lookup before it');
     this.lookupSlot = NO_LOOKUP;
+    // `item` may point to the old bytes, which are zeroed below.
+    this.charges.add(lifetimeOf(item), contentBytesOf(item) + ITEM_CHARGE_BYTES);
     const isBorrowed = isWorthBorrowing(item);
     // The digest needs this view anyway, and it makes the copy faster.
     if (!isBorrowed && item.forest === null && item.valueEnd - item.valueStart >= STRIPED_BYTES_MIN)
@@ -305,6 +309,7 @@ export class CompactTable implements Table, UntidyTable {
     if (scratch.expiryMs !== 0) this.countExpiry(scratch.expiryMs, 1);
     const length = scratch.keyEnd - scratch.keyStart + valueLength;
     this.contentBytes += length;
+    this.charges.add(lifetimeOf(scratch), length + ITEM_CHARGE_BYTES);
     unsummed.add(position, length);
     this.afterWrite();
   }
@@ -339,6 +344,7 @@ export class CompactTable implements Table, UntidyTable {
     this.count(digest);
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);
+    this.charges.add(lifetimeOf(item), contentBytesOf(item) + ITEM_CHARGE_BYTES);
     if (expiryMs !== 0) this.countExpiry(expiryMs, 1);
     const dueMs = dueMsOf(item);
     if (dueMs !== 0) this.duePages.lower(index.directory.pageOf(hash), dueMs);
@@ -391,6 +397,7 @@ export class CompactTable implements Table, UntidyTable {
     this.unindexed = new UnindexedItems(this.index);
     this.itemCount = 0;
     this.contentBytes = 0;
+    this.charges = new LifetimeCharges();
     this.expiringCount = this.expirySeconds = 0;
     this.unsummed.clear();
     this.borrowing.clear();
@@ -540,6 +547,7 @@ export class CompactTable implements Table, UntidyTable {
     const { index, store, scratch, hasher, digest } = this;
     let contentBytes = 0;
     let expiring = 0;
+    const charges = new LifetimeCharges();
     let sumA = 0;
     let sumB = 0;
     const seen = new Set<number>();
@@ -554,6 +562,7 @@ export class CompactTable implements Table, UntidyTable {
       if (dueMsOf(scratch) !== 0) this.duePages.check(page, dueMsOf(scratch));
       digest.ofItem(scratch);
       contentBytes += contentBytesOf(scratch);
+      charges.add(lifetimeOf(scratch), contentBytesOf(scratch) + ITEM_CHARGE_BYTES);
       sumA = (sumA + digest.a) >>> 0;
       sumB = (sumB + digest.b) >>> 0;
     });
@@ -563,6 +572,7 @@ export class CompactTable implements Table, UntidyTable {
       `${expiring} items with an expiry, ${this.expiringCount} counted`,
     );
     assert(contentBytes === this.contentBytes, `${contentBytes} bytes, ${this.contentBytes} counted`);
+    assert(JSON.stringify(charges) === JSON.stringify(this.charges), 'the charges by lifetime are wrong');
     assert(sumA === this.sumA && sumB === this.sumB, 'the sum of digests is wrong');
     store.check(seen);
   }
@@ -583,6 +593,7 @@ export class CompactTable implements Table, UntidyTable {
     const { oldDigest, lanes } = this;
     this.itemCount--;
     this.contentBytes -= contentBytesOf(view);
+    this.charges.add(lifetimeOf(view), -contentBytesOf(view) - ITEM_CHARGE_BYTES);
     if (view.expiryMs !== 0) this.countExpiry(view.expiryMs, -1);
     if (position >= LARGE_FROM) {
       const large = this.store.large.at(position - LARGE_FROM);

@@ -13,6 +13,12 @@ const COLD_POSITION = -1;
 /** `Item.type` of a string. The other codes are those of `ValueType`. */
 export const STRING_TYPE = 0;
 
+/**
+ * The bytes charged for an item in addition to its key and value. They cover its header, its index entry and its share
+ * of the space that overwritten or deleted items occupy until compaction.
+ */
+export const ITEM_CHARGE_BYTES = 16;
+
 /** An item without the fields that differ between replicas. */
 export type StoredItem = Omit<Item, 'readCount' | 'position' | 'show'>;
 
@@ -52,6 +58,8 @@ export class Item {
    * to the trees' charge, which is the size that counts against the memory limit.
    */
   forest: Forest | null = null;
+  /** The number of records in the first of those trees. Like the charge, it doesn't follow edits in place. */
+  firstTreeCount = 0;
 
   /** Whether the item is on disk (store/cold/). For an item that is about to be stored, this selects the tier. */
   get isCold(): boolean {
@@ -89,10 +97,16 @@ export class Item {
     this.forest = null;
   }
 
-  setForest(type: number, forest: Forest, charge = forest.charge): void {
+  setForest(
+    type: number,
+    forest: Forest,
+    charge = forest.charge,
+    firstTreeCount = forest.trees[0]?.count ?? 0,
+  ): void {
     this.setValue(EMPTY_BYTES, 0, charge);
     this.type = type;
     this.forest = forest;
+    this.firstTreeCount = firstTreeCount;
   }
 
   /** Points this item at `other`'s value, regardless of its type. */
@@ -101,6 +115,7 @@ export class Item {
     this.setValue(other.valueBytes, other.valueStart, other.valueEnd);
     this.type = type;
     this.forest = forest;
+    this.firstTreeCount = other.firstTreeCount;
   }
 
   /** Drops the references to the key and value, so that this view doesn't keep the table's buffers alive. */

@@ -51,6 +51,8 @@ export class LargeItem {
    */
   forest: Forest | null = null;
   forestBytes = 0;
+  /** See `Item.firstTreeCount`. */
+  firstTreeCount = 0;
   /**
    * A reference count. The directory holds one reference, and so does each view that keeps the item after its removal.
    * The trees and the buffer are released with the last reference.
@@ -156,6 +158,7 @@ export class LargeItems {
     }
     if (forest !== null) {
       large.forest = forest.clone();
+      large.firstTreeCount = item.firstTreeCount;
       this.setForestBytes(number, large, item.valueEnd);
     }
     this.writablePart(number)[number & (PART_ITEMS - 1)] = large;
@@ -274,6 +277,7 @@ export class LargeItems {
     large.version = item.version;
     large.expiryMs = item.expiryMs;
     large.type = item.type;
+    large.firstTreeCount = item.firstTreeCount;
     large.digestA = digest.a;
     large.digestB = digest.b;
     this.setForestBytes(number, large, item.valueEnd);
@@ -302,6 +306,7 @@ export class LargeItems {
     item.type = old.type;
     item.forest = (old.forest as Forest).clone();
     item.forestBytes = old.forestBytes;
+    item.firstTreeCount = old.firstTreeCount;
     this.pin(number, old, 0);
     old.addUsers(-1);
     this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
@@ -483,7 +488,8 @@ export function viewLarge(large: LargeItem, into: Item): void {
   into.readCount = large.readCount;
   const { bytes, start } = large.buffer;
   into.setKey(bytes, start, start + large.keyLength);
-  if (large.forest !== null) return into.setForest(large.type, large.forest, large.forestBytes);
+  if (large.forest !== null)
+    return into.setForest(large.type, large.forest, large.forestBytes, large.firstTreeCount);
   if (large.borrowed === null) into.setValue(bytes, start + large.keyLength, start + large.length);
   else into.setValue(large.borrowed.bytes, 0, large.borrowed.bytes.length);
   into.type = large.type;

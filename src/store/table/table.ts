@@ -4,6 +4,7 @@
  */
 import type { Item } from './item.js';
 import type { LargeBuffer } from './large-buffers.js';
+import type { LifetimeCharges } from './lifetimes.js';
 import type { Forest } from './tree.js';
 
 /**
@@ -36,6 +37,8 @@ export interface Table {
   readonly itemCount: number;
   /** Bytes of all keys and values. */
   readonly contentBytes: number;
+  /** The charges of the items in memory. */
+  readonly charges: LifetimeCharges;
   /** The number of items with an expiry. */
   readonly expiringCount: number;
   /** The average expiry time of those items, in milliseconds since the epoch, or 0 if there are none. */

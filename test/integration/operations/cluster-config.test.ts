@@ -55,7 +55,11 @@ describe('quorate config', () => {
     const { settings: rows } = JSON.parse(out) as { settings: Row[] };
     expect([code, rows.map(({ name }) => name)]).toEqual([0, CLUSTER_SETTING_NAMES]);
     expect(rows.find(({ name }) => name === 'replicas')).toMatchObject({ value: '3', default: true });
-    expect(rows[0]).toMatchObject({ value: 'none', default: true, accepts: 'none, lru, lfu, volatile' });
+    expect(rows[0]).toMatchObject({
+      value: 'none',
+      default: true,
+      accepts: 'none, lru, lfu, volatile-lru, volatile-lfu, volatile-ttl',
+    });
     expect((await config(0, 'list')).out).toContain('eviction.policy = none (default)');
   });
 
@@ -81,7 +85,11 @@ describe('quorate config', () => {
   });
 
   it.each([
-    ['eviction.policy', 'mru', 'expected none, lru, lfu, volatile; got "mru"'],
+    [
+      'eviction.policy',
+      'mru',
+      'expected none, lru, lfu, volatile-lru, volatile-lfu, volatile-ttl; got "mru"',
+    ],
     ['memory.max', '512kb', 'expected a size of at least 1mb'],
     ['memory.max', 'much', 'expected a size of at least 1mb'],
     ['memory.maxItems', '0', 'expected a number of at least 1'],

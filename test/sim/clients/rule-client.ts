@@ -17,7 +17,7 @@ const RULES = [
   'max-memory=2kb ttl=2s',
   'max-memory=1kb evict=lru',
   'max-memory=2kb evict=lfu',
-  'max-memory=1kb evict=volatile',
+  'max-memory=1kb evict=volatile-lru',
   'ttl=500ms',
   'evict=never',
 ];
@@ -25,7 +25,7 @@ const RULES = [
 const TIER_RULES = [
   'max-memory=1kb max-disk=1kb',
   'max-memory=1kb max-disk=2kb evict=lfu',
-  'max-disk=1kb evict=volatile',
+  'max-disk=1kb evict=volatile-lru',
 ];
 const RULE_CHANCE = 0.3;
 const BURST_COMMANDS = 6;

@@ -59,7 +59,7 @@ test('invalid input gets a specific error', async () => {
     'set a*': 'a rule needs one or more of',
     'set a* --ttl 30': 'ttl: expected a duration with a unit',
     'set a* --max-memory much': 'max-memory: expected a size',
-    'set a* --evict all': 'evict: expected never, lfu, lru, volatile',
+    'set a* --evict all': 'evict: expected never, lfu, lru, volatile-lru',
     'remove a*': 'there is no rule for "a*"',
   }))
     expect((await rules(world, words)).err).toContain(problem);

@@ -15,7 +15,7 @@ import {
 } from '../../../src/client/namespaces/value-coder.js';
 import { permitKeyOf } from '../../../src/client/coordination/semaphore.js';
 import { toStored } from '../../../src/client/value-forms.js';
-import { isLoadLease } from '../../../src/kv/feed/feed-events.js';
+import { isLoadLease } from '../../../src/base/lease-values.js';
 import { leaseKeyOf } from '../../../src/client/namespaces/loading.js';
 import { markerKey } from '../../../src/client/keys/tags.js';
 

@@ -10,6 +10,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import {
   ByteReader,
+  encodeUtf8,
   ENTRY_HEADER_BYTES,
   toHex,
   withWallOffset,
@@ -26,6 +27,7 @@ import {
   encodeSetReadOnly,
   encodeSetCeiling,
   encodeSetWorkLimits,
+  encodeEvict,
   encodeSkipVersions,
   type Kv,
 } from '../../../src/kv/index.js';
@@ -49,6 +51,7 @@ import {
   StampKind,
   Tag,
 } from '../../../src/protocol/index.js';
+import { KeyHasher } from '../../../src/store/table/hashing.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from './kv-driver.js';
 import { encoded, RuleDriver, SCAN_FOR_RULES, setRules } from './rules/rule-driver.js';
@@ -316,6 +319,15 @@ function versions(): Uint8Array[] {
   return [encodeEntry(NOW_MS, [skipTo(2 ** 33), skipTo(5), cmd.versioned(cmd.set('a', '1'))])];
 }
 
+/** Only the second key is evicted, because the first never expires and the third is a lease. */
+function expiringEvictions(): Uint8Array[] {
+  const values = ['1', '2', `held by ${'0'.repeat(32)}`];
+  const writes = values.map((value, i) => cmd.set(`k${i}`, value, i === 0 ? {} : { px: 1000 }));
+  const hasher = new KeyHasher(OPTIONS.hashSeed);
+  const items = values.map((_, i) => ({ hash: hasher.hash(encodeUtf8(`k${i}`), 0, 2), version: i + 1 }));
+  return [encodeEntry(NOW_MS, [...writes, encoded((w) => encodeEvict(w, items, 'expiring'))])];
+}
+
 /** The script needs more steps than it starts with, and earns them. */
 function workLimits(): Uint8Array[] {
   const limits = { version: 5, requestStepsMax: 1e6, stepsPerElement: 1e6, requestMemoryBytesMax: 2 ** 24 };
@@ -401,6 +413,7 @@ const LOGS = {
   'work-limits': workLimits,
   ceiling,
   connections,
+  'expiring-evictions': expiringEvictions,
 };
 
 interface Sample {

@@ -41,7 +41,11 @@ describe('cluster settings', () => {
   });
 
   it.each([
-    ['eviction.policy', 'mru', 'eviction.policy: expected none, lru, lfu, volatile; got "mru"'],
+    [
+      'eviction.policy',
+      'mru',
+      'eviction.policy: expected none, lru, lfu, volatile-lru, volatile-lfu, volatile-ttl; got "mru"',
+    ],
     ['memory.max', '512kb', 'at least 1mb'],
     ['memory.max', 'much', 'at least 1mb'],
     ['memory.maxItems', '0', 'at least 1'],

@@ -5,11 +5,11 @@
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { chargeOf } from '../../../src/store/eviction/budget.js';
-import { createEvictor, type EvictionPolicy, type Evictor } from '../../../src/store/eviction/evictor.js';
+import { createEvictor, type Evictor } from '../../../src/store/eviction/evictor.js';
 import type { Item } from '../../../src/store/table/item.js';
 import type { ItemRef } from '../../../src/store/table/table.js';
 
-type Policy = Exclude<EvictionPolicy, 'none'>;
+type Policy = 'lru' | 'lfu';
 
 const POLICIES: readonly Policy[] = ['lru', 'lfu'];
 const PAGE_BITS = 5;

@@ -136,8 +136,29 @@ describe('a shard at its budget', () => {
     expect(shard.t.host.metrics.evicted('memory').value).toBe(1);
   });
 
+  it('E474 finds the one evictable key among many others, in steps, while the write waits', () => {
+    const shard = new Shard(1 << 30, 'volatile-lru');
+    const pairs = (from: number): string[] => Array.from({ length: 2000 }, (_, i) => `${from + i}`);
+    for (let i = 0; i < 100; i++) {
+      shard.write(0, call('mset', ...pairs(1e6 + 2000 * i)));
+      shard.settle();
+    }
+    const setPage = (i: number): void => shard.write(i, call('set', `page${i}`, VALUE, 'ex', '1000'));
+    setPage(0);
+    shard.settle();
+    shard.budget(shard.t.kv.charge + 50);
+    shard.settle();
+    shard.told();
+    for (let i = 1; i < 8; i++) {
+      setPage(i);
+      shard.settle();
+      expect(shard.told()).toEqual([`${i}: ok`]);
+    }
+    expect(shard.t.kv.itemCount).toBe(100_001);
+  });
+
   it('E193 proposes a script at once if nothing can be evicted, since it may drain a queue', () => {
-    const shard = new Shard(10 * ITEM_BYTES, 'volatile');
+    const shard = new Shard(10 * ITEM_BYTES, 'volatile-lru');
     shard.fill(10);
     const before = shard.ops().length;
     shard.write(1, evalCommand('return 1', ['aa'], []));
@@ -305,7 +326,7 @@ describe('a write that does not fit', () => {
   });
 
   it('E432 fails immediately if nothing can be evicted, unless a write ahead of it may free memory', () => {
-    const shard = new Shard(2 * ITEM_BYTES, 'volatile');
+    const shard = new Shard(2 * ITEM_BYTES, 'volatile-lru');
     shard.fill(2);
     shard.set(1, 'zz');
     shard.settle();

@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8, must } from '../../../../src/base/index.js';
-import { encodeDemote } from '../../../../src/kv/requests/internal-commands.js';
 import { encodeEvict, encodePromote, encodeSetBudget, growthOf } from '../../../../src/kv/index.js';
 import { Op } from '../../../../src/protocol/index.js';
 import type { ItemRef } from '../../../../src/store/index.js';
@@ -205,7 +204,7 @@ describe('snapshots', () => {
       const shard = new TierDriver({ 'k:': { diskBytesMax: 5000 } });
       shard.fill(2);
       shard.setBudget(100);
-      shard.run(encoded((w) => encodeDemote(w, shard.victims(200).slice(which, which + 1))));
+      shard.run(encoded((w) => encodeEvict(w, shard.victims(200).slice(which, which + 1), 'none')));
       return shard.kv.stateHash();
     });
     expect(hashes[0]).not.toBe(hashes[1]);
@@ -245,7 +244,7 @@ describe('the bytes match test/golden/kv-cold-v1.json', () => {
     shard.run(cmd.inDatabase(2, cmd.set('k:3', 'three')));
     shard.setBudget(200);
     const victims = shard.victims(200).sort((a, b) => a.version - b.version);
-    shard.run(encoded((w) => encodeDemote(w, victims)));
+    shard.run(encoded((w) => encodeEvict(w, victims, 'none')));
     for (let uses = 0; uses < 2; uses++) shard.read(cmd.get('k:1'));
     shard.promote();
     const written = {

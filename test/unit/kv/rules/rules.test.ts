@@ -133,7 +133,7 @@ describe('eviction', () => {
   );
 
   it('volatile evicts only keys with an expiry; without any, writes stop at the overdraft', () => {
-    const shard = new RuleDriver({ a: { bytesMax: 500, eviction: 'volatile' } });
+    const shard = new RuleDriver({ a: { bytesMax: 500, eviction: 'volatile-lru' } });
     expect(fill(shard, keys('a', 11))).toEqual([...Array<string>(10).fill('OK'), '-prefixFull']);
     shard.settle();
     shard.run(cmd.expire('a3', { px: 9000 }));
@@ -160,7 +160,7 @@ describe('eviction', () => {
 describe('the policy volatile', () => {
   function full(rules: Rules): RuleDriver {
     const shard = new RuleDriver(rules);
-    shard.kv.setEviction('volatile', 1);
+    shard.kv.setEviction('volatile-lru', 1);
     shard.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 100, itemsMax: 0 })));
     return shard;
   }
@@ -175,12 +175,5 @@ describe('the policy volatile', () => {
     shard.run(cmd.persist('page0'));
     shard.run(encoded((w) => shard.kv.encodeEviction(victims, w)));
     expect([lasting, expiring, locks].map((names) => existing(shard, names))).toEqual([20, 1, 20]);
-  });
-
-  it('leaves eviction to the rules once there is a cold tier', () => {
-    const shard = full({});
-    fill(shard, keys('page', 20), { px: 60_000 });
-    shard.setRules({ cold: { diskBytesMax: 1000 } });
-    expect(shard.kv.evictor).toBeNull();
   });
 });

@@ -245,7 +245,7 @@ test.each(SIZES)('a hash of %i fields is volatile only if all of them expire', (
     d.fill('hash', `h${from}`, size);
     d.do(`hexpire h${from} 100`, fields(from, size));
   }
-  d.setRules({ h: { bytesMax: 100, eviction: 'volatile' } });
+  d.setRules({ h: { bytesMax: 100, eviction: 'volatile-lru' } });
   d.settle();
   expect(d.do('keys *')).toEqual(['$h1']);
 });

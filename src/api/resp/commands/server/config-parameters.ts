@@ -9,7 +9,7 @@
  */
 import { DEFAULT_USER } from '../../../../access/index.js';
 import { IDEMPOTENCE_DEFAULT } from '../../../../base/index.js';
-import { readKeyspaceEvents } from '../../../../settings/index.js';
+import { policyOfRedisName, readKeyspaceEvents, REDIS_POLICY_NAMES } from '../../../../settings/index.js';
 import type { CommandContext, CommandServer, ConnectionLogin } from '../../command-context.js';
 import type { ConfigRow, OperationDone } from '../../node-operations.js';
 import { listenerOf, PERCENTILES } from './info-command.js';
@@ -30,19 +30,6 @@ const UNIT_BYTES: Readonly<Record<string, number>> = {
   g: 1000 ** 3,
   gb: 1024 ** 3,
 };
-
-/**
- * The closest Quorate policy for each Redis eviction policy. The Quorate policy never evicts keys that the Redis policy
- * protects.
- */
-export const POLICIES: ReadonlyMap<string, string> = new Map([
-  ...['lru', 'lfu', 'random', 'ttl', 'lrm'].map((order) => [`volatile-${order}`, 'volatile'] as const),
-  ['allkeys-lru', 'lru'],
-  ['allkeys-lfu', 'lfu'],
-  ['allkeys-random', 'lru'],
-  ['allkeys-lrm', 'lru'],
-  ['noeviction', 'none'],
-]);
 
 /** Applies a change. `done` may be called before this returns. */
 export type Change = (done: OperationDone, login: ConnectionLogin) => void;
@@ -112,8 +99,8 @@ const MAX_MEMORY_POLICY: Parameter = {
   name: 'maxmemory-policy',
   read: null,
   prepare: ({ node }, text) => {
-    const policy = POLICIES.get(text.toLowerCase());
-    if (policy === undefined) return notOneOfText(POLICIES.keys());
+    const policy = policyOfRedisName(text.toLowerCase());
+    if (policy === undefined) return notOneOfText(Object.values(REDIS_POLICY_NAMES));
     return (done) => node.changeClusterSetting('eviction.policy', policy, done);
   },
 };

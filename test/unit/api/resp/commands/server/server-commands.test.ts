@@ -84,11 +84,11 @@ describe('CONFIG SET', () => {
       "failed 'maxmemory-clients' - percentage argument must be less or equal to 100",
     ],
     ['appendonly no', "failed 'appendonly' - can't set immutable config"],
-    [
-      'maxmemory-policy mru',
-      "failed 'maxmemory-policy' - argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, " +
-        'volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction',
-    ],
+    ...['mru', 'volatile-random', 'volatile-lrm', 'allkeys-random', 'allkeys-lrm'].map((policy) => [
+      `maxmemory-policy ${policy}`,
+      "failed 'maxmemory-policy' - argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-ttl, " +
+        'allkeys-lru, allkeys-lfu, noeviction',
+    ]),
   ])('%s is rejected, and nothing is changed', (words, error) => {
     const harness = new RespHarness();
     const expected = error.replace(
@@ -100,9 +100,10 @@ describe('CONFIG SET', () => {
   });
 
   it.each([
-    ['volatile-lru', 'volatile'],
-    ['volatile-ttl', 'volatile'],
-    ['allkeys-random', 'lru'],
+    ['volatile-lru', 'volatile-lru'],
+    ['VOLATILE-TTL', 'volatile-ttl'],
+    ['allkeys-lfu', 'lfu'],
+    ['noeviction', 'none'],
   ])('maps the policy %s to %s', (policy, value) => {
     const harness = new RespHarness();
     harness.ask(harness.connect(), `CONFIG SET maxmemory-policy ${policy}\r\n`);

@@ -1,0 +1,62 @@
+/**
+ * Which of a shard's items may be evicted or moved to disk when its memory is full, and how many bytes they take
+ * (docs/decisions/0183-what-is-evictable.md). `has` and `bytes` state the same rule, for one item and for all of them.
+ */
+import { DATABASE_COUNT } from '../../protocol/index.js';
+import type { EvictionCandidates, EvictionScope, Item, LifetimeCharges } from '../../store/index.js';
+import type { Rule } from '../rules/rule.js';
+import type { ShardState } from './shard-state.js';
+
+export class EvictableItems implements EvictionCandidates {
+  constructor(
+    private readonly state: ShardState,
+    /** The scope of the cluster's policy. It applies to the keys for which no rule decides. */
+    private readonly scope: EvictionScope,
+  ) {}
+
+  get timestampMs(): number {
+    return this.state.timestampMs;
+  }
+
+  /** Whether the item that is being swept may be evicted or moved to disk. */
+  has(item: Item): boolean {
+    const { state } = this;
+    const database = state.databases.sweptDatabase;
+    const mayDelete =
+      state.rules.mayEvict(item, this.scope) &&
+      !state.placements.isQueue(database) &&
+      state.mayChange(database, item);
+    return mayDelete || state.rules.mayDemote(item);
+  }
+
+  /**
+   * The charges of those items, and their part of the indexes. It includes items that must stay for a while, because a
+   * transaction has locked them or a slot migration is moving them, and the large collections of a cold tier.
+   */
+  get bytes(): number {
+    const { databases, rules } = this.state;
+    let sum = 0;
+    for (let database = 0; database < DATABASE_COUNT; database++) {
+      const { charges } = databases.toRead(database);
+      if (charges.total === 0) continue;
+      sum += this.partOf(charges, database, null);
+      // A rule's keys have been counted as its parent's so far.
+      for (const rule of rules.list) {
+        const ofRule = rule.usage.chargesIn(database);
+        const bytes = this.partOf(ofRule, database, rule);
+        sum += bytes - this.partOf(ofRule, database, rule.parent);
+        if (rule.index !== null && !rule.hasTier && bytes > 0)
+          sum += Math.floor((rule.index.charge * bytes) / rule.usage.bytesInMemory);
+      }
+    }
+    // A rule that is still counting its keys may have fewer than a rule with a longer prefix.
+    return Math.max(0, sum);
+  }
+
+  private partOf(charges: LifetimeCharges, database: number, rule: Rule | null): number {
+    if (rule?.hasDiskRoom === true) return charges.total;
+    const scope = this.state.placements.isQueue(database) ? 'none' : (rule?.scope ?? this.scope);
+    if (scope === 'none') return 0;
+    return scope === 'all' ? charges.lasting + charges.expiring : charges.expiring;
+  }
+}
