@@ -10,6 +10,7 @@ export class SequenceWindow {
   private head = 0;
   /** How many numbers there are from the lowest open one to the last one added, including completed ones. */
   private count = 0;
+  openCount = 0;
 
   /** `limit` is a power of two, at least 16. */
   constructor(private readonly limit: number) {}
@@ -29,6 +30,7 @@ export class SequenceWindow {
     const at = (this.head + this.count++) & (this.sequences.length - 1);
     this.sequences[at] = sequence;
     this.completed[at] = 0;
+    this.openCount++;
   }
 
   /** Marks a number as completed. Does nothing if it is already completed. */
@@ -42,8 +44,9 @@ export class SequenceWindow {
       else high = middle;
     }
     const at = (this.head + low) & mask;
-    if (low === this.count || this.sequences[at] !== sequence) return;
+    if (low === this.count || this.sequences[at] !== sequence || this.completed[at] === 1) return;
     this.completed[at] = 1;
+    this.openCount--;
     while (this.count > 0 && this.completed[this.head] === 1) {
       this.head = (this.head + 1) & mask;
       this.count--;

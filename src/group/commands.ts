@@ -1,5 +1,12 @@
 /** Defines how commands are passed to a replica: a command's flags, and the sink that receives its outcome. */
-import { ByteWriter, ERROR_REASONS, type Consistency, type ErrorReason, type NodeId } from '../base/index.js';
+import {
+  ByteWriter,
+  ERROR_REASONS,
+  type Consistency,
+  type ErrorReason,
+  type MonoMs,
+  type NodeId,
+} from '../base/index.js';
 import { putFailed, Tag } from '../protocol/index.js';
 
 // ---- command flags ----------------------------------------------------------------------------------------------
@@ -130,6 +137,8 @@ export interface CommandSink {
   readonly reroutes?: true;
   /** Called before a result after which the sink may need the command again: a lost one, or see `mayBeResent`. */
   keep?(token: number, command: Uint8Array, start: number, end: number): void;
+  /** When the command times out, which limits its wait for a lock. Called only while the command is being submitted. */
+  deadlineOf?(token: number): MonoMs | undefined;
   /** The sink that this one passes the outcome on to, with the same token. Traces identify a command by that sink. */
   readonly inner?: CommandSink;
 }

@@ -12,6 +12,7 @@ import type { CommandStages } from './writes/command-stages.js';
 export interface HostServices {
   readonly nodeId: NodeId;
   readonly clock: Clock;
+  readonly tickMs: number;
   readonly store: LogStore;
   readonly checkpoints: CheckpointStore;
   readonly metrics: GroupMetrics;

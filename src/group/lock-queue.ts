@@ -16,6 +16,7 @@
  * - A `prepare` that waited for a stuck transaction from the same coordinator is returned to the coordinator to be
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
  *   take the lock and get stuck. So would a waiting `prepare` whose coordinator has given up and sent `finish`.
+ * - A command leaves the queue before its deadline, not counting the time of the shard's long requests.
  */
 import {
   assert,
@@ -50,11 +51,14 @@ import { CommandFlag, NO_QUEUE, SHARED_QUEUE, withFlag, type CommandSink } from 
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
+/** The timeout of a command that has no deadline. It is longer than it takes to resolve a dead coordinator's locks. */
+const OWN_TIMEOUT_MS = 5000;
 /**
- * How long a command may wait for a lock. This is longer than it takes to resolve a dead coordinator's locks, and
- * shorter than a request's default deadline.
+ * The part of its timeout that a command doesn't spend waiting. Its rejection must reach the gateway before the deadline,
+ * or a write's outcome would be reported as unknown.
  */
-export const LOCK_WAIT_MS_MAX = 4000;
+const RESERVED_RATIO = 0.1;
+const RESERVED_MS_MAX = 500;
 /** A batch of transactions or a `SHARED_QUEUE` gives up sooner, because most of its requests may not need the locked key. */
 const SHARED_WAIT_MS_MAX = 250;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
@@ -63,7 +67,7 @@ const STUCK_AFTER_MS = 500;
  * A slot migration's `seal` keeps new transactions out even if others are stuck, unless one has held its locks this long.
  * On an overloaded cluster, some transaction is always slow enough to count as stuck.
  */
-const SEAL_WAITS_FOR_MS = 2 * LOCK_WAIT_MS_MAX;
+const SEAL_WAITS_FOR_MS = 8000;
 /**
  * While the shard has locks, a connection's scripts leave the queue one at a time, so a backlog can build up. If a
  * script is queued behind this many commands in its connection queue, new `prepare` requests must wait. The shard thus
@@ -109,6 +113,7 @@ class QueuedCommand implements CommandSink {
     public isUncertain: boolean,
     /** It moves while the shard is running a long request. */
     public sinceMs: MonoMs,
+    readonly waitMsMax: number,
   ) {
     if (sink.reroutes === true) this.reroutes = true;
   }
@@ -265,6 +270,8 @@ export class LockQueue {
     const isBlocked = this.isLocked(needs, isUncertain);
     if (!isBlocked && !isUncertain && op !== Op.prepare && !this.backlogs.has(queueId)) return false;
 
+    const nowMs = this.host.clock.monoMs();
+    const timeoutMs = (sink.deadlineOf?.(token) ?? nowMs + OWN_TIMEOUT_MS) - nowMs;
     const queued = new QueuedCommand(
       this,
       keepCommand(bytes, start, end),
@@ -274,7 +281,8 @@ export class LockQueue {
       queueId,
       needs.locks.length > 0 || needs.isWholeShard ? needs.copy() : NO_LOCKS,
       needs.isUncertain,
-      this.host.clock.monoMs(),
+      nowMs,
+      timeoutMs - Math.min(RESERVED_RATIO * timeoutMs, RESERVED_MS_MAX),
     );
     if (!this.admit(queued)) this.onConflict(queued);
     return true;
@@ -289,6 +297,10 @@ export class LockQueue {
     return this.transactions.locks.blocks(needs) || this.claimed.blocks(needs);
   }
 
+  private isBlocked({ needs, isUncertain, isPrepare }: QueuedCommand): boolean {
+    return this.isLocked(needs, isUncertain) || (isPrepare && this.wanted.blocks(needs));
+  }
+
   /** Sends the command or queues it. Returns false if the command itself conflicts with a lock. */
   private admit(queued: QueuedCommand): boolean {
     const { backlogs } = this;
@@ -300,13 +312,14 @@ export class LockQueue {
       if (backlog === BACKLOG_MAX && queued.isUncertain) this.want(WHOLE_SHARD);
       return true;
     }
-    const isBlocked =
-      this.isLocked(needs, queued.isUncertain) || (queued.isPrepare && this.wanted.blocks(needs));
+    const isBlocked = this.isBlocked(queued);
     if ((!isBlocked && !queued.isSuspect) || queued.has(PartFlag.holdsLocks)) {
       this.send(queued);
       return true;
     }
-    if (isBlocked && queued.mayWait && !this.holdsUpOthers(queued)) {
+    // Only a tick can end the wait in time.
+    const mayWait = queued.mayWait && queued.waitMsMax >= this.host.tickMs;
+    if (isBlocked && mayWait && !this.holdsUpOthers(queued)) {
       this.waiting.push(queued);
       if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
       // Ticks end the wait, and a quiesced group gets none.
@@ -423,10 +436,11 @@ export class LockQueue {
       if (queued.isPrepare && !queued.isStepOfMixedBatch && coordinators.has(coordinatorOf(queued.command)))
         queued.isSuspect ||= this.stuck.blocks(queued.needs);
     }
-    this.check(nowMs - LOCK_WAIT_MS_MAX);
+    this.check(nowMs + this.host.tickMs);
   }
 
-  private check(overdueBeforeMs: MonoMs): void {
+  /** Admits the waiting commands again. Those whose wait ends before `untilMs` fail if they would have to keep waiting. */
+  private check(untilMs: MonoMs): void {
     const { waiting, backlogs } = this;
     this.checkedAt = this.isSettled ? this.transactions.releaseCount : null;
     this.waiting = [];
@@ -435,8 +449,8 @@ export class LockQueue {
     for (const { queueId } of this.inFlight) if (queueId !== NO_QUEUE) backlogs.set(queueId, 0);
     const overdue: QueuedCommand[] = [];
     for (const queued of waiting) {
-      const isOverdue = queued.sinceMs < overdueBeforeMs && !backlogs.has(queued.queueId);
-      if (isOverdue && this.isLocked(queued.needs, queued.isUncertain)) overdue.push(queued);
+      const isOverdue = queued.sinceMs + queued.waitMsMax < untilMs;
+      if (isOverdue && (backlogs.has(queued.queueId) || this.isBlocked(queued))) overdue.push(queued);
       else this.admit(queued);
     }
     // Do this last, because a reply may cause its connection to submit the next command.

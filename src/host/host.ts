@@ -144,6 +144,10 @@ export class Host implements ReplicaHost {
   private readonly snapshotTransfers: SnapshotTransfers;
   private lastTransferId = 0;
 
+  get tickMs(): number {
+    return this.options.tickMs;
+  }
+
   constructor(private readonly options: HostOptions) {
     const { clock, logger, metrics, store, tickMs } = options;
     const { replicas } = this;

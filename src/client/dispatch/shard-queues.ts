@@ -72,6 +72,8 @@ import {
 
 /** With less time left, a write to a slow shard would probably still be waiting there at its deadline. */
 const WHOLE_ATTEMPT_MS = 2500;
+/** After `OVERLOADED`, a retry needs this much time. If it were in flight at the deadline, its outcome would be unknown. */
+const RETRY_MS_MIN = 20;
 
 /**
  * A shard's queues. `main` has the writes, and the reads that depend on them.
@@ -499,7 +501,9 @@ export class ShardQueues<Stream> {
     const rejection = table.rejectionOf(pendingIndex);
     if (rejection !== null && !table.isInDoubt(pendingIndex) && this.isSuperseded(pendingIndex))
       return supersededError(rejection);
-    if (this.renewDeadline(pendingIndex, now)) return null;
+    const neededMs = rejection?.code === 'OVERLOADED' ? RETRY_MS_MIN : 0;
+    if (this.renewDeadline(pendingIndex, now) && table.deadlineOf(pendingIndex) - now >= neededMs)
+      return null;
     return notSentInTime(rejection, '', this.wasHeld(pendingIndex));
   }
 

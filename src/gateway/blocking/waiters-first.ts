@@ -83,7 +83,7 @@ interface KeyUse {
   readonly effects: number;
 }
 
-/** A write that uses an awaited key, or is behind one that does. It is the sink of its own result if it adds. */
+/** A write that uses an awaited key, or is behind one that does. It is the sink of its own result. */
 class Write implements CommandSink {
   readonly reroutes?: true;
   /** The adds that were in flight when this write arrived, and that it has to wait for. */
@@ -96,8 +96,13 @@ class Write implements CommandSink {
     readonly queueId: number,
     readonly uses: readonly KeyUse[],
     readonly isScript: boolean,
+    private readonly deadlineMs: MonoMs | undefined,
   ) {
     if (inner.reroutes === true) this.reroutes = true;
+  }
+
+  deadlineOf(): MonoMs | undefined {
+    return this.deadlineMs;
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
@@ -178,7 +183,14 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
     const op = command[0] as number;
     // A step of a cross-shard transaction must not wait behind a connection that happens to have the same queue id.
     const isStep = op >= Op.prepare && op <= Op.forget;
-    const write = new Write(this, sink, isStep ? NO_QUEUE : queueId, this.uses ?? [], this.effects.hasScript);
+    const write = new Write(
+      this,
+      sink,
+      isStep ? NO_QUEUE : queueId,
+      this.uses ?? [],
+      this.effects.hasScript,
+      sink.deadlineOf?.(token),
+    );
     if (hasFlag(flags, CommandFlag.newPop)) return this.takeNewPop(write, command, token, flags);
     this.noteEarlierAdds(write);
     // A transaction that has locked the key already keeps others from it, including the woken clients.
@@ -278,12 +290,10 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
 
   private send(write: Write, command: Uint8Array, token: number, flags: number): void {
     const { queueId } = write;
-    let isAdd = false;
     for (const { hash, effects } of write.uses) {
       if (effects === Effect.tries && !hasFlag(flags, CommandFlag.newPop))
         this.keys.onTry(hash, Math.floor(queueId / QUEUE_ID_COUNT) || this.deps.nodeId);
       if ((effects & Effect.adds) === 0) continue;
-      isAdd = true;
       let adds = this.adds.get(hash);
       if (adds === undefined)
         this.adds.set(
@@ -297,18 +307,10 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
     }
     // Each script would otherwise keep the whole chain of its predecessors in memory.
     write.earlierAdds.length = 0;
-    this.replica.submitPastGate(
-      command,
-      0,
-      command.length,
-      isAdd ? write : write.inner,
-      token,
-      flags,
-      queueId,
-    );
+    this.replica.submitPastGate(command, 0, command.length, write, token, flags, queueId);
   }
 
-  /** An add has been applied or rejected. */
+  /** A write has been applied or rejected. */
   onDone(write: Write): void {
     assert(!write.isDone, 'a write got two results');
     write.isDone = true;

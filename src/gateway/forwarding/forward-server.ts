@@ -6,7 +6,14 @@
  * (src/host). If the link is full, frames are buffered until it drains. If a third node relayed the commands, the
  * responses go back through that relay (relays.ts).
  */
-import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } from '../../base/index.js';
+import {
+  ByteWriter,
+  copyBytes,
+  type ErrorReason,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
 import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.js';
 import { isInLog, type Replica, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
@@ -86,6 +93,8 @@ class PeerReplies implements CommandSink {
   private readonly scratch = new ByteWriter(128);
   private open = false;
   pendingUnits = 0;
+  /** The time left for the command that is being submitted. */
+  remainingMs = 0;
   /** The frames that are waiting for the link to drain, oldest first, and their total size. */
   private held: Uint8Array[] = [];
   heldBytes = 0;
@@ -128,6 +137,10 @@ class PeerReplies implements CommandSink {
   onRejected(token: number, reason: ErrorReason, leaderNode: NodeId): void {
     this.spans?.end(token, reason);
     this.reject(this.finish(token), reason, leaderNode);
+  }
+
+  deadlineOf(): MonoMs {
+    return this.server.nowMs + this.remainingMs;
   }
 
   /** Counts a new command; returns its token. */
@@ -221,6 +234,7 @@ export class ForwardServer {
     if (replica === null) return;
     const isWrite = isWriteOp(bytes[start] as number);
     const token = replies.take(id, end - start, isWrite || hasTag(bytes, start));
+    replies.remainingMs = request.remainingMs;
     const flags = decodeHops(hops, isWrite);
     if (span !== null) {
       replies.spans?.add(token, span);
@@ -273,6 +287,10 @@ export class ForwardServer {
 
   get sources(): ResultSources {
     return this.deps.sources;
+  }
+
+  get nowMs(): MonoMs {
+    return this.deps.host.clock.monoMs();
   }
 
   mapVersion(): number {

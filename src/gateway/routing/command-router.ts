@@ -177,7 +177,7 @@ export class CommandRouter {
   private takeBack(pendingIndex: number, suggested: NodeId | null): ShardRoute {
     const { table, clock, busy } = this.deps;
     const route = this.routeOf(table.shardOf(pendingIndex));
-    route.onRejected(suggested, clock.monoMs());
+    route.onRejected(suggested, clock.monoMs(), table.targetOf(pendingIndex));
     if (busy.has(route.shard)) route.onBusy(clock.monoMs());
     this.rerouting.add(route);
     table.setHeld(pendingIndex);
@@ -225,9 +225,9 @@ export class CommandRouter {
 
   /** Makes the shard's leader the route's target. Returns false if the command has to wait. */
   private turnToLeader(route: ShardRoute, pendingIndex: number, flags: number): boolean {
-    const { table, sessionWrites } = this.deps;
+    const { table } = this.deps;
     const target = this.leaderOf(route);
-    if (!route.turnTo(target, this.viaOf(target)) || sessionWrites.mustWait(pendingIndex)) return false;
+    if (!route.turnTo(target, this.viaOf(target))) return false;
     if (hasFlag(flags, CommandFlag.readInLog)) table.setReadInLog(pendingIndex);
     return true;
   }
@@ -286,13 +286,14 @@ export class CommandRouter {
 
   // Delayed commands.
 
-  /** Whether the command must wait for its client to read or for its copy, or is behind a command that does. */
+  /** Whether the command must wait for its client to read, for room in a session or for its copy, or is behind a command that does. */
   private mustDelay(route: ShardRoute, pendingIndex: number, commandBytes: number): boolean {
     const { table } = this.deps;
     const { delayed } = route;
     return (
       (delayed.size > 0 && delayed.has(table.queueOf(pendingIndex))) ||
       this.waitsForClient(pendingIndex) ||
+      this.deps.sessionWrites.mustWait(pendingIndex) ||
       this.connectionWaitOf(pendingIndex) !== 'nothing' ||
       (isLarge(commandBytes) && this.getsHeaders(route, pendingIndex))
     );
@@ -344,9 +345,9 @@ export class CommandRouter {
   }
 
   private beginWaiting(route: ShardRoute, command: HeldCommand): void {
-    const { table, deadlines } = this.deps;
+    const { table, deadlines, sessionWrites } = this.deps;
     const pendingIndex = table.indexOf(command.handle);
-    table.mark(pendingIndex, Mark.waitsForClient);
+    table.mark(pendingIndex, sessionWrites.mustWait(pendingIndex) ? Mark.waitsForRoom : Mark.waitsForClient);
     deadlines.reserveTimeToRun(pendingIndex);
     this.waitsForCopy(route, pendingIndex, command);
   }
@@ -354,7 +355,8 @@ export class CommandRouter {
   /** Lets the clients that have commands in flight wait for them, so that the others don't have to, even on a new path. */
   private beginDraining(route: ShardRoute): void {
     const { table } = this.deps;
-    route.via = this.viaOf(route.target);
+    const target = this.leaderOf(route);
+    route.switchTo(target, this.viaOf(target));
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
       if (!this.isInFlight(route, pendingIndex)) continue;
       const queue = table.queueOf(pendingIndex);
@@ -403,6 +405,7 @@ export class CommandRouter {
     if (mustWait || wait === 'client') deadlines.onWaitingForClient(pendingIndex);
     // An overdue command is left for the gateway to fail.
     if (mustWait || wait !== 'nothing' || deadlines.of(pendingIndex) <= clock.monoMs()) return false;
+    if (this.deps.sessionWrites.mustWait(pendingIndex)) return false;
     const isSent = this.sendHeld(route, command);
     if (isSent) table.unmark(pendingIndex, Mark.waitsForClient);
     else this.reroute(route);
@@ -436,7 +439,7 @@ export class CommandRouter {
     this.stepSoon(route);
     if (route.delayed.size === 0) return;
     const queue = this.deps.table.queueOf(pendingIndex);
-    if (queue.session !== null && route.delayed.has(queue)) this.pollSoon();
+    if ((queue.session !== null && route.delayed.has(queue)) || route.draining.has(queue)) this.pollSoon();
   }
 
   // Leader changes.
@@ -455,8 +458,22 @@ export class CommandRouter {
   /** Starts a reroute for each shard whose leader has changed while commands are still in flight to the old leader. */
   followLeaders(): void {
     for (const route of this.routes.values()) {
+      if (route.formerTargets.size > 0) this.giveUpFormerTargets(route);
       if (route.pending === 0 || route.target === this.deps.nodeId) continue;
       if (route.hasLostLeadershipTo(this.leaderOf(route))) this.reroute(route);
+    }
+  }
+
+  private giveUpFormerTargets(route: ShardRoute): void {
+    const nowMs = this.deps.clock.monoMs();
+    const leader = this.leaderOf(route);
+    for (const [node, sinceMs] of route.formerTargets) {
+      if (node === leader || this.isWorthWaitingFor(route, node, leader))
+        route.formerTargets.set(node, nowMs);
+      else if (nowMs - sinceMs >= REROUTE_GRACE_MS) {
+        route.formerTargets.delete(node);
+        this.giveUp(route, node);
+      }
     }
   }
 
@@ -489,8 +506,8 @@ export class CommandRouter {
     const nowMs = this.deps.clock.monoMs();
     let next = this.nextStep(route, nowMs);
     if (next === 'give_up') {
-      this.giveUp(route);
-      next = this.nextStep(route, nowMs);
+      this.giveUp(route, route.target);
+      next = route.pending > 0 ? 'wait' : this.nextStep(route, nowMs);
     }
     if (route.pending === 0 && this.deps.isGone(route.shard)) return this.close(route, nowMs);
     if (
@@ -530,13 +547,17 @@ export class CommandRouter {
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
     const target = this.leaderOf(route);
-    // Keep waiting for the local replica while no other leader is known. It learns whether its entries were committed
-    // as soon as a leader contacts it.
-    // Do the same for a leader that is known to be busy.
-    const { nodeId, busy } = this.deps;
-    const isAlive = route.target === nodeId || busy.has(route.shard);
-    if (isAlive && (target === 0 || target === route.target)) route.restartGrace(nowMs);
+    if (this.isWorthWaitingFor(route, route.target, target)) route.restartGrace(nowMs);
     return route.step(target, nowMs);
+  }
+
+  /**
+   * Keep waiting for the local replica while no other leader is known. It learns whether its entries were committed as
+   * soon as a leader contacts it. Do the same for a leader that is known to be busy.
+   */
+  private isWorthWaitingFor({ shard }: ShardRoute, node: NodeId, leader: NodeId): boolean {
+    const isAlive = node === this.deps.nodeId || this.deps.busy.has(shard);
+    return isAlive && (leader === 0 || leader === node);
   }
 
   /**
@@ -588,10 +609,10 @@ export class CommandRouter {
    * its reply, so the outcome is looked up later (session-writes.ts). Any other write fails with OUTCOME_UNKNOWN. A read
    * is resent, unless its long result is still arriving. It has run then, so it continues outside the route.
    */
-  private giveUp(route: ShardRoute): void {
+  private giveUp(route: ShardRoute, node: NodeId): void {
     const { table, replies, forwarder, sessionWrites } = this.deps;
-    const isSending = forwarder.hasSentSliceWithin(route.target, REROUTE_GRACE_MS);
-    forwarder.recall(route.target, (handle, command, start, end) => {
+    const isSending = forwarder.hasSentSliceWithin(node, REROUTE_GRACE_MS);
+    forwarder.recall(node, (handle, command, start, end) => {
       const pendingIndex = table.indexOf(handle);
       if (pendingIndex < 0 || table.shardOf(pendingIndex) !== route.shard) return false;
       const isPlainRead = !table.isWrite(pendingIndex) && table.sessionOf(pendingIndex) === null;
@@ -608,7 +629,8 @@ export class CommandRouter {
       return true;
     });
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
-      if (!this.isInFlight(route, pendingIndex) || sessionWrites.onLost(pendingIndex)) continue;
+      if (!this.isInFlight(route, pendingIndex) || table.targetOf(pendingIndex) !== node) continue;
+      if (sessionWrites.onLost(pendingIndex)) continue;
       this.countTimeout(pendingIndex);
       const isWrite = table.isWrite(pendingIndex);
       if (isWrite) this.onMayHaveRun(pendingIndex);
@@ -618,7 +640,10 @@ export class CommandRouter {
         "the shard's leader stopped responding",
       );
     }
-    route.onGivenUp();
+    let pending = 0;
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++)
+      if (this.isInFlight(route, pendingIndex)) pending++;
+    route.onGivenUp(pending);
   }
 
   /** Counts a timeout if the command was forwarded to another node. */

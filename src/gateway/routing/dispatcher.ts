@@ -616,6 +616,11 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (pendingIndex >= 0) this.sessionWrites.keep(pendingIndex, command, start, end);
   }
 
+  deadlineOf(handle: number): MonoMs | undefined {
+    const pendingIndex = this.table.indexOf(handle);
+    return pendingIndex < 0 ? undefined : this.table.deadlineOf(pendingIndex);
+  }
+
   /** If the error is due to one of a shard's limits, counts the command, but only once however often it is resent. */
   private countLimitHit(pendingIndex: number, error: number | ErrorReason): void {
     const limit = SHARD_LIMITS.get(error);

@@ -8,10 +8,10 @@
  * Ordering rules (docs/decisions/0001-order-and-batching.md):
  * - Commands are sent in arrival order, to one target at a time. A connection's commands in flight take one path.
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
- *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
- *   is abandoned after `REROUTE_GRACE_MS`.
- * - If the target is still the known leader after `DRAIN_MS`, the commands in flight are probably waiting for a lock.
- *   Only their own clients then keep waiting for them (`draining`).
+ *   are resent in their original order, followed by the commands that arrived in the meantime.
+ * - Commands that are still in flight after `DRAIN_MS` may be waiting for a lock or for memory. Only their own clients
+ *   then keep waiting for them (`draining`), and the others continue with the known leader.
+ * - A node that doesn't lead any more, and doesn't respond, is abandoned after `REROUTE_GRACE_MS`.
  * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
  *   its outcome (sessions/session-writes.ts). The write then either has its result or counts as rejected.
  * - A write that returns data is *delayed* while its client has no room for the reply. Its connection's later commands
@@ -30,8 +30,8 @@ import type { ClientQueue } from '../client-queue.js';
 
 /** How long to wait for responses from a previous target. */
 export const REROUTE_GRACE_MS = 1000;
-/** How long all clients wait for the responses of a target that still leads. */
-export const DRAIN_MS = 100;
+/** How long all clients wait for the commands in flight. Most reroutes end sooner, without tracking single clients. */
+export const DRAIN_MS = 10;
 /** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
 const AVOID_MS = 25;
 /** How long to wait before resending the commands that a busy shard has rejected. */
@@ -66,6 +66,8 @@ export class ShardRoute {
   readonly delayed = new Map<ClientQueue, HeldCommand[]>();
   /** The clients that had commands in flight when a reroute ended. Their other commands are delayed until those finish. */
   readonly draining = new Set<ClientQueue>();
+  /** The earlier targets that may still have commands in flight, and when each one's `REROUTE_GRACE_MS` began. */
+  readonly formerTargets = new Map<NodeId, MonoMs>();
   /** True if the outcomes of writes in doubt were requested from the target during the current reroute. */
   private isResolving = false;
   private reroutingSinceMs: MonoMs = 0;
@@ -121,8 +123,7 @@ export class ShardRoute {
     if (this.isRerouting || target === 0) return false;
     if (target === this.target && via === this.via) return true;
     if (this.pending > 0) return false;
-    this.target = target;
-    this.via = via;
+    this.switchTo(target, via);
     return true;
   }
 
@@ -138,14 +139,14 @@ export class ShardRoute {
   }
 
   /**
-   * The target didn't run a command. `suggested` is the leader that it suggested, or 0 for none. `suggested` is null if
-   * the target is itself the leader and may be tried again.
+   * The node `from` didn't run a command. `suggested` is the leader that it suggested, or 0 for none. `suggested` is null if
+   * that node is itself the leader and may be tried again.
    */
-  onRejected(suggested: NodeId | null, nowMs: MonoMs): void {
+  onRejected(suggested: NodeId | null, nowMs: MonoMs, from = this.target): void {
     this.beginReroute(nowMs); // must come first, or `onFinished` would forget which commands ran
     this.onFinished();
     if (suggested === null) return this.onRan();
-    this.avoided = this.target;
+    this.avoided = from;
     this.avoidedUntilMs = nowMs + AVOID_MS;
     this.suggestedLeader = suggested;
   }
@@ -207,8 +208,7 @@ export class ShardRoute {
    * the target.
    */
   takeInDoubt(target: NodeId, via: NodeId, nowMs: MonoMs): readonly number[] {
-    this.target = target;
-    this.via = via;
+    this.switchTo(target, via);
     this.isResolving = true;
     this.reroutesInRow++;
     this.reroutingSinceMs = this.drainingSinceMs = nowMs;
@@ -244,10 +244,18 @@ export class ShardRoute {
     return nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }
 
-  /** Whether the reroute may end although commands are in flight, because the others would go to the same node. */
+  /** Whether the reroute may end although commands are in flight. Their clients must then be added to `draining`. */
   mayResumeEarly(target: NodeId, nowMs: MonoMs): boolean {
     const isDue = nowMs >= Math.max(this.drainingSinceMs + DRAIN_MS, this.resendAtMs);
-    return isDue && this.pending > 0 && this.waiting > 0 && target === this.target;
+    return isDue && this.pending > 0 && target !== 0;
+  }
+
+  /** Switches to this target during a reroute, even if commands are in flight to the present one. */
+  switchTo(target: NodeId, via: NodeId): void {
+    if (this.pending > 0) this.formerTargets.set(this.target, this.reroutingSinceMs);
+    this.formerTargets.delete(target);
+    this.target = target;
+    this.via = via;
   }
 
   /** Whether `leader` now leads the shard while commands are still in flight to another node. */
@@ -255,9 +263,9 @@ export class ShardRoute {
     return this.pending > 0 && !this.isRerouting && leader !== 0 && leader !== this.target;
   }
 
-  /** The caller has stopped waiting for the target's responses. */
-  onGivenUp(): void {
-    this.pending = 0;
+  /** The caller has stopped waiting for a node's responses. `pending` commands are in flight to other nodes. */
+  onGivenUp(pending = 0): void {
+    this.pending = pending;
   }
 
   /** Ends the reroute. Returns the waiting commands in the order in which they must be sent. */

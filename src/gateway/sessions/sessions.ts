@@ -59,6 +59,8 @@ const ACKNOWLEDGE_MS = 20;
 const ALIVE_MS = 2_000;
 /** A shard's memory overhead for each stored reply. */
 const REPLY_OVERHEAD_BYTES = 64;
+/** How many sessions of one shard may be left behind with waiting writes. The shard keeps a full window of replies for each. */
+const HELD_UP_SESSIONS_MAX = 4;
 
 /**
  * Submits a write that comes from the node itself, such as `acknowledge`. If the write is sent with a session, the client
@@ -76,13 +78,15 @@ export interface NodeSessionsDeps {
 }
 
 /**
- * The node's own sessions, one per shard. Each is replaced halfway through its lifetime. Writes in flight keep using
- * the old session, which is closed after them.
+ * The node's own sessions, one per shard. Each is replaced halfway through its lifetime, or when a few waiting writes keep
+ * its window from moving. Writes in flight keep using the old session, which is closed after them.
  */
 export class NodeSessions {
   private readonly current = new Map<GroupId, NodeSession>();
   /** Sessions that have, or soon may have, something to acknowledge. */
   private readonly unacknowledged = new Set<NodeSession>();
+  /** Sessions that were replaced because they were held up, and may still have waiting writes. */
+  private heldUp: NodeSession[] = [];
   private isTimerSet = false;
 
   constructor(readonly deps: NodeSessionsDeps) {}
@@ -95,7 +99,12 @@ export class NodeSessions {
 
   of(shard: GroupId): NodeSession {
     const session = this.current.get(shard);
-    return session !== undefined && this.ageMs < session.renewAtMs ? session : this.renew(shard);
+    if (session === undefined || this.ageMs >= session.renewAtMs) return this.renew(shard);
+    if (!session.isHeldUp) return session;
+    this.heldUp = this.heldUp.filter(({ isIdle }) => !isIdle);
+    if (this.heldUp.filter((each) => each.shard === shard).length >= HELD_UP_SESSIONS_MAX) return session;
+    this.heldUp.push(session);
+    return this.renew(shard);
   }
 
   /** Replaces a session that the shard has rejected as expired. */
@@ -196,6 +205,11 @@ export class NodeSession implements GatewayClient {
 
   get isFull(): boolean {
     return this.sequences.isFull;
+  }
+
+  /** Whether it is full although most of its writes have finished. An old one is waiting, probably for a lock or for memory. */
+  get isHeldUp(): boolean {
+    return this.isFull && this.sequences.openCount <= NODE_SESSION_WINDOW / 2;
   }
 
   get hasPopsToAcknowledge(): boolean {
@@ -308,7 +322,7 @@ export class NodeSession implements GatewayClient {
   }
 
   /** Whether no writes are pending. */
-  private get isIdle(): boolean {
+  get isIdle(): boolean {
     return this.sequences.lowest(0) === 0;
   }
 

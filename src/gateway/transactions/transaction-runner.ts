@@ -51,6 +51,8 @@ const WAIT_MS_MAX = 1000;
  * a lock there (group/lock-queue.ts).
  */
 const BATCH_STEP_MS_MAX = 500;
+/** A request that has waited for a lock as long as it may has less time left than this (group/lock-queue.ts). */
+const LEFT_AFTER_LOCK_MS_MAX = 1000;
 /** A request with less time left starts at once, and alone. */
 const TIME_LEFT_MS_MIN = 200;
 /** The requests of a failed batch are tried again in this many batches. */
@@ -464,10 +466,17 @@ export class TransactionRunner {
     }
   }
 
-  /** Fails the members that have waited for their own keys as long as they would have alone. */
+  /**
+   * Fails the members that have waited for their own keys about as long as they would have alone. A batch stops waiting for
+   * a lock shortly before its earliest deadline, so the members with much more time try again.
+   */
   private failAfterWait(members: readonly ClientMember[], result: Uint8Array): void {
-    for (const member of members)
-      if (isLockedResult(result, 0) || this.deadlineOf(member) <= this.deps.now()) this.fail(member, result);
+    const nowMs = this.deps.now();
+    const earliest = members.reduce((least, member) => Math.min(least, this.deadlineOf(member)), Infinity);
+    const leftMsMax = isLockedResult(result, 0)
+      ? Math.min(2 * Math.max(0, earliest - nowMs), LEFT_AFTER_LOCK_MS_MAX)
+      : 0;
+    for (const member of members) if (this.deadlineOf(member) - nowMs <= leftMsMax) this.fail(member, result);
   }
 
   private fail(member: ClientMember, result: Uint8Array): void {

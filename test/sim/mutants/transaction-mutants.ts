@@ -134,7 +134,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'aborted-waiter-locks',
     rule: "a waiting `prepare` takes no lock after its transaction's `finish`",
-    arena: scenario('waiterTimesOut'),
+    arena: scenario('waiterOutlastsItsBatch'),
     file: 'src/group/lock-queue.ts',
     find: 'queued.isPrepare && isFinishOf(',
     replace: 'false && isFinishOf(',

@@ -33,4 +33,28 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     find: 'bytes[start] !== Op.prepare || ',
     replace: 'true || ',
   },
+  {
+    name: 'lock-wait-is-fixed',
+    rule: "the wait for a lock follows the request's timeout",
+    arena: scenario('lockWaitFollowsTimeout'),
+    file: 'src/group/lock-queue.ts',
+    find: 'sink.deadlineOf?.(token) ?? ',
+    replace: '',
+  },
+  {
+    name: 'forwarded-lock-wait-is-too-long',
+    rule: 'a forwarded command stops waiting for a lock before its deadline',
+    arena: scenario('lockWaitFollowsTimeout'),
+    file: 'src/gateway/forwarding/forward-server.ts',
+    find: 'replies.remainingMs = request.remainingMs;',
+    replace: 'replies.remainingMs = 5000;',
+  },
+  {
+    name: 'new-target-waits-for-all',
+    rule: 'a change of target waits only for the commands of the same client',
+    arena: scenario('othersPassLockWaiterAtUnknownLeader'),
+    file: 'src/gateway/routing/shard-route.ts',
+    find: 'this.pending > 0 && target !== 0;',
+    replace: 'this.pending > 0 && target === this.target;',
+  },
 ];

@@ -119,10 +119,12 @@ function waiterTimesOut(seed: number): void {
   const coordinator = world.bystander;
   world.sendUntil(coordinator, INCREMENT, 'decided');
   world.cluster.crash(coordinator, 'kill');
-  // A forwarded `prepare` is in its node's session, which rejects it once the node has moved on.
-  assert.match(sendRedis(world, world.leaderOf(PARTICIPANT), INCREMENT)().at(-1) ?? '', /did not respond/);
+  assert.match(
+    sendRedis(world, world.leaderOf(PARTICIPANT), INCREMENT)().at(-1) ?? '',
+    /^TRYAGAIN a key is locked/,
+  );
   // Recovery releases the first lock after 1.5 s, and would need as long again for a second one.
-  world.run(1_200);
+  world.run(1_400);
   assert.ok(!world.isLocked, 'an aborted transaction took the lock');
 }
 

@@ -1,11 +1,15 @@
 /** A command that waits for a lock or for memory holds up only its own client (docs/decisions/0179-waits.md). */
 import assert from 'node:assert/strict';
 import { multi } from '../../../chaos/workloads/workload.js';
+import { must } from '../../../src/base/index.js';
 import { MemoryAllocator } from '../../../src/coordinator/index.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';
-import { A, C, NEAR_A, PARTICIPANT, SHARDS, TransactionWorld } from './transaction-world.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import { pausingNode } from '../worlds/pausing-node.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+import { A, C, INCREMENT, NEAR_A, PARTICIPANT, SHARDS, TransactionWorld } from './transaction-world.js';
 
 /** Far below any wait for a lock or for memory. */
 export const PROMPT_MS = 100;
@@ -79,4 +83,99 @@ function lockFollowsMemoryWaiter(seed: number): void {
   assert.deepEqual(waiting(), ['OK']);
 }
 
-export const WAIT_SCENARIOS = { othersPassMemoryWaiter, lockFollowsMemoryWaiter } as const;
+/** Locks `A` for good, because the primary shard loses its majority. Returns the participant's own nodes. */
+export function lockForGood(world: TransactionWorld): Machine[] {
+  const { participantOnly, primaryOnly: lost } = world.separate();
+  world.sendUntil(lost[0] as Machine, INCREMENT, 'decided');
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(3_000);
+  return participantOnly;
+}
+
+function lockWaitFollowsTimeout(seed: number): void {
+  for (const timeoutMs of [500, 10_000]) {
+    const world = new TransactionWorld(seed, 5, timeoutMs);
+    const machines = lockForGood(world);
+    const leader = world.leaderOf(PARTICIPANT);
+    for (const via of [leader, machines.find((machine) => machine !== leader) as Machine]) {
+      const sentMs = world.loop.now();
+      const replies = sendRedis(world, via, [
+        ['INCR', A],
+        ['GET', A],
+        ['SET', NEAR_A, 'x'],
+      ])();
+      assert.deepEqual(
+        replies.map((reply) => reply.slice(0, 24)),
+        ['TRYAGAIN a key is locked', 'TRYAGAIN a key is locked', 'OK'],
+      );
+      assert.ok(world.loop.now() - sentMs > 0.7 * timeoutMs, 'the command gave up early');
+    }
+  }
+}
+
+/**
+ * The leadership moves to a node that the clients' node can reach only through a relay. That node's replica keeps naming the
+ * earlier leader, so its route alternates between the two, while a command waits for a lock at the real one.
+ */
+function othersPassLockWaiterAtUnknownLeader(seed: number): void {
+  const world = new TransactionWorld(seed, 5, 5_000);
+  const [via, next] = lockForGood(world) as [Machine, Machine];
+  const nodes = world.shard(PARTICIPANT).replicas.map(({ node }) => world.machineOf(node));
+  const first = nodes.find((machine) => machine !== via && machine !== next) as Machine;
+  moveLeader(world, first);
+  world.network.cut(via.nodeId, next.nodeId);
+  world.run(2_000);
+  moveLeader(world, first);
+  world.run(100);
+  const waiting = sendRedis(world, via, [
+    ['INCR', A],
+    ['GET', NEAR_A],
+  ]);
+  world.run(100);
+  moveLeader(world, next);
+  assert.equal(knownLeaderAt(world, via), first.nodeId);
+  for (let i = 1; i <= 15; i++) {
+    assert.deepEqual(askPromptly(world, via, ['INCR', NEAR_A]), [`${i}`]);
+    world.run(50);
+  }
+  const [locked, count] = waiting();
+  assert.match(locked ?? '', /^TRYAGAIN a key is locked/);
+  assert.equal(count, '15');
+}
+
+const SPIN = 'for i = 1, 75000 do end';
+
+/** A long script stops the clock of a waiting `prepare`, but not that of its batch, which is aborted and tried again. */
+function waiterOutlastsItsBatch(seed: number): void {
+  const createNode = pausingNode(nodeUnderTest(null), () => ({ sliceSteps: 200, turnMs: 24, speedup: 0 }));
+  const world = new PlainWorld(SHARDS, seed, { createNode });
+  world.run(12_000);
+  const via = world.leaderOf(PARTICIPANT);
+  sendRedis(world, via, [['EVAL', SPIN, '1', A]]);
+  world.run(50);
+  const replies = sendRedis(world, via, [...INCREMENT, ...INCREMENT])();
+  assert.deepEqual([replies[3], replies[7]], ['[1 1]', '[2 2]']);
+  const wasResolved = via.life?.kvs.some(({ transactions }) => transactions.floor > 0);
+  assert.equal(wasResolved, false, 'an aborted transaction took the lock, and kept it until recovery');
+}
+
+function knownLeaderAt(world: TransactionWorld, machine: Machine): number {
+  const replica = must(
+    world.cluster.status(machine)?.replicas.find(({ group }) => group === PARTICIPANT),
+    'replica',
+  );
+  return replica.leaderNode;
+}
+
+function moveLeader(world: TransactionWorld, to: Machine): void {
+  world.cluster.transfer(world.leaderOf(PARTICIPANT), PARTICIPANT, to.nodeId);
+  world.stepUntil('transferred', 1_000, () => knownLeaderAt(world, to) === to.nodeId);
+}
+
+export const WAIT_SCENARIOS = {
+  waiterOutlastsItsBatch,
+  othersPassMemoryWaiter,
+  lockFollowsMemoryWaiter,
+  lockWaitFollowsTimeout,
+  othersPassLockWaiterAtUnknownLeader,
+} as const;

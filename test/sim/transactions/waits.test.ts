@@ -1,13 +1,49 @@
 /** One client's wait for a lock or for memory isn't another's. */
 import { expect, onTestFinished, test } from 'vitest';
 import { A, NEAR_A, TransactionWorld } from './transaction-world.js';
-import { fillParticipant, LARGE, PROMPT_MS, WAIT_SCENARIOS as scenarios } from './wait-scenarios.js';
+import {
+  fillParticipant,
+  LARGE,
+  lockForGood,
+  PROMPT_MS,
+  WAIT_SCENARIOS as scenarios,
+} from './wait-scenarios.js';
 
 test('E430 other connections pass a write that waits for memory, and its own connection does not', () =>
   scenarios.othersPassMemoryWaiter(1));
 
 test('E433 a transaction does not lock the key of a write that waits for memory', () =>
   scenarios.lockFollowsMemoryWaiter(1));
+
+test('E434 the wait for a lock follows the request’s timeout, and ends with a definite error', () =>
+  scenarios.lockWaitFollowsTimeout(1));
+
+test('E436 other connections pass a command that waits for a lock at a leader that their node has not heard from', () =>
+  scenarios.othersPassLockWaiterAtUnknownLeader(1));
+
+test('E435 an SDK call that waits for a lock ends with a definite error, and holds up no other client', async () => {
+  const world = new TransactionWorld(1, 5, 10_000);
+  const endpoints = lockForGood(world).map(({ settings }) => settings.grpc);
+  await world.play(async () => {
+    const [waiter, other] = [await world.connect({ endpoints }), await world.connect({ endpoints })];
+    await Promise.all([waiter.get(NEAR_A), other.set(NEAR_A, 'x')]);
+    for (const deadline of [300, 1_000, 8_000]) {
+      const sentMs = world.loop.now();
+      const failure = waiter.set(A, 'x', { deadline }).catch((error: unknown) => error);
+      for (let i = 0; i < 8; i++) {
+        const calls = Promise.all([other.set(NEAR_A, 'x'), other.get(NEAR_A)]);
+        expect(await world.timeOf(calls)).toBeLessThan(PROMPT_MS);
+        await calls;
+        await world.sleep(50);
+      }
+      expect(await failure).toMatchObject({
+        code: 'DEADLINE_EXCEEDED',
+        details: { lastReason: 'OVERLOADED' },
+      });
+      expect(world.loop.now() - sentMs).toBeGreaterThan(0.7 * deadline);
+    }
+  });
+});
 
 test('E430 another SDK client passes a write that waits for memory', async () => {
   const world = new TransactionWorld(1, 3, 5_000);
@@ -25,3 +61,6 @@ test('E430 another SDK client passes a write that waits for memory', async () =>
     expect((await waiting)[1]?.length).toBe(LARGE.length);
   });
 });
+
+test('a `prepare` whose batch has timed out during a long request does not take the lock', () =>
+  scenarios.waiterOutlastsItsBatch(1));

@@ -27,6 +27,7 @@ interface Waiting {
 
 /** A host whose turns are driven by the test. */
 export class ManualHost implements ReplicaHost {
+  readonly tickMs = 50;
   readonly nodeId = 1;
   readonly clock;
   readonly store: MemoryLogStore;

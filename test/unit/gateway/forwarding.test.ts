@@ -236,10 +236,10 @@ test('a lost link: reads in flight are sent again, and so are writes that turn o
   expect(b.lines).toEqual([]);
   w.lead(1, 3, 2);
   w.run(100);
-  expect(w.node(3).replica(1).texts()).toEqual(['resolve']);
+  expect(w.node(3).replica(1).texts()).toEqual(['resolve', 'get a']);
   w.node(3).replica(1).notApplied();
-  w.run(10);
-  expect(w.node(3).replica(1).texts()).toEqual(['set a=1', 'get a']);
+  w.run(30);
+  expect(w.node(3).replica(1).texts()).toEqual(['get a', 'set a=1']);
   w.node(3).replica(1).ok();
   w.node(3).replica(1).ok();
   w.run(10);

@@ -1,6 +1,6 @@
 /** After a rejection, a command that waits for a lock at the leader holds up only its own client. */
 import { expect, test } from 'vitest';
-import { DRAIN_MS } from '../../../src/gateway/routing/shard-route.js';
+import { DRAIN_MS, REROUTE_GRACE_MS } from '../../../src/gateway/routing/shard-route.js';
 import { KvError, Tag } from '../../../src/protocol/index.js';
 import { call, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
@@ -50,4 +50,24 @@ test.each([
   w.run(100);
   expect(leader.texts()).toEqual(['getdel b', 'getdel locked'].slice(0, resentCount));
   expect(sink.lines.filter((line) => line.startsWith('1:'))).toHaveLength(resentCount === 0 ? 1 : 0);
+});
+
+test('E436 only the clients with commands at an earlier leader wait for it, until it is abandoned', () => {
+  const { w, node, sinks } = setUp(2);
+  const [waiter, other] = sinks;
+  const next = w.node(3).replica(1);
+  node.submit(waiter, 1, setCommand('locked', '1'));
+  w.run(10);
+  w.lead(1, 3, 2);
+  node.submit(waiter, 2, setCommand('locked', '2'));
+  node.submit(other, 1, setCommand('free', '1'));
+  w.run(DRAIN_MS + 20);
+  expect(next.texts()).toEqual(['set free=1']);
+  w.run(REROUTE_GRACE_MS + 20);
+  expect(next.texts()).toEqual(['set free=1', 'resolve']);
+  next.ok();
+  next.notApplied();
+  w.run(30);
+  expect(next.texts()).toEqual(['set locked=1', 'set locked=2']);
+  expect(other.lines).toEqual(['1: ok']);
 });

@@ -198,6 +198,25 @@ test('E206 a pop waits while the session has too many pending writes', () => {
   expect(leader.texts()).toEqual(['lpop b']);
 });
 
+test('E437 a write that waits keeps no other client’s pops out of the node’s session', () => {
+  const { w, node, leader, sink } = setUp(1);
+  node.submit(new RecordingSink(), 0, POP);
+  leader.handed.shift();
+  for (let token = 0; token <= NODE_SESSION_WINDOW; token++) {
+    node.submit(sink, token, POP);
+    leader.reply(Tag.nil);
+  }
+  w.run(10);
+  expect(sink.lines).toHaveLength(NODE_SESSION_WINDOW + 1);
+});
+
+test('E437 a pop that waits for room in the session holds up no other client', () => {
+  const { node, leader, sink } = setUp(1);
+  for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
+  node.submit(new RecordingSink(), 0, setCommand('k', 'v'));
+  expect(leader.texts().at(-1)).toBe('set k=v');
+});
+
 test('E204 elements taken by an abandoned pop are requeued, with retries until the shard has applied that', () => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);

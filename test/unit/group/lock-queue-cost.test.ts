@@ -32,6 +32,7 @@ function createQueue(unapplied: readonly Uint8Array[] = []) {
     markDirty() {},
   };
   const host = {
+    tickMs: 50,
     clock: { monoMs: () => 0 },
     metrics: { lockWaits: { inc() {} }, lockTimeouts: { inc() {} } },
   };

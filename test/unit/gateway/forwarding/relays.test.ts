@@ -135,12 +135,9 @@ test('when the relay is lost, its reads are resent and its writes are resolved',
   expect(leader.texts()).toEqual(['set a=1', 'get a']);
   w.peers.isolate(3);
   w.run(100);
-  expect(leader.texts()).toEqual(['set a=1', 'get a', 'resolve']);
+  expect(leader.texts()).toEqual(['set a=1', 'get a', 'resolve', 'get a']);
   const [first, , resolve] = leader.handed.map(({ bytes }) => sessionOf(bytes));
   expect(resolve).toBe(first);
-  while (leader.handed.length > 0) leader.ok();
-  w.run(10);
-  expect(leader.texts()).toEqual(['get a']);
   while (leader.handed.length > 0) leader.ok();
   w.run(10);
   expect([writer.lines, reader.lines]).toEqual([['1: ok'], ['2: ok']]);
