@@ -24,6 +24,7 @@ export { ClientQueue, SEVERAL_SHARDS, type BlockingRequest, type Home } from './
 export { ACROSS_SHARDS, addKeys, SEVERAL_SLOTS, withPlacementHint } from './fan-out/locate.js';
 export { joinResults, problemOf } from './fan-out/results.js';
 export {
+  INDEPENDENT_READ,
   internalClient,
   READS_IN_LOG,
   Request,

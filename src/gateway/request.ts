@@ -29,6 +29,9 @@ export const NEW_POP = CommandFlag.newPop;
 /** Marks a linearizable read that must go through the shard's log, as a write does. */
 export const READS_IN_LOG = CommandFlag.readInLog;
 
+/** See `CommandFlag.independent`. */
+export const INDEPENDENT_READ = CommandFlag.independent;
+
 /**
  * One command, script or transaction. The gateway uses a request only during `submit`, so a front end can reuse one
  * object for all of its requests.

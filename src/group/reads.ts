@@ -17,9 +17,11 @@ import {
   type WallMs,
 } from '../base/index.js';
 import { isLockedResult, releaseResult } from '../protocol/index.js';
-import type { ReadStatus } from '../kv/index.js';
+import { Footprint, type KeyHasher, type ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
 import {
+  CommandFlag,
+  hasFlag,
   replyWithInternalError,
   isRejectionFor,
   consistencyOf,
@@ -73,11 +75,43 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
 const BATCH_BYTES_MIN = 64;
 const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
 
+/** This bit of a line marks independent reads. It is above those of a queue ID. */
+const INDEPENDENT_LINE = 0x10000;
+
+/** A read keeps its order with the reads that have the same sink and *line*, which is its connection's queue ID. */
+export function lineOf(queueId: number, flags: number): number {
+  return hasFlag(flags, CommandFlag.independent) ? queueId + INDEPENDENT_LINE : queueId;
+}
+
+/** The connections and keys that a batch of time reads holds up. */
+class HeldLines {
+  /** Each line's keys, as locks (kv/lock-table.ts). Null stands for all keys. */
+  private readonly bySink = new Map<CommandSink, Map<number, Set<number> | null>>();
+
+  /** `keys` is null if all of the line's later reads have to follow this one. */
+  add(sink: CommandSink, line: number, keys: readonly number[] | null): void {
+    const lines = this.bySink.get(sink) ?? new Map<number, Set<number> | null>();
+    this.bySink.set(sink, lines);
+    const held = keys === null || lines.get(line) === null ? null : (lines.get(line) ?? new Set<number>());
+    for (const key of keys ?? []) held?.add(key);
+    lines.set(line, held);
+  }
+
+  /** Whether a read has to follow one of those that were added. */
+  holdsUp(sink: CommandSink, line: number, keysOf: () => readonly number[] | null): boolean {
+    const held = this.bySink.get(sink)?.get(line);
+    return held !== undefined && (held === null || (keysOf()?.some((key) => held.has(key)) ?? true));
+  }
+}
+
+const footprint = new Footprint();
+
 export class ReadBatch {
   readonly commands: ByteWriter;
   readonly ends: number[] = [];
   readonly sinks: CommandSink[] = [];
   readonly tokens: number[] = [];
+  readonly lines: number[] = [];
   /** The read index, once the batch is confirmed. */
   index: LogIndex = 0;
   requestedAtMs: MonoMs = -Infinity;
@@ -93,11 +127,8 @@ export class ReadBatch {
    * witness, the leader needs no round of messages to confirm that it still leads (`Raft.isConfirmedBy`).
    */
   isWitnessed = false;
-  /**
-   * Whether these are "time reads", which are waiting for a time entry. Later reads on the same connections queue
-   * behind them.
-   */
-  isTimeRead = false;
+  /** Set for "time reads", which are waiting for a time entry. It says which later reads queue behind them. */
+  heldLines: HeldLines | null = null;
   /** For time reads, the log time that they are waiting for. */
   awaitedMs = 0;
   /** The number of reads answered so far. A batch with large results takes several turns. */
@@ -124,7 +155,12 @@ export class ReadBatch {
     return this.ends.length;
   }
 
-  add(command: Uint8Array, start: number, end: number, sink: CommandSink, token: number): void {
+  get isTimeRead(): boolean {
+    return this.heldLines !== null;
+  }
+
+  add(command: Uint8Array, start: number, end: number, sink: CommandSink, token: number, line: number): void {
+    this.lines.push(line);
     this.commands.bytes(command, start, end);
     this.ends.push(this.commands.length);
     this.sinks.push(sink);
@@ -202,10 +238,11 @@ export class ReadQueue {
     token: number,
     source: ReadIndexSource = ReadIndexSource.quorum,
     isWitnessed = false,
+    line = 0,
   ): void {
     const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, 2 * this.lastBatchBytes));
     batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
-    batch.add(command, start, end, sink, token);
+    batch.add(command, start, end, sink, token, line);
     this.openReadCount++;
   }
 
@@ -269,9 +306,9 @@ export class ReadQueue {
     return this.isAheadOfRequested(batch);
   }
 
-  /** Whether a read for this sink is waiting for its time entry to be applied. */
-  hasTimeReadOf(sink: CommandSink): boolean {
-    for (const batch of this.confirmed) if (batch.isTimeRead && batch.hasSink(sink)) return true;
+  /** Whether a batch that is waiting for its time entry to be applied passes the test. */
+  hasTimeReads(test: (batch: ReadBatch) => boolean): boolean {
+    for (const batch of this.confirmed) if (batch.isTimeRead && test(batch)) return true;
     return false;
   }
 
@@ -351,6 +388,10 @@ export class ReadQueue {
 function mustFollow(batch: ReadBatch, other: ReadBatch): boolean {
   if (other.id >= batch.id || other.source !== ReadIndexSource.quorum || other.isTimeRead) return false;
   return [...new Set(other.sinks)].some((sink) => batch.hasSink(sink));
+}
+
+function isAny(): boolean {
+  return true;
 }
 
 function isBefore(a: ReadBatch, b: ReadBatch): boolean {
@@ -645,7 +686,7 @@ const LONG_READ_WAIT_MS_MAX = 3000;
 /** The queue in which time reads wait for the next entry. Implemented by the replica's `WriteQueue`. */
 export interface TimeReadQueue {
   addTimeReads(batch: ReadBatch): void;
-  hasTimeReadOf(sink: CommandSink): boolean;
+  hasTimeReads(test: (batch: ReadBatch) => boolean): boolean;
   hasTimeReadUpTo(barrier: number): boolean;
   takeTimeReadUpTo(barrier: number): ReadBatch | null;
 }
@@ -663,8 +704,8 @@ export interface TimeReadQueue {
  *
  * A long-running read pauses and continues in later turns. The state doesn't change in the meantime (entry-applier.ts).
  *
- * Invariants: a connection's reads are answered in order, so later reads queue behind a time read and behind reads that
- * are waiting for a quorum. For lease reads, the clock is checked again after each read and before its reply is sent.
+ * Invariants: a connection's reads are answered in order, so its later reads queue behind a time read and behind reads that
+ * are waiting for a quorum. An independent read queues behind a time read only if they share a key. For lease reads, the clock is checked again after each read and before its reply is sent.
  */
 export class ReadExecutor {
   /** The buffer for each read's result, reused from one read to the next. */
@@ -718,6 +759,8 @@ export class ReadExecutor {
     let isTimeOver = false;
     let isLeaseLost = false;
     let timeReads: ReadBatch | null = null;
+    const mayWait = !batch.isTimeRead && batch.stampMs === 0;
+    const hasEarlierTimeReads = mayWait && this.hasTimeReads(isAny);
     let prefetchedTo = 0;
     let clockMs: MonoMs = -Infinity;
     while (batch.replied < batch.count && !isTimeOver && !isLeaseLost) {
@@ -729,9 +772,9 @@ export class ReadExecutor {
       const wasPaused = batch.isPaused;
       const mustWait =
         !wasPaused &&
-        !batch.isTimeRead &&
-        batch.stampMs === 0 &&
-        (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
+        mayWait &&
+        (hasEarlierTimeReads || timeReads !== null) &&
+        this.isHeldUp(batch, i, timeReads);
       let status: ReadStatus;
       try {
         if (i >= prefetchedTo && !wasPaused)
@@ -763,10 +806,10 @@ export class ReadExecutor {
         else sink.onRejected(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
       } else if (leads) {
         timeReads ??= new ReadBatch(batch.id);
-        timeReads.isTimeRead = true;
+        (timeReads.heldLines ??= new HeldLines()).add(sink, batch.lines[i] as number, this.keysOf(batch, i));
         timeReads.awaitedMs = nowMs;
         timeReads.requestedAtMs = clockMs;
-        timeReads.add(batch.commands.buffer, start, end, sink, token);
+        timeReads.add(batch.commands.buffer, start, end, sink, token, batch.lines[i] as number);
       } else {
         sink.onRejected(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
       }
@@ -813,8 +856,29 @@ export class ReadExecutor {
     return status;
   }
 
-  private hasTimeReadOf(sink: CommandSink): boolean {
-    return this.writes.hasTimeReadOf(sink) || this.reads.hasTimeReadOf(sink);
+  private hasTimeReads(test: (batch: ReadBatch) => boolean): boolean {
+    return this.writes.hasTimeReads(test) || this.reads.hasTimeReads(test);
+  }
+
+  /** Whether the read at `position` has to follow a time read. `newest` has those of its own batch. */
+  private isHeldUp(batch: ReadBatch, position: number, newest: ReadBatch | null): boolean {
+    const [sink, line] = [batch.sinks[position] as CommandSink, batch.lines[position] as number];
+    const holdsUp = ({ heldLines }: ReadBatch): boolean =>
+      heldLines?.holdsUp(sink, line, () => this.keysOf(batch, position)) === true;
+    return (newest !== null && holdsUp(newest)) || this.hasTimeReads(holdsUp);
+  }
+
+  /** The keys on which a read keeps its order, or null for all keys. The result is valid until the next call. */
+  private keysOf(batch: ReadBatch, position: number): readonly number[] | null {
+    if ((batch.lines[position] as number) < INDEPENDENT_LINE) return null;
+    const { machine } = this.replica;
+    footprint.read(
+      machine as KeyHasher,
+      batch.commands.buffer,
+      batch.startOf(position),
+      batch.ends[position] as number,
+    );
+    return footprint.isWholeShard || footprint.isUncertain ? null : footprint.locks;
   }
 
   /** Whether a batch up to this id (`ReadQueue.barrier`) has pending reads. */

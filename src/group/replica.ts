@@ -55,7 +55,7 @@ import { LogClock } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
 import { MachineFailure, type Halt, type Machine } from './machine.js';
 import { ReplicaQuiescence } from './quiescence.js';
-import { ReadExecutor, ReadIndex, ReadQueue } from './reads.js';
+import { lineOf, ReadExecutor, ReadIndex, ReadQueue } from './reads.js';
 import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
@@ -226,7 +226,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     );
     this.locks = new LockQueue(this, host, (command, sink, token, flags, queueId) => {
       if (isInLog(flags)) this.addWrite(command, 0, command.length, sink, token, flags, queueId);
-      else this.addRead(command, 0, command.length, sink, token, flags, false);
+      else this.addRead(command, 0, command.length, sink, token, flags, false, queueId);
     });
     this.applyBatching = new ApplyBatching(this.raft);
     this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
@@ -464,7 +464,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       locks.take(command, start, end, sink, token, flags, queueId)
     )
       return;
-    this.addRead(command, start, end, sink, token, flags, isWitnessed);
+    this.addRead(command, start, end, sink, token, flags, isWitnessed, queueId);
   }
 
   private addRead(
@@ -475,8 +475,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     token: number,
     flags: number,
     isWitnessed: boolean,
+    queueId: number,
   ): void {
-    this.reads.add(command, start, end, sink, token, this.readIndex.sourceOf(flags), isWitnessed);
+    const source = this.readIndex.sourceOf(flags);
+    this.reads.add(command, start, end, sink, token, source, isWitnessed, lineOf(queueId, flags));
     this.markDirty();
   }
 

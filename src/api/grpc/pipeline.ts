@@ -39,6 +39,7 @@ import {
 import {
   ACROSS_SHARDS,
   ClientQueue,
+  INDEPENDENT_READ,
   internalClient,
   Request,
   type GatewayClient,
@@ -528,7 +529,9 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     const request = deps.request.resetFrom(scratch, token, this.deadline);
     const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
     request.until(this.deadlineMax, renewalMs);
-    request.with(call === null ? this.readFlags : call.flagsOf(this.readFlags), span ?? this.requestSpan);
+    const isIndependent = reader.isIndependent && !isWriteOp(scratch.buffer[0] as number);
+    const flags = this.readFlags + (isIndependent ? INDEPENDENT_READ : 0);
+    request.with(call === null ? flags : call.flagsOf(flags), span ?? this.requestSpan);
     if (isAcrossShards) {
       if (isInSession) request.withHome({ ...deps.sessionFields, shard });
       return this.window.submit(this.separateClient(), request, NO_SHARD);
@@ -536,8 +539,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (reader.shard === 0) request.toSlot(slot);
     else request.toShard(shard);
     if (order === Order.none) return this.window.submit(this.separateClient(), request, shard);
-    if (!reader.isIndependent || isWriteOp(scratch.buffer[0] as number))
-      return this.window.submit(this, request, shard);
+    if (!isIndependent) return this.window.submit(this, request, shard);
     this.independentReads ??= this.separateClient();
     this.independentReads.queue.isShared ||= order === Order.strict;
     this.window.submit(this.independentReads, request, shard, true);

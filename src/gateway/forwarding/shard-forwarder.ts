@@ -396,8 +396,8 @@ export class ShardForwarder {
 //
 // One bit has one meaning on a read, and another on a write (see `CommandFlag`).
 
-const HopFlag = { quorum: 0x20, newPop: 0x20, readInLog: 0x40, afterReads: 0x80 } as const;
-const HOP_COUNT_MASK = 0x1f;
+const HopFlag = { independent: 0x10, quorum: 0x20, newPop: 0x20, readInLog: 0x40, afterReads: 0x80 } as const;
+const HOP_COUNT_MASK = 0x0f;
 
 /** Encodes a command's flags with a hop count of 1, for the first hop from the node that the client is connected to. */
 export function encodeHops(flags: number): number {
@@ -405,6 +405,7 @@ export function encodeHops(flags: number): number {
     1 |
     (consistencyOf(flags) === Consistency.quorum ? HopFlag.quorum : 0) |
     (hasFlag(flags, CommandFlag.readInLog) ? HopFlag.readInLog : 0) |
+    (hasFlag(flags, CommandFlag.independent) ? HopFlag.independent : 0) |
     (hasFlag(flags, CommandFlag.newPop) ? HopFlag.newPop : 0) |
     (hasFlag(flags, CommandFlag.afterReads) ? HopFlag.afterReads : 0)
   );
@@ -422,5 +423,6 @@ export function decodeHops(hops: number, isWrite: boolean): number {
     return CommandFlag.write + order + newPop;
   }
   const consistency = (hops & HopFlag.quorum) !== 0 ? Consistency.quorum : Consistency.linearizable;
-  return consistency + order + ((hops & HopFlag.readInLog) !== 0 ? CommandFlag.readInLog : 0);
+  const independent = (hops & HopFlag.independent) !== 0 ? CommandFlag.independent : 0;
+  return consistency + order + independent + ((hops & HopFlag.readInLog) !== 0 ? CommandFlag.readInLog : 0);
 }

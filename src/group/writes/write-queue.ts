@@ -168,10 +168,9 @@ export class WriteQueue {
     this.timeReads.push(batch);
   }
 
-  /** Whether a time read for this sink is queued. */
-  hasTimeReadOf(sink: CommandSink): boolean {
-    for (const batch of this.timeReads) if (batch.hasSink(sink)) return true;
-    return false;
+  /** Whether a queued batch of time reads passes the test. */
+  hasTimeReads(test: (batch: ReadBatch) => boolean): boolean {
+    return this.timeReads.some(test);
   }
 
   /** Whether any queued batch of time reads has an id of at most `barrier` (see `ReadQueue.barrier`). */

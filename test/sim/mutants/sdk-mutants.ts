@@ -128,7 +128,7 @@ export const SDK_MUTANTS: readonly Mutant[] = [
     rule: 'a node keeps independent reads out of the log',
     arena: { kind: 'sdk', scenario: 'readsPassHungWrites' },
     file: 'src/api/grpc/pipeline.ts',
-    find: '!reader.isIndependent ||',
-    replace: 'true ||',
+    find: '= reader.isIndependent &&',
+    replace: '= false &&',
   },
 ];

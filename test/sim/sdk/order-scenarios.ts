@@ -72,6 +72,30 @@ export function readsPassHungWrites(seed: number, via: 'leader' | 'follower' = '
   });
 }
 
+/** A key has expired by the clock, and a read can't say so before an entry with a later time is committed. */
+export function readsPassExpiringKey(seed: number, via: 'leader' | 'follower' = 'leader'): Promise<void> {
+  return inOneShard(seed, via, async (cache, world) => {
+    const second = await world.connect(OPTIONS);
+    await Promise.all([cache.set('kept', 1), cache.set('near', 1), second.has('kept')]);
+    await cache.set('expiring', 1, { ttl: 100 });
+    const soon = (read: () => Promise<unknown>): Promise<unknown> => world.sleep(300).then(read);
+    const { early, results } = await duringHang(world, () => ({
+      expired: soon(() => cache.call('MGET', 'expiring', 'near')),
+      sharesKey: soon(() => cache.get('near')),
+      same: soon(() => cache.get('kept')),
+      later: soon(() => soon(() => cache.get('kept'))),
+      otherClient: soon(() => soon(() => second.get('near'))),
+    }));
+    assert.deepEqual(
+      [early, results['expired']],
+      [
+        ['later', 'otherClient', 'same'],
+        [null, '1'],
+      ],
+    );
+  });
+}
+
 /** A script uses a key that it doesn't declare. */
 export function readsKeepOrderWithScripts(seed: number): Promise<void> {
   return inOneShard(seed, 'leader', async (cache, world) => {
@@ -171,6 +195,7 @@ export function writesWaitForEarlierReads(seed: number): Promise<void> {
 
 export const ORDER_SCENARIOS = {
   readsPassHungWrites,
+  readsPassExpiringKey,
   readsKeepOrderWithScripts,
   namespaceReadsFollowTagsAndLeases,
   unawaitedCallsStayInOrder,

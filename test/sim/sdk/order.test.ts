@@ -8,6 +8,11 @@ test.each(['leader', 'follower'] as const)(
   (via) => ORDER_SCENARIOS.readsPassHungWrites(1, via),
 );
 
+test.each(['leader', 'follower'] as const)(
+  'A3 a read that waits for a key to expire holds up only the reads of its keys, through a %s',
+  (via) => ORDER_SCENARIOS.readsPassExpiringKey(1, via),
+);
+
 test('A3 reads stay in order with a script, whose keys are unknown', () =>
   ORDER_SCENARIOS.readsKeepOrderWithScripts(1));
 

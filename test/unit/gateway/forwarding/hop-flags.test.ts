@@ -11,6 +11,7 @@ test.each([
   ['a read in the log', CommandFlag.readInLog],
   ['a read in the log that follows reads', CommandFlag.readInLog + CommandFlag.afterReads],
   ['a read', Consistency.linearizable],
+  ['an independent read', CommandFlag.independent],
   ['a quorum read', Consistency.quorum],
 ])('%s arrives unchanged', (_what, flags) => {
   const hops = encodeHops(flags);
