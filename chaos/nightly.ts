@@ -1,7 +1,8 @@
 /**
  * `npm run chaos -- long --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
- * `secure` uses TLS, users and encryption at rest, and `feed` also reads the change feeds, which requires an edited build. The command passes
- * only if the run passes and every kind of fault occurred often enough to be meaningful.
+ * `secure` uses TLS, users and encryption at rest, `evict` fills the nodes' memory, and `feed` also reads the change feeds,
+ * which requires an edited build. The command passes only if the run passes and every kind of fault occurred often enough
+ * to be meaningful.
  */
 import { parseArgs } from 'node:util';
 
@@ -14,16 +15,18 @@ import { exitCodeOf } from './verdict/verdict.js';
 const RUNS = new Map([
   ['tier', ['--tier']],
   ['secure', ['--secure']],
+  ['evict', ['--evict']],
   ['feed', ['--workload', WORKLOADS.join(',')]],
 ]);
-/** Together, the three runs inject each kind of fault more than 20 times. */
+const MINUTES = 20;
+/** In a run of the usual length. Together, the runs inject each kind of fault more than 20 times. */
 const TIMES_MIN = 7;
 
 const { run, seed, minutes, report } = parseArgs({
   options: {
     run: { type: 'string', default: '' },
     seed: { type: 'string', default: String(Math.floor(Math.random() * 1e6)) },
-    minutes: { type: 'string', default: '20' },
+    minutes: { type: 'string', default: String(MINUTES) },
     report: { type: 'string' },
   },
 }).values;
@@ -35,5 +38,6 @@ if (own === undefined) {
 
 const args = ['--seed', seed, '--minutes', minutes, '--report', report ?? `data/chaos-${run}`, ...own];
 const { options, directory } = readCommandLine(args, () => 0) as CommandLine;
-const outcome = await play({ options: { ...options, atLeast: { faultsOfEachKind: TIMES_MIN } }, directory });
+const faultsOfEachKind = Math.ceil(TIMES_MIN * Math.min(1, Number(minutes) / MINUTES));
+const outcome = await play({ options: { ...options, atLeast: { faultsOfEachKind } }, directory });
 process.exitCode = exitCodeOf(outcome.verdict);

@@ -89,7 +89,7 @@ export const GROUPS = {
       hasHelp: true,
     },
     long: {
-      about: 'do a long run with every kind of fault: --run tier, secure or feed',
+      about: 'do a long run with every kind of fault: --run tier, secure, evict or feed',
       steps: [BUILD, importTsx('chaos/nightly.ts')],
     },
     bugs: {
