@@ -134,6 +134,12 @@ const TURNS: readonly Parts[] = [
     memory: ['npm run e2e -- memory --seed $seed --memory-mib 256 --eviction none'],
     'memory-evicting': ['npm run e2e -- memory --seed $seed --memory-mib 256 --eviction lru'],
   },
+  {
+    'chaos-evict': ['npm run chaos -- long --seed $((seed + 3)) --run evict'],
+    'memory-without-disk': [
+      'npm run e2e -- memory --seed $seed --memory-mib 256 --times 10 --eviction lfu --storage memory',
+    ],
+  },
 ];
 
 export const SCHEDULE: Schedule = { everyRun: EVERY_RUN, turns: TURNS };

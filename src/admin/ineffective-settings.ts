@@ -7,6 +7,7 @@ import type { MetaState } from '../meta/index.js';
 import { memoryLimits } from '../replicas/index.js';
 import {
   clusterSettingsOf,
+  declaredPolicy,
   describeByteSize,
   isOverrideName,
   type ClusterSettingName,
@@ -47,6 +48,7 @@ export function whyIneffective(name: string, state: MetaState, own: NodeSettings
 /** Logs each such setting once. A change may have come through another node, or from CONFIG SET, which can't warn. */
 export class IneffectiveSettingsLog implements NodeService {
   private logged: readonly string[] = [];
+  private policy = '';
 
   constructor(private readonly deps: Pick<MemberContext, 'view' | 'logger' | 'ownSettings'>) {
     this.onMap(deps.view.state);
@@ -54,6 +56,15 @@ export class IneffectiveSettingsLog implements NodeService {
 
   onMap(state: MetaState): void {
     const { logger, ownSettings } = this.deps;
+    const declared = declaredPolicy(ownSettings);
+    const { evictionPolicy } = clusterSettingsOf(state);
+    if (declared !== '' && declared !== evictionPolicy && evictionPolicy !== this.policy)
+      logger.warn("--eviction-policy applies only to a new cluster, and differs from this cluster's policy", {
+        flag: declared,
+        policy: evictionPolicy,
+        next: `change the flag, or run \`quorate config set eviction.policy ${declared}\``,
+      });
+    this.policy = evictionPolicy;
     this.logged = state.settings.flatMap(({ name, value }) => {
       const why = whyIneffective(name, state, ownSettings);
       if (why === null) return [];

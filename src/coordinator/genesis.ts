@@ -20,6 +20,8 @@ export interface GenesisOptions {
   readonly instances: readonly Instance[];
   readonly shards: number;
   readonly replicas: number;
+  /** The cluster settings to start with, in ascending order of their names. */
+  readonly settings?: MetaState['settings'];
 }
 
 /** Node ids are 1, 2, 3… in address order, so that the same servers always get the same ids. */
@@ -73,7 +75,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
     nodes,
     shards,
     metaGroup: firstMembers(metaNodes.map((node, r) => ({ replica: r + 1, node }))),
-    settings: [],
+    settings: options.settings ?? [],
     shares: [],
     ...NO_COORDINATION,
     profiles,

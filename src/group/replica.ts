@@ -58,6 +58,7 @@ import { ReplicaQuiescence } from './quiescence.js';
 import { lineOf, ReadExecutor, ReadIndex, ReadQueue } from './reads.js';
 import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
+import { InMemoryCheckpoints } from './snapshots/in-memory-checkpoints.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
 import { BackgroundWork, batchesInFlightMax } from './writes/background-work.js';
@@ -206,7 +207,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.usesLeases = options.usesLeases === true;
     this.lostCommitCheck = options.mayLoseCommitted === true ? new LostCommitCheck() : null;
     this.membership = new Membership(this, host, () => host.onConfiguration(this));
-    this.checkpoints = new ReplicaCheckpoints(this, host, logger, options.checkpointLimits);
+    const limits = options.checkpointLimits;
+    const Checkpoints = limits.inMemoryLogBytes === undefined ? ReplicaCheckpoints : InMemoryCheckpoints;
+    this.checkpoints = new Checkpoints(this, host, logger, limits);
     this.feed = new ChangeSubscriptions(this, host.metrics.feedResyncs, () => this.background?.pause());
     this.readIndex = new ReadIndex(this, host, this.reads, this.usesLeases);
     this.admission = new WriteAdmission(this, host);
@@ -508,6 +511,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.markSuspect('the group lost entries that this replica knows to be committed');
       return 'taken';
     }
+    // The leader treats this like a lost message, and sends the entries again after a heartbeat.
+    if (message.type === 'append' && this.checkpoints.refusesEntries) return 'taken';
     if (this.usesLeases) this.raft.noteTime(this.host.clock.monoMs());
     const verdict = this.raft.step(message);
     this.applyBatching.onMessage(message);

@@ -85,6 +85,8 @@ export interface UninitializedNodeDeps {
   readonly rejectionToBootstrap: string | null;
   /** The initial user table if this node creates a cluster. */
   readonly firstUsers: Uint8Array | null;
+  /** The eviction policy of a cluster that this server helps to create. Empty means none. */
+  readonly evictionPolicy: string;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly entropy: Entropy;
@@ -114,6 +116,8 @@ export class UninitializedNode {
   private readonly waitingAt = new Set<string>();
   private claim: { initiator: Instance; atMs: MonoMs } | null = null;
   private pendingInit: PendingInit | null = null;
+  /** Why the last attempt to create a cluster without `init` failed, or empty. */
+  failure = '';
   private over = false;
   private joining = false;
   /** The cluster that this server is joining, and the callbacks to run once the membership is durable. */
@@ -267,9 +271,10 @@ export class UninitializedNode {
     const accept = (): void => reply(null, { accepted: true, reason: '' });
     const reject = (reason: string): void => reply(null, { accepted: false, reason });
     switch (request.step) {
-      case 'claim':
+      case 'claim': {
         this.note(initiator);
-        if (this.deps.rejectionToBootstrap !== null) reject(this.deps.rejectionToBootstrap);
+        const rejection = this.deps.rejectionToBootstrap ?? this.policyConflict(request);
+        if (rejection !== null) reject(rejection);
         else if (this.over) reject('it is joining a cluster');
         else if (this.pendingInit?.decided === true) reject('it is creating a cluster itself');
         else if (this.pendingInit !== null && initiator.instanceId > this.deps.self.instanceId) {
@@ -284,6 +289,7 @@ export class UninitializedNode {
           accept();
         }
         return;
+      }
       case 'release':
         if (this.claim?.initiator.instanceId === initiator.instanceId) this.claim = null;
         accept();
@@ -303,6 +309,16 @@ export class UninitializedNode {
         return;
       }
     }
+  }
+
+  /** Without this check, whichever server happened to create the cluster would decide whether keys are evicted. */
+  private policyConflict({
+    initiator,
+    evictionPolicy,
+  }: ControlMethods['bootstrap']['request']): string | null {
+    const [own, other] = [this.deps.evictionPolicy || 'none', evictionPolicy || 'none'];
+    if (own === other) return null;
+    return `its --eviction-policy is ${own}, but that of ${initiator.addresses.grpc} is ${other}; restart the servers with the same policy`;
   }
 
   private claimedByOther(initiator: Instance): boolean {
@@ -369,7 +385,12 @@ export class UninitializedNode {
     if (this.whyIncomplete(instances, 1) !== null) return;
     // To keep in-memory servers from competing, only the one with the lowest instance id creates the cluster.
     if (this.isInMemory && instances.some(({ instanceId }) => instanceId < self.instanceId)) return;
-    this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, () => undefined);
+    this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, (failure) => {
+      // Nobody is waiting for this reply, so the log has to say why there is no cluster.
+      if (failure?.code !== 'UNAVAILABLE' || this.over || failure.message === this.failure) return;
+      this.failure = failure.message;
+      this.deps.logger.warn("can't create the cluster yet", { reason: failure.message });
+    });
   }
 
   private tryBootstrap(): void {
@@ -451,13 +472,14 @@ export class UninitializedNode {
   private decide(pendingInit: PendingInit, instances: readonly Instance[]): void {
     pendingInit.decided = true;
     const clusterId = (this.isInMemory ? IN_MEMORY_PREFIX : '') + toHex(this.deps.entropy.bytes(8));
+    const { firstUsers, evictionPolicy } = this.deps;
     const planned = planGenesis({
       clusterId,
       instances,
       shards: pendingInit.request.shards,
       replicas: pendingInit.request.replicas,
+      settings: evictionPolicy === '' ? [] : [{ name: 'eviction.policy', value: evictionPolicy }],
     });
-    const { firstUsers } = this.deps;
     const state = firstUsers
       ? { ...planned, users: { version: planned.mapVersion, table: firstUsers } }
       : planned;
@@ -509,7 +531,8 @@ export class UninitializedNode {
     state: Uint8Array,
     done: (problem: string) => void,
   ): void {
-    const request = { step, initiator: this.deps.self, nodeId, state };
+    const { self: initiator, evictionPolicy } = this.deps;
+    const request = { step, initiator, nodeId, state, ...(evictionPolicy !== '' && { evictionPolicy }) };
     callNode(this.deps.client, other, 'bootstrap', request, CALL_MS, (failure, response) => {
       if (response === null) done(failure?.message ?? 'no response');
       else done(response.accepted ? '' : response.reason);

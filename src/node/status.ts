@@ -22,7 +22,8 @@ const WAITING_STATUS: NodeStatus = {
 };
 
 /** The status of a node that isn't a member yet. An in-memory server doesn't need `init`, so its message differs. */
-export function waitingStatus({ storage }: NodeSettings): NodeStatus {
+export function waitingStatus({ storage }: NodeSettings, failure: string): NodeStatus {
+  if (failure !== '') return { ...WAITING_STATUS, missing: [`not a member of a cluster yet: ${failure}`] };
   const missing = [
     'not a member of a cluster yet: waiting to join; a new cluster is created if all --join servers are up and also waiting',
   ];

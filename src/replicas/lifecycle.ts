@@ -322,6 +322,18 @@ export class Lifecycle {
    * false, and nothing changes, if the replica's state is corrupt.
    */
   succeed(replica: Replica, successor: Successor, done: (isMade: boolean) => void): void {
+    if (replica.checkpoints.canRecover) return this.startSuccessor(replica, successor, done);
+    // The successor loads its state from a checkpoint, and this replica has none.
+    const { term } = replica.raft;
+    replica.checkpoints.request(({ kind }) => {
+      // After an election during the wait, the group may have a quorum again, and would get a second leader.
+      const isCurrent = this.deps.host.replica(replica.group) === replica && replica.raft.term === term;
+      if (kind === 'rejected' || !isCurrent) done(false);
+      else this.startSuccessor(replica, successor, done);
+    });
+  }
+
+  private startSuccessor(replica: Replica, successor: Successor, done: (isMade: boolean) => void): void {
     const { host, store, logger, recover } = this.deps;
     const { group } = replica;
     const made = this.busy.has(group) ? null : store.succeed(group, successor);

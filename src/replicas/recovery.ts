@@ -18,6 +18,7 @@ import {
 } from '../raft/index.js';
 import {
   CLOCK_DRIFT_RATIO,
+  inMemoryLogBytes,
   HEARTBEAT_TICKS,
   memoryPlan,
   tailBytesMax,
@@ -214,7 +215,7 @@ function buildReplica(
     appliedIndex,
     suspect,
     halt: deps.halt ?? null,
-    checkpointLimits: checkpointLimits(deps.settings),
+    checkpointLimits: checkpointLimits(deps.settings, recovered.group, deps.groupsHere),
     usesLeases: usesLeases(deps, recovered.group),
     mayLoseCommitted: !deps.settings.log.sync && recovered.group !== META_GROUP,
     host: deps.host,
@@ -222,11 +223,14 @@ function buildReplica(
   });
 }
 
-export function checkpointLimits(settings: NodeSettings): CheckpointLimits {
+export function checkpointLimits(settings: NodeSettings, group: GroupId, groups: number): CheckpointLimits {
+  // The meta group is small, so it keeps its checkpoints in any case.
+  const isInMemory = settings.storage === 'memory' && group !== META_GROUP;
   return {
     bytes: settings.internal.checkpointBytes,
     entries: settings.internal.checkpointEntries,
     logBytesMax: settings.log.bytesMax,
+    ...(isInMemory && { inMemoryLogBytes: inMemoryLogBytes(memoryPlan(settings.memory.max), groups) }),
   };
 }
 

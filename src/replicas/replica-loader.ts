@@ -99,10 +99,10 @@ export class ReplicaLoader {
     host.loading.expect(group, newest !== undefined, host.store.logBytes(group, newest?.index));
   }
 
-  private resize({ raft, machine, checkpoints }: Replica): void {
+  private resize({ group, raft, machine, checkpoints }: Replica): void {
     const { settings, view } = this.deps;
     raft.limitTail(tailBytesMax(memoryPlan(settings.memory.max), view.state.shards.length + 1));
-    checkpoints.setLimits(checkpointLimits(settings));
+    checkpoints.setLimits(checkpointLimits(settings, group, view.state.shards.length + 1));
     machine.feed?.resize(feedLimits(this.deps));
   }
 

@@ -27,7 +27,7 @@ import { nearestName } from './nearest.js';
 import { isOverrideName, NODE, OVERRIDE_ROWS } from './overrides.js';
 import { removedProblem } from './removed.js';
 import { RESTART_REASONS } from './restart-reasons.js';
-import { MEMORY_BYTES_MIN } from './schema.js';
+import { MEMORY_BYTES_MIN, type NodeSettings } from './schema.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 
 /** With `none`, nothing is evicted, and writes above the memory limit are rejected. */
@@ -456,6 +456,14 @@ export function readClusterSetting(
   const value = CLUSTER_SETTINGS[name].read(text);
   if (value !== null) return { ok: true, value };
   return { ok: false, problem: `${name}: expected ${CLUSTER_SETTINGS[name].accepts}; got "${text}"` };
+}
+
+/**
+ * The policy that the node was started with, in its stored form, or empty if there is none. It applies only to a
+ * cluster that the node helps to create (docs/decisions/0184-declared-caches.md).
+ */
+export function declaredPolicy({ eviction }: NodeSettings): string {
+  return CLUSTER_SETTINGS['eviction.policy'].read(eviction.policy) ?? '';
 }
 
 export function unknownSetting(name: string): string {

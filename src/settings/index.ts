@@ -32,6 +32,7 @@ export {
   connectionRoom,
   defaultMemoryMax,
   feedBytesMax,
+  inMemoryLogBytes,
   memoryPlan,
   residentBytesBound,
   tailBytesMax,

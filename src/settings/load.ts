@@ -9,6 +9,7 @@
 import { parse as parseYaml, stringify } from 'yaml';
 import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
 import { describeRespListener } from './listeners.js';
+import { readClusterSetting } from './cluster-settings.js';
 import {
   environmentVariableOf,
   flagOf,
@@ -165,6 +166,7 @@ export function loadSettings(sources: SettingsSources): LoadResult {
   const { problems } = collector;
   if (settings !== null) {
     problems.push(...checkAddresses(settings), ...checkTls(settings), ...checkCombinations(settings));
+    checkEviction(settings, collector);
   }
   if (settings === null || problems.length > 0) return { ok: false, reason: 'usage', problems };
   collector.warnings.push(...warnAboutLargeValues(settings));
@@ -331,6 +333,10 @@ function recallFlags(
         collector.warnings.push(
           `the last start had --${flagOf(name)} with ${dropped}, an option that is no longer in effect`,
         );
+    } else if (name === 'eviction.policy') {
+      collector.warnings.push(
+        `the last start had --${flagOf(name)}; a cluster keeps its policy without the flag, until you run \`quorate config set ${name} none\``,
+      );
     } else collector.warnings.push(`the last start had --${flagOf(name)}, which is no longer in effect`);
   }
 }
@@ -387,6 +393,18 @@ function validate(collector: Collector): NodeSettings | null {
  */
 function withoutPrefix(message: string): string {
   return message.replace(/^[A-Z][a-z ]+: (?=expected)/, '');
+}
+
+function checkEviction(settings: NodeSettings, { given, problems, warnings }: Collector): void {
+  const name = 'eviction.policy';
+  const { eviction, memory } = settings;
+  if (eviction.policy === '') return;
+  const read = readClusterSetting(name, eviction.policy);
+  if (!read.ok) problems.push(read.problem.replace(name, `${name} (${given.get(name)?.source})`));
+  else if (read.value !== 'none' && memory.max === 0 && memory.maxItems === 0)
+    warnings.push(
+      `${name} is ${read.value}, but memory.max is 0, so this node may run out of memory before it evicts keys; set --memory-max to a size, or to auto`,
+    );
 }
 
 /** Checks settings that depend on each other. */

@@ -125,6 +125,14 @@ export function tailBytesMax({ tailsBytes }: MemoryPlan, groups: number): number
 }
 
 /**
+ * With `--storage memory`, how much log each shard keeps when no follower or backup needs more. It takes the place of
+ * the journal's and LevelDB's buffers. A follower that is further behind when the leader changes needs a snapshot.
+ */
+export function inMemoryLogBytes({ tailsBytes }: MemoryPlan, groups: number): number {
+  return between(TAIL_BYTES_MIN / 4, Math.floor((2 * tailsBytes) / Math.max(1, groups)), 4 * TAIL_BYTES_MAX);
+}
+
+/**
  * The size of each group's change feed, if the node has this many groups. `settingBytes` is the `feed.bytesMax`
  * setting.
  */
@@ -168,9 +176,10 @@ type Storage = NodeSettings['storage'];
 
 /**
  * `factor` is how many bytes the process uses per byte of `memory.max`. `share` is the largest fraction of the
- * machine's memory that the default uses. An in-memory node also has to hold its log and checkpoints.
+ * machine's memory that the default uses. While a replica or a backup catches up, an in-memory node also holds up to
+ * 1.5 times its shards' budgets, which are 7/8 of `memory.max`, in checkpoints and log entries.
  */
-const BY_STORAGE = { disk: { factor: 1.15, share: 1 / 2 }, memory: { factor: 4, share: 1 / 6 } } as const;
+const BY_STORAGE = { disk: { factor: 1.15, share: 1 / 2 }, memory: { factor: 2.5, share: 1 / 4 } } as const;
 
 /** The value of `memory.max: auto`. It never decreases as the available memory grows. */
 export function defaultMemoryMax(storage: Storage, availableBytes: number): number {

@@ -223,9 +223,15 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'memory.max': isCommon(
     'text',
     'SIZE',
-    "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a sixth with --storage memory)",
+    "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a quarter with --storage memory)",
   ),
   'memory.maxItems': isCommon('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
+  'eviction.policy': isCommon(
+    'text',
+    'POLICY',
+    'make a new cluster a cache that evicts keys when memory.max is reached, with a policy such as lfu (recommended) or lru; ' +
+      'give every node the same one, and change it later with `quorate config set eviction.policy` (default: no eviction)',
+  ),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed"),
   'disk.reserveRatio': tuning(
     'number',

@@ -41,6 +41,8 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName 
   shards:
     'it is used only to create a cluster; afterward, use `quorate shard split` and `quorate shard merge`',
   replicas: 'it is used only to create a cluster; afterward, use the cluster setting `replicas`',
+  'eviction.policy':
+    'it is used only to create a cluster; afterward, use the cluster setting `eviction.policy`',
   label: PROFILE,
   weight: PROFILE,
   reads: LEASE,

@@ -243,6 +243,15 @@ export const nodeSettingsSchema = z.strictObject({
       maxItems: z.int().min(0).default(0),
     })
     .prefault({}),
+  eviction: z
+    .strictObject({
+      /**
+       * The cluster setting of the same name, for a cluster that this node helps to create. Empty if it wasn't given.
+       * load.ts checks it like the cluster setting.
+       */
+      policy: z.string().default(''),
+    })
+    .prefault({}),
   feed: z
     .strictObject({
       /**

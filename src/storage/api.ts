@@ -107,6 +107,10 @@ export interface LogStore {
    * deleted (log/generations.ts).
    */
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
+  /** Like `truncatePrefix`, but no checkpoint has to cover the entries. Only for a node that never restarts. */
+  discardPrefix(group: GroupId, index: LogIndex, term: Term): void;
+  /** Removes the record of a checkpoint that isn't needed anymore. */
+  forgetCheckpoint(group: GroupId, file: string): void;
   /** The groups that have a log on this node. */
   readonly groups: readonly GroupId[];
   /**
@@ -267,6 +271,8 @@ export interface CheckpointStore {
    * create a new replica for the group on this node until `done` is called.
    */
   removeAll(group: GroupId, done: Done): void;
+  /** Deletes a complete file, as soon as no stream has it open. */
+  discard(group: GroupId, file: string): void;
   /** Deletes old, partially received files. */
   dropOldPartials(): void;
   /** Finds the lowest log index of a group's complete and partial files. It is 0 if there is an unknown file. */

@@ -9,12 +9,13 @@ import { runMain } from '../support/processes/run-main.js';
 import { MemoryRun, Violation, type MemoryRunOptions } from './run.js';
 
 const LOGS = 'data/memory';
-const POLICIES = ['none', 'lru'] as const;
+const POLICIES = ['none', 'lru', 'lfu'] as const;
 const HELP = `npm run e2e -- memory [options]
   --seed N           seed for the phases (default: 1)
   --memory-mib N     each node's memory.max (default: 768)
   --times N          how much to write, as a multiple of memory.max (default: 20)
-  --eviction POLICY  none or lru (default: one run with each)
+  --eviction POLICY  none, lru or lfu (default: one run with none, and one with lru)
+  --storage WHERE    disk or memory (default: disk)
   --help
 The exit code is 1 if a check fails. The nodes' logs are saved in ${LOGS}.`;
 
@@ -57,6 +58,7 @@ async function main(): Promise<number> {
       'memory-mib': { type: 'string', default: '768' },
       times: { type: 'string', default: '20' },
       eviction: { type: 'string' },
+      storage: { type: 'string', default: 'disk' },
       help: { type: 'boolean', default: false },
     },
   });
@@ -67,11 +69,15 @@ async function main(): Promise<number> {
   const seed = parseInteger(values.seed, 0, 2 ** 32 - 1, 'seed');
   const memoryMaxBytes = parseInteger(values['memory-mib'], 32, 8192, 'memory-mib') * 1024 * 1024;
   const times = parseInteger(values.times, 1, 1000, 'times');
-  const policies = POLICIES.filter((policy) => (values.eviction ?? policy) === policy);
-  if (policies.length === 0) throw new UsageError('--eviction must be none or lru');
+  const policies = POLICIES.filter((policy) =>
+    values.eviction === undefined ? policy !== 'lfu' : policy === values.eviction,
+  );
+  if (policies.length === 0) throw new UsageError('--eviction must be none, lru or lfu');
+  const { storage } = values;
+  if (storage !== 'disk' && storage !== 'memory') throw new UsageError('--storage must be disk or memory');
   let hasPassed = true;
   for (const eviction of policies)
-    if (!(await runWith({ seed, memoryMaxBytes, times, eviction, note }))) hasPassed = false;
+    if (!(await runWith({ seed, memoryMaxBytes, times, eviction, storage, note }))) hasPassed = false;
   note(hasPassed ? 'PASSED' : `FAILED with the seed ${seed}; the nodes' logs are in ${LOGS}`);
   return hasPassed ? 0 : 1;
 }

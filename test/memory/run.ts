@@ -2,6 +2,7 @@
 import { ReplyError, RespClient } from '../../chaos/clients/resp-client.js';
 import {
   createNodes,
+  isReady,
   startCluster,
   until,
   type Sandbox,
@@ -10,6 +11,7 @@ import {
 import { residentBytesMax } from '../../chaos/verdict/check-resources.js';
 import { Prng } from '../../src/base/index.js';
 import { chargeBytesMax } from '../../src/coordinator/memory-shares.js';
+import { residentBytesBound } from '../../src/settings/index.js';
 import { ITEM_CHARGE_BYTES } from '../../src/store/index.js';
 import { figureOf, peakResidentBytes, residentBytes } from '../support/processes/live-node.js';
 import { Batch, poolOf, type Command } from './phases.js';
@@ -33,7 +35,9 @@ export interface MemoryRunOptions {
   readonly memoryMaxBytes: number;
   /** How much to write, as a multiple of `memory.max`. */
   readonly times: number;
-  readonly eviction: 'none' | 'lru';
+  readonly eviction: 'none' | 'lru' | 'lfu';
+  /** Default: `disk`. */
+  readonly storage?: 'disk' | 'memory';
   readonly note: (line: string) => void;
 }
 
@@ -77,7 +81,7 @@ export class MemoryRun {
     const evictedCount = evictedCounts.reduce((sum, count) => sum + count);
     return (
       `eviction ${eviction}: wrote ${mib(this.writtenBytes)} MiB, evicted ${evictedCount} keys, and repeated ${this.retryCount} commands after TRYAGAIN; ` +
-      `the nodes peaked at ${sizes(peakResidentBytes)} MiB, and the bound is ${mib(residentBytesMax(memoryMaxBytes))} MiB`
+      `the nodes peaked at ${sizes(peakResidentBytes)} MiB, and the bound is ${mib(this.boundBytes)} MiB`
     );
   }
 
@@ -86,26 +90,23 @@ export class MemoryRun {
   }
 
   private async start(sandbox: Sandbox): Promise<void> {
-    const { memoryMaxBytes, eviction } = this.options;
-    const limitBytes = Math.ceil(residentBytesMax(memoryMaxBytes)) + LIMIT_ABOVE_BOUND_BYTES;
+    const { memoryMaxBytes, eviction, storage = 'disk' } = this.options;
+    const limitBytes = Math.ceil(this.boundBytes) + LIMIT_ABOVE_BOUND_BYTES;
     const flags = {
+      '--storage': storage,
+      '--shards': SHARDS,
+      '--eviction-policy': eviction,
       '--memory-max': memoryMaxBytes,
       '--internal-memory-limit-bytes': limitBytes,
       '--limits-request-timeout-ms': 60_000,
     };
     const nodes = (this.nodes = await createNodes(sandbox, 3, Object.entries(flags).flat().map(String)));
-    await startCluster(sandbox, nodes, SHARDS);
+    if (storage === 'disk') await startCluster(sandbox, nodes, SHARDS);
+    else {
+      for (const node of nodes) node.start();
+      await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes are ready');
+    }
     const first = nodes[0] as ServerNode;
-    const { code, err } = await sandbox.run(
-      'config',
-      'set',
-      'eviction.policy',
-      eviction,
-      '--yes',
-      '--endpoint',
-      first.grpc,
-    );
-    if (code !== 0) throw new Error(`quorate config set exited with code ${code}: ${err}`);
     const budgetBytes = (): Promise<number> => figureOf(first, 'quorate_cache_budget_bytes');
     await until(async () => (await budgetBytes()) > 0.95 * this.usableBytes, 'the shards have budgets');
     this.clients = await Promise.all(nodes.map((node) => RespClient.connect(node.resp)));
@@ -220,9 +221,19 @@ export class MemoryRun {
     return Math.max(...(await Promise.all(this.nodes.map(read))));
   }
 
-  /** The bound is the one without scripts, because the run's scripts are small. */
+  /**
+   * The bound is the one without scripts, because the run's scripts are small. Without a disk, it is the one for a node
+   * whose followers lag, which they do on a busy machine.
+   */
+  private get boundBytes(): number {
+    const { storage, memoryMaxBytes } = this.options;
+    return storage === 'memory'
+      ? residentBytesBound(storage, memoryMaxBytes, 1, false)
+      : residentBytesMax(memoryMaxBytes);
+  }
+
   private checkNodes(): void {
-    const boundBytes = residentBytesMax(this.options.memoryMaxBytes);
+    const { boundBytes } = this;
     for (const node of this.nodes) {
       const peakBytes = peakResidentBytes(node);
       if (peakBytes > boundBytes)

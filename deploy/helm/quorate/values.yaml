@@ -18,6 +18,9 @@ bootstrap:
   replicas: 3
   # Shards to start with. They split automatically as they grow.
   shards: 1
+  # For a cache that evicts keys when memory is full, use a policy such as lfu. Empty means that writes are rejected instead.
+  # To change this later, run `quorate config set eviction.policy POLICY`.
+  evictionPolicy: ''
 
 # For evaluation only: clients need no password and no TLS. Nodes still authenticate each other with certificates.
 insecure: false

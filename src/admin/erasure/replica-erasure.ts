@@ -161,8 +161,10 @@ export class ReplicaErasure {
     const { host, timers } = this.deps;
     const newestIndex = (): number => checkpoints.pointers[0]?.index ?? 0;
     const hasNewEntry = (): boolean => replica.appliedIndex > newestIndex();
-    const firstIndex = Math.max(replica.appliedIndex, newestIndex() + 1);
-    while ((checkpoints.pointers[1]?.index ?? 0) < firstIndex) {
+    // A replica in memory has no checkpoints to replace, and drops its log without them.
+    const { canRecover } = checkpoints;
+    const firstIndex = Math.max(replica.appliedIndex, canRecover ? newestIndex() + 1 : 0);
+    while (canRecover && (checkpoints.pointers[1]?.index ?? 0) < firstIndex) {
       // Two checkpoints can't have the same index.
       if (!hasNewEntry())
         yield* this.retry(WAITS_FOR_LEADER, (done) =>

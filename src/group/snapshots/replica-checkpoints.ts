@@ -5,7 +5,7 @@
  * A checkpoint is written when enough has been applied since the previous one (`CheckpointDue`), on request, and when
  * the previous one is old. The two newest checkpoints are kept. The log is truncated up to the older of the two.
  * However, the entries after a snapshot are kept while that snapshot is being streamed, and while its receiver is
- * catching up.
+ * catching up. A shard with `--storage memory` keeps less (in-memory-checkpoints.ts).
  */
 import {
   assert,
@@ -28,6 +28,8 @@ export interface CheckpointLimits {
   readonly entries: number;
   /** How many bytes of log to retain from before the older checkpoint, for slow snapshot receivers and for backups. */
   readonly logBytesMax: number;
+  /** Set for a shard with `--storage memory`: how much log it keeps when no follower or backup needs more. */
+  readonly inMemoryLogBytes?: number;
 }
 
 /**
@@ -45,12 +47,14 @@ const MIGRATING_WEIGHT = 4;
 const BETWEEN_SLICES_MS = 2000;
 
 export class ReplicaCheckpoints implements CheckpointSource {
+  /** Whether the checkpoints and the log always suffice to rebuild the state. */
+  readonly canRecover: boolean = true;
   readonly streams: SnapshotStreams;
   /** The replica's checkpoints, newest first. There are at most two. */
   pointers: readonly CheckpointPointer[] = [];
   private limits!: DueLimits;
-  private readonly due = new CheckpointDue();
-  private readonly requests = new CheckpointRequests();
+  protected readonly due = new CheckpointDue();
+  protected readonly requests = new CheckpointRequests();
   /** When the newest checkpoint was started, or when the replica started if it hasn't written one since. */
   private newestAtMs: MonoMs;
   /** Log bytes between the older checkpoint and the newest. */
@@ -59,21 +63,21 @@ export class ReplicaCheckpoints implements CheckpointSource {
   private peakBytesBetween = 0;
   private peakBytesSince = 0;
   private writing = false;
-  /** Whether the checkpoint in progress has left the queue, and has its view of the state. */
-  private hasView = false;
+  /** The index of the checkpoint in progress, once it has left the queue and has its view of the state. */
+  protected viewIndex: LogIndex | null = null;
   /** Whether the checkpoint in progress is routine: nothing is waiting for it, and it may be throttled. */
   private isRoutine = false;
   private migratingUntilMs = -Infinity;
-  private stopped = false;
+  protected stopped = false;
   /** A backup still has to read the entries after this index. */
-  private keptAfter = Infinity;
+  protected keptAfter = Infinity;
   /** Fully received snapshot files, for `loadReceived`. */
-  private received: { readonly meta: CheckpointMeta; readonly pointer: CheckpointPointer }[] = [];
+  protected received: { readonly meta: CheckpointMeta; readonly pointer: CheckpointPointer }[] = [];
   written = 0;
 
   constructor(
-    private readonly replica: ReplicaContext,
-    private readonly host: HostServices,
+    protected readonly replica: ReplicaContext,
+    protected readonly host: HostServices,
     private readonly logger: Logger,
     limits: CheckpointLimits,
   ) {
@@ -205,7 +209,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     });
   }
 
-  private onWritten(pointer: CheckpointPointer, bytes: number): void {
+  protected onWritten(pointer: CheckpointPointer, bytes: number): void {
     this.requests.onCheckpoint(pointer, bytes);
     // Serve the requests that arrived while this checkpoint was being written.
     if (this.requests.any) this.start();
@@ -238,9 +242,9 @@ export class ReplicaCheckpoints implements CheckpointSource {
     this.peakBytesBetween = Math.max(this.peakBytesBetween, peakBytes);
     this.peakBytesSince = stateBytes;
     this.newestAtMs = this.host.clock.monoMs();
-    this.hasView = true;
+    this.viewIndex = index;
     const written = (error: Error | null, pointer: CheckpointPointer | null, bytes: number): void => {
-      this.hasView = false;
+      this.viewIndex = null;
       finished();
       if (this.stopped) return;
       if (error !== null || pointer === null) {
@@ -267,7 +271,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
    * How fast to write the checkpoint. While another node restarts, this node carries part of that node's load, so only
    * urgent checkpoints continue.
    */
-  private get pace(): CheckpointPace {
+  protected get pace(): CheckpointPace {
     const { host } = this;
     if (host.hasWaitingCheckpoints || this.stopped || this.requests.any || this.streams.isWantedByVoter)
       return 'full';
@@ -357,9 +361,14 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /** Whether entries must wait for the checkpoint in progress. A leader holds back writes before the append instead. */
   get holdsBackEntries(): boolean {
-    if (!this.hasView) return false;
+    if (this.viewIndex === null) return false;
     const { raft, machine } = this.replica;
     return raft.role !== 'leader' && machine.memory !== undefined && pinsTooMuch(machine.memory);
+  }
+
+  /** Whether a follower ignores new entries until it has applied more of those that it has. */
+  get refusesEntries(): boolean {
+    return false;
   }
 
   get isWriting(): boolean {

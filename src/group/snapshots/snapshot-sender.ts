@@ -202,6 +202,32 @@ export class SnapshotStreams {
     return holds;
   }
 
+  /** Whether a follower has yet to get its snapshot. */
+  get needsCheckpoint(): boolean {
+    for (const { sentAtMs } of this.followers.values()) if (sentAtMs === null) return true;
+    return false;
+  }
+
+  /**
+   * Like `holdsLog`, for a log in memory. Returns the lowest index after which a stream needs the entries, or Infinity.
+   * A stream whose entries don't fit is aborted.
+   */
+  oldestNeeded(fits: (after: LogIndex) => boolean): LogIndex {
+    let oldest = Infinity;
+    for (const follower of [...this.followers.values()]) {
+      const { id, sender, kept, sentAtMs, sentIndex } = follower;
+      const match = this.replica.raft.status().followers.find((f) => f.id === id)?.match ?? Infinity;
+      const index =
+        sender?.index ?? kept?.pointer.index ?? (sentAtMs === null ? Infinity : Math.max(sentIndex, match));
+      if (fits(index)) oldest = Math.min(oldest, index);
+      else {
+        sender?.fail('log_bound');
+        this.dropKept(follower);
+      }
+    }
+    return oldest;
+  }
+
   status(): StreamStatus[] {
     return [...this.followers.values()].map((follower) => {
       const { sender, kept } = follower;

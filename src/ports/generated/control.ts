@@ -307,16 +307,19 @@ export interface BootstrapRequest {
   /** For GENESIS, the receiver's node ID and the cluster's initial state. */
   readonly nodeId: number;
   readonly state: Uint8Array;
+  /** For CLAIM, the initiator's `--eviction-policy`. Empty means none. */
+  readonly evictionPolicy?: string | undefined;
 }
 export const BOOTSTRAP_REQUEST: pb.JsonMessageType<BootstrapRequest> = /* @__PURE__ */ pb.messageType({
   required: ['step', 'initiator'],
-  create: (): BootstrapRequest => ({ step: undefined as never, initiator: undefined as never, nodeId: 0, state: pb.EMPTY_BYTES }),
+  create: (): BootstrapRequest => ({ step: undefined as never, initiator: undefined as never, nodeId: 0, state: pb.EMPTY_BYTES, evictionPolicy: undefined }),
   readField(m: pb.Draft<BootstrapRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.step = pb.readEnum(r, tag, BOOTSTRAP_STEP); return;
       case 2: m.initiator = pb.readMessage(r, tag, INSTANCE, m.initiator); return;
       case 3: m.nodeId = r.expect(tag, 0).uint32(); return;
       case 4: m.state = r.expect(tag, 2).view(); return;
+      case 5: m.evictionPolicy = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
@@ -325,8 +328,9 @@ export const BOOTSTRAP_REQUEST: pb.JsonMessageType<BootstrapRequest> = /* @__PUR
     pb.writeMessage(w, 2, INSTANCE, m.initiator, true);
     pb.writeUint32(w, 3, pb.clamp32(m.nodeId));
     pb.writeBytes(w, 4, m.state);
+    pb.writeString(w, 5, m.evictionPolicy);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(BOOTSTRAP_STEP) }, initiator: INSTANCE.schema(use), nodeId: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.bytes }, ['step', 'initiator'], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(BOOTSTRAP_STEP) }, initiator: INSTANCE.schema(use), nodeId: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.bytes, evictionPolicy: pb.SCALAR_SCHEMAS.string }, ['step', 'initiator'], ['evictionPolicy']),
 });
 
 export interface BootstrapResponse {

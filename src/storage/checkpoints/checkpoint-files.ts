@@ -24,6 +24,8 @@ export class CheckpointsInUse {
   private readonly streams = new Map<string, number>();
   private readonly temporary = new Set<string>();
   private readonly unrecorded = new Set<string>();
+  /** Files that are to be deleted once their last stream ends. */
+  private readonly discarded = new Set<string>();
   private temporaryCount = 0;
   readonly partials = new PartialFiles();
 
@@ -50,6 +52,15 @@ export class CheckpointsInUse {
    */
   beginFile(group: GroupId, file: string): void {
     this.unrecorded.add(`${group}/${file}`);
+    this.discarded.delete(`${group}/${file}`);
+  }
+
+  /** Returns whether the file can be deleted now. Otherwise, `release` says when. */
+  discard(group: GroupId, file: string): boolean {
+    const path = `${group}/${file}`;
+    this.unrecorded.delete(path);
+    if (this.streams.has(path)) this.discarded.add(path);
+    return !this.streams.has(path);
   }
 
   /** Whether any of the group's files is being written or received. */
@@ -68,12 +79,14 @@ export class CheckpointsInUse {
     this.streams.set(path, (this.streams.get(path) ?? 0) + 1);
   }
 
-  release(group: GroupId, file: string): void {
+  /** Returns whether the file was discarded, and can be deleted now. */
+  release(group: GroupId, file: string): boolean {
     const path = `${group}/${file}`;
     const count = this.streams.get(path) ?? 0;
     assert(count > 0, `checkpoint ${path} was released more often than it was opened`);
     if (count === 1) this.streams.delete(path);
     else this.streams.set(path, count - 1);
+    return count === 1 && this.discarded.delete(path);
   }
 
   /** Returns the files in a group's directory that can be deleted, given that `keep` lists all recorded checkpoints. */

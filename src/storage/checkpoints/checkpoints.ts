@@ -165,7 +165,9 @@ class FileCheckpoints implements CheckpointStore {
   ): void {
     // Mark the file as in use now, so that it isn't deleted between opening and the first read.
     this.inUse.acquire(group, pointer.file);
-    const release = (): void => this.inUse.release(group, pointer.file);
+    const release = (): void => {
+      if (this.inUse.release(group, pointer.file)) this.discard(group, pointer.file);
+    };
     openCheckpointStream(this.deps, this.pathOf(group, pointer), release, (error, stream) => {
       const wrong = stream && mismatch(group, pointer, stream.meta);
       if (!wrong) return done(error, stream);
@@ -232,6 +234,14 @@ class FileCheckpoints implements CheckpointStore {
     if (next === undefined) return this.removeIfIdle(group);
     this.nextTransfers.delete(group);
     this.beginReceive(next.transfer, next.done);
+  }
+
+  discard(group: GroupId, file: string): void {
+    if (!this.inUse.discard(group, file)) return;
+    this.deps.files.remove(`${this.inUse.directory(group)}/${file}`, (error) => {
+      if (error)
+        this.deps.logger.warn('failed to delete a checkpoint', { group, file, error: error.message });
+    });
   }
 
   dropOldPartials(): void {

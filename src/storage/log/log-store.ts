@@ -322,24 +322,34 @@ export class NodeLogStore implements LogStore {
   }
 
   dropCheckpoint(group: GroupId, file: string): void {
+    this.forgetCheckpoint(group, file);
+    this.recordDiskFailure();
+  }
+
+  forgetCheckpoint(group: GroupId, file: string): void {
     const log = this.logOf(group);
     for (let slot = 0; slot < log.checkpoints.length; slot++) {
       if (log.checkpoints[slot]?.file === file) this.clearCheckpoint(log, slot);
     }
-    this.recordDiskFailure();
   }
 
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void {
     const log = this.logOf(group);
     if (index <= log.truncatedIndex) return;
-    assert(
-      index <= log.lastIndex,
-      `group ${group}: truncation at ${index} is beyond the last index ${log.lastIndex}`,
-    );
     const newest = log.newestCheckpoint();
     assert(
       newest !== null && newest.index >= index,
       `group ${group}: truncation at ${index} is not covered by a checkpoint`,
+    );
+    this.discardPrefix(group, index, term);
+  }
+
+  discardPrefix(group: GroupId, index: LogIndex, term: Term): void {
+    const log = this.logOf(group);
+    if (index <= log.truncatedIndex) return;
+    assert(
+      index <= log.lastIndex,
+      `group ${group}: truncation at ${index} is beyond the last index ${log.lastIndex}`,
     );
     this.hasGarbage ||= group !== META_GROUP;
     log.truncate(index, term);

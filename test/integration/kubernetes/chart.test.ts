@@ -100,6 +100,13 @@ it('gives the master keys to the nodes, and to no other pod', async () => {
   );
 });
 
+it('gives the nodes an eviction policy only on request', async () => {
+  const render = async (evictionPolicy: string): Promise<string> =>
+    (await helm(['template', 'quorate', CHART], { bootstrap: { evictionPolicy } })).out;
+  expect(await render('lfu')).toMatch(/name: QUORATE_EVICTION_POLICY\s+value: "lfu"/);
+  expect(await render('')).not.toContain('QUORATE_EVICTION_POLICY');
+});
+
 it('opens a listener of each kind, and Sentinel without a login only on request', async () => {
   const listenersWith = async (values: object): Promise<string | undefined> => {
     const [nodes] = (await render(values))('StatefulSet');

@@ -1,6 +1,7 @@
 /** A cluster with `--storage memory`. A node always starts with an empty disk, and `init` is never called. */
 import { Prng } from '../../../src/base/index.js';
 import type { ReplicaObserver } from '../../../src/ports/index.js';
+import type { NodeSettings } from '../../../src/settings/index.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';
@@ -16,23 +17,29 @@ export class MemoryWorld extends DoctorWorld {
   /** Each cluster has its own history, so it needs its own checkers. */
   private readonly checkersOf = new Map<string, SafetyCheckers>();
 
-  static start(shards: number, seed: number, nodes = 3, replicas = 3): MemoryWorld {
+  static start(
+    shards: number,
+    seed: number,
+    nodes = 3,
+    replicas = 3,
+    settings: Partial<NodeSettings> = {},
+  ): MemoryWorld {
     let world: MemoryWorld | null = null;
     const made: MemoryWorld = new MemoryWorld(shards, seed, {
       nodes,
       skipsBootstrap: true,
-      createNode: (ports, settings, onRaft, onKv) => {
-        const machine = world?.cluster.machines.find((other) => other.settings.grpc === settings.grpc);
-        if (machine === undefined) return nodeUnderTest(null)(ports, settings, onRaft, onKv);
+      createNode: (ports, own, onRaft, onKv) => {
+        const machine = world?.cluster.machines.find((other) => other.settings.grpc === own.grpc);
+        if (machine === undefined) return nodeUnderTest(null)(ports, own, onRaft, onKv);
         const onClusterLost = (): void => made.onLost(machine);
         const observer = made.observerOf(machine);
-        return nodeUnderTest(null, { onClusterLost })({ ...ports, observer }, settings, onRaft, onKv);
+        return nodeUnderTest(null, { onClusterLost })({ ...ports, observer }, own, onRaft, onKv);
       },
     });
     world = made;
     made.loop.afterEvent = () => made.checkersOf.forEach((checkers) => checkers.check());
     for (const machine of made.cluster.machines) {
-      machine.settings = { ...machine.settings, storage: 'memory', shards, replicas };
+      machine.settings = { ...machine.settings, storage: 'memory', shards, replicas, ...settings };
       made.renew(machine);
     }
     made.untilWhole();

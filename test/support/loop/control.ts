@@ -110,6 +110,7 @@ export class TestServer {
     this.waiting = new UninitializedNode({
       ownCluster,
       rejectionToBootstrap: null,
+      evictionPolicy: '',
       firstUsers: null,
       self: this.self,
       join: join.map((other) => makeInstance(other).addresses.grpc),

@@ -152,6 +152,14 @@ export class MemoryLogStore implements LogStore {
     this.dirty = true;
   }
 
+  forgetCheckpoint(): void {
+    this.dirty = true;
+  }
+
+  discardPrefix(group: number, index: number, term: number): void {
+    this.truncatePrefix(group, index, term);
+  }
+
   truncatePrefix(group: number, index: number, term: number): void {
     const log = this.logOf(group);
     if (index < log.truncatedIndex) throw new Error('the truncation point goes back');
@@ -361,6 +369,10 @@ export class MemoryCheckpointStore implements CheckpointStore {
       if (name.startsWith(`${group}/`) && !kept.has(name)) this.files.delete(name);
     }
     this.later(() => done(null));
+  }
+
+  discard(group: number, file: string): void {
+    this.files.delete(`${group}/${file}`);
   }
 
   removeAll(group: number, done: Done): void {

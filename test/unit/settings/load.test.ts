@@ -43,6 +43,29 @@ function problems(given: Parameters<typeof sources>[0]): string {
 
 const STORED = JSON.stringify({ format: 1, settings: { shards: 2, weight: 2 } });
 
+describe('the eviction policy', () => {
+  it('comes from a flag, a variable or the file, and is checked like the cluster setting', () => {
+    const ways = [
+      { flags: { 'eviction.policy': 'lfu' } },
+      { environment: { QUORATE_EVICTION_POLICY: 'lfu' } },
+      { yaml: 'eviction: { policy: lfu }' },
+    ];
+    for (const way of ways)
+      expect(load(way)).toMatchObject({ settings: { eviction: { policy: 'lfu' } }, warnings: [] });
+    expect(problems({ flags: { 'eviction.policy': 'mru' } })).toMatch(
+      /^eviction\.policy \(--eviction-policy\): .*lfu.*"mru"/,
+    );
+  });
+
+  it('causes a warning without a memory limit, or if it is dropped', () => {
+    const { warnings, toStore } = load({ flags: { 'eviction.policy': 'lfu', 'memory.max': '0' } });
+    expect(warnings.join()).toContain('set --memory-max');
+    expect(load({ stored: toStore }).warnings.join()).toContain(
+      'a cluster keeps its policy without the flag',
+    );
+  });
+});
+
 describe('the table of names', () => {
   it('lists exactly the leaves of the schema', () => {
     const leaves: string[] = [];

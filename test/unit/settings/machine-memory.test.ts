@@ -17,7 +17,7 @@ it('has the default limits that the documentation lists', () => {
 
 it.each([
   ['disk', 1.15],
-  ['memory', 4],
+  ['memory', 2.5],
 ] as const)(
   'leaves memory for the process, and from 1 GiB on for scripts, with storage %s',
   (storage, factor) => {

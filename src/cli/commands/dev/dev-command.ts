@@ -33,6 +33,7 @@ interface Flags {
   readonly processes?: string;
   readonly baseProcess?: number;
   readonly storage: 'disk' | 'memory';
+  readonly evictionPolicy?: string;
 }
 
 export function define(dev: Command, { deps, setExitCode }: CommandSetup): void {
@@ -42,6 +43,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     'quorate dev --nodes 5  # data is kept in ./data/dev',
     'quorate dev --fresh  # starts with an empty cluster',
     'quorate dev --storage memory  # keeps no data on disk',
+    'quorate dev --eviction-policy lfu  # a cache that evicts keys when it is full',
     'quorate dev --processes auto  # one server on all cores, behind one address',
   )
     .option(
@@ -87,6 +89,10 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
         .choices(['disk', 'memory'])
         .default('disk'),
     )
+    .option(
+      '--eviction-policy <POLICY>',
+      'make a new cluster evict keys when memory is full, with a policy such as lfu (recommended) or lru',
+    )
     .addHelpText('after', NOTES)
     .action(async (flags: Flags) => {
       const { runLocalCluster } = await import('./local-cluster.js');
@@ -113,6 +119,7 @@ function optionsFrom(flags: Flags): DevOptions {
     data: flags.data,
     fresh: flags.fresh === true,
     storage: flags.storage,
+    evictionPolicy: flags.evictionPolicy,
     processes: flags.processes,
     baseProcessPort: flags.baseProcess,
   };

@@ -15,7 +15,12 @@ import { callControl, isAccessError } from '../../../operations/cluster.js';
 import { parseStatus } from '../../../operations/node-status.js';
 import { count } from '../../../operations/text.js';
 import type { StatusResponse } from '../../../ports/index.js';
-import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
+import {
+  PORTS_PER_PROCESS,
+  PROCESS_PORTS_OFFSET,
+  PROCESSES_MAX,
+  readClusterSetting,
+} from '../../../settings/index.js';
 import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import {
@@ -170,7 +175,7 @@ class LocalCluster {
           node,
           this.deps,
           this.nodes.filter((other) => other !== node),
-          [...this.storageFlags(node), ...this.processFlags(node)],
+          [...this.storageFlags(node), ...this.processFlags(node), ...this.evictionFlags],
           (child) => this.onChildEnd(child),
         ),
     );
@@ -209,11 +214,17 @@ class LocalCluster {
     return ['--storage', 'memory', '--shards', String(shards), '--replicas', String(replicas), ...alone];
   }
 
+  private get evictionFlags(): string[] {
+    const { evictionPolicy } = this.options;
+    return evictionPolicy === undefined ? [] : ['--eviction-policy', evictionPolicy];
+  }
+
   private async bringUp(): Promise<void> {
     const statuses = await this.waitForAll('to listen', () => true);
     if (!statuses) return;
     if (!this.isInMemory && statuses.every((status) => status.clusterId === '')) await this.createCluster();
     const ready = await this.waitForAll('to be ready', (status) => status.ready);
+    if (ready) await this.checkPolicy();
     if (!ready || this.phase !== 'starting') return;
     this.phase = 'ready';
     this.wasReady = true;
@@ -238,6 +249,27 @@ class LocalCluster {
     this.printProcesses(ready[0]);
     this.printAddresses();
     this.printExamples();
+  }
+
+  /** The flag doesn't change a cluster that exists, and the nodes say so only in their log files. */
+  private async checkPolicy(): Promise<void> {
+    const name = 'eviction.policy';
+    const asked = readClusterSetting(name, this.options.evictionPolicy ?? '');
+    if (!asked.ok) return;
+    const first = this.nodes[0]?.addresses.grpc ?? '';
+    const request = { action: 'get', name, value: '' } as const;
+    try {
+      const { settings } = await callControl(this.deps.control, first, 'config', request, INIT_DEADLINE_MS);
+      const policy = settings[0]?.value;
+      if (policy === asked.value) return;
+      this.printNote(
+        `--eviction-policy applies only to a new cluster, and this one keeps the policy ${policy}; ` +
+          `run \`quorate config set ${name} ${asked.value}\`, or start again with --fresh`,
+      );
+    } catch (error) {
+      if (!QuorateError.is(error)) throw error;
+      this.printNote(`can't check that the cluster's eviction policy is ${asked.value}: ${error.message}`);
+    }
   }
 
   private async createCluster(): Promise<void> {

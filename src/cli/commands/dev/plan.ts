@@ -20,6 +20,8 @@ export interface DevOptions {
   readonly fresh: boolean;
   /** With `memory`, the nodes write only their `.log` files to the `data` directory. Default: disk. */
   readonly storage?: 'disk' | 'memory';
+  /** Each server's `--eviction-policy`. */
+  readonly evictionPolicy?: string | undefined;
   /**
    * Each server's `--processes`. Default: same as the last start, or 1. `baseProcessPort` is the first of the ports
    * that those processes use.

@@ -1,0 +1,50 @@
+/** `--eviction-policy` sets the policy of a new cluster (docs/decisions/0184-declared-caches.md). */
+import { expect, test } from 'vitest';
+import { MemoryWorld } from '../worlds/memory-world.js';
+
+const CACHE = { eviction: { policy: 'LFU' }, memory: { max: 0, maxItems: 40 } };
+
+const policyOf = async (world: MemoryWorld): Promise<string> =>
+  (await world.quorate('config get eviction.policy')).out;
+
+function startCache(seed: number): MemoryWorld {
+  return MemoryWorld.start(2, seed, 3, 3, CACHE);
+}
+
+test('E480 a new cluster evicts, also when it is created again after it lost its data', async () => {
+  const world = startCache(1);
+  world.set('eviction.policy', 'none');
+  for (const machine of world.three.slice(0, 2)) world.renew(machine);
+  world.untilWhole();
+  expect(await policyOf(world)).toContain('lfu');
+  world.run(10_000);
+  for (let i = 0; i < 100; i++) world.fill(`key:${i}:`, 1);
+  expect(world.number('DBSIZE')).toBeLessThanOrEqual(40);
+});
+
+test('E481 servers with different policies create no cluster, and say why', async () => {
+  const world = startCache(2);
+  const [, odd] = world.three;
+  odd.settings = { ...odd.settings, eviction: { policy: '' } };
+  for (const machine of world.three) world.renew(machine);
+  world.run(10_000);
+  const statuses = world.three.map((machine) => world.cluster.status(machine));
+  expect(statuses.map((status) => status?.nodeId)).toEqual([0, 0, 0]);
+  expect(statuses.map((status) => status?.missing).join()).toMatch(
+    /its --eviction-policy is (lfu|none), but that of \S+ is (lfu|none); restart the servers with the same policy/,
+  );
+  odd.settings = { ...odd.settings, ...CACHE };
+  world.renew(odd);
+  world.untilWhole();
+  expect(await policyOf(world)).toContain('lfu');
+});
+
+test('E482 a node that joins with another policy changes nothing', async () => {
+  const world = startCache(3);
+  await world.json('config reset eviction.policy --yes');
+  for (const machine of world.three) {
+    world.renew(machine);
+    world.untilWhole();
+  }
+  expect(await policyOf(world)).toContain('none');
+});
