@@ -244,6 +244,11 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   mayWriteToDisk(): boolean;
   addsNothing(): boolean;
+  /**
+   * The charge that a write to the key can reuse, which includes that of an expired value. It is 0 for a value on disk,
+   * and while an entry is paused, because the entry's changes may be rolled back.
+   */
+  storedChargeOf(database: number, hash: number, key: Uint8Array): number;
   /** The shard's disk storage for rarely used (cold) items, or null if it has none. */
   readonly coldTier: ColdTier | null;
   /** Whether this key in database 0 is on disk. Doesn't count as an access. */

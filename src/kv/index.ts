@@ -18,7 +18,7 @@ export {
 export { EXPIRY_MS_MAX, KEY_TOO_LONG } from './commands/command-context.js';
 export * from './commands/command.js';
 export { encodeLoadPiece, encodeReadRange, encodeStagePiece } from './commands/copies.js';
-export { limitErrorOf, type ValueLengths } from './commands/growth.js';
+export { limitErrorOf, type KeyWrite, type KeyWriteListener, type ValueLengths } from './commands/growth.js';
 export { checkDatabase, int32At } from './commands/keys.js';
 export {
   encodeRandomKey,

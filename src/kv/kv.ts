@@ -34,6 +34,7 @@ import {
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
 import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
 import {
+  chargeOfItem,
   createEvictor,
   defragDebt,
   defragmentAfterEntry,
@@ -50,14 +51,15 @@ import {
   type ItemRef,
 } from '../store/index.js';
 import {
+  DATABASE_COUNT,
   hasTag,
   isWriteOp,
   KvError,
   Op,
   releaseResult,
+  SessionKind,
   Tag,
   type MessageListener,
-  SessionKind,
 } from '../protocol/index.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
@@ -636,6 +638,13 @@ class ShardKv implements Kv, LocalState {
   addsNothing(): boolean {
     // `addsNothing` looks up the key, which would disturb a paused request.
     return !this.isPaused && addsNothing(this.state);
+  }
+
+  storedChargeOf(database: number, hash: number, key: Uint8Array): number {
+    const { state } = this;
+    if (this.isPaused || database >= DATABASE_COUNT) return 0;
+    const isStored = state.findStored(database, hash, key, 0, key.length);
+    return isStored && !state.found.isCold ? chargeOfItem(state.found) : 0;
   }
 
   get coldTier(): ColdTier | null {

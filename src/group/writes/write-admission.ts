@@ -17,6 +17,8 @@
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items. This wait lasts
  *   up to `LONG_WAIT_MS`, and ends with `OVERLOADED`, because the shard is slow and not full.
+ * - The writes in flight may add much less than they have reserved (docs/decisions/0182-real-growth.md). This wait also
+ *   lasts up to `LONG_WAIT_MS`, and ends with `OVERLOADED`.
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
  * - A long-running entry is only partly applied. Its writes so far are counted twice (as applied and as in flight) and
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
@@ -68,6 +70,7 @@ import type { HostServices } from '../host-services.js';
 import type { Machine } from '../machine.js';
 import { pinnedBytesMax, shardBytesMax } from '../pinned-memory.js';
 import type { ReplicaContext } from '../replica-context.js';
+import { Amounts, KeyClaims, type Amount } from './key-claims.js';
 import { MemoryCeiling } from './memory-ceiling.js';
 import {
   pickBatch,
@@ -103,6 +106,8 @@ const BARE_EVICTIONS_MAX = 4;
  * evictor would come around to the items that it has already chosen.
  */
 const EVICTING_SHARE_MAX = 1 / 8;
+/** The fraction of the budget that may be evicted for what writes may turn out not to add. */
+const UNSURE_SHARE = 1 / 64;
 /** How far scripts may exceed the ceiling. Evictions only make room for a script's keys and arguments. */
 const SCRIPT_OVERDRAFT_BYTES = 1024 * 1024;
 
@@ -118,19 +123,24 @@ interface WaitingBatch {
   offset: number;
 }
 
-/** An upper bound on how much a set of writes adds to the shard. */
-interface Growth {
+/**
+ * Which commands may pass the first waiting write, apart from those that need no memory and move no values. Moves may
+ * not if the write waits for the moves in flight. Overwrites may only if the write would lack memory even without the
+ * writes in flight. A stream of either could otherwise keep it out forever.
+ */
+type Passing = 'nothingElse' | 'moves' | 'movesAndOverwrites';
+
+/** An upper bound on how much a batch's commands add to the shard, whatever their keys contain. */
+interface BatchGrowth {
   bytes: number;
   items: number;
-}
-
-interface BatchGrowth extends Growth {
+  /** The part of that which is not for scripts. */
+  unsureBytes: number;
+  unsureItems: number;
   /** The number of commands that may remove a value from its key without freeing its memory, such as a rename. */
   moves: number;
   /** The number of commands other than reads. */
   writes: number;
-  /** Whether any command exceeds the whole budget by itself. Such a command's growth isn't counted. */
-  hasTooLarge: boolean;
 }
 
 export class WriteAdmission implements CommandSink {
@@ -153,11 +163,9 @@ export class WriteAdmission implements CommandSink {
   private waitsForCeiling = false;
   /** The last admission attempt delayed a write to slow its client down. */
   private isSlowed = false;
-  /**
-   * In the last admission attempt, the first waiting write would have lacked memory even without the writes in flight.
-   * Otherwise overwrites must wait too, because the memory that they reserve could keep it out forever.
-   */
-  private mayOverwritesPass = false;
+  private passing: Passing = 'moves';
+  /** What the command or batch that is being decided needs. */
+  private readonly need = new Amounts();
   /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
   /** The evictor has found no victim yet, but there may be some in the pages that it hasn't reached. */
@@ -185,6 +193,8 @@ export class WriteAdmission implements CommandSink {
   private advancedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The items that the next `evict` command will remove. */
   private readonly victims: ItemRef[] = [];
+  /** The shard's evictable bytes, or -1 if they haven't been counted for the entry that is being built. */
+  private evictableBytes = -1;
   private readonly out = new ByteWriter(256);
 
   constructor(
@@ -262,7 +272,7 @@ export class WriteAdmission implements CommandSink {
    */
   admit(batches: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = this.waitsForCeiling = this.isSlowed = false;
-    this.mayOverwritesPass = false;
+    this.passing = 'moves';
     const { memory } = this;
     if (memory === undefined) return batches;
     const { bytesMax, itemsMax } = memory.budget;
@@ -270,6 +280,7 @@ export class WriteAdmission implements CommandSink {
     this.updateCeiling();
     if (isUnchecked && !this.hasCeiling && this.waiting.length === 0) return batches;
     for (const batch of batches) this.addWaiting(batch);
+    this.reservations.claims.recount();
     let admitted: readonly WriteBatch[] = NO_ITEMS;
     let bareEvictions = 0;
     for (;;) {
@@ -364,31 +375,38 @@ export class WriteAdmission implements CommandSink {
     const { reservations } = this;
     const reservation = reservations.create();
     const left = growthLeft(item, this.memory as Kv);
-    this.reserveVictims(left, reservation);
+    this.beginEntry();
 
     const first = item.next;
     const firstOffset = item.offset;
     let rejected: number[] | null = null;
     // Fast path: usually all commands fit together and don't have to be checked individually.
-    if (!left.hasTooLarge && this.fitsNow(left)) {
-      reservations.add(reservation, left.bytes, left.items);
-      reservations.addMoves(reservation, left.moves);
+    if (this.makeRoomForAll(left, reservation)) {
+      reservations.add(reservation, this.need);
+      if (left.moves > 0) reservations.claims.addMoves(reservation, left.moves);
       reservations.addInTurn(reservation, left.writes);
       this.waitsForCheckpoint = false;
       item.next = batch.count;
       item.offset = batch.data.length;
     }
+    let mayFindVictims = true;
     while (item.next < batch.count) {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
-      const verdict = growthIn(this.memory as Kv, batch.data, start, end) ? this.decide(item) : 'admitted';
-      if (verdict === 'waits') {
-        this.mayOverwritesPass = this.lacksMoreThanReserved(growth);
-        break;
+      const grows = this.estimate(batch.data, start, end, reservation);
+      if (grows && mayFindVictims && !this.isTooLarge((this.memory as Kv).budget) && !this.isTooUnsure) {
+        const eviction = this.reserveVictims(
+          reservation,
+          growth.isEstimate || this.mayEvictEnough ? this.need : NO_NEED,
+        );
+        if (eviction === 'tookClaimed') continue;
+        mayFindVictims = eviction !== 'foundNone';
       }
+      const verdict = grows ? this.decide(item) : 'admitted';
+      if (verdict === 'waits') break;
       // A script (whose growth is only an estimate) may free memory, so it must be able to run when memory is full.
       if (verdict === 'admitted' || growth.isEstimate) {
-        reservations.add(reservation, growth.bytes, growth.items);
+        reservations.add(reservation, this.need);
         reservations.noteCommand(reservation, batch.data, start, end);
         if (isWriteOp(batch.data[start] as number)) reservations.addInTurn(reservation, 1);
       } else {
@@ -398,6 +416,7 @@ export class WriteAdmission implements CommandSink {
       item.next++;
       item.offset = end;
     }
+    reservations.claims.dropOpen();
 
     const count = item.next - first - (rejected?.length ?? 0);
     const isDone = item.next === batch.count;
@@ -429,24 +448,139 @@ export class WriteAdmission implements CommandSink {
     return true;
   }
 
-  private fitsNow({ bytes, items }: Growth): boolean {
-    const { reservations } = this;
-    const fits = reservations.excessBytes(bytes) === 0 && reservations.excessItems(items) === 0;
-    return fits && this.isSettled && !reservations.isPinnedExcess(bytes) && this.isBelowCeiling(bytes);
+  /**
+   * Tries to make room for a batch's upper bound, which takes no lookups. The bound may be far too high, so it may use
+   * only half of the free memory, or half of what may be evicted for unsure growth. The rest is for writes that a
+   * lookup can't make sure.
+   */
+  private makeRoomForAll(left: BatchGrowth, reservation: MemoryReservation): boolean {
+    const { need, reservations, bytesMax } = this;
+    const { budget, charge, itemCount } = this.memory as Kv;
+    need.setBound(left.bytes, left.items, left.unsureBytes, left.unsureItems);
+    const bytes = left.unsureBytes === 0 ? -Infinity : 2 * (reservations.unsureBytes + left.unsureBytes);
+    const hasItems = left.unsureItems > 0 && budget.itemsMax > 0;
+    const items = hasItems ? 2 * (reservations.unsureItems + left.unsureItems) : -Infinity;
+    if (this.isTooLarge(budget)) return false;
+    if (bytes <= UNSURE_SHARE * bytesMax && items <= UNSURE_SHARE * budget.itemsMax) {
+      if (this.mayEvictEnough) this.reserveVictims(reservation, need);
+    } else if (bytes > bytesMax - charge || items > budget.itemsMax - itemCount) {
+      return false;
+    }
+    return this.fitsBudget && this.isSettled && !this.isPinnedExcess && this.isBelowCeiling(left.bytes);
   }
 
-  /** Decides whether to admit the command last passed to `growthOf`, whose result is in the shared `growth` object. */
+  /** Sets `need` for one request, from the values that its keys have. Returns whether it needs any memory. */
+  private estimate(bytes: Uint8Array, start: number, end: number, reservation: MemoryReservation): boolean {
+    const { need } = this;
+    const { claims } = this.reservations;
+    const { request } = claims;
+    claims.open(reservation);
+    const grows = growthIn(this.memory as Kv, bytes, start, end, claims);
+    const { scriptBytes, scriptItems, indexBytes } = growth;
+    // A prefix limit may give a lower bound. When memory is critical, even an overwrite takes too much of it.
+    const isBoundLower = growth.bytes < request.bytes.max + scriptBytes + indexBytes;
+    if (growth.isEstimate || isBoundLower || this.ceiling.isCritical) {
+      // A write that is sure to exceed its prefix's limit adds nothing, unless a write ahead of it makes room.
+      const exceedsPrefix = isBoundLower && request.bytes.max - request.bytes.unsure > growth.bytes;
+      const willFail =
+        exceedsPrefix && this.reservations.writesInTurn === 0 && !(this.memory as Kv).rules.hasTier;
+      claims.dropOpen();
+      if (willFail) need.reset();
+      else this.needBound();
+    } else {
+      need.setBound(scriptBytes + indexBytes, scriptItems, indexBytes, 0);
+      need.add(request);
+    }
+    return grows;
+  }
+
+  /** Sets `need` to the upper bound in `growth`. */
+  private needBound(): void {
+    this.need.setBound(growth.bytes, growth.items, growth.unsureBytes, growth.unsureItems);
+  }
+
+  private get bytesMax(): number {
+    const bytesMax = shardBytesMax((this.memory as Kv).budget);
+    return this.hasCeiling ? Math.min(bytesMax, this.ceiling.bytes) : bytesMax;
+  }
+
+  private get fitsBudget(): boolean {
+    const { reservations, need } = this;
+    return reservations.excessBytes(need.bytes.max) === 0 && reservations.excessItems(need.items.max) === 0;
+  }
+
+  /** A checkpoint pins the values that are replaced, so their memory isn't reused. */
+  private get isPinnedExcess(): boolean {
+    return this.reservations.isPinnedExcess(this.need.bytes.max + this.need.bytes.reused);
+  }
+
+  private isTooLarge(budget: BudgetLimits): boolean {
+    const { bytes, items } = this.need;
+    const { itemsMax } = budget;
+    return (
+      bytes.max + bytes.reused > shardBytesMax(budget) ||
+      (itemsMax > 0 && items.max + items.reused > itemsMax)
+    );
+  }
+
+  /** How much less may be needed once the writes in flight are applied, of which `unsure` is the unsure growth. */
+  private mayVanish(unsure: number, need: Amount): number {
+    return unsure + (this.reservations.claims.hasMoves ? need.ifMoved : 0);
+  }
+
+  /** How much of that is beyond `UNSURE_SHARE` of the limit. Nothing is evicted for it. */
+  private unsureExcess(unsure: number, need: Amount, limit: number): number {
+    return Math.max(0, Math.min(this.mayVanish(unsure, need), unsure + need.unsure - UNSURE_SHARE * limit));
+  }
+
+  /** Whether making room for the command would evict more than `UNSURE_SHARE` for unsure growth. */
+  private get isTooUnsure(): boolean {
+    const { reservations, need } = this;
+    const { budget, evictor } = this.memory as Kv;
+    if (evictor === null || growth.isEstimate) return false;
+    const bytes = this.unsureExcess(reservations.unsureBytes, need.bytes, this.bytesMax);
+    const items = this.unsureExcess(reservations.unsureItems, need.items, budget.itemsMax);
+    return (
+      (bytes > 0 && this.bytesToFree(need.bytes.max) > 0) ||
+      (items > 0 && reservations.excessItems(need.items.max) > 0)
+    );
+  }
+
+  /** Whether the command lacks memory, and must see what the writes in flight really add before it evicts or fails. */
+  private get awaitsRealGrowth(): boolean {
+    const { reservations, need } = this;
+    const { budget, isPaused } = this.memory as Kv;
+    const bytes = this.bytesToFree(need.bytes.max);
+    const items = reservations.excessItems(need.items.max);
+    if (bytes + items === 0 || growth.isEstimate || isPaused) return false;
+    if (this.ceiling.isCritical || this.isTooLarge(budget)) return false;
+    const mayFit =
+      bytes <= this.mayVanish(reservations.unsureBytes, need.bytes) &&
+      items <= this.mayVanish(reservations.unsureItems, need.items);
+    return mayFit || this.isTooUnsure;
+  }
+
+  /** Decides whether to admit the command last passed to `estimate`. */
   private decide(item: WaitingBatch): Verdict {
-    const verdict = this.decideByBudget(item);
-    return verdict === 'admitted' && !this.isBelowCeiling(growth.bytes)
-      ? this.decideByCeiling(item)
-      : verdict;
+    if (this.awaitsRealGrowth) {
+      if (this.isHarmlessOverwrite()) return 'admitted';
+      // The queue's length is no reason to fail, because the writes in flight are all that it waits for.
+      if (this.host.clock.monoMs() - item.sinceMs >= LONG_WAIT_MS || this.waitingBytes > WAITING_BYTES_MAX)
+        return 'OVERLOADED';
+      this.passing = this.need.bytes.ifMoved > 0 ? 'nothingElse' : 'moves';
+      return 'waits';
+    }
+    let verdict = this.decideByBudget(item);
+    if (verdict === 'admitted' && !this.isBelowCeiling(this.need.bytes.max))
+      verdict = this.decideByCeiling(item);
+    if (verdict === 'waits') this.passing = this.lacksMoreThanReserved ? 'movesAndOverwrites' : 'moves';
+    return verdict;
   }
 
   private decideByCeiling({ sinceMs }: WaitingBatch): Verdict {
     const { ceiling, reservations } = this;
     const { isCritical } = ceiling;
-    if (!isCritical && reservations.mayOverwrite(growth.bytes) && (this.memory as Kv).addsNothing())
+    if (!isCritical && reservations.mayOverwrite(this.need.bytes.max) && (this.memory as Kv).addsNothing())
       return 'admitted';
     // Nothing is evicted while an entry is paused.
     const mayEvictSoon = this.replica.machine.isPaused === true && (this.memory as Kv).evictor !== null;
@@ -471,15 +605,15 @@ export class WriteAdmission implements CommandSink {
   private decideByBudget({ sinceMs }: WaitingBatch): Verdict {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as Kv;
-    if (isTooLarge(budget)) {
-      if (isTooLarge(this.possibleBudget ?? budget)) return 'TOO_LARGE';
+    if (this.isTooLarge(budget)) {
+      if (this.isTooLarge(this.possibleBudget ?? budget)) return 'TOO_LARGE';
       if (this.mayPassWhileFull()) return 'admitted';
       // The budget grows for the retry, but not at the cost of a slot migration's copy.
       if (!this.isBudgetTemporary) this.lackedAtMs = this.host.clock.monoMs();
       return 'MEMORY_SHARE_EXCEEDED';
     }
-    const fits = reservations.excessBytes(growth.bytes) === 0 && reservations.excessItems(growth.items) === 0;
-    this.waitsForCheckpoint = fits && reservations.isPinnedExcess(growth.bytes);
+    const fits = this.fitsBudget;
+    this.waitsForCheckpoint = fits && this.isPinnedExcess;
     if (isSettled && fits && !this.waitsForCheckpoint) return 'admitted';
     const nowMs = this.host.clock.monoMs();
     const isWaitOver = this.isWaitOver(sinceMs);
@@ -503,13 +637,13 @@ export class WriteAdmission implements CommandSink {
       if (mayWaitLonger) return this.isQueueFull ? 'OVERLOADED' : 'waits';
       this.finalBudgetVersion = budget.version;
     }
-    if (isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0) return 'SHARD_FULL';
+    if (isLargestBudget(budget) && reservations.excessBytes(this.need.bytes.max) > 0) return 'SHARD_FULL';
     // A budget also fails to grow without a coordinator, or while another shard has no leader.
     return this.hasNodeSpareMemory ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
   }
 
   /**
-   * Whether waiting may bring the memory that the write in `growth` lacks, other than through a larger budget. The
+   * Whether waiting may bring the memory that the write lacks, other than through a larger budget. The
    * evictor has just been asked for victims, so there are none if no eviction is in flight and its search is over.
    */
   private get mayFreeMemory(): boolean {
@@ -521,14 +655,15 @@ export class WriteAdmission implements CommandSink {
     if (this.isSearching) return true;
     // The writes ahead of it may delete keys, or add evictable ones. Those that pass it don't count, because they may
     // never end.
-    return reservations.writesInTurn > 0 || !this.lacksMoreThanReserved(growth);
+    return reservations.writesInTurn > 0 || !this.lacksMoreThanReserved;
   }
 
   /** Whether the growth wouldn't fit even if the writes in flight turned out to add nothing. */
-  private lacksMoreThanReserved({ bytes, items }: Growth): boolean {
-    const { reservations } = this;
+  private get lacksMoreThanReserved(): boolean {
+    const { reservations, need } = this;
     return (
-      this.bytesToFree(bytes) > reservations.bytes || reservations.excessItems(items) > reservations.items
+      this.bytesToFree(need.bytes.max) > reservations.bytes ||
+      reservations.excessItems(need.items.max) > reservations.items
     );
   }
 
@@ -553,8 +688,7 @@ export class WriteAdmission implements CommandSink {
 
   /**
    * Whether a write may run although memory is full, because it goes straight to disk or replaces a value that is at
-   * least as large. An overwrite still reserves its full size. An in-flight delete may remove the old value first, and
-   * the overwrite would then need the freed memory. The reservation keeps other writes from taking that memory.
+   * least as large.
    */
   private mayPassWhileFull(): boolean {
     return (this.memory as Kv).mayWriteToDisk() || this.isHarmlessOverwrite();
@@ -563,7 +697,9 @@ export class WriteAdmission implements CommandSink {
   private isHarmlessOverwrite(): boolean {
     const { reservations } = this;
     if (!this.isSettled || reservations.isPinnedExcess(0)) return false;
-    return reservations.mayOverwrite(growth.bytes) && (this.memory as Kv).addsNothing();
+    const { bytes, items } = this.need;
+    if (bytes.max === 0 && items.max === 0) return true;
+    return reservations.mayOverwrite(bytes.max) && (this.memory as Kv).addsNothing();
   }
 
   private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
@@ -601,7 +737,7 @@ export class WriteAdmission implements CommandSink {
           staying.push(i);
           continue;
         }
-        reservations.add(reservation, growth.bytes, growth.items);
+        reservations.add(reservation, this.need);
         reservations.noteCommand(reservation, batch.data, start, end);
         passing.push(i);
       }
@@ -623,10 +759,13 @@ export class WriteAdmission implements CommandSink {
     return admitted;
   }
 
-  /** Whether the command may pass other clients' commands. If so, `growth` is what it has to reserve. */
+  /** Whether the command may pass other clients' commands. If so, `need` is what it has to reserve. */
   private mayPass(bytes: Uint8Array, start: number, end: number, line: WaitingLine): boolean {
-    if (growthIn(this.memory as Kv, bytes, start, end))
-      return this.mayOverwritesPass && !this.ceiling.isCritical && this.isHarmlessOverwrite();
+    const grows = growthIn(this.memory as Kv, bytes, start, end);
+    this.needBound();
+    if (grows)
+      return this.passing === 'movesAndOverwrites' && !this.ceiling.isCritical && this.isHarmlessOverwrite();
+    if (this.passing === 'nothingElse' && mayMoveValues(bytes, start, end)) return false;
     // The waiting commands have left the lock queue. If one of their keys were locked now, they would fail.
     return bytes[start] !== Op.prepare || !line.usesKeysOf(bytes, start, end);
   }
@@ -636,33 +775,65 @@ export class WriteAdmission implements CommandSink {
   /** Builds an eviction-only entry for a shard that is over budget while no writes are waiting. */
   private bareEviction(stampMs: number): WriteBatch | null {
     const reservation = this.reservations.create();
-    this.reserveVictims({ bytes: 0, items: 0 }, reservation);
+    this.beginEntry();
+    this.reserveVictims(reservation, NO_NEED);
     return this.victims.length === 0 ? null : this.complete(EMPTY_BATCH, reservation, stampMs);
   }
 
-  /** Chooses enough items to evict for `wanted` to fit. */
-  private reserveVictims(wanted: Growth, reservation: MemoryReservation): void {
-    const { reservations, victims } = this;
-    if (victims.length > 0) victims.length = 0;
+  private beginEntry(): void {
+    if (this.victims.length > 0) this.victims.length = 0;
     this.isSearching = false;
-    const { evictor } = this.memory as Kv;
-    const bytes = this.bytesToFree(wanted.bytes);
-    const items = reservations.excessItems(wanted.items);
-    if ((bytes === 0 && items === 0) || evictor === null || !this.isSettled) return;
-    if (this.replica.machine.isPaused === true || this.postponesEviction) return;
+    this.evictableBytes = -1;
+  }
+
+  /** Whether evictions can make room for `need`. If they can't, they would only empty the cache. */
+  private get mayEvictEnough(): boolean {
+    const lackedBytes = this.bytesToFree(this.need.bytes.max);
+    if (lackedBytes === 0) return true;
+    const memory = this.memory as Kv;
+    // The count is incomplete while a rule scans its keys.
+    if (this.evictableBytes < 0)
+      this.evictableBytes = memory.rules.list.some(({ usage }) => usage.isScanning)
+        ? Infinity
+        : memory.evictableBytes();
+    return lackedBytes <= this.evictableBytes - this.reservations.freedBytes;
+  }
+
+  /** Adds items to `victims`, so that `need` fits. After `tookClaimed`, the open request must be estimated again. */
+  private reserveVictims(
+    reservation: MemoryReservation,
+    need: Amounts,
+  ): 'notTried' | 'foundNone' | 'took' | 'tookClaimed' {
+    const { reservations } = this;
+    let bytes = this.bytesToFree(need.bytes.max);
+    let items = reservations.excessItems(need.items.max);
+    if (bytes === 0 && items === 0) return 'notTried';
+    const { evictor, budget } = this.memory as Kv;
+    if (evictor === null || !this.isSettled) return 'notTried';
+    if (this.replica.machine.isPaused === true || this.postponesEviction) return 'notTried';
+    bytes -= this.unsureExcess(reservations.unsureBytes, need.bytes, this.bytesMax);
+    items -= Math.ceil(this.unsureExcess(reservations.unsureItems, need.items, budget.itemsMax));
+    const countMax = EVICT_COUNT_MAX - this.victims.length;
+    if ((bytes <= 0 && items <= 0) || countMax === 0) return 'notTried';
+    const victims: ItemRef[] = [];
     let freedBytes = 0;
     // A write fails if there are no victims. The first try skips those that were chosen for entries that got lost.
-    const triesMax = wanted.items > 0 && reservations.evictionsInFlight === 0 ? 2 : 1;
+    const triesMax = need.bytes.max + need.items.max > 0 && reservations.evictionsInFlight === 0 ? 2 : 1;
     for (let tries = 0; tries < triesMax && victims.length === 0; tries++) {
-      if (bytes > 0) freedBytes += evictor.choose(bytes, EVICT_COUNT_MAX, victims);
-      const missing = Math.min(EVICT_COUNT_MAX, items) - victims.length;
+      if (bytes > 0) freedBytes += evictor.choose(bytes, countMax, victims);
+      const missing = Math.min(countMax, items) - victims.length;
       if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);
     }
+    if (victims.length === 0) {
+      // If few keys are evictable, the search takes several turns. Evictions in flight wake the writes themselves.
+      this.isSearching = reservations.evictionsInFlight === 0 && evictor.isSearching;
+      if (this.isSearching) this.wake();
+      return 'foundNone';
+    }
+    this.victims.push(...victims);
     reservations.addFreed(reservation, freedBytes, victims.length);
-    this.evictsForCount = bytes === 0;
-    // If few keys are evictable, the search takes several turns. Evictions in flight wake the writes themselves.
-    this.isSearching = reservations.evictionsInFlight === 0 && evictor.isSearching;
-    if (this.isSearching) this.wake();
+    this.evictsForCount = bytes <= 0;
+    return reservations.claims.addVictims(reservation, victims) ? 'tookClaimed' : 'took';
   }
 
   /** Returns the final batch to propose, including its `evict` command if there is one. */
@@ -685,6 +856,7 @@ export class WriteAdmission implements CommandSink {
   }
 }
 
+const NO_NEED = new Amounts();
 const footprint = new Footprint();
 
 /** The commands that keep waiting, up to the one that `withPassing` is looking at. */
@@ -730,28 +902,28 @@ const EMPTY_BATCH: WriteBatch = {
 };
 
 /** Like `growthOf`, but caps the growth at what the prefix rules for the command's key allow. */
-function growthIn(memory: Kv, bytes: Uint8Array, start: number, end: number): boolean {
-  if (!growthOf(bytes, start, end, memory)) return false;
+function growthIn(
+  memory: Kv,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  claims: KeyClaims | null = null,
+): boolean {
+  if (!growthOf(bytes, start, end, memory, claims)) return false;
   if (memory.rules.hasLimits) limitGrowth(memory.rules);
   return true;
 }
 
-/** Whether the command last passed to `growthOf` exceeds the whole budget by itself. */
-function isTooLarge(budget: BudgetLimits): boolean {
-  const { itemsMax } = budget;
-  return growth.bytes > shardBytesMax(budget) || (itemsMax > 0 && growth.items > itemsMax);
-}
-
 /** Returns the total growth of the batch's waiting commands. */
 function growthLeft({ batch, next, offset }: WaitingBatch, memory: Kv): BatchGrowth {
-  const sum = { bytes: 0, items: 0, moves: 0, writes: 0, hasTooLarge: false };
+  const sum = { bytes: 0, items: 0, unsureBytes: 0, unsureItems: 0, moves: 0, writes: 0 };
   for (let i = next, from = offset; i < batch.count; i++) {
     const end = from + 4 + readU32(batch.data, from);
-    if (growthIn(memory, batch.data, from + 4, end) && isTooLarge(memory.budget)) {
-      sum.hasTooLarge = true;
-    } else {
+    if (growthIn(memory, batch.data, from + 4, end)) {
       sum.bytes += growth.bytes;
       sum.items += growth.items;
+      sum.unsureBytes += growth.unsureBytes;
+      sum.unsureItems += growth.unsureItems;
     }
     if (mayMoveValues(batch.data, from + 4, end)) sum.moves++;
     if (isWriteOp(batch.data[from + 4] as number)) sum.writes++;
@@ -772,23 +944,41 @@ const OVERWRITE_SHARE = 1 / 16;
  */
 class MemoryReservations {
   private leadership = 0;
-  /** What the writes in flight may add. */
-  bytes = 0;
-  items = 0;
-  private freedBytes = 0;
+  readonly claims = new KeyClaims(() => this.memory);
+  /** What the writes in flight may add, apart from their claims. */
+  private readonly unclaimed = new Amounts();
+  freedBytes = 0;
   private freedItems = 0;
-  private moves = 0;
   evictionsInFlight = 0;
   /** See `MemoryReservation.writesInTurn`. */
   writesInTurn = 0;
 
   constructor(private readonly machine: Machine) {}
 
+  /** What the writes in flight may add. */
+  get bytes(): number {
+    return this.unclaimed.bytes.max + this.claims.total.bytes.max;
+  }
+
+  get items(): number {
+    return this.unclaimed.items.max + this.claims.total.items.max;
+  }
+
+  /** The part of `bytes` that they may turn out not to add. */
+  get unsureBytes(): number {
+    return this.unclaimed.bytes.unsure + this.claims.total.bytes.unsure;
+  }
+
+  get unsureItems(): number {
+    return this.unclaimed.items.unsure + this.claims.total.items.unsure;
+  }
+
   /** Called when this replica becomes leader, at which point it has no proposals in flight. */
   restart(): void {
     this.leadership++;
-    this.bytes = this.items = this.freedBytes = this.freedItems = 0;
-    this.evictionsInFlight = this.moves = this.writesInTurn = 0;
+    this.claims.clear();
+    this.unclaimed.reset();
+    this.freedBytes = this.freedItems = this.evictionsInFlight = this.writesInTurn = 0;
   }
 
   create(): MemoryReservation {
@@ -796,28 +986,38 @@ class MemoryReservations {
       leadership: this.leadership,
       bytes: 0,
       items: 0,
+      unsureBytes: 0,
+      unsureItems: 0,
       freedBytes: 0,
       freedItems: 0,
-      moves: 0,
       writesInTurn: 0,
     };
   }
 
-  add(reservation: MemoryReservation, bytes: number, items: number): void {
-    reservation.bytes += bytes;
-    reservation.items += items;
-    this.bytes += bytes;
-    this.items += items;
+  /** Reserves `need`, which includes the claims of the open request, if there is one. */
+  add(reservation: MemoryReservation, { bytes, items }: Amounts): void {
+    const { claims } = this;
+    const { request } = claims;
+    this.addUnclaimed(reservation, -1);
+    reservation.bytes += bytes.max - request.bytes.max;
+    reservation.items += items.max - request.items.max;
+    reservation.unsureBytes += bytes.unsure - request.bytes.unsure;
+    reservation.unsureItems += items.unsure - request.items.unsure;
+    this.addUnclaimed(reservation, 1);
+    claims.admitOpen();
+  }
+
+  private addUnclaimed(reservation: MemoryReservation, sign: 1 | -1): void {
+    const { bytes, items } = this.unclaimed;
+    bytes.max += sign * reservation.bytes;
+    items.max += sign * reservation.items;
+    bytes.unsure += sign * reservation.unsureBytes;
+    items.unsure += sign * reservation.unsureItems;
   }
 
   /** Records that the batch contains the command `bytes[start, end)`. */
   noteCommand(reservation: MemoryReservation, bytes: Uint8Array, start: number, end: number): void {
-    if (mayMoveValues(bytes, start, end)) this.addMoves(reservation, 1);
-  }
-
-  addMoves(reservation: MemoryReservation, moves: number): void {
-    reservation.moves += moves;
-    this.moves += moves;
+    if (mayMoveValues(bytes, start, end)) this.claims.addMoves(reservation, 1);
   }
 
   addInTurn(reservation: MemoryReservation, writes: number): void {
@@ -826,21 +1026,20 @@ class MemoryReservations {
   }
 
   addFreed(reservation: MemoryReservation, bytes: number, items: number): void {
+    if (reservation.freedItems === 0) this.evictionsInFlight++;
     reservation.freedBytes += bytes;
     reservation.freedItems += items;
     this.freedBytes += bytes;
     this.freedItems += items;
-    if (items > 0) this.evictionsInFlight++;
   }
 
   /** Releases a reservation after its batch was applied or dropped. Returns false if there was nothing to release. */
   release(reservation: MemoryReservation | null): boolean {
     if (reservation === null || reservation.leadership !== this.leadership) return false;
-    this.bytes -= reservation.bytes;
-    this.items -= reservation.items;
+    this.claims.release(reservation);
+    this.addUnclaimed(reservation, -1);
     this.freedBytes -= reservation.freedBytes;
     this.freedItems -= reservation.freedItems;
-    this.moves -= reservation.moves;
     this.writesInTurn -= reservation.writesInTurn;
     if (reservation.freedItems > 0) this.evictionsInFlight--;
     return true;
@@ -872,7 +1071,10 @@ class MemoryReservations {
   isPinnedExcess(more: number): boolean {
     const { pinnedBytes, budget } = this.memory;
     if (pinnedBytes === 0) return false;
-    return this.bytesWith(more) + pinnedBytes > shardBytesMax(budget) + pinnedBytesMax(budget);
+    return (
+      this.bytesWith(more) + this.claims.total.bytes.reused + pinnedBytes >
+      shardBytesMax(budget) + pinnedBytesMax(budget)
+    );
   }
 
   /**
@@ -882,7 +1084,7 @@ class MemoryReservations {
    * overwrites may therefore exceed the budget only by `OVERWRITE_SHARE`.
    */
   mayOverwrite(bytes: number): boolean {
-    if (this.moves === 0 && this.evictionsInFlight === 0) return true;
+    if (!this.claims.hasMoves && this.evictionsInFlight === 0) return true;
     const { budget } = this.memory;
     return (
       this.excessBytes(bytes) <= OVERWRITE_SHARE * budget.bytesMax &&

@@ -33,17 +33,15 @@ export interface MemoryReservation {
    * Identifies the period of leadership in which the batch was proposed. Reservations from earlier ones are ignored.
    */
   readonly leadership: number;
-  /** An upper bound on what the batch's writes add. */
+  /** An upper bound on what the batch's writes add, apart from their claims (key-claims.ts). */
   bytes: number;
   items: number;
+  /** The part of that which they may turn out not to add. */
+  unsureBytes: number;
+  unsureItems: number;
   /** The memory that the batch's `evict` command frees. */
   freedBytes: number;
   freedItems: number;
-  /**
-   * The number of commands that may move a value elsewhere, as RENAME does. A moved value still uses memory, so a later
-   * write to its old key can't count on reusing that memory.
-   */
-  moves: number;
   /** The number of writes that were admitted in their turn, and not by passing a write that waits. */
   writesInTurn: number;
 }

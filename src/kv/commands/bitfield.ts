@@ -22,7 +22,7 @@ import {
 } from '../../protocol/index.js';
 import { BAD_BIT_OFFSET, checkBitOffset } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
-import { key, type CommandDefinition, type Growth } from './command.js';
+import { key, storesAll, type CommandDefinition, type Growth } from './command.js';
 import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { EventName } from '../feed/feed-events.js';
@@ -235,6 +235,7 @@ export const BITFIELD_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'RW access update variable_flags')],
     keyFlags: (args) => (hasWord(args, FIRST_ACTION_AT, WRITING_KINDS) ? READ_AND_WRITTEN : ONLY_READ),
     since: '3.2.0',
+    leastGrowth: storesAll,
     summary: 'Read and write integers of arbitrary bit width in a value',
     growth: growthOfBitfield,
   },

@@ -19,7 +19,7 @@ import {
 } from '../../protocol/index.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
-import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
+import { key, keysFrom, storesAll, type CommandDefinition, type Growth } from './command.js';
 import { toOffset } from './strings.js';
 import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
 import { EventName } from '../feed/feed-events.js';
@@ -225,7 +225,8 @@ function* runBitop(c: CommandContext): Pausable<void> {
     if (!takesFirstLast || keyAt === TARGET_AT + 1) shortest = Math.min(shortest, sourceLength);
     if (c.shouldPause()) yield;
   }
-  if (!c.hasMemoryFor(length)) return putError(out, c.lackOfMemory().error);
+  if (!c.hasMemoryFor(length) && !c.hasMemoryToReplace(c.find(TARGET_AT), length))
+    return putError(out, c.lackOfMemory().error);
 
   const value = c.scratch(length);
   const seen = operation === 'one' ? new Uint8Array(length) : EMPTY_BYTES;
@@ -314,6 +315,7 @@ export const BITMAP_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW access update')],
     since: '2.2.0',
+    leastGrowth: storesAll,
     summary: 'Set or clear one bit of a value',
     growth: (growth, args) =>
       growth.extend(1, (offsetOf(args, GROWN_VALUE_BYTES_MAX) >>> 3) + 1, BAD_BIT_OFFSET),

@@ -75,12 +75,25 @@ export function addsElements(
   };
 }
 
+/** The total length of every `step`th argument, starting at `firstAt`. */
+export function elementBytesOf(args: Arguments, firstAt: number, step = 1): number {
+  let bytes = 0;
+  for (let at = firstAt; at < args.count; at += step) bytes += args.end(at) - args.start(at);
+  return bytes;
+}
+
+/** The `leastGrowth` of a command whose elements may already be in the collection, if that exists. */
+export function addsIfAbsent(firstAt: number, step = 1): CommandDefinition['leastGrowth'] & {} {
+  return (args, exists) => (exists ? 0 : elementBytesOf(args, firstAt, step));
+}
+
 /**
  * The growth of a command that stores a computed collection, such as SUNIONSTORE. The collection's size isn't known in
- * advance, so `CommandContext.saveAs` checks the memory limit when it stores the collection.
+ * advance, so `CommandContext.saveAs` checks the memory limit when it stores the collection. It declares one byte, so that
+ * it doesn't run in a full shard even if its target exists.
  */
 export const storesResult: CommandDefinition['growth'] & {} = (growth, _args, keyAt) =>
-  growth.addElements(keyAt, 0);
+  growth.addElements(keyAt, 1);
 
 // Arguments. All of these throw `ArgumentError`.
 

@@ -822,6 +822,11 @@ export class CommandContext implements CollectionHost {
     return this.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
   }
 
+  /** Like `hasMemoryFor`, for a value that replaces the one that was just looked up. The leader evicts only for the difference. */
+  hasMemoryToReplace(exists: boolean, valueBytes: number): boolean {
+    return this.hasMemoryFor(valueBytes - (exists && !this.state.found.isCold ? this.foundLength : 0));
+  }
+
   /**
    * Whether the shard would be too large for a node that is near its memory limit, with `count` more bytes. The leader
    * checks most writes itself, but can't know what a script stores, or whether it drains a queue.

@@ -53,6 +53,12 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly growth?: ((growth: Growth, args: Arguments, keyAt: number) => void) | null;
   /**
+   * How many of the value bytes that `growth` declares the command is expected to store, depending on whether the key
+   * exists. Infinity stands for all of them, and null (the default) for a command that may not write at all. A shard
+   * evicts little for the rest, so such writes may wait for each other (docs/decisions/0182-real-growth.md).
+   */
+  readonly leastGrowth?: (args: Arguments, exists: boolean) => number | null;
+  /**
    * Set if the command can be split by shard (or sent to all shards, if it has no keys). Specifies how the results are
    * joined: as a sum of integers, as OK, or as an array in key order. If it isn't set, one shard runs the whole
    * command, and must first be given the values of any keys that are in other shards.
@@ -157,6 +163,9 @@ export interface Growth {
   /** The current length of the key's value; 0 if it is absent or not known. */
   valueLengthOf(keyAt: number): number;
 }
+
+/** The `leastGrowth` of a command whose `growth` is exact. */
+export const storesAll = (): number => Infinity;
 
 // Keys.
 
@@ -333,6 +342,7 @@ function blankDefinition(): object {
     clusterVersion: undefined,
     isInternal: undefined,
     growth: undefined,
+    leastGrowth: undefined,
     acrossShards: undefined,
     targetDatabaseOf: undefined,
     clusterModeError: undefined,

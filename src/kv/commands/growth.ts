@@ -66,6 +66,29 @@ export interface ValueLengths {
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number;
 }
 
+/** What a command declares for one key. */
+export interface KeyWrite {
+  readonly database: number;
+  readonly key: Uint8Array;
+  /** The value grows to at most this length, and then by at most `addedBytes`. */
+  readonly valueBytes: number;
+  readonly addedBytes: number;
+  /** See `CommandDefinition.leastGrowth`. */
+  readonly leastIfAbsent: number | null;
+  readonly leastIfPresent: number | null;
+}
+
+/** Learns what a request does to each key, in the order in which it happens. */
+export interface KeyWriteListener {
+  onWrite(write: KeyWrite): void;
+  /** The request may now move values away from their keys without freeing their memory, as RENAME does. */
+  onMove(): void;
+}
+
+export function mayMove(command: Command): boolean {
+  return command.definition?.movesValues ?? command.keys.length > 1;
+}
+
 /**
  * An upper bound on the bytes and items that commands add to a shard. COPY and BITOP add an amount that depends on
  * existing values, and writes in flight may change those values. So these commands check the memory again when they run
@@ -74,7 +97,8 @@ export interface ValueLengths {
 export class GrowthEstimate implements Growth {
   bytes = 0;
   items = 0;
-  /** The part of `items` that is for scripts. */
+  /** The parts of `bytes` and `items` that are for scripts. */
+  scriptBytes = 0;
   scriptItems = 0;
   /** The part of `bytes` that is for the indexes of `ordered` rules. */
   indexBytes = 0;
@@ -87,13 +111,27 @@ export class GrowthEstimate implements Growth {
   keyAt = 0;
   /** The length of that key's new value, if it replaces the old one; else -1. */
   replacingBytes = -1;
+  listener: KeyWriteListener | null = null;
   private args!: Arguments;
   private database = 0;
   private values: ValueLengths | null = null;
+  /** The command's `leastGrowth`, if there is a listener. */
+  private leastIfAbsent: number | null = null;
+  private leastIfPresent: number | null = null;
 
-  reset(): this {
-    this.bytes = this.items = this.scriptItems = this.indexBytes = this.keyAt = 0;
+  /** The part of `bytes` that depends on what the keys contain. A script's estimate is taken as it is. */
+  get unsureBytes(): number {
+    return this.isEstimate ? 0 : this.bytes - this.scriptBytes;
+  }
+
+  get unsureItems(): number {
+    return this.isEstimate ? 0 : this.items - this.scriptItems;
+  }
+
+  reset(listener: KeyWriteListener | null = null): this {
+    this.bytes = this.items = this.scriptBytes = this.scriptItems = this.indexBytes = this.keyAt = 0;
     this.isEstimate = false;
+    this.listener = listener;
     return this;
   }
 
@@ -102,25 +140,24 @@ export class GrowthEstimate implements Growth {
     this.args = args;
     this.database = database;
     this.values = values;
+    const { listener } = this;
+    if (listener !== null) {
+      const least = command.fitsArity(args.count) ? command.definition?.leastGrowth : undefined;
+      this.leastIfAbsent = least?.(args, false) ?? null;
+      this.leastIfPresent = least?.(args, true) ?? null;
+    }
     declare(this, command, args);
     this.values = null;
+    if (listener !== null && mayMove(command)) listener.onMove();
   }
 
   replace(keyAt: number, valueBytes: number): void {
-    this.append(keyAt, valueBytes);
+    this.extend(keyAt, valueBytes);
     this.replacingBytes = valueBytes;
   }
 
   append(keyAt: number, addedBytes: number): void {
-    this.bytes += chargeOf(lengthOf(this.args, keyAt), addedBytes);
-    this.items++;
-    this.keyAt = keyAt;
-    this.replacingBytes = -1;
-    const rules = this.values?.rules;
-    if (rules === undefined || rules.indexes.length === 0) return;
-    const indexBytes = rules.indexChargeOf(this.args.bytes, this.args.start(keyAt), this.args.end(keyAt));
-    this.bytes += indexBytes;
-    this.indexBytes += indexBytes;
+    this.addWrite(this.database, keyAt, 0, addedBytes);
   }
 
   addElements(keyAt: number, addedBytes: number): void {
@@ -128,14 +165,35 @@ export class GrowthEstimate implements Growth {
   }
 
   extend(keyAt: number, valueBytes: number): void {
-    this.append(keyAt, valueBytes);
+    this.addWrite(this.database, keyAt, valueBytes, 0);
   }
 
   /**
    * A move adds at most the size of the new key name. It also adds one item for a moment, until the old key is deleted.
    */
-  copy(sourceAt: number, targetAt: number, isMove: boolean): void {
-    this.append(targetAt, isMove ? 0 : this.valueLengthOf(sourceAt));
+  copy(sourceAt: number, targetAt: number, isMove: boolean, database = this.database): void {
+    this.addWrite(database, targetAt, isMove ? 0 : this.valueLengthOf(sourceAt), 0);
+  }
+
+  private addWrite(database: number, keyAt: number, valueBytes: number, addedBytes: number): void {
+    const { args } = this;
+    this.bytes += chargeOf(lengthOf(args, keyAt), valueBytes + addedBytes);
+    this.items++;
+    this.keyAt = keyAt;
+    this.replacingBytes = -1;
+    this.listener?.onWrite({
+      database,
+      key: new Uint8Array(args.bytes.subarray(args.start(keyAt), args.end(keyAt))),
+      valueBytes,
+      addedBytes,
+      leastIfAbsent: this.leastIfAbsent,
+      leastIfPresent: this.leastIfPresent,
+    });
+    const rules = this.values?.rules;
+    if (rules === undefined || rules.indexes.length === 0) return;
+    const indexBytes = rules.indexChargeOf(args.bytes, args.start(keyAt), args.end(keyAt));
+    this.bytes += indexBytes;
+    this.indexBytes += indexBytes;
   }
 
   valueLengthOf(keyAt: number): number {

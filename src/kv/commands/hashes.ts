@@ -22,8 +22,9 @@ import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,
-  inOrder,
+  addsIfAbsent,
   findArgument,
+  inOrder,
   INSPECTS,
   putElement,
   putMember,
@@ -207,6 +208,7 @@ const SET = {
   keys: [key(1, 'RW update')],
   complexity: FOR_EACH_FIELD,
   growth: addsElements(HASH, 2, 2),
+  leastGrowth: addsIfAbsent(2),
   run: runHset,
 } as const;
 const INCREMENT = {
@@ -228,6 +230,7 @@ export const HASH_COMMANDS: readonly CommandDefinition[] = [
     arity: 4,
     summary: 'Set a field of a hash unless it exists',
     growth: SET.growth,
+    leastGrowth: SET.leastGrowth,
     run: runHsetnx,
   },
   {

@@ -164,6 +164,7 @@ export const INCREX_COMMAND: CommandDefinition = {
   keys: [key(1, 'RW access update')],
   group: 'string',
   since: '8.8.0',
+  leastGrowth: () => 1,
   summary: 'Add to a number within bounds, and set its expiry',
   growth: (growth, args) =>
     growth.extend(1, hasWord(args, 2, FLOAT_OPTION) ? SUM_TEXT_BYTES_MAX : INT64_TEXT_BYTES_MAX),

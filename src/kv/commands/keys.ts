@@ -195,7 +195,7 @@ function copyFound(
     const exists = c.find(targetAt);
     if (exists && (!replaces || (database === sourceDatabase && isFirstKey(args, targetAt)))) return replaces;
     // Moving a key takes no additional memory, unless the key comes from disk.
-    if ((!isMove || isCold) && !c.hasMemoryFor(length)) {
+    if ((!isMove || isCold) && !c.hasMemoryToReplace(exists, length)) {
       putError(c.out, c.lackOfMemory().error);
       return null;
     }

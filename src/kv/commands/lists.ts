@@ -22,12 +22,13 @@ import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,
+  elementBytesOf,
   INSPECTS,
   integerFrom,
-  negatableAt,
   isSameArgument,
   multiPopOf,
   MUST_BE_POSITIVE,
+  negatableAt,
   popFromFirst,
   POPS,
   putArgument,
@@ -318,6 +319,11 @@ const PUSH = {
   arity: -3,
   complexity: 'O(log N) for each element',
   growth: addsElements(LIST, 2),
+  leastGrowth: (args: Arguments) => elementBytesOf(args, 2),
+} as const;
+const PUSH_IF_PRESENT = {
+  ...PUSH,
+  leastGrowth: (args: Arguments, exists: boolean) => (exists ? elementBytesOf(args, 2) : null),
 } as const;
 const POP = { ...GROUP, ...POPS, arity: -2, complexity: 'O(log N + M) for M elements' } as const;
 const BLOCKING_POP = {
@@ -347,7 +353,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
   { ...PUSH, id: 215, name: 'lpush', summary: 'Prepend elements to a list', run: pusher(true, false) },
   { ...PUSH, id: 216, name: 'rpush', summary: 'Append elements to a list', run: pusher(false, false) },
   {
-    ...PUSH,
+    ...PUSH_IF_PRESENT,
     id: 217,
     name: 'lpushx',
     since: '2.2.0',
@@ -355,7 +361,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     run: pusher(true, true),
   },
   {
-    ...PUSH,
+    ...PUSH_IF_PRESENT,
     id: 218,
     name: 'rpushx',
     since: '2.2.0',

@@ -7,6 +7,7 @@ import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   ADDS,
   addsElements,
+  addsIfAbsent,
   findArgument,
   INSPECTS,
   integerFrom,
@@ -134,6 +135,7 @@ export const SET_COMMANDS: readonly CommandDefinition[] = [
     arity: -3,
     summary: 'Add members to a set',
     growth: addsElements(SET, 2),
+    leastGrowth: addsIfAbsent(2),
     run: changer(addMember, EventName.sadd),
   },
   {

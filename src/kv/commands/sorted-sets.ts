@@ -3,6 +3,7 @@
  * non-blocking form, as it does in a transaction.
  */
 import {
+  hasWord,
   integerAt,
   isWord,
   lengthOf,
@@ -26,6 +27,7 @@ import { formatDouble, type Pausable, type RemainingWork } from '../../compute/i
 import {
   ADDS,
   addsElements,
+  elementBytesOf,
   findArgument,
   floatAt,
   floatTextOf,
@@ -528,6 +530,8 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     arity: -4,
     keys: [key(1, 'RW update')],
     complexity: FOR_EACH_MEMBER,
+    leastGrowth: (args, exists) =>
+      exists || hasWord(args, 2, ['xx']) ? null : elementBytesOf(args, 3 + (args.count % 2), 2),
     summary: 'Add members to a sorted set, or update their scores',
     run: (c) => runZadd(c, 0),
   },

@@ -1,5 +1,6 @@
 /** Commands on the entries of streams. XREAD runs here in its non-blocking form, as it does in a transaction. */
 import {
+  hasWord,
   integerAt,
   isWord,
   KvError,
@@ -402,6 +403,11 @@ export const STREAM_COMMANDS: readonly CommandDefinition[] = [
       const bytes = 2 * NUMBER_BYTES_MAX + args.end(args.count - 1) - args.end(2) + 4 * args.count;
       addToStream(growth, keyAt, chargeOfRecord(bytes, false) + chargeOfProducer(args));
     },
+    // The last value. Field names may be shared between entries, and trimming may free more than is added.
+    leastGrowth: (args, exists) =>
+      hasWord(args, 2, exists ? ['maxlen', 'minid', 'idmp', 'idmpauto'] : ['nomkstream'])
+        ? null
+        : lengthOf(args, args.count - 1),
     run: runXadd,
   },
   {

@@ -38,7 +38,7 @@ import {
   NO_EXPIRY,
   type CommandContext,
 } from './command-context.js';
-import { countedKeys, key, keysFrom, type CommandDefinition, type Growth } from './command.js';
+import { countedKeys, key, keysFrom, storesAll, type CommandDefinition, type Growth } from './command.js';
 import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
 import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
 import { runMget } from './mget.js';
@@ -525,6 +525,14 @@ function storesValue(offset: number): CommandDefinition['growth'] & {} {
   };
 }
 
+const storesIfAbsent = (_args: Arguments, exists: boolean): number | null => (exists ? null : Infinity);
+const NEEDS_ABSENT = ['nx', 'ifne', 'ifdne'];
+const NEEDS_PRESENT = ['xx', 'ifeq', 'ifdeq'];
+
+function leastGrowthOfSet(args: Arguments, exists: boolean): number | null {
+  return hasWord(args, 3, exists ? NEEDS_ABSENT : NEEDS_PRESENT) ? null : Infinity;
+}
+
 const STRING = { group: 'string', since: '1.0.0' } as const;
 const LINEAR = 'O(N) for a value of N bytes';
 const READ = { ...STRING, flags: ['readonly', 'fast'], keys: [key(1, 'RO access')] } as const;
@@ -535,6 +543,7 @@ const SETEX = {
   flags: ['write', 'denyoom'],
   keys: [key(1, 'OW update')],
   growth: storesValue(2),
+  leastGrowth: storesAll,
   metric: 'put',
 } as const;
 const DELETE = {
@@ -552,7 +561,11 @@ const GETRANGE = {
   run: runGetrange,
 } as const;
 const GET_OPTION = ['get'];
-const COUNTER = { ...WRITE, growth: (growth: Growth) => growth.extend(1, INT64_TEXT_BYTES_MAX) } as const;
+const COUNTER = {
+  ...WRITE,
+  growth: (growth: Growth) => growth.extend(1, INT64_TEXT_BYTES_MAX),
+  leastGrowth: () => 1,
+} as const;
 const MSET = {
   ...STRING,
   arity: -3,
@@ -581,6 +594,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW access update variable_flags')],
     keyFlags: (args) => (hasWord(args, 3, READING_OPTIONS) ? READ_AND_WRITTEN : OVERWRITTEN),
+    leastGrowth: leastGrowthOfSet,
     summary: 'Set the value of a key',
     growth: storesValue(1),
     metric: 'put',
@@ -593,6 +607,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     name: 'setnx',
     arity: 3,
     keys: [key(1, 'OW insert')],
+    leastGrowth: storesIfAbsent,
     summary: 'Set the value of a key unless it exists',
     growth: storesValue(1),
     metric: 'put',
@@ -619,6 +634,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     id: 6,
     name: 'getset',
     arity: 3,
+    leastGrowth: storesAll,
     summary: 'Set the value of a key, and get the previous one',
     growth: storesValue(1),
     metric: 'put',
@@ -676,6 +692,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     name: 'mset',
     keys: [keysFrom(1, 'OW update', 2)],
     tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
+    leastGrowth: storesAll,
     summary: 'Set several keys atomically',
     acrossShards: 'ok',
     metric: 'put',
@@ -688,6 +705,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [keysFrom(1, 'OW insert', 2)],
     // A client that split it by shard could set some of the keys although another one exists.
     tips: [],
+    leastGrowth: storesIfAbsent,
     summary: 'Set several keys unless any of them exists',
     run: (c) => setAll(c, 1, c.args.count, 'nx', NO_EXPIRY),
   },
@@ -722,6 +740,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     name: 'incrbyfloat',
     arity: 3,
     since: '2.6.0',
+    leastGrowth: () => 1,
     summary: 'Add to a decimal number',
     // A short argument such as 1e300 may stand for a long number.
     growth: (growth) => growth.extend(1, SUM_TEXT_BYTES_MAX),
@@ -735,6 +754,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'RW insert')],
     since: '2.0.0',
     complexity: LINEAR,
+    leastGrowth: storesAll,
     summary: 'Append to a value',
     growth: (growth, args) => growth.append(1, lengthOf(args, 2)),
     run: runAppend,
@@ -760,6 +780,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'RW update')],
     since: '2.2.0',
     complexity: LINEAR,
+    leastGrowth: storesAll,
     summary: 'Overwrite a part of a value',
     growth: growthOfSetrange,
     run: runSetrange,
@@ -813,6 +834,8 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     name: 'compare-and-set',
     isInternal: true,
     arity: -4,
+    // Version 0 means that the key is absent.
+    leastGrowth: (args, exists) => (exists === (textOf(args, 3) === '0') ? null : Infinity),
     summary:
       'KEY VALUE VERSION [expiry option]: [1 if the key had that version and was set, else 0; its version now]',
     growth: storesValue(1),
@@ -836,6 +859,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [countedKeys(1, 'OW update', 2)],
     tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
     since: '8.4.0',
+    leastGrowth: leastGrowthOfSet,
     summary: 'Set several keys, with a common expiry or condition',
     run(c) {
       const count = int32At(c.args, 1, 'ERR invalid numkeys value');

@@ -5,7 +5,7 @@
  */
 import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 import type { Command } from '../commands/command.js';
-import { GrowthEstimate, type ValueLengths } from '../commands/growth.js';
+import { GrowthEstimate, mayMove, type KeyWriteListener, type ValueLengths } from '../commands/growth.js';
 import { commandWithId, readCall } from '../commands/registry.js';
 import {
   COMMAND_HEADER_BYTES,
@@ -45,14 +45,16 @@ let database = 0;
 /**
  * Fills `growth` with an upper bound on what the request `bytes[start, end)` adds to a shard. Returns whether the
  * request needs any memory. Values that the request copies from existing keys are counted only if `values` is given.
+ * The bound holds whatever the written keys contain. A `listener` learns the keys, so that it can find a lower one.
  */
 export function growthOf(
   bytes: Uint8Array,
   start: number,
   end: number,
   values: ValueLengths | null = null,
+  listener: KeyWriteListener | null = null,
 ): boolean {
-  growth.reset();
+  growth.reset(listener);
   const op = bytes[start];
   if (op === Op.prepare || op === Op.decide) addPartGrowth(bytes, start, end, values);
   else if (op === Op.transaction) addTransactionGrowth(bytes, start, end, values);
@@ -95,7 +97,10 @@ function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: Va
 
 function addGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
   if (end - start < COMMAND_HEADER_BYTES) return;
-  if (bytes[start] === Op.eval) return addScriptGrowth(bytes, operandsAt(bytes, start), end);
+  if (bytes[start] === Op.eval) {
+    growth.listener?.onMove();
+    return addScriptGrowth(bytes, operandsAt(bytes, start), end);
+  }
   if (bytes[start] !== Op.call) return;
   try {
     const command = readCall(reader, readOp(reader.reset(bytes, start, end)), args);
@@ -111,7 +116,9 @@ function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
   const keysAt = keyCountOfScriptAt(bytes, at, end);
   const keys = keysAt + 8 > end ? 0 : Math.min(readU32(bytes, keysAt), end - keysAt);
   if (keys === 0) return;
-  growth.bytes += end - keysAt + keys * ITEM_CHARGE_BYTES;
+  const scriptBytes = end - keysAt + keys * ITEM_CHARGE_BYTES;
+  growth.bytes += scriptBytes;
+  growth.scriptBytes += scriptBytes;
   growth.items += keys;
   growth.scriptItems += keys;
   growth.isEstimate = true;
@@ -184,9 +191,16 @@ export function commandOfCall(bytes: Uint8Array, start: number, end: number): Co
  */
 export function mayMoveValues(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start];
-  if (op !== Op.call) return op === Op.eval || op === Op.transaction || op === Op.decide || op === Op.finish;
+  if (op === Op.transaction) {
+    for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
+      const from = at + NESTED_LENGTH_BYTES;
+      at = from + readU32(bytes, at);
+      if (at <= end && bytes[from] !== Op.transaction && mayMoveValues(bytes, from, at)) return true;
+    }
+  }
+  if (op !== Op.call) return op === Op.eval || op === Op.decide || op === Op.finish;
   const command = commandOfCall(bytes, start, end);
-  return command !== undefined && (command.definition?.movesValues ?? command.keys.length > 1);
+  return command !== undefined && mayMove(command);
 }
 
 const KNOWN_OPS: ReadonlySet<number> = new Set(Object.values(Op));

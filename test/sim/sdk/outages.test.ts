@@ -98,13 +98,13 @@ async function slowEvictions(world: CacheWorld, key: string, forMs: number, wait
   interface Admission {
     readonly replica: { readonly group: number };
     readonly host: { readonly clock: { monoMs(): number } };
-    fitsNow(this: Admission): boolean;
+    makeRoomForAll(this: Admission): boolean;
     decideByBudget(this: Admission, item: { sinceMs: number }): string;
   }
   const prototype = WriteAdmission.prototype as unknown as Admission;
   const [shard, endMs] = [world.shardOfKey(key), world.loop.now() + forMs];
   onTestFinished(() => void vi.restoreAllMocks());
-  vi.spyOn(prototype, 'fitsNow').mockReturnValue(false);
+  vi.spyOn(prototype, 'makeRoomForAll').mockReturnValue(false);
   vi.spyOn(prototype, 'decideByBudget').mockImplementation(function (this: Admission, { sinceMs }) {
     if (this.replica.group !== shard || world.loop.now() >= endMs) return 'admitted';
     return this.host.clock.monoMs() - sinceMs < waitMs ? 'waits' : 'OVERLOADED';

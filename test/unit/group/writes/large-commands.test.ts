@@ -94,7 +94,8 @@ test('E114 an eviction and the wall clock are added to the entry in place', () =
     items: 0,
     freedBytes: 0,
     freedItems: 0,
-    moves: 0,
+    unsureBytes: 0,
+    unsureItems: 0,
     writesInTurn: 0,
   };
   const picked = pickBatch(batch, 0, ENTRY_HEADER_BYTES);

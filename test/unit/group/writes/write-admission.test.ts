@@ -6,7 +6,7 @@ import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
 import { encodeSetBudget, MARKER_LEASE_MS } from '../../../../src/kv/index.js';
 import { NO_QUEUE } from '../../../../src/group/index.js';
-import { isCall, MarkerAction, Op } from '../../../../src/protocol/index.js';
+import { isCall, KvError, MarkerAction, Op } from '../../../../src/protocol/index.js';
 import { EntryKind } from '../../../../src/raft/index.js';
 import type { EvictionPolicy } from '../../../../src/store/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/store/table/segment-store.js';
@@ -22,6 +22,7 @@ import {
 } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 import { evalCommand } from '../../../support/script-engine.js';
+import { cmd } from '../../kv/kv-driver.js';
 import { setRules } from '../../kv/rules/rule-driver.js';
 
 /** The size of an item with a 2-byte key and an 82-byte value. */
@@ -192,7 +193,7 @@ describe('a shard at its budget', () => {
     shard.settle();
     expect(shard.told().sort()).toEqual([
       '1: ok',
-      '2: rejected OUT_OF_MEMORY',
+      bytes === 0 ? '2: ok' : '2: rejected OUT_OF_MEMORY',
       '3: rejected OUT_OF_MEMORY',
       '4: ok',
     ]);
@@ -405,7 +406,7 @@ describe('a write that does not fit', () => {
 
   it('waits in a bounded queue, which drops the oldest writes first', () => {
     const shard = new Shard(ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
-    for (let i = 0; i < 5000; i++) shard.set(i, 'aa');
+    for (let i = 0; i < 5000; i++) shard.set(i, `${1000 + i}`, VALUE.slice(2));
     shard.t.turn();
     const rejected = shard.told();
     expect(rejected.length).toBeGreaterThan(800);
@@ -716,5 +717,176 @@ describe('what a shard keeps for its clients', () => {
     shard.t.world.run(MARKER_LEASE_MS + 1000);
     expect(set()).toContain('OUT_OF_MEMORY');
     expect(set()).toBe('1: ok');
+  });
+});
+
+describe('real growth', () => {
+  const BUDGET = 1000 * 1000;
+  const SLACK = BUDGET / 64;
+  const LARGE = 'v'.repeat(50_000);
+  const BITMAP_BYTES = 200_000;
+
+  /** A full shard with three voters. Its small keys have an expiry, and the keys of `setup` have none. */
+  function fullShard(policy: EvictionPolicy, ...setup: Uint8Array[]): Shard {
+    const shard = new Shard(BUDGET, policy, 0, [1, 2, 3]);
+    for (const command of setup) shard.write(0, command);
+    shard.settle();
+    const count = Math.floor((BUDGET - shard.t.kv.charge) / 1000);
+    for (let i = 0; i < count; i++) shard.write(0, call('setex', `${1000 + i}`, 9999, 'v'.repeat(980)));
+    drain(shard);
+    expect(evicted(shard)).toBe(0);
+    return shard;
+  }
+
+  const evicted = ({ t }: Shard): number => t.host.metrics.evicted('memory').value;
+  const bitmap = (): Uint8Array => call('setbit', 'bitmap', 8 * BITMAP_BYTES - 1, 1);
+  const times = (count: number, make: (i: number) => Uint8Array): Uint8Array[] =>
+    Array.from({ length: count }, (_, i) => make(i));
+
+  /** Applies one entry at a time, checks the budget after each, and returns the rejections. */
+  function drain(shard: Shard, bytesMax = BUDGET): string[] {
+    const { t } = shard;
+    const { raft } = t.replica;
+    for (t.settle(); t.replica.appliedIndex < raft.lastIndex; t.settle()) {
+      t.acknowledge(t.replica.appliedIndex + 1);
+      t.settle();
+      expect(t.kv.charge).toBeLessThanOrEqual(bytesMax);
+    }
+    return shard.told().filter((line) => /rejected|error|ERR/.test(line));
+  }
+
+  /** Submits the commands, and returns how many of them are proposed before any is applied. */
+  function submit(shard: Shard, commands: readonly Uint8Array[]): number {
+    const before = shard.ops().length;
+    for (const command of commands) shard.write(1, command);
+    shard.t.settle();
+    return shard
+      .ops(before)
+      .flat()
+      .filter((op) => typeof op === 'string' || op === Op.transaction).length;
+  }
+
+  const SETBITS = times(100, (i) => call('setbit', 'bitmap', 8 * BITMAP_BYTES - 2 - i, 1));
+
+  describe.each(['volatile-lru', 'none'] as const)('with the policy %s', (policy) => {
+    it.each([
+      ['SETBIT', SETBITS],
+      ['SETRANGE', times(100, (i) => call('setrange', 'bitmap', BITMAP_BYTES - 1 - i, 'x'))],
+      ['SET', times(4, () => setCommand('large', LARGE))],
+      ['a transaction', [cmd.transaction(SETBITS)]],
+      ['BITOP', [call('bitop', 'not', 'bitmap', 'bitmap')]],
+      ['COPY', [call('copy', 'bitmap', 'second', 'replace')]],
+    ])('E461 %s in place evicts nothing, and does not wait', (_, commands) => {
+      const shard = fullShard(
+        policy,
+        bitmap(),
+        setCommand('large', LARGE),
+        setCommand('second', LARGE.repeat(4)),
+      );
+      expect(submit(shard, commands)).toBe(commands.length);
+      expect([drain(shard), evicted(shard)]).toEqual([[], 0]);
+    });
+
+    it('E462 writes that may add nothing wait for those in flight', () => {
+      const value = 'v'.repeat(2000);
+      const shard = fullShard(policy, call('hset', 'hash', 'field', value));
+      if (policy === 'none') shard.budget(BUDGET + SLACK);
+      drain(shard);
+      expect(
+        submit(
+          shard,
+          times(100, () => call('hset', 'hash', 'field', value)),
+        ),
+      ).toBeGreaterThan(1);
+      expect(drain(shard)).toEqual([]);
+      expect(1000 * evicted(shard)).toBeLessThan(SLACK + 1000);
+    });
+  });
+
+  it.each([
+    ['new keys', (i: number) => setCommand(`new${i}`, LARGE.slice(0, 5000))],
+    ['new hashes', (i: number) => call('hset', `new${i}`, 'field', LARGE.slice(0, 500))],
+    ['pushes', () => call('rpush', 'list', LARGE.slice(0, 2000))],
+  ])('%s do not wait for each other', (_, make) => {
+    const shard = fullShard('volatile-lru', call('rpush', 'list', LARGE));
+    expect(submit(shard, times(40, make))).toBe(40);
+    expect(drain(shard)).toEqual([]);
+    expect(shard.t.kv.charge).toBeGreaterThan(BUDGET - SLACK - 1000);
+  });
+
+  it('evicts once for many writes to one new key', () => {
+    const shard = fullShard('volatile-lru');
+    expect(submit(shard, SETBITS)).toBe(100);
+    expect([drain(shard), evicted(shard)]).toEqual([[], BITMAP_BYTES / 1000 + 1]);
+  });
+
+  it('evicts for overwrites at most a 64th of an item limit', () => {
+    const shard = new Shard(0, 'lru', 256, [1, 2, 3]);
+    shard.fill(256);
+    expect(
+      submit(
+        shard,
+        times(200, (i) => setCommand(key(i), VALUE)),
+      ),
+    ).toBe(200);
+    expect([drain(shard), shard.t.kv.itemCount]).toEqual([[], 256]);
+  });
+
+  it('E463 keeps the memory of a value that is deleted ahead of a write in place', () => {
+    const shard = fullShard('none', bitmap());
+    submit(shard, [delCommand('bitmap')]);
+    const deletedAt = shard.t.replica.raft.lastIndex;
+    submit(shard, [bitmap()]);
+    shard.t.acknowledge(deletedAt);
+    shard.t.settle();
+    expect(shard.t.kv.charge).toBeLessThan(BUDGET - BITMAP_BYTES);
+    submit(shard, [setCommand('large', LARGE)]);
+    expect(drain(shard)).toEqual(['1: rejected OUT_OF_MEMORY']);
+  });
+
+  it.each([
+    ['renamed', [call('rename', 'bitmap', 'b'), bitmap()]],
+    ['renamed in its transaction', [cmd.transaction([call('rename', 'bitmap', 'b'), bitmap()])]],
+  ])('E463 does not count on a value that is %s first', (_, commands) => {
+    const shard = fullShard('volatile-lru', bitmap());
+    submit(shard, commands);
+    expect(drain(shard)).toEqual([]);
+    expect(evicted(shard)).toBeGreaterThanOrEqual(BITMAP_BYTES / 1000);
+  });
+
+  it('E463 does not count on a value that is evicted first', () => {
+    const shard = new Shard(BUDGET, 'volatile-lru', 0, [1, 2, 3]);
+    submit(shard, [bitmap(), call('expire', 'bitmap', 9999), setCommand('rest', 'v'.repeat(790_000))]);
+    drain(shard);
+    submit(shard, [setCommand('large', LARGE), bitmap()]);
+    expect(drain(shard)).toEqual(['1: rejected OUT_OF_MEMORY']);
+  });
+
+  it('E464 evicts nothing for a write that is larger than all evictable keys', () => {
+    const shard = fullShard('volatile-lru', setCommand('kept', 'v'.repeat(BUDGET - BITMAP_BYTES + 5000)));
+    submit(shard, [bitmap()]);
+    expect([drain(shard), evicted(shard)]).toEqual([['1: rejected OUT_OF_MEMORY'], 0]);
+  });
+
+  it('E464 evicts nothing for a write that is larger than its prefix’s limit', () => {
+    const shard = fullShard('volatile-lru', setRules(1, { bit: { bytesMax: BITMAP_BYTES / 2 } }));
+    submit(shard, [bitmap()]);
+    shard.settle();
+    expect([shard.told(), evicted(shard)]).toEqual([[`1: error ${KvError.prefixFull}`], 0]);
+  });
+
+  it('is not kept waiting by a stream of commands that may move its value', () => {
+    const shard = fullShard('volatile-lru', bitmap());
+    const move = (): void => shard.write(2, call('rpoplpush', 'from', 'to'), 2);
+    move();
+    expect(submit(shard, [bitmap()])).toBe(1);
+    for (let i = 0; i < 3; i++) {
+      const { lastIndex } = shard.t.replica.raft;
+      move();
+      shard.t.settle();
+      shard.t.acknowledge(lastIndex);
+      shard.t.settle();
+    }
+    expect([shard.told().includes('1: 1'), evicted(shard)]).toEqual([true, 0]);
   });
 });
