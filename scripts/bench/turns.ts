@@ -30,6 +30,7 @@ import { rotate } from './results/rows.js';
 import type { Row, Turn } from './results/rows.js';
 import { EMPTY_SAMPLE, type Results, type Sample } from './results/samples.js';
 import { startEtcd } from './systems/etcd.js';
+import { driveFullCache, fillCache, FULL_CACHE_FLAGS } from './systems/full-cache.js';
 import { startMemcached } from './systems/memcached.js';
 import { measureTransferPause } from './transfer-pause.js';
 import { leaderPortOf, spreadTarget, startCluster, startSingle } from './systems/quorate.js';
@@ -51,7 +52,15 @@ export interface Round {
 type Measure = (row: Row) => Promise<Sample>;
 
 /** The turns that load a Node.js server, and so need a warm-up. */
-const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'floor']);
+const WARMED_TURNS: ReadonlySet<Turn> = new Set([
+  'cluster',
+  'oneshard',
+  'tls',
+  'acl',
+  'evicting',
+  'single',
+  'floor',
+]);
 const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
 /** Shorter intervals are too imprecise, because the OS counts CPU time in 10 ms ticks. */
@@ -86,6 +95,7 @@ const TURN_OF: Readonly<
   tls: tlsTurn,
   acl: aclTurn,
   unsampled: (...turn) => turnAfter(['config', 'set', 'keys.sampling', 'off'], ...turn),
+  evicting: (round, rows, directory) => clusterTurn(round, rows, directory, 16, FULL_CACHE_FLAGS),
   sdk: sdkTurn,
   redis: redisTurn,
   memcached: memcachedTurn,
@@ -344,8 +354,9 @@ async function clusterTurn(
   rows: readonly Row[],
   directory: string,
   shards = 16,
+  flags: readonly string[] = [],
 ): Promise<void> {
-  const cluster = await startCluster(round.context, directory, shards);
+  const cluster = await startCluster(round.context, directory, shards, flags);
   try {
     await measureCluster(round, rows, cluster);
   } finally {
@@ -448,7 +459,9 @@ export async function measureCluster(
 ): Promise<void> {
   const { context } = round;
   const { keys } = context.options;
-  if (rows.some((row) => row.load !== 'writes' && row.system !== 'map')) {
+  if (rows.some((row) => row.turn === 'evicting')) {
+    await fillCache(context, cluster);
+  } else if (rows.some((row) => row.load !== 'writes' && row.system !== 'map')) {
     await fillResp(context, {
       addresses: addressesOf(cluster.forwardPorts),
       slotMap: false,
@@ -485,7 +498,7 @@ async function driveClusterRow(
 ): Promise<Driven> {
   const { context } = round;
   const { pids } = cluster;
-  const needsMap = ['map', 'spread', 'oneshard'].includes(row.system);
+  const needsMap = ['map', 'spread', 'oneshard', 'evicting'].includes(row.system);
   if (needsMap && !context.hasMoved) throw new Error('this build has no listener with routing=moved');
   const spread = spreadTarget(cluster);
   if (row.system === 'sdk' && row.load === 'ycsb-b') {
@@ -516,6 +529,8 @@ async function driveClusterRow(
     case 'spread':
     case 'oneshard':
       return driveResp(context, row, spread);
+    case 'evicting':
+      return driveFullCache(context, row, cluster);
     case 'grpc':
       return driveFromGo(context, row, pids, addressesOf(cluster.grpcPorts), beforeMeasuring);
     case 'grpcjs':

@@ -121,7 +121,9 @@ const TURNS: readonly Parts[] = [
   },
   {
     'long-sim': [longTests('sim')],
-    'bench-guard': ['npm run bench -- guard --base $GUARD_BASE --only spread,writes,reads,sdk.ycsb-b.64x1'],
+    'bench-guard': [
+      'npm run bench -- guard --base $GUARD_BASE --only spread,evicting,writes,reads,sdk.ycsb-b.64x1',
+    ],
     'bench-fill': ['npm run bench -- fill --only counts'],
     'bench-split': ['npm run bench -- split'],
     'bench-requests': [

@@ -7,12 +7,15 @@ import { measurePrograms, selectPrograms, startServer } from '../programs/measur
 import { QUORATE_SETUPS } from '../results/program-figures.js';
 import { rotate, ROWS, selectRows, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
+import { FULL_CACHE_FLAGS } from '../systems/full-cache.js';
 import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 import { measureCluster, measureClusterRow, measureRow } from '../turns.js';
 import { buildCommit } from '../guard/base-build.js';
 import { describeVerdicts, exitCodeOf, checkRow } from '../guard/verdict.js';
 
-const DEFAULT_ROWS = 'spread,writes,reads,sdk.ycsb-b.64x1';
+const DEFAULT_ROWS = 'spread,evicting,writes,reads,sdk.ycsb-b.64x1';
+/** Each of these turns gets its own pair of clusters. */
+const FLAGS_OF_TURN = { cluster: [], evicting: FULL_CACHE_FLAGS };
 const OPTIONS = {
   base: { type: 'string', default: 'HEAD~1' },
   'base-program': { type: 'string' },
@@ -30,8 +33,9 @@ const OPTIONS = {
 export const HELP = `npm run bench -- guard [options]
 
 Builds another commit (the base), and measures it and this checkout alternately: first plain commands and YCSB's
-workload B on three nodes, and then Quorate's rows of the programs suite. Each build is measured with its own SDK. For
-every row, the median per-round ratio must be within both limits. This takes about 30 minutes.
+workload B on three nodes, then writes to a full cache that evicts, and then Quorate's rows of the programs suite. Each
+build is measured with its own SDK. For every row, the median per-round ratio must be within both limits. This takes
+about 35 minutes.
 
   --base COMMIT         the commit to compare with (default ${OPTIONS.base.default})
   --base-program FILE   compare with a prebuilt quorate.js instead of a commit
@@ -64,7 +68,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     warmSeconds: numberOption('warm-seconds', values['warm-seconds'], 0, 600),
   };
   const selection = selectRows(
-    ROWS.filter((row) => row.turn === 'cluster'),
+    ROWS.filter((row) => row.turn in FLAGS_OF_TURN),
     (values.only ?? DEFAULT_ROWS).split(','),
   );
   if (!selection.ok) throw new UsageError(selection.problem);
@@ -78,20 +82,22 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   const baseProgram = given === undefined ? await buildCommit(defaults, values.base) : path.resolve(given);
   const ours = { name: 'this checkout', program: defaults.program, results: new Results() };
   const base = { name: 'the base', program: baseProgram, results: new Results() };
-  if (rows.length > 0) {
+  for (const [turn, flags] of Object.entries(FLAGS_OF_TURN)) {
+    const turnRows = rows.filter((row) => row.turn === turn);
+    if (turnRows.length === 0) continue;
     const context = { ...defaults, options };
-    await withCluster({ ...context, program: baseProgram }, (baseCluster) =>
+    const measureBeside = (baseCluster: RunningQuorate): Promise<void> =>
       withCluster(
         context,
         (cluster) =>
-          measureInTurns(context, rows, [
+          measureInTurns(context, turnRows, [
             { ...base, cluster: baseCluster },
             { ...ours, cluster },
           ]),
         undefined,
-        values.flags?.split(' '),
-      ),
-    );
+        [...flags, ...(values.flags?.split(' ') ?? [])],
+      );
+    await withCluster({ ...context, program: baseProgram }, measureBeside, undefined, flags);
   }
   const ids = rows.map(({ id }) => id);
   for (const setup of setups) {
