@@ -207,7 +207,8 @@ export function isOutcome(reason: ErrorReason): boolean {
 /** Whether the operation can be sent again after this error. A write can only after a definite rejection. */
 export function mayRepeat(operation: ClientOperation, reason: ErrorReason): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
-  if (retry === 'never' || reason === 'PREFIX_FULL') return false;
+  // The leader has already waited for whatever could bring memory. Retries would only hold up the calls behind this one.
+  if (retry === 'never' || reason === 'PREFIX_FULL' || reason === 'OUT_OF_MEMORY') return false;
   if (operation.isOptional === true && (isLackOfMemory(reason) || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite;
 }

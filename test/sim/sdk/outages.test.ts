@@ -65,6 +65,27 @@ test(
 );
 
 test(
+  'E465 a write to a full cluster fails at once, and the calls behind it run',
+  playing(
+    async (cache, world) => {
+      world.set('memory.maxItems', '4');
+      await world.sleep(7000);
+      const replies = world.ask(...Array.from({ length: 10 }, (_, i) => ['SET', `k${i}`, 'old']));
+      expect(replies.at(-1)).toContain('OOM');
+      const calls = Promise.allSettled([cache.set('a', '1'), cache.get('a'), cache.set('k0', 'new')]);
+      expect(await world.timeOf(calls)).toBeLessThan(500);
+      expect(await calls).toMatchObject([
+        { reason: { code: 'OUT_OF_MEMORY' } },
+        { status: 'fulfilled' },
+        { status: 'fulfilled' },
+      ]);
+      expect(await cache.call('GET', 'k0')).toBe('new');
+    },
+    { shards: 1, nodes: 1 },
+  ),
+);
+
+test(
   'a short deadline, full memory or the loss of a leader does not open a breaker',
   playing(async (cache, world) => {
     cache.on('unavailable', () => events.push('unavailable'));
@@ -81,7 +102,7 @@ test(
         keys.map((key) => [key, '1']),
         { deadline: '8s' },
       ),
-    ).rejects.toThrow('retrying after OUT_OF_MEMORY');
+    ).rejects.toMatchObject({ code: 'OUT_OF_MEMORY' });
     expect(events).toEqual([]);
 
     // The call doesn't wait for free memory just to store a loader's value.
