@@ -6,19 +6,13 @@ import {
   areSameWorkLimits,
   ByteWriter,
   DEFAULT_WORK_LIMITS,
-  coversKeys,
   encodeUtf8,
-  SLOT_COUNT,
-  hasSlot,
   hasSlots,
   NO_SLOTS,
-  slotCountOf,
   type Counter,
   type GroupId,
-  type KeyPlacement,
   type MetricsRegistry,
   type MonoMs,
-  type SlotRange,
 } from '../base/index.js';
 import type { ShardSettings } from '../coordinator/index.js';
 import { NO_REPLY, type Replica } from '../group/index.js';
@@ -32,13 +26,7 @@ import {
   type RuleOptions,
   type ShardRules,
 } from '../kv/index.js';
-import {
-  placementsOf,
-  openSlotMigration,
-  shardWithId,
-  type MetaState,
-  type MetaShard,
-} from '../meta/index.js';
+import { type MetaState, type MetaShard } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
 import {
   clusterSettingsOf,
@@ -54,8 +42,6 @@ import type { ClusterView } from '../membership/index.js';
 const RETRY_MS = 2000;
 /** A prefix counts as full for this long after it rejected a write. */
 const FULL_MS = 60_000;
-/** Matches a prefix that contains a complete hash tag. All keys with such a prefix are in one slot. */
-const HASH_TAG = /^[^{]*\{[^}]+\}/;
 
 /** Proposes a command in a log entry of its own. */
 function submitAlone(replica: Replica, encode: (w: ByteWriter) => void): void {
@@ -160,12 +146,13 @@ export class PrefixRules {
     );
   }
 
-  private reportOf(rule: PrefixRule, { group, machine }: Replica): RuleReport | null {
-    const wanted = this.optionsOf(rule, group);
+  private reportOf(rule: PrefixRule, { machine }: Replica): RuleReport | null {
+    const wanted = ruleOptionsOf(rule);
     const applied = machine.memory?.rules.withPrefix(wanted.prefix) ?? null;
     if (applied === null) return null;
-    const { bytes, bytesInMemory, coldBytes, items, coldItems, isScanning } = applied.usage;
-    const limitBytes = wanted.bytesMax + wanted.diskBytesMax;
+    const { bytes, orphanedBytes, bytesInMemory, coldBytes, items, coldItems, isScanning } = applied.usage;
+    const limitBytes = applied.bytesMax + applied.diskBytesMax;
+    const ownBytes = Math.max(0, (applied.bytesMax === 0 ? coldBytes : bytes) - orphanedBytes);
     return {
       ...rule,
       usedBytes: bytesInMemory,
@@ -176,18 +163,17 @@ export class PrefixRules {
       coldKeys: coldItems,
       appliedShards: hasOptions(applied, wanted) && !isScanning ? 1 : 0,
       fullShards: this.polledAtMs - (this.rejectedAtMs.get(applied) ?? -Infinity) < FULL_MS ? 1 : 0,
-      fullestShardRatio: limitBytes === 0 ? 0 : (wanted.bytesMax === 0 ? coldBytes : bytes) / limitBytes,
+      fullestShardRatio: limitBytes === 0 ? 0 : ownBytes / limitBytes,
     };
   }
 
   /** Proposes the cluster's rules if the shard's rules are older and differ. */
   private propose(replica: Replica, applied: ShardRules, nowMs: MonoMs): void {
     const { mapVersion } = this.deps.view.state;
-    const { group } = replica;
     if (applied.version >= mapVersion) return;
     const next = this.compareAtMs.get(replica);
     if (next?.version === applied.version && nowMs < next.atMs) return;
-    const rules = this.rules.map((rule) => this.optionsOf(rule, group));
+    const rules = this.rules.map(ruleOptionsOf);
     const isEqual =
       rules.length === applied.list.length &&
       rules.every((wanted) => hasOptions(applied.withPrefix(wanted.prefix), wanted));
@@ -195,68 +181,19 @@ export class PrefixRules {
     if (isEqual) return;
     submitAlone(replica, (w) => encodeSetRules(w, { version: mapVersion, rules }));
   }
-
-  private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
-    const { state } = this.deps.view;
-    return ruleOptionsOf(state, rule, shardWithId(state, group) ?? { id: group, ...NO_SLOTS });
-  }
 }
 
-/** The rule with one shard's share of its limits. */
-export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSlots): Required<RuleOptions> {
+function ruleOptionsOf(rule: PrefixRule): Required<RuleOptions> {
   const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver, ordered } = rule;
-  const share = HASH_TAG.test(pattern) ? 1 : shareOfRule(state, pattern.slice(0, -1), shard);
-  const partOf = (bytes: number | null): number =>
-    bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
   return {
     prefix: encodeUtf8(pattern.slice(0, -1)),
-    bytesMax: partOf(maxMemoryBytes),
-    diskBytesMax: partOf(maxDiskBytes),
+    bytesMax: maxMemoryBytes ?? 0,
+    diskBytesMax: maxDiskBytes ?? 0,
     ttlMs: ttlMs ?? 0,
     eviction: evict ?? 'inherited',
     redeliver,
     ordered,
   };
-}
-
-type ShardSlots = SlotRange & { readonly id: GroupId };
-
-/**
- * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. A placement keeps all
- * keys of a prefix or a database in one shard. If the rule's prefix or any database is placed in this shard, all of the
- * rule's keys may be here, so the shard gets the full limit. Narrower placements, such as one for each of a library's
- * queues, divide a second limit among their shards.
- *
- * During a slot migration, both shards may hold keys that they don't own. Those keys
- * count toward a rule's usage too. So until the slot migration finishes, the source shard keeps its share, and the
- * target shard gets the source's share in addition to its own.
- */
-function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): number {
-  const open = openSlotMigration(state)?.slotMigration;
-  const slotMigration = open?.phase === 'waiting' || open?.phase === 'over' ? undefined : open;
-  const ranges: SlotRange[] = [shard];
-  if (shard.id === slotMigration?.source || shard.id === slotMigration?.target)
-    ranges.push(slotMigration.slots);
-  if (shard.id === slotMigration?.target) ranges.push(shardWithId(state, slotMigration.source) ?? NO_SLOTS);
-  const joined = ranges.filter(hasSlots);
-  if (joined.length === 0) return 0;
-  const slots = {
-    firstSlot: Math.min(...joined.map(({ firstSlot }) => firstSlot)),
-    lastSlot: Math.max(...joined.map(({ lastSlot }) => lastSlot)),
-  };
-  const placed = placementsOf(state).list.filter(({ slot }) => hasSlot(slots, slot));
-  if (placed.some((placement) => placement.database !== undefined || coversKeys(placement, { prefix })))
-    return 1;
-  const inside = placementsOf(state).list.filter((placement) => coversKeys({ prefix }, placement));
-  const insideHere = inside.filter(({ slot }) => hasSlot(slots, slot));
-  const share = Math.min(1, slotCountOf(slots) / SLOT_COUNT + insideHere.length / (inside.length || 1));
-  if (slotMigration === undefined || slotMigration.placements === null) return share;
-  // Once a placement change has committed, the previous placements are unknown. Any shard may still hold the prefix's
-  // keys, so every shard gets the full limit.
-  const isComing = (placement: KeyPlacement): boolean =>
-    hasSlot(slots, placement.slot) &&
-    (prefix.startsWith(placement.prefix) || placement.prefix.startsWith(prefix));
-  return slotMigration.isCommitted || slotMigration.placements.list.some(isComing) ? 1 : share;
 }
 
 /**
@@ -267,7 +204,7 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
 export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
   const { mapVersion: version, clusterVersion } = state;
   const { readOnly, workLimits } = clusterSettingsOf(state);
-  const rules = rulesOf(state.settings).map((rule) => ruleOptionsOf(state, rule, shard));
+  const rules = rulesOf(state.settings).map(ruleOptionsOf);
   const mode = { isOn: readOnly !== null, writer: readOnly?.writer ?? 0 };
   const commands: Uint8Array[] = [];
   const add = (encode: (w: ByteWriter) => void): void => {
@@ -289,7 +226,7 @@ function hasOptions(
 ): boolean {
   return (
     rule?.options.bytesMax === bytesMax &&
-    rule.diskBytesMax === diskBytesMax &&
+    (rule.options.diskBytesMax ?? 0) === diskBytesMax &&
     rule.options.ttlMs === ttlMs &&
     rule.options.eviction === eviction &&
     (rule.options.redeliver ?? false) === redeliver &&

@@ -228,6 +228,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
     for (let rule = longest; rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, hash)) continue;
       rule.usage.add(database, chargeOfItem(found), 1);
+      if (state.isOrphaned(database, found)) rule.usage.addOrphaned(database, chargeOfItem(found));
       if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
       else rule.usage.chargesIn(database).add(lifetimeOf(found), chargeOfItem(found));
     }

@@ -42,6 +42,7 @@ import {
 } from '../../protocol/index.js';
 import {
   chargeLimit,
+  chargeOfItem,
   Forest,
   HashWalk,
   Item,
@@ -318,6 +319,7 @@ function putOrphan(state: ShardState, exists: boolean): void {
   incoming.isCold = false;
   if (!rules.isEmpty) {
     const { expiryMs } = incoming;
+    rules.addOrphaned(database, incoming, chargeOfItem(incoming) - (exists ? chargeOfItem(present) : 0));
     rules.areLimitsSuspended = true;
     rules.beforePut(state, incoming, null);
     rules.areLimitsSuspended = false;
@@ -338,6 +340,7 @@ function removeOrphan(state: ShardState, item: Item): void {
   const { orphans } = state.slotMigration;
   if (orphans.keysIn(database) > 0) orphans.count(database, item.version, -1);
   state.rules.count(state, item, -1);
+  state.rules.addOrphaned(database, item, -chargeOfItem(item));
   state.work.shortenSlice(stepsForRemoval(item));
   state.table.remove(item);
 }
@@ -359,6 +362,7 @@ function dropSomeOrphans(state: ShardState): void {
   }
   slotMigration.areOrphansUncounted = false;
   slotMigration.restartDropping();
+  if (!slotMigration.mayHaveOrphans) state.rules.clearOrphaned();
 }
 
 /** Returns true when the database has no more orphaned keys. */

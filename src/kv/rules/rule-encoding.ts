@@ -27,7 +27,7 @@ const TTL_MS_MAX = 2 ** 42;
 
 export interface RuleOptions {
   readonly prefix: Uint8Array;
-  /** How many bytes of this shard's memory budget the prefix's items may use. 0 means no limit. */
+  /** How much memory the prefix's items may use in all shards together. 0 means no limit. */
   readonly bytesMax: number;
   /** The limit for the prefix's items on disk. If 0 or absent, the rule has no cold tier of its own. */
   readonly diskBytesMax?: number;

@@ -3,7 +3,7 @@
  * are counted by a scan in hash order, whose progress is tracked here too. All of this is replicated state. It is
  * tracked per database, so that a database can be flushed or swapped in constant time.
  *
- *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo
+ *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo | u64 orphanedBytes
  *
  * Invariant: `bytes` and `items` count the prefix's items, expired or not, whose hashes are below `countedTo`.
  * `coldBytes` and `coldItems` count the subset that is on disk, and `charges` the rest. Those are recomputed from a
@@ -22,6 +22,7 @@ class DatabaseUsage {
   coldBytes = 0;
   coldItems = 0;
   charges = new LifetimeCharges();
+  orphanedBytes = 0;
   countedTo = 0;
   /**
    * Items with lower hashes have had the rule's TTL applied. This value is at most `countedTo`, and is reset to 0 when
@@ -36,6 +37,11 @@ export class RuleUsage {
   items = 0;
   coldBytes = 0;
   coldItems = 0;
+  /**
+   * The part of `bytes` in keys that a slot migration is copying to this shard, or has left behind in it. The former
+   * are counted, and the latter estimated (`disown`).
+   */
+  orphanedBytes = 0;
   /** Whether some existing keys have not been scanned yet. */
   isScanning = true;
   private readonly databases = Array.from({ length: DATABASE_COUNT }, () => new DatabaseUsage());
@@ -59,6 +65,26 @@ export class RuleUsage {
     usage.coldItems += items;
     this.coldBytes += bytes;
     this.coldItems += items;
+  }
+
+  /** Records that orphaned keys, which `add` counts too, have been stored or removed. */
+  addOrphaned(database: number, bytes: number): void {
+    const usage = this.of(database);
+    // More may be removed than was estimated.
+    const added = Math.max(bytes, -usage.orphanedBytes);
+    usage.orphanedBytes += added;
+    this.orphanedBytes += added;
+  }
+
+  /** Takes this fraction of the shard's own keys to be orphaned from now on. */
+  disown(ratio: number): void {
+    this.databases.forEach(({ bytes, orphanedBytes }, database) =>
+      this.addOrphaned(database, Math.floor((bytes - orphanedBytes) * ratio)),
+    );
+  }
+
+  clearOrphaned(): void {
+    for (let database = 0; database < DATABASE_COUNT; database++) this.addOrphaned(database, -Infinity);
   }
 
   /** The charges of the database's counted items that are in memory. */
@@ -95,6 +121,7 @@ export class RuleUsage {
     const { bytes, items, coldBytes, coldItems } = this.of(database);
     this.add(database, -bytes, -items);
     this.addCold(database, -coldBytes, -coldItems);
+    this.addOrphaned(database, -Infinity);
     this.of(database).charges = new LifetimeCharges();
     this.advance(database, END_OF_HASHES);
   }
@@ -105,6 +132,7 @@ export class RuleUsage {
     return () => {
       this.add(database, saved.bytes, saved.items);
       this.addCold(database, saved.coldBytes, saved.coldItems);
+      this.addOrphaned(database, saved.orphanedBytes);
       Object.assign(this.of(database), saved);
       this.advance(database, 0);
     };
@@ -115,8 +143,8 @@ export class RuleUsage {
   }
 
   encode(w: ByteWriter): void {
-    for (const { bytes, items, countedTo, scannedTo } of this.databases) {
-      for (const number of [bytes, items, countedTo, scannedTo]) w.u64(number);
+    for (const { bytes, items, countedTo, scannedTo, orphanedBytes } of this.databases) {
+      for (const number of [bytes, items, countedTo, scannedTo, orphanedBytes]) w.u64(number);
     }
   }
 
@@ -126,6 +154,7 @@ export class RuleUsage {
       this.add(database, reader.u64(), reader.u64());
       this.of(database).countedTo = reader.u64();
       this.advance(database, reader.u64());
+      this.addOrphaned(database, reader.u64());
     }
   }
 

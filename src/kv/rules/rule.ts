@@ -2,10 +2,12 @@
  * A rule sets options, such as a TTL or a memory limit, for the keys with a given prefix. `Rule` is an active rule in a
  * shard: its options, the options that it inherits from rules with shorter prefixes, and its usage.
  */
+import type { Ownership } from '../../base/index.js';
 import { POLICY_PARTS, type EvictionScope } from '../../store/index.js';
 import { OrderedIndex } from './ordered-index.js';
 import type { RuleEviction, RuleOptions } from './rule-encoding.js';
 import { RuleEvictor } from './rule-evictor.js';
+import { partOfLimit, shareOfRule } from './rule-share.js';
 import { RuleUsage } from './rule-usage.js';
 
 /**
@@ -34,14 +36,21 @@ export class Rule {
    * confirms their delivery.
    */
   readonly redelivers: boolean;
-  /** The rule's own limit for its cold items (items on disk), or 0 if there is none. */
+  /** The fraction of the rule's limits that this shard has. */
+  readonly share: number;
+  /** This shard's part of the rule's own memory limit, or 0 if there is none. */
+  readonly bytesMax: number;
+  /** The same for the limit on cold items (items on disk). */
   readonly diskBytesMax: number;
   /** Whether this rule or a parent allows keys to move to disk (docs/decisions/0059-cold-tier.md). */
   readonly hasTier: boolean;
+  /** `ceilingBytes` without orphaned keys. */
+  private readonly ownCeilingBytes: number;
   /**
-   * A write is rejected if it would raise the combined memory and disk usage above this value. Infinity means no limit.
+   * The memory from which on keys move to disk. While a slot migration copies keys here, it includes their share, or
+   * they would all arrive on disk.
    */
-  readonly ceilingBytes: number;
+  private readonly tierBytesMax: number;
   /**
    * Chooses which in-memory items to evict or move to disk. Null if the rule has no memory limit, or neither evicts nor
    * has a disk limit. Not part of the replicated state.
@@ -60,8 +69,14 @@ export class Rule {
     readonly parent: Rule | null,
     /** The rule with the same prefix that this one replaces. */
     former: Rule | null,
+    ownership: Ownership,
   ) {
-    const { bytesMax, diskBytesMax = 0, ttlMs, eviction } = options;
+    const { prefix, ttlMs, eviction } = options;
+    const share = (this.share = shareOfRule(prefix, ownership));
+    const bytesMax = (this.bytesMax = partOfLimit(options.bytesMax, share));
+    const diskBytesMax = partOfLimit(options.diskBytesMax ?? 0, share);
+    const nextShare = ownership.next === null ? share : shareOfRule(prefix, ownership.next);
+    this.tierBytesMax = partOfLimit(options.bytesMax, Math.max(share, nextShare));
     this.usage = former?.usage ?? new RuleUsage();
     this.index = options.ordered ? (former?.index ?? new OrderedIndex(options.prefix)) : null;
     this.ttlMs = Math.min(ttlMs || Infinity, parent?.ttlMs ?? Infinity);
@@ -72,7 +87,7 @@ export class Rule {
     this.redelivers = options.redeliver === true || parent?.redelivers === true;
     this.diskBytesMax = diskBytesMax;
     this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
-    this.ceilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);
+    this.ownCeilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);
     if (this.evicts) this.coldEvictor = new RuleEvictor('oldest', this.usage);
     if (bytesMax === 0 || (!this.evicts && diskBytesMax === 0)) return;
     const policy = this.evicts && this.eviction !== 'lfu' ? 'lru' : 'lfu';
@@ -80,19 +95,28 @@ export class Rule {
     this.evictor.searchAgain();
   }
 
+  /**
+   * A write is rejected if it would raise the combined memory and disk usage above this value. Infinity means no limit.
+   * Orphaned keys count against their owner's share, so they raise it.
+   */
+  get ceilingBytes(): number {
+    return this.ownCeilingBytes + this.usage.orphanedBytes;
+  }
+
   /** How many bytes of items in memory the rule has to evict or move to disk. */
   get excessBytes(): number {
     const { usage } = this;
     if (this.evictor === null) return 0;
-    return Math.max(0, (this.diskBytesMax > 0 ? usage.bytesInMemory : usage.bytes) - this.options.bytesMax);
+    if (this.diskBytesMax > 0) return Math.max(0, usage.bytesInMemory - this.tierBytesMax);
+    return Math.max(0, usage.bytes - usage.orphanedBytes - this.bytesMax);
   }
 
   /** How many bytes of cold items the rule has to evict. */
   get coldExcessBytes(): number {
-    const { coldBytes } = this.usage;
+    const { coldBytes, orphanedBytes } = this.usage;
     if (!this.evicts || coldBytes === 0) return 0;
     if (this.diskBytesMax === 0) return Math.min(coldBytes, this.excessBytes);
-    return Math.max(0, coldBytes - this.diskBytesMax);
+    return Math.max(0, coldBytes - orphanedBytes - this.diskBytesMax);
   }
 
   /**
@@ -100,16 +124,16 @@ export class Rule {
    * exceeded by one key.
    */
   get hasDiskRoom(): boolean {
-    const { diskBytesMax, parent } = this;
-    if (diskBytesMax > 0 && this.usage.coldBytes >= this.ceilingOf(diskBytesMax)) return false;
+    const { diskBytesMax, parent, usage } = this;
+    if (diskBytesMax > 0 && usage.coldBytes - usage.orphanedBytes >= this.ceilingOf(diskBytesMax))
+      return false;
     return parent?.hasTier === true ? parent.hasDiskRoom : diskBytesMax > 0;
   }
 
   /** Whether this many additional bytes may stay in memory until the leader has moved other items to disk. */
   hasMemoryFor(bytes: number): boolean {
-    const { bytesMax } = this.options;
-    const isBounded = this.diskBytesMax > 0 && bytesMax > 0;
-    if (isBounded && this.usage.bytesInMemory + bytes > withOverdraft(bytesMax)) return false;
+    const isBounded = this.diskBytesMax > 0 && this.tierBytesMax > 0;
+    if (isBounded && this.usage.bytesInMemory + bytes > withOverdraft(this.tierBytesMax)) return false;
     return this.parent?.hasMemoryFor(bytes) ?? true;
   }
 

@@ -6,7 +6,13 @@
  * An item is in one of two tiers: in memory, or on disk (the *cold* tier). To *demote* an item is to move it to disk.
  * An item's *charge* is the number of bytes that it counts for against the limits.
  */
-import { ByteWriter, type ByteReader } from '../../base/index.js';
+import {
+  ALL_SLOTS,
+  ByteWriter,
+  initialOwnership,
+  type ByteReader,
+  type Ownership,
+} from '../../base/index.js';
 import { PREFIX_FULL } from '../../protocol/index.js';
 import {
   chargeOfItem,
@@ -66,12 +72,17 @@ export class ShardRules {
   private readonly present = new Item();
 
   /** Each new rule inherits the usage and index of the rule in `former` that has the same prefix, if there is one. */
-  constructor(list: RuleList, former: ShardRules | null = null) {
+  constructor(list: RuleList, ownership: Ownership, former: ShardRules | null = null) {
     this.version = list.version;
     for (const options of list.rules) {
       const { prefix } = options;
       this.list.push(
-        new Rule(options, this.match(prefix, 0, prefix.length), former?.withPrefix(prefix) ?? null),
+        new Rule(
+          options,
+          this.match(prefix, 0, prefix.length),
+          former?.withPrefix(prefix) ?? null,
+          ownership,
+        ),
       );
     }
     this.indexes = this.list.flatMap(({ index }) => index ?? []);
@@ -87,11 +98,44 @@ export class ShardRules {
   }
 
   /** Reads what `encode` wrote. */
-  static load(reader: ByteReader): ShardRules {
-    const rules = new ShardRules(readRuleList(reader));
+  static load(reader: ByteReader, ownership: Ownership): ShardRules {
+    const rules = new ShardRules(readRuleList(reader), ownership);
     for (const { usage } of rules.list) usage.load(reader);
     for (const index of rules.indexes) index.load(reader);
     return rules;
+  }
+
+  /** The same rules and usage, with the shares that belong to this ownership. */
+  withOwnership(ownership: Ownership): ShardRules {
+    if (this.isEmpty) return this;
+    return new ShardRules(
+      { version: this.version, rules: this.list.map(({ options }) => options) },
+      ownership,
+      this,
+    );
+  }
+
+  /**
+   * Call after `withOwnership`, with the rules before it. A shard that has lost keys doesn't know how many bytes of each
+   * prefix they have. It takes each prefix to be as full as before, until the keys have been dropped.
+   */
+  onKeysMoved(former: ShardRules, gainsKeys: boolean): void {
+    this.list.forEach(({ usage, share }, i) => {
+      const formerShare = (former.list[i] as Rule).share;
+      if (gainsKeys) usage.clearOrphaned();
+      if (share < formerShare) usage.disown(1 - share / formerShare);
+    });
+  }
+
+  /** Call when the shard has no orphaned keys. */
+  clearOrphaned(): void {
+    for (const { usage } of this.list) usage.clearOrphaned();
+  }
+
+  /** Records that an orphaned key grows or shrinks by this many bytes. */
+  addOrphaned(database: number, item: StoredItem, bytes: number): void {
+    for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent)
+      if (rule.usage.isCounted(database, item.hash)) rule.usage.addOrphaned(database, bytes);
   }
 
   encode(w: ByteWriter): void {
@@ -107,6 +151,7 @@ export class ShardRules {
     for (const { usage } of this.list) {
       digest.integer(usage.bytes);
       if (usage.coldBytes !== 0) digest.integer(usage.coldBytes);
+      if (usage.orphanedBytes !== 0) digest.integer(usage.orphanedBytes);
     }
     for (const { charge } of this.indexes) digest.integer(charge);
   }
@@ -329,7 +374,7 @@ export class ShardRules {
   }
 }
 
-export const NO_RULES = new ShardRules({ version: 0, rules: [] });
+export const NO_RULES = new ShardRules({ version: 0, rules: [] }, initialOwnership(ALL_SLOTS));
 
 export function hasPrefixOf(rule: Rule, item: StoredItem): boolean {
   return comparePrefix(rule.options.prefix, item.keyBytes, item.keyStart, item.keyEnd) === 0;

@@ -335,7 +335,7 @@ export class ShardState {
 
   /** The new rules inherit the usage of existing rules with the same prefixes. */
   replaceRules(list: RuleList): void {
-    const rules = new ShardRules(list, this.rules);
+    const rules = new ShardRules(list, this.ownership, this.rules);
     this.rules.releaseIndexes(rules);
     this.setRules(rules);
   }
@@ -430,6 +430,10 @@ export class ShardState {
     if (slotMigration.isSealed || !areSameOwnedKeys(former, ownership)) slotMigration.advanceRoutingEpoch();
     this.ownership = ownership;
     slotMigration.endAttempt(resumes(ownership, former));
+    const { rules } = this;
+    this.rules = rules.withOwnership(ownership);
+    this.rules.onKeysMoved(rules, gainsKeys);
+    if (!slotMigration.mayHaveOrphans) this.rules.clearOrphaned();
     this.dropSender();
     // A marker sees only this shard's changes, so it must not outlast its key's stay here.
     for (const marker of this.watches.all())

@@ -316,6 +316,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       rejectIf(reader.remaining !== 0, 'the read-only flag has the wrong length');
     } else if (kind === CHUNK_OWNERSHIP) {
       this.state.ownership = readOwnership(reader);
+      this.state.rules = this.state.rules.withOwnership(this.state.ownership);
       this.state.slotMigration.load(reader);
       rejectIf(reader.remaining !== 0, 'the ownership record has the wrong length');
     } else if (kind === CHUNK_HISTORY) {
@@ -412,7 +413,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     expected.sessionsA = reader.u32();
     expected.sessionsB = reader.u32();
     this.expected = expected;
-    if (reader.remaining > 0) state.setRules(ShardRules.load(reader));
+    if (reader.remaining > 0) state.setRules(ShardRules.load(reader, state.ownership));
     rejectIf(reader.remaining !== 0, 'the header has the wrong length');
     this.state = state;
   }

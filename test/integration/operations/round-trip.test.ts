@@ -272,6 +272,10 @@ describe('assess', () => {
     expect((await run(`assess ${url}`)).out).toContain('or raise limits.valueBytesMax');
     expect(await state()).toEqual(before);
     expect(await redis.info('commandstats')).not.toMatch(/cmdstat_(monitor|get|dump|keys|psync):/);
+    await redis.config('SET', 'maxmemory-policy', 'volatile-random');
+    const { concerns, settings } = await assess(url);
+    expect(settings).toMatchObject({ 'eviction.policy': 'volatile-lru' });
+    expect(concerns.map(({ what }) => what).join()).toContain("volatile-random isn't supported");
   });
 
   it('works over TLS with the documented permissions, samples few keys, and says what it was denied', async () => {

@@ -3,7 +3,7 @@
  * longer than its rule allows.
  */
 import { decodeLatin1, EMPTY_BYTES } from '../../../src/base/index.js';
-import { chargeOf, Item } from '../../../src/store/index.js';
+import { chargeOf, Item, LifetimeCharges, lifetimeOf } from '../../../src/store/index.js';
 import { DATABASE_COUNT } from '../../../src/protocol/index.js';
 import type { Kv, Rule } from '../../../src/kv/index.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
@@ -34,9 +34,10 @@ function checkRule(state: ShardState, { options, usage, index }: Rule): void {
   const name = `the rule ${Buffer.from(prefix).toString()}*`;
   const item = new Item();
   let [bytes, items, coldBytes, coldItems] = [0, 0, 0, 0];
-  let indexCharge = 0;
+  let [indexCharge, orphanedBytes] = [0, 0];
   for (let database = 0; database < DATABASE_COUNT; database++) {
     const indexedKeys: string[] = [];
+    const charges = new LifetimeCharges();
     const visit = (): void => {
       const { keyBytes, keyStart, keyEnd } = item;
       if (!prefix.every((byte, i) => keyStart + i < keyEnd && keyBytes[keyStart + i] === byte)) return;
@@ -49,6 +50,8 @@ function checkRule(state: ShardState, { options, usage, index }: Rule): void {
       bytes += charge;
       items++;
       if (item.isCold) [coldBytes, coldItems] = [coldBytes + charge, coldItems + 1];
+      else charges.add(lifetimeOf(item), charge);
+      if (state.isOrphaned(database, item)) orphanedBytes += charge;
       // Keys that are being migrated get their expiry afterward.
       if (!state.mayChange(database, item)) return;
       if (!usage.isScanning && ttlMs > 0 && (item.expiryMs || Infinity) > timestampMs + ttlMs)
@@ -59,6 +62,8 @@ function checkRule(state: ShardState, { options, usage, index }: Rule): void {
       do cursor = items?.sweep(cursor, item, visit) ?? 0;
       while (cursor !== 0);
     }
+    if (JSON.stringify(charges) !== JSON.stringify(usage.chargesIn(database)))
+      throw new RuleViolation(`${name} has the wrong charges by lifetime in database ${database}`);
     const listed = [...(index?.keysIn(database, { start: prefix, end: EMPTY_BYTES }, false) ?? [])];
     indexedKeys.sort();
     if (listed.length !== indexedKeys.length || listed.some((key, i) => decodeLatin1(key) !== indexedKeys[i]))
@@ -66,6 +71,9 @@ function checkRule(state: ShardState, { options, usage, index }: Rule): void {
   }
   if (index !== null && index.charge !== indexCharge)
     throw new RuleViolation(`the index of ${name} has ${index.charge} bytes instead of ${indexCharge}`);
+  // The keys that a shard is dropping are only estimated.
+  if (!state.slotMigration.isDropping && orphanedBytes !== usage.orphanedBytes)
+    throw new RuleViolation(`${name} counts ${usage.orphanedBytes} orphaned bytes, and has ${orphanedBytes}`);
   if (coldBytes !== usage.coldBytes || coldItems !== usage.coldItems)
     throw new RuleViolation(
       `${name} counts ${usage.coldItems} cold keys of ${usage.coldBytes} bytes, and has ${coldItems} of ${coldBytes}`,

@@ -649,6 +649,66 @@ test.each([
   expect(target.run(cmd.dbsize())).toBe(0n);
 });
 
+/** Writes 100-byte keys with the prefix `t` until the shard rejects them. Returns how many it took. */
+function fillPrefix(d: KvDriver, countMax = 4000): number {
+  const first = 1e6 + 10_000 * d.log.length;
+  const writes = numbers(first, countMax).map((name) => cmd.set(`t${name}`, 'v'.repeat(83 - name.length)));
+  return d.apply(...writes).filter((reply) => reply === 'OK').length;
+}
+
+test.each([
+  ['split', false],
+  ['merge', true],
+])('E475 a prefix stays within its limit at each step of a %s, whatever is written', (_, isMerge) => {
+  const pair = new Pair(isMerge);
+  for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
+  const fillBoth = (): number => fillPrefix(pair.source) + fillPrefix(pair.target);
+  expect(fillBoth()).toBe(3000);
+  const steps = [
+    () => pair.begin(),
+    () => pair.copy(20_000),
+    () => pair.abort(),
+    () => pair.begin().catchUp(),
+    () => pair.seal().prepare().commit(),
+    () => pair.source.run(encode(encodeDropOrphans)),
+  ];
+  let added = 0;
+  for (const step of steps) {
+    step();
+    added += fillBoth();
+    pair.checkReplicas();
+  }
+  pair.clean();
+  // A split doesn't divide the keys evenly, and the emptier shard may fill its half.
+  expect(added + fillBoth()).toBeLessThanOrEqual(isMerge ? 0 : 60);
+  expect(pair.both.map((d) => d.kv.rules.list[0]?.usage.orphanedBytes)).toEqual([0, 0]);
+});
+
+test.each([
+  ['split', false],
+  ['merge', true],
+])('E475 orphaned keys cause no rejections or evictions under a limit during a %s', (_, isMerge) => {
+  const pair = new Pair(isMerge);
+  for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
+  for (const d of pair.both) fillPrefix(d, 2400);
+  const roomOf = ({ kv }: KvDriver): number =>
+    Math.max(...kv.rules.list.map(({ ceilingBytes, usage }) => ceilingBytes - usage.bytes));
+  const room = roomOf(pair.source) + roomOf(pair.target);
+  for (const step of [
+    () => pair.begin().catchUp(),
+    () => pair.seal().prepare().commit(),
+    () => pair.clean(),
+  ]) {
+    step();
+    expect(roomOf(pair.source) + roomOf(pair.target)).toBeGreaterThan(0.9 * room);
+    for (const d of pair.both) {
+      d.run(setRule(d.kv.rules.version + 1, { prefix: toBytes('t'), bytesMax: 300_000, eviction: 'lru' }));
+      expect(d.kv.rules.list[0]?.excessBytes).toBe(0);
+      d.run(setRule(d.kv.rules.version + 1, { prefix: toBytes('t'), bytesMax: 300_000 }));
+    }
+  }
+});
+
 test('a key under a rule keeps its expiry in a shard whose clock is behind', () => {
   const pair = new Pair();
   for (const d of pair.both) d.run(setRule(1, { ttlMs: 1000 }));
