@@ -11,7 +11,7 @@ import { CIPHER, type BackupKey } from './encryption.js';
 import { corrupt, newerVersionError, olderFormatError } from './errors.js';
 
 /** A restore replays log entries, so this number must also change when the meaning of an entry changes. */
-export const MANIFEST_FORMAT = 18;
+export const MANIFEST_FORMAT = 19;
 export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Matches a backup id: a timestamp and a random suffix. The suffix is optional, because older formats had none. */

@@ -137,8 +137,8 @@ test('H6 a flipped bit, a missing file and a manifest of another version are rep
   expect(await rejection()).toMatch(
     /has cluster version 99.*\n.*use the version of quorate that created the backup/,
   );
-  store.files.set(name, encodeManifest({ ...manifest, format: 19 }, crc32));
-  expect(await rejection()).toContain('has format 19, but this build supports format 18');
+  store.files.set(name, encodeManifest({ ...manifest, format: 20 }, crc32));
+  expect(await rejection()).toContain('has format 20, but this build supports format 19');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.

@@ -22,7 +22,7 @@ import { META_BACKUP } from '../../../../src/ports/index.js';
 import { MemoryStore } from '../../../support/memory-store.js';
 
 const SECRET = 'the key of the sample';
-const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v18.json', 'utf8')) as Record<
+const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v19.json', 'utf8')) as Record<
   'plain' | 'encrypted',
   Record<string, string>
 >;
