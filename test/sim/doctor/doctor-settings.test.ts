@@ -165,3 +165,12 @@ test('finding upgrade_unfinished: the last node gets the newer build, and the up
   await world.follow(finding);
   await world.untilGone();
 });
+
+test("CONFIG SET maxmemory is rejected if it is above the node's own limit", async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  for (const machine of world.three) world.restart(machine, { memory: { max: 64 * 2 ** 20, maxItems: 0 } });
+  world.run(5000);
+  const set = (size: string): string => world.ask(['CONFIG', 'SET', 'maxmemory', size]).join();
+  expect(set('65mb')).toContain("argument must be at most 67108864, which is this node's memory.max");
+  expect([set('32mb'), set('64mb'), set('0')].join()).not.toContain('ERR');
+});
