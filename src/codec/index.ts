@@ -11,7 +11,7 @@ export * from './disk/watermark-slot.js';
 export * from './peer/bulk-frame.js';
 export {
   BusFrameWriter,
-  encodeAccessStats,
+  encodeUses,
   encodeAddressRecords,
   encodeLeaving,
   encodeMemoryReport,
@@ -27,3 +27,4 @@ export * from './peer/framing.js';
 export * from './peer/handshake.js';
 export * from './peer/authentication.js';
 export * from './peer/raft-frame.js';
+export type { UsesMessage } from './peer/uses-frame.js';

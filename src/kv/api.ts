@@ -16,6 +16,7 @@ import type {
   ColdTierDeps,
   EvictionPolicy,
   Evictor,
+  UseTable,
   Item,
   ItemRef,
 } from '../store/index.js';
@@ -236,6 +237,10 @@ export interface Kv extends StateMachine, ValueLengths {
    * is counted with every change, and includes items that a transaction or a slot migration holds for the moment.
    */
   evictableBytes(policy?: EvictionPolicy): number;
+  /** The tables in which uses are counted for eviction, by numbers that are the same at every replica. */
+  useTables(): ReadonlyMap<number, UseTable>;
+  /** Counts a read of the key that a client served itself. It may be called at any time. */
+  countRead(key: Uint8Array): void;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
   /**

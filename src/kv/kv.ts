@@ -47,6 +47,7 @@ import {
   POLICY_PARTS,
   type EvictionPolicy,
   type Evictor,
+  type UseTable,
   type Item,
   type ItemRef,
 } from '../store/index.js';
@@ -78,6 +79,7 @@ import { RequestRunner, STORED_BYTES_PER_STEP } from './requests/request-runner.
 import { ResultStreamer } from './result-streamer.js';
 import { encodeRuleCommand, type RuleCommand } from './requests/rule-commands.js';
 import { EvictableItems } from './state/evictable.js';
+import { countUse, fitUseTables, useTablesOf } from './state/key-uses.js';
 import { PendingEvictions } from './rules/rule-evictor.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
@@ -113,8 +115,7 @@ interface RunningEntry {
   at: number;
   /** The keys of the requests before this position have been prefetched. */
   prefetchedTo: number;
-  /** The shard's budget and rules before the entry. */
-  readonly budget: Budget;
+  /** The shard's rules before the entry. */
   readonly rules: ShardRules;
 }
 
@@ -259,7 +260,6 @@ class ShardKv implements Kv, LocalState {
       position: 0,
       at: ENTRY_HEADER_BYTES,
       prefetchedTo: 0,
-      budget: state.budget,
       rules: state.rules,
     };
     state.entryData = data;
@@ -384,12 +384,12 @@ class ShardKv implements Kv, LocalState {
     return last;
   }
 
-  private endEntry({ rules, budget }: RunningEntry): void {
+  private endEntry({ rules }: RunningEntry): void {
     const { state } = this;
     this.entry = state.entryData = null;
     state.prefetcher.release();
     if (state.rules !== rules) this.onRules(rules);
-    if (state.budget !== budget) this.onBudget();
+    fitUseTables(state);
   }
 
   private recordHash(): void {
@@ -485,7 +485,7 @@ class ShardKv implements Kv, LocalState {
     const { databases, evictor, rules, scripts, idleTimes } = this.state;
     return (
       databases.memoryBytes +
-      (evictor?.memoryBytes ?? 0) +
+      (evictor?.uses?.memoryBytes ?? 0) +
       rules.memoryBytes +
       scripts.bytes +
       idleTimes.memoryBytes
@@ -619,12 +619,21 @@ class ShardKv implements Kv, LocalState {
   }
 
   get evictor(): Evictor | null {
-    const { evictor, rules } = this.state;
+    const { evictor, rules, budget } = this.state;
+    if (budget.bytesMax === 0 && budget.itemsMax === 0) return null;
     return evictor !== null && (this.policy !== 'none' || rules.hasItemsToEvict) ? evictor : null;
   }
 
   evictableBytes(policy = this.policy): number {
     return new EvictableItems(this.state, POLICY_PARTS[policy].scope).bytes;
+  }
+
+  useTables(): ReadonlyMap<number, UseTable> {
+    return useTablesOf(this.state);
+  }
+
+  countRead(key: Uint8Array): void {
+    countUse(this.state, this.state.hash(key, 0, key.length) | 0, key, 0, key.length, true);
   }
 
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void {
@@ -661,30 +670,20 @@ class ShardKv implements Kv, LocalState {
   setEviction(policy: EvictionPolicy, seed: number): void {
     this.policy = policy;
     this.evictionSeed = seed;
-    this.state.evictor = null;
-    this.state.countsUses = POLICY_PARTS[policy].order === 'lfu';
-    this.onBudget();
+    const { state } = this;
+    const { scope } = POLICY_PARTS[policy];
+    const order = POLICY_PARTS[policy].order ?? state.rules.evictionOrder;
+    state.countsUses = POLICY_PARTS[policy].order === 'lfu';
+    // There is an evictor even without a budget, so that it knows the hot keys when a limit is set.
+    state.evictor =
+      order === null
+        ? null
+        : createEvictor(order, state.databases.inMemory, seed, new EvictableItems(state, scope));
   }
 
   private onRules(former: ShardRules): void {
     if (this.policy === 'none' && former.evictionOrder !== this.rules.evictionOrder)
       this.setEviction(this.policy, this.evictionSeed);
-  }
-
-  /** Creates or drops the evictor. It takes memory, so it exists only while there is a budget. */
-  private onBudget(): void {
-    const { state } = this;
-    const { scope } = POLICY_PARTS[this.policy];
-    const order = POLICY_PARTS[this.policy].order ?? state.rules.evictionOrder;
-    const { bytesMax, itemsMax } = state.budget;
-    if (order === null || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;
-    else
-      state.evictor ??= createEvictor(
-        order,
-        state.databases.inMemory,
-        this.evictionSeed,
-        new EvictableItems(state, scope),
-      );
   }
 
   figures(): KvStats {

@@ -330,6 +330,7 @@ export class ClusterNode {
       slowLog: resp.statistics,
       isCutOff: () => resp.health.isCutOff() && resp.health.isWorseThanOthers(),
       keyUsage: () => this.monitoring.monitor,
+      countReads: (prefix, keys) => replicas.uses.onNearHits(prefix, keys),
     }));
     const respListeners = settings.resp.map(({ address, routing: mode, auth }) => ({
       address,
@@ -378,6 +379,7 @@ export class ClusterNode {
       dispatcher,
       streams,
       memory,
+      uses: replicas.uses,
       shutdown,
     });
     this.handlers = {

@@ -25,7 +25,8 @@
  *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
  *             | fences (connection-encoding.ts) | epochs (watch-encoding.ts)
  *   counts:   u64 keys for each database | u32 sum of their versions
- *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
+ *   record:   u32 length | u8 `RecordKind` | u8 database | key
+ *             | [u64 version | u64 expiryMs | u8 type | u8 usage (store/eviction/use-rates.ts) | value, or edit…]
  *   marker:   a record whose key is followed by u64 id | u32 owner | u8 isSet (state/key-watches.ts)
  *   offer:    a record whose key is followed by u64 version | u32 digest | u32 digest
  *   edit:     u8 `Edit` | its operands

@@ -25,6 +25,7 @@ import { ShardCheckpoints } from './shard-checkpoints.js';
 import { ShardOwnership } from './shard-ownership.js';
 import { PrefixRules, ShardSwitches, ShardVersions } from './shard-settings.js';
 import { ShardVerifier } from './shard-verify.js';
+import { UseExchange } from './use-exchange.js';
 
 /** A checkpoint is due once a group's newest one is this old, if anything has been applied since. */
 const CHECKPOINT_INTERVAL_MS = 300_000;
@@ -74,6 +75,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     isRestoring: deps.isRestoring,
     proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
   });
+  const uses = new UseExchange(context);
   const loader: ReplicaLoader = new ReplicaLoader({
     ...context,
     memory,
@@ -147,6 +149,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     powerLoss,
     checkpoints,
     memory,
+    uses,
     new ShardVersions(host, view.state.clusterVersion),
     rules,
     new ShardOwnership(context),
@@ -187,6 +190,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     services,
     limits,
     memory,
+    uses,
     loader,
     lifecycle,
     repair,

@@ -8,3 +8,4 @@ export { createFirstReplicas, createLostReplicas } from './recovery.js';
 export { openColdTier, type NodeColdTier } from './replica-loader.js';
 export { successorOf } from './replica-replacement.js';
 export { settingsOfShard } from './shard-settings.js';
+export type { UseExchange } from './use-exchange.js';

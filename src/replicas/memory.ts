@@ -16,7 +16,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../base/index.js';
-import { encodeMemoryReport, encodeAccessStats, type MemoryReport, type MemoryRow } from '../codec/index.js';
+import { encodeMemoryReport, type MemoryReport, type MemoryRow } from '../codec/index.js';
 import {
   evenShareOf,
   hasSpareMemory,
@@ -44,12 +44,6 @@ import type { ClusterView } from '../membership/index.js';
 
 const NO_LIMITS: NodeLimits = { bytesMax: 0, itemsMax: 0 };
 const REPORT_MS = 5000;
-const ACCESS_STATS_MS = 1000;
-/**
- * Once per second, a shard's leader sends its followers the key hashes of items that are being read. This limit on the
- * number of hashes keeps the frame small.
- */
-const ACCESS_STATS_MAX = 512;
 /** Time between the reports of a shard that keeps running short of memory. */
 const PRESSURE_REPORT_MS = 1000;
 const RETRY_MS = 2000;
@@ -105,7 +99,6 @@ export class Memory {
   private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
   /** The replicas that were serving leaders at the last poll. */
   private readonly leaders = new WeakSet<Replica>();
-  private accessStatsAtMs: MonoMs = 0;
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
   /** See `Replica.setPossibleBudget`. */
@@ -249,7 +242,6 @@ export class Memory {
     )
       this.report(nowMs);
     if (this.shares.length > 0 && nowMs - this.limitsSentAtMs >= REPORT_MS) this.sendLimits(nowMs);
-    if (nowMs - this.accessStatsAtMs >= ACCESS_STATS_MS) this.sendAccessStats(nowMs);
     this.allocator.poll(nowMs);
   }
 
@@ -306,30 +298,6 @@ export class Memory {
     this.w.reset();
     encodeSetBudget(this.w, share);
     replica.submitWrite(this.w.buffer, 0, this.w.length, NO_REPLY, 0);
-  }
-
-  private sendAccessStats(nowMs: MonoMs): void {
-    this.accessStatsAtMs = nowMs;
-    for (const replica of this.deps.host.all()) {
-      const evictor = replica.machine.memory?.evictor;
-      if (evictor === null || evictor === undefined || !replica.serves || replica.raft.quiesced) continue;
-      const hashes = evictor.takeAccessStats(ACCESS_STATS_MAX);
-      if (hashes.length === 0) continue;
-      const frame = encodeAccessStats(this.w, replica.group, hashes);
-      const { voters, homes } = replica.configuration;
-      for (const { replica: id, node } of homes) {
-        if (node !== this.deps.nodeId && voters.includes(id)) this.deps.peers.send(node, 'forward', frame);
-      }
-    }
-  }
-
-  /**
-   * Receives statistics from a shard's leader about which items are being read, so that this replica doesn't evict
-   * those items if it becomes the leader.
-   */
-  onAccessStats(group: GroupId, hashes: Uint32Array): void {
-    const replica = this.deps.host.replica(group);
-    if (replica !== null && !replica.serves) replica.machine.memory?.evictor?.onAccessStats(hashes);
   }
 
   // ---- reports ---------------------------------------------------------------------------------------------------

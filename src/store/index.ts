@@ -14,21 +14,15 @@ export {
   SHARD_BYTES_MAX,
   type Budget,
 } from './eviction/budget.js';
-export {
-  createEvictor,
-  type EvictionCandidates,
-  type Evictor,
-  type SweepSource,
-} from './eviction/evictor.js';
-export { FrequencyRanking } from './eviction/frequency-ranking.js';
+export { createEvictor, type EvictionCandidates, type Evictor } from './eviction/evictor.js';
 export {
   POLICY_PARTS,
   type EvictionOrder,
   type EvictionPolicy,
   type EvictionScope,
 } from './eviction/policies.js';
-export type { Ranking } from './eviction/ranking.js';
-export { RecencyRanking } from './eviction/recency-ranking.js';
+export type { SweepSource } from './eviction/ranking.js';
+export { UseTable } from './eviction/use-table.js';
 export { SHARED_ARENAS, type ArenaFigures } from './table/arenas.js';
 export { LargeBuffer, RequestHolds } from './table/large-buffers.js';
 export {

@@ -35,7 +35,7 @@ const FREE_KINDS: readonly unknown[] = [
   ForwardKind.request,
   ForwardKind.response,
   ForwardKind.mapRequest,
-  ForwardKind.accessStats,
+  ForwardKind.uses,
   ForwardKind.bus,
 ];
 const FREE_CALLS = /\/(Hello|Status)$/;

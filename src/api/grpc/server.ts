@@ -60,6 +60,7 @@ export interface CacheServerDeps {
   readonly slowLog: SlowOperationLog;
   readonly changes: WatchesDeps['changes'];
   readonly keyUsage: WatchesDeps['keyUsage'];
+  readonly countReads: WatchesDeps['countReads'];
   readonly scripts: ScriptStore;
   /** The `scripts.enabled` setting. */
   readonly scriptsEnabled: () => boolean;

@@ -52,9 +52,12 @@ const HASHED_BYTES_MAX = 64;
 /** The maximum number of calls that wait for hot keys. */
 const HOT_KEY_QUERIES_MAX = 64;
 const HOT_KEY_PAUSE_MS = 20;
-const HIT_KEYS_MAX = 256;
+const HIT_KEYS_MAX = 1024;
 /** A watch's reports of hits are ignored if they are more frequent than this. */
-const HIT_REPORT_MS_MIN = 5000;
+const HIT_REPORT_MS_MIN = 100;
+/** All reported hits count for eviction. Only this many of a watch in each period count for the lists of hot keys. */
+const HOT_HITS_MAX = 256;
+const HOT_HITS_MS = 15_000;
 
 const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
 const TOO_MANY: Rejection = {
@@ -74,6 +77,8 @@ interface KeyUsage {
 
 export interface WatchesDeps {
   readonly keyUsage: () => KeyUsage;
+  /** Counts reads of these keys for eviction. The keys don't include the prefix. */
+  readonly countReads: (prefix: Uint8Array, keys: readonly Uint8Array[]) => void;
   readonly changes: Pick<KeyChanges, 'listen' | 'want' | 'release'>;
   readonly timers: Timers;
   readonly metrics: MetricsRegistry;
@@ -180,8 +185,9 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     });
   }
 
-  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void {
-    this.deps.keyUsage().onNearHits(prefix, keys.slice(0, HIT_KEYS_MAX));
+  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[], hotCount: number): void {
+    this.deps.countReads(prefix, keys);
+    this.deps.keyUsage().onNearHits(prefix, keys.slice(0, hotCount));
   }
 
   onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void {
@@ -271,7 +277,8 @@ interface WatchCallOwner {
   onStarted(call: WatchCall): void;
   onEnded(call: WatchCall): void;
   listHotKeys(call: WatchCall, prefix: Uint8Array, limit: number): void;
-  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void;
+  /** The first `hotCount` keys also count for the lists of hot keys. */
+  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[], hotCount: number): void;
 }
 
 /**
@@ -297,6 +304,8 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
   private lastToken = 0;
   private responseBytes = 0;
   private reportedAt: MonoMs = -Infinity;
+  private hotHitsSince: MonoMs = -Infinity;
+  private hotHitsLeft = 0;
   private isFull = false;
   private isOver = false;
   readonly correlationId: string;
@@ -370,7 +379,12 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     const nowMs = this.deps.clock.monoMs();
     if (nowMs - this.reportedAt < HIT_REPORT_MS_MIN) return;
     this.reportedAt = nowMs;
-    if (this.guard.charge(bytes.length, nowMs) === null) this.owner.onNearHits(prefix, request.hitKeys);
+    if (this.guard.charge(bytes.length, nowMs) !== null) return;
+    if (nowMs - this.hotHitsSince >= HOT_HITS_MS)
+      [this.hotHitsSince, this.hotHitsLeft] = [nowMs, HOT_HITS_MAX];
+    const keys = request.hitKeys.slice(0, HIT_KEYS_MAX);
+    this.owner.onNearHits(prefix, keys, this.hotHitsLeft);
+    this.hotHitsLeft = Math.max(0, this.hotHitsLeft - keys.length);
   }
 
   onDrain(): void {

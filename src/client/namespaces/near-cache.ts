@@ -41,10 +41,14 @@ const REWATCH_MS = 10_000;
 const MARKER_SCOPES_MAX = 32;
 /** How long prefetches wait for a new watch. */
 const WATCH_START_MS = 1000;
-/** The cluster doesn't see hits, so the cache reports the first keys that it serves in each period. */
-const REPORT_MS = 15_000;
-const REPORTED_KEYS_MAX = 256;
-const REPORTED_KEY_LENGTH_MAX = 256;
+/**
+ * The cluster doesn't see hits, and would evict the hottest keys. So the cache reports the keys that it has served in
+ * each period. If there are too many, it reports the first ones, which tend to be the hottest, and a sample of the rest.
+ */
+const REPORT_MS = 250;
+const REPORTED_KEYS_MAX = 1024;
+const FIRST_KEYS = 256;
+const REPORTED_KEY_LENGTH_MAX = 512;
 
 export type PrefetchCounts = Record<keyof PrefetchStats, number>;
 
@@ -138,7 +142,9 @@ export class NearCache implements WatchStreamOwner {
   private watchedAt: MonoMs = -Infinity;
   private hitKeys: string[] = [];
   private report = 1;
-  private reportedAt: MonoMs = -Infinity;
+  /** Includes the keys that aren't in `hitKeys`. */
+  private hitKeyCount = 0;
+  private cancelReport: CancelTimer | null = null;
   private isClosed = false;
   private usedAt: MonoMs = 0;
   private cancelProbe: CancelTimer | null = null;
@@ -162,10 +168,7 @@ export class NearCache implements WatchStreamOwner {
     const nowMs = (this.usedAt = this.deps.clock.monoMs());
     if (nowMs + freshMs >= copy.freshUntil || nowMs - copy.knownAt >= maxStaleMs) return undefined;
     copy.isUsed = true;
-    if (copy.report !== this.report && this.hitKeys.length < REPORTED_KEYS_MAX) {
-      copy.report = this.report;
-      if (key.length <= REPORTED_KEY_LENGTH_MAX) this.hitKeys.push(key);
-    }
+    if (copy.report !== this.report) this.noteHit(copy);
     return copy;
   }
 
@@ -273,6 +276,7 @@ export class NearCache implements WatchStreamOwner {
   close(): void {
     this.isClosed = true;
     this.cancelProbe?.();
+    this.cancelReport?.();
     this.reset();
   }
 
@@ -297,7 +301,6 @@ export class NearCache implements WatchStreamOwner {
     if (ended) this.shards.delete(id);
     else if (shard.run === 0) shard.run = ++this.runs;
     if (completeAt !== null) shard.completeAt = Math.max(shard.completeAt, completeAt);
-    if (completeAt !== null && completeAt - this.reportedAt >= REPORT_MS) this.reportHits(completeAt);
   }
 
   onFailure(error: QuorateError): void {
@@ -306,11 +309,22 @@ export class NearCache implements WatchStreamOwner {
     this.deps.events.emit('notWatched', { namespace: this.options.namespace, error });
   }
 
-  private reportHits(nowMs: MonoMs): void {
-    if (this.hitKeys.length > 0) this.stream?.reportHits([...new Set(this.hitKeys)].map(encodeUtf8));
+  private noteHit(copy: Copy): void {
+    copy.report = this.report;
+    if (copy.key.length > REPORTED_KEY_LENGTH_MAX) return;
+    const count = ++this.hitKeyCount;
+    const at =
+      count <= REPORTED_KEYS_MAX ? count - 1 : FIRST_KEYS + this.deps.entropy.below(count - FIRST_KEYS);
+    if (at < REPORTED_KEYS_MAX) this.hitKeys[at] = copy.key;
+    this.cancelReport ??= this.deps.waits.after(REPORT_MS, () => this.reportHits());
+  }
+
+  private reportHits(): void {
+    this.stream?.reportHits(this.hitKeys.map(encodeUtf8));
     this.hitKeys = [];
+    this.hitKeyCount = 0;
     this.report++;
-    this.reportedAt = nowMs;
+    this.cancelReport = null;
   }
 
   private addSource(copy: Copy, shard: WatchedShard): void {

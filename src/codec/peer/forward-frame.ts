@@ -46,6 +46,7 @@ import {
   readCount,
   resetWriter,
 } from '../malformed.js';
+import { putUses, readUses, type UsesMessage } from './uses-frame.js';
 
 const FORWARD_VERSION = 1;
 
@@ -57,7 +58,7 @@ export const ForwardKind = {
   mapRequest: 4,
   map: 5,
   memory: 6,
-  accessStats: 7,
+  uses: 7,
   leaving: 8,
   reachability: 9,
   addresses: 12,
@@ -308,11 +309,9 @@ export function decodeForwardFrame(frame: Uint8Array, visitor: ForwardVisitor): 
       case ForwardKind.memory:
         visitor.onMemory(whole(reader, readMemoryReport(reader)));
         break;
-      case ForwardKind.accessStats: {
-        const { group, words } = whole(reader, readAccessStats(reader));
-        visitor.onAccessStats(group, words);
+      case ForwardKind.uses:
+        visitor.onUses(whole(reader, readUses(reader)));
         break;
-      }
       case ForwardKind.leaving:
         visitor.onLeaving(whole(reader, reader.u32()));
         break;
@@ -524,7 +523,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
 //                    | u64 queue bytes | u64 orphaned bytes | u64 evictable bytes | u8 isUnderPressure)…
-//   access stats  u32 group | u32 count | u32 word…                        from a leader (store/eviction/evictor.ts)
+//   uses          see uses-frame.ts
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
 //   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)
@@ -573,7 +572,7 @@ export interface AddressRecord {
 
 interface NodeReportVisitor {
   onMemory(report: MemoryReport): void;
-  onAccessStats(group: GroupId, words: Uint32Array): void;
+  onUses(message: UsesMessage): void;
   /** The node is shutting down. */
   onLeaving(node: NodeId): void;
   onReachability(reports: readonly ReachabilityReport[]): void;
@@ -604,11 +603,9 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
   return w.view();
 }
 
-export function encodeAccessStats(w: ByteWriter, group: GroupId, words: Uint32Array): Uint8Array {
-  beginForwardFrame(w, ForwardKind.accessStats);
-  putId(w, group);
-  w.u32(words.length);
-  for (const word of words) w.u32(word);
+export function encodeUses(w: ByteWriter, message: UsesMessage): Uint8Array {
+  beginForwardFrame(w, ForwardKind.uses);
+  putUses(w, message);
   return w.view();
 }
 
@@ -661,13 +658,6 @@ function readMemoryReport(r: ByteReader): MemoryReport {
     });
   }
   return { node, bytesMax, itemsMax, rows };
-}
-
-function readAccessStats(r: ByteReader): { readonly group: GroupId; readonly words: Uint32Array } {
-  const group = r.u32();
-  const words = new Uint32Array(readCount(r, 4, 'access stats'));
-  for (let i = 0; i < words.length; i++) words[i] = r.u32();
-  return { group, words };
 }
 
 function readReachability(r: ByteReader): ReachabilityReport[] {

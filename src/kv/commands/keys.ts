@@ -325,18 +325,14 @@ function putEncoding(c: CommandContext): void {
   else putString(c.out, c.foundLength <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw');
 }
 
-const NO_FREQUENCIES =
-  "ERR access frequencies aren't tracked until the key's shard first evicts keys; to find hot keys, use quorate top --keys";
-
 /**
- * OBJECT FREQ reports the access counts that are kept for eviction. Each replica counts independently, starting at the
- * shard's first eviction. The counts differ between replicas, and a write must have the same result on all of them.
+ * OBJECT FREQ reports the count of uses that is kept for eviction. The counts differ between replicas, and a write must
+ * have the same result on all of them.
  * OBJECT FREQ therefore fails in a transaction or script that may write.
  */
 function putFrequency({ state, local, out }: CommandContext): void {
   if (local?.state.countsUses !== true) return putError(out, KvError.frequencyNotCounted);
-  const frequency = local.state.evictor?.frequencyOf(state.found.hash);
-  putInt(out, frequency ?? reject(NO_FREQUENCIES));
+  putInt(out, local.state.evictor?.uses?.countOf(state.found.hash) ?? 0);
 }
 
 /** Idle times differ between replicas too, so a request that may write knows only those that came with its script. */

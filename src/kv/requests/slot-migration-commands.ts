@@ -53,6 +53,7 @@ import {
   valueTypeWithCode,
 } from '../../store/index.js';
 import { listOrphans, putUnmatchedOffers } from '../state/kept-copy.js';
+import { mergeUsage } from '../state/key-uses.js';
 import { KeySender } from '../state/key-sender.js';
 import type { ShardState } from '../state/shard-state.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../../compute/index.js';
@@ -252,7 +253,7 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
 
   incoming.version = r.u64();
   incoming.expiryMs = r.u64();
-  const type = r.u8();
+  const [type, usage] = [r.u8(), r.u8()];
   const valueType = valueTypeWithCode(type);
   if (incoming.version === 0) throw malformed('version of a record');
   if (kind === RecordKind.put) {
@@ -261,7 +262,7 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
     incoming.setValue(buffer, r.position, r.end);
     incoming.type = type;
     incoming.isValueRetainable = buffer === state.entryData;
-    return putOrphan(state, exists);
+    return putOrphan(state, exists, usage);
   }
   const base = exists && present.type === type ? present.forest : null;
   if (valueType === undefined || (kind === RecordKind.editTrees && base === null)) throw malformed('trees');
@@ -272,7 +273,7 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
   try {
     applyEdits(state, forest, r);
     incoming.setForest(type, forest);
-    putOrphan(state, exists);
+    putOrphan(state, exists, usage);
   } finally {
     forest.release();
   }
@@ -311,7 +312,7 @@ function applyEdits({ work }: ShardState, { trees }: Forest, r: ByteReader): voi
 }
 
 /** Stores `incoming`, replacing `present` if it exists. Emits no event, and ignores prefix limits. */
-function putOrphan(state: ShardState, exists: boolean): void {
+function putOrphan(state: ShardState, exists: boolean, usage: number): void {
   const { rules, table, database } = state;
   const { orphans } = state.slotMigration;
   if (exists) orphans.count(database, present.version, -1);
@@ -329,7 +330,7 @@ function putOrphan(state: ShardState, exists: boolean): void {
   }
   state.work.shortenSlice(stepsForWrite(incoming));
   table.putAtLookup(incoming);
-  state.evictor?.onWrite(incoming.hash, !exists);
+  mergeUsage(state, incoming, usage);
 }
 
 // Dropping.

@@ -6,15 +6,8 @@
  *
  * The evictor isn't part of the replicated state. Each call does a bounded amount of work.
  */
-import {
-  chargeOfItem,
-  FrequencyRanking,
-  Item,
-  RecencyRanking,
-  type ItemRef,
-  type Ranking,
-  type SweepSource,
-} from '../../store/index.js';
+import { chargeOfItem, Item, UseTable, type ItemRef, type SweepSource } from '../../store/index.js';
+import { comparePrefix } from './rule-encoding.js';
 import type { RuleUsage } from './rule-usage.js';
 
 /**
@@ -76,7 +69,7 @@ export class PendingEvictions {
 
 export class RuleEvictor {
   /** Created on first use, since most shards may have no keys with the prefix. */
-  private ranking: Ranking | null = null;
+  uses: UseTable | null = null;
   private readonly item = new Item();
   private cursor = 0;
   /** How many times the search has wrapped around since an item was last found or written. */
@@ -85,10 +78,11 @@ export class RuleEvictor {
   constructor(
     readonly policy: 'lru' | 'lfu' | 'oldest',
     private readonly usage: RuleUsage,
+    private readonly prefix: Uint8Array,
   ) {}
 
   get memoryBytes(): number {
-    return this.ranking?.memoryBytes ?? 0;
+    return this.uses?.memoryBytes ?? 0;
   }
 
   /** Whether a search of the whole table has found no item that may be evicted. */
@@ -101,12 +95,9 @@ export class RuleEvictor {
     this.endsPassed = 0;
   }
 
-  onRead(hash: number, hit: boolean): void {
-    this.fittedRanking().onRead(hash, hit);
-  }
-
-  onWrite(hash: number, isNew: boolean): void {
-    this.fittedRanking().onWrite(hash, isNew);
+  /** Returns `uses`, and creates it if necessary. `shard` has all of the shard's items in memory. */
+  usesIn(shard: SweepSource): UseTable {
+    return this.uses ?? this.createUses(shard);
   }
 
   /**
@@ -119,15 +110,14 @@ export class RuleEvictor {
     chargeMin: number,
     lastVersion: number,
   ): Candidate[] {
-    const { item } = this;
-    const ranking = this.policy === 'oldest' ? null : this.fittedRanking();
+    const { item, uses } = this;
     const sample: Candidate[] = [];
     let sampledBytes = 0;
     const visit = (): void => {
       if (!isCandidate(item)) return;
       const { hash, version } = item;
       const charge = chargeOfItem(item);
-      sample.push({ hash, version, charge, score: ranking?.score(item, version / lastVersion) ?? 0 });
+      sample.push({ hash, version, charge, score: uses?.score(item, version / lastVersion) ?? 0 });
       sampledBytes += charge;
     };
     const first = this.cursor;
@@ -150,11 +140,17 @@ export class RuleEvictor {
     return sample.slice(0, count);
   }
 
-  private fittedRanking(): Ranking {
-    const items = this.usage.itemsInMemory;
-    this.ranking ??=
-      this.policy === 'lru' ? new RecencyRanking(items) : new FrequencyRanking(items, RANKING_SEED);
-    this.ranking.fit(items);
-    return this.ranking;
+  private createUses(shard: SweepSource): UseTable {
+    const { usage, prefix } = this;
+    const source: SweepSource = {
+      get itemCount() {
+        return usage.itemsInMemory;
+      },
+      sweep: (cursor, into, visit) =>
+        shard.sweep(cursor, into, () => {
+          if (comparePrefix(prefix, into.keyBytes, into.keyStart, into.keyEnd) === 0) visit();
+        }),
+    };
+    return (this.uses = new UseTable(this.policy === 'lfu' ? 'lfu' : 'lru', source, RANKING_SEED));
   }
 }

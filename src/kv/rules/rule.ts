@@ -88,10 +88,13 @@ export class Rule {
     this.diskBytesMax = diskBytesMax;
     this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
     this.ownCeilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);
-    if (this.evicts) this.coldEvictor = new RuleEvictor('oldest', this.usage);
+    if (this.evicts) this.coldEvictor = new RuleEvictor('oldest', this.usage, options.prefix);
     if (bytesMax === 0 || (!this.evicts && diskBytesMax === 0)) return;
     const policy = this.evicts && this.eviction !== 'lfu' ? 'lru' : 'lfu';
-    this.evictor = former?.evictor?.policy === policy ? former.evictor : new RuleEvictor(policy, this.usage);
+    this.evictor =
+      former?.evictor?.policy === policy
+        ? former.evictor
+        : new RuleEvictor(policy, this.usage, options.prefix);
     this.evictor.searchAgain();
   }
 

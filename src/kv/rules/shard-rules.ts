@@ -355,11 +355,6 @@ export class ShardRules {
     else this.countInMemory(database, item, 1);
   }
 
-  onRead(hash: number, bytes: Uint8Array, start: number, end: number, hit: boolean): void {
-    for (let rule = this.match(bytes, start, end); rule !== null; rule = rule.parent)
-      rule.evictor?.onRead(hash, hit);
-  }
-
   onCleared(database: number): void {
     for (const { usage } of this.list) usage.clear(database);
     for (const index of this.indexes) index.clear(database);
@@ -464,6 +459,5 @@ function grow(
   }
   for (let rule = longest; rule !== null; rule = rule.parent) {
     if (rule.usage.isCounted(database, hash)) rule.usage.add(database, bytes, isNew ? 1 : 0);
-    rule.evictor?.onWrite(hash, isNew);
   }
 }

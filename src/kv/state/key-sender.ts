@@ -41,13 +41,16 @@ import {
   HashWalk,
   Item,
   Tree,
+  type Evictor,
   type Forest,
   type RecordView,
   type TreeEdits,
 } from '../../store/index.js';
+import type { ShardRules } from '../rules/shard-rules.js';
 import type { Databases } from './databases.js';
 import { COLD_WORK, loadValue, putOffer } from './kept-copy.js';
 import type { KeyLinks } from './key-links.js';
+import { usageOf } from './key-uses.js';
 import { putMarkerFields, type KeyWatches, type Marker } from './key-watches.js';
 
 /**
@@ -89,6 +92,8 @@ const POSTPONED_MAX = 65_536;
 interface SendingShard {
   readonly connections: { readonly raisedFences: readonly Fence[] };
   readonly databases: Databases;
+  readonly evictor: Evictor | null;
+  readonly rules: ShardRules;
   readonly lastVersion: number;
   readonly timestampMs: number;
   readonly wallOffset: WallOffset;
@@ -435,7 +440,7 @@ export class KeySender {
         const key = copyBytes(item.keyBytes, item.keyStart, item.keyEnd);
         copy.workLeft -= Math.floor(key.length / DIGEST_BYTES_PER_WORK);
         (isResuming ? this.keysToOffer : this.keysToSend).push({ database, hash: item.hash, key });
-      } else putItem(copy.out, database, item);
+      } else putItem(copy.out, database, item, usageOf(this.shard, item));
       return !copy.isFull;
     });
     // Charge for the step itself, because the walk takes time even where it finds no items.
@@ -487,12 +492,17 @@ export class KeySender {
       const kept = { database, hash, key: copyBytes(key), version: item.version, expiryMs, type };
       if (base?.type !== type) base?.forest.release();
       const baseForest = base?.type === type ? base.forest : null;
-      section.transfer = new Transfer(section, { ...kept, forest: item.forest.clone() }, baseForest);
+      section.transfer = new Transfer(
+        section,
+        { ...kept, forest: item.forest.clone() },
+        baseForest,
+        usageOf(this.shard, item),
+      );
       return;
     }
     base?.forest.release();
     if (exists) loadValue(databases, database, item);
-    if (exists) putItem(section.out, database, item);
+    if (exists) putItem(section.out, database, item, usageOf(this.shard, item));
     else endRecord(section.out, beginRecord(section.out, RecordKind.remove, database, key, 0, key.length));
   }
 
@@ -544,15 +554,16 @@ function isSameKey(a: KeyName, b: KeyName): boolean {
   return a.hash === b.hash && a.database === b.database && equalBytes(a.key, b.key);
 }
 
-function putFields(w: ByteWriter, { version, expiryMs, type }: Item | KeptCollection): void {
+function putFields(w: ByteWriter, { version, expiryMs, type }: Item | KeptCollection, usage: number): void {
   w.u64(version);
   w.u64(expiryMs);
   w.u8(type);
+  w.u8(usage);
 }
 
-function putItem(w: ByteWriter, database: number, item: Item): void {
+function putItem(w: ByteWriter, database: number, item: Item, usage: number): void {
   const at = beginRecord(w, RecordKind.put, database, item.keyBytes, item.keyStart, item.keyEnd);
-  putFields(w, item);
+  putFields(w, item, usage);
   w.bytes(item.valueBytes, item.valueStart, item.valueEnd);
   endRecord(w, at);
 }
@@ -576,6 +587,7 @@ class Transfer implements TreeEdits {
     private readonly section: Section,
     readonly collection: KeptCollection,
     readonly base: Forest | null,
+    private readonly usage: number,
   ) {
     this.isNew = base === null;
   }
@@ -591,7 +603,7 @@ class Transfer implements TreeEdits {
     const kind = this.isNew ? RecordKind.newTrees : RecordKind.editTrees;
     const at = beginRecord(out, kind, database, key, 0, key.length);
     const versionAt = out.length;
-    putFields(out, this.collection);
+    putFields(out, this.collection, this.usage);
     this.isNew = false;
     this.rank = -1;
     this.editCount = 0;

@@ -64,6 +64,7 @@ import {
 } from '../../protocol/index.js';
 import { EventKind, EventName, Prior } from '../feed/feed-events.js';
 import { appendField, truncateFields } from '../feed/changed-fields.js';
+import { countUse } from './key-uses.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
@@ -220,7 +221,7 @@ export class ShardState {
    * the command.
    */
   hasCaller = false;
-  /** Set while a read command runs. Only lookups by read commands count as reads for eviction. */
+  /** Set while a read command runs. Only lookups by read commands bring a cold item back into memory. */
   isReading = false;
 
   /**
@@ -512,20 +513,15 @@ export class ShardState {
    * first.
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
-    const { found, evictor, rules } = this;
+    const { found } = this;
     // The hash is a signed integer, because V8 allocates memory for an argument or result above 2^31 unless it inlines
     // the call.
     const signedHash = this.prefetcher.hash32(bytes, start, end);
-    const hash = (this.lookupHash = signedHash >>> 0);
+    this.lookupHash = signedHash >>> 0;
     const isStored = this.table.find(signedHash, bytes, start, end, found, false);
     this.lookupWasCold = isStored && found.isCold;
     const isThere = isStored && this.isLive(nowMs);
     this.lookupType = isThere ? found.type : isStored ? EXPIRED : NOT_STORED;
-    if (this.isReading && (evictor !== null || rules.hasEvictors)) {
-      evictor?.onRead(hash, isThere);
-      if (rules.hasEvictors) rules.onRead(hash, bytes, start, end, isThere);
-      if (isThere) this.table.countRead(found);
-    }
     return isThere;
   }
 
@@ -545,6 +541,11 @@ export class ShardState {
   /** Resets the idle time of the key of the last `find`. */
   touch(clock: { readonly nowMs: number }): void {
     this.idleTimes.touch(this, clock);
+  }
+
+  /** Counts a use of the key of the last `find` for eviction. `isLocal` is true if the other replicas don't run it. */
+  countUse(bytes: Uint8Array, start: number, end: number, isLocal: boolean): void {
+    countUse(this, this.lookupHash | 0, bytes, start, end, isLocal);
   }
 
   /** Sets the idle time of the key of the last `find`. */
@@ -587,7 +588,7 @@ export class ShardState {
     this.observers.onScriptKey?.(client, use);
   }
 
-  /** Sets whether the next lookups count as reads for eviction. */
+  /** Sets whether the next lookups count as reads of cold items. */
   countReads(isReading: boolean): void {
     this.isReading = isReading;
   }
@@ -661,7 +662,7 @@ export class ShardState {
    * changes anything. For `moved`, see `ShardRules.beforePut`. `isWatched` is false for a change that WATCH ignores.
    */
   putDraft(moved: StoredItem | null = null, name: EventName = EventName.ofKind, isWatched = true): void {
-    const { draft, evictor, table } = this;
+    const { draft, table } = this;
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
@@ -672,11 +673,11 @@ export class ShardState {
     this.onChange(EventKind.set, draft, isLease ? EventName.lease : name, this.priorOfDraft);
     if (this.watches.clear.size > 0 && isWatched)
       this.watches.onWrite(this.database, draft, this.undoableVersion);
-    const before = table.itemCount;
+    // The lookup has counted the use of an existing key. A loader's placeholder is followed by the value, which counts.
+    if (this.lookupType < 0 && !isLease) this.countUse(draft.keyBytes, draft.keyStart, draft.keyEnd, false);
     if (draft.valueBytes === this.entryData) draft.isValueRetainable = true;
     this.work.spend(stepsForWrite(draft));
     table.putAtLookup(draft);
-    if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
   }
 
   /** The version of the latest change, or 0 if it can't be rolled back. */
@@ -702,7 +703,7 @@ export class ShardState {
    * `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
    */
   editFound(offset: number, bytes: Uint8Array, start: number, end: number, name: EventName): RemainingWork {
-    const { found, evictor, table, work, journal } = this;
+    const { found, table, work, journal } = this;
     const oldLength = found.valueEnd - found.valueStart;
     const length = Math.max(oldLength, offset + end - start);
     work.charge(stepsForEdit(end - start, length - oldLength));
@@ -711,7 +712,6 @@ export class ShardState {
     this.sender?.onChange(this.database, found, false);
     if (journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found, name);
     const saving = journal?.saveEdit(name, found, offset, end - start);
-    if (evictor !== null) evictor.onWrite(found.hash, false);
     // Whether the value has to be copied differs between replicas, so only its length may decide about a generator.
     if (length > LONG_VALUE_BYTES) {
       // A short part may be in a buffer that other shards use during a pause.

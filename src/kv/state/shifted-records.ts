@@ -24,6 +24,7 @@ export function shiftRecords(records: Uint8Array, shiftMs: number): Uint8Array {
     w.u64(shiftExpiry(r.u64(), shiftMs));
     const type = r.u8();
     w.u8(type);
+    w.u8(r.u8());
     const valueAt = w.length;
     if (type === EXPIRING_HASH_TYPE && kind !== RecordKind.put) shiftEdits(w, r, shiftMs);
     else w.bytes(records, r.position, end);

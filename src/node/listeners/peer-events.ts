@@ -12,7 +12,7 @@ import type { Host } from '../../host/index.js';
 import type { Logger, PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
 import type { Gossip, MemberLiveness, NodeRegistration, PeerRegistry } from '../../membership/index.js';
 import type { GracefulShutdown } from '../graceful-shutdown.js';
-import type { FirstElections, Memory } from '../../replicas/index.js';
+import type { FirstElections, Memory, UseExchange } from '../../replicas/index.js';
 
 export interface PeerEventsDeps extends ForwardFramesDeps {
   readonly host: Host;
@@ -107,6 +107,7 @@ export interface ForwardFramesDeps {
   readonly dispatcher: Dispatcher;
   readonly streams: ResultStreams;
   readonly memory: Memory;
+  readonly uses: UseExchange;
   readonly shutdown: GracefulShutdown;
   readonly logger: Logger;
 }
@@ -123,7 +124,7 @@ export class ForwardFrames {
   private readonly visitor: ForwardVisitor;
 
   constructor(private readonly deps: ForwardFramesDeps) {
-    const { gossip, forwardServer, dispatcher, streams, memory, shutdown, bus } = deps;
+    const { gossip, forwardServer, dispatcher, streams, memory, uses, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
       onRequest: (request) => forwardServer.onRequest(this.from, this.via, request),
@@ -138,7 +139,7 @@ export class ForwardFrames {
         gossip.onHint(group, term, configurationVersion, leader),
       onMapRequest: (known) => gossip.onMapRequest(this.from, known),
       onMemory: (report) => memory.onReport(this.from, report),
-      onAccessStats: (group, hashes) => memory.onAccessStats(group, hashes),
+      onUses: (message) => uses.onMessage(this.from, message),
       onReachability: (reports) => gossip.onReachability(reports),
       onAddresses: (records) => gossip.onAddresses(records),
       onLeaving: () => shutdown.onStopping(this.from),

@@ -3,20 +3,16 @@
  * and treats each page as a sample of about 48 items. From each page, it chooses the items whose scores are in the
  * shard's lowest 5%. The policy computes the scores (`ranking.ts`).
  *
- * The evictor isn't part of the replicated state. It sees only its own replica's reads, and its choices are applied
- * through a command in the log.
- *
- * It allocates no memory until it first chooses victims or receives another replica's access stats. After that it uses
- * about 4 bytes per item. Each call does a bounded amount of work.
+ * The evictor isn't part of the replicated state. Its choices are applied through a command in the log. Each call does a
+ * bounded amount of work.
  */
 import { Item } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
 import { chargeOfItem } from './budget.js';
-import { ExpiryRanking, secondsLeftAt } from './expiry-ranking.js';
-import { FrequencyRanking } from './frequency-ranking.js';
+import { ExpiryRanking } from './expiry-ranking.js';
 import type { EvictionOrder } from './policies.js';
-import { HOTNESS_MAX, SCORE_LIMIT, type Ranking } from './ranking.js';
-import { RecencyRanking } from './recency-ranking.js';
+import { SCORE_LIMIT, type Ranking, type SweepSource } from './ranking.js';
+import { UseTable } from './use-table.js';
 
 /** The items that may be evicted. */
 export interface EvictionCandidates {
@@ -31,12 +27,8 @@ export interface EvictionCandidates {
 const ALL_ITEMS: EvictionCandidates = { bytes: Infinity, timestampMs: 0, has: () => true };
 
 export interface Evictor {
-  /** Memory usage in bytes, ignoring a few KiB of overhead. */
-  readonly memoryBytes: number;
-  /** Records a read on this replica, including a miss. */
-  onRead(hash: number, hit: boolean): void;
-  /** Records an applied write. */
-  onWrite(hash: number, isNew: boolean): void;
+  /** Where the uses of keys are counted. Null if the policy ignores them. */
+  readonly uses: UseTable | null;
   /**
    * Appends live items to `into`, lowest score first, until their charges sum to at least `chargeMin`, or there are
    * `countMax` of them. Its work is bounded, so it may choose fewer. Returns the sum of the charges. The caller is
@@ -54,18 +46,9 @@ export interface Evictor {
    * `ttl`, an item is worth the seconds until it expires.
    *
    * Shards with the same policy can be compared by it, whether or not they are evicting. It falls toward 0 while a shard
-   * is idle. Call it regularly, about once a second, because these calls are the evictor's only clock.
+   * is idle.
    */
   marginalValue(nowMs: number, chargeMin: number, countMin: number): number;
-  /**
-   * Returns access stats for the other replicas (see `AccessStats`). The array has at most `countMax` elements, and is
-   * empty if there are no stats yet.
-   */
-  takeAccessStats(countMax: number): Uint32Array;
-  /** Receives access stats from the shard's leader. */
-  onAccessStats(words: Uint32Array): void;
-  /** The key's recent access frequency, from 0 to 15, or null if it isn't tracked, as before the first eviction. */
-  frequencyOf(hash: number): number | null;
 }
 
 /** The fraction of a page's items to choose. It rises up to `SHARE_MAX` when a lot must be freed at once. */
@@ -83,8 +66,8 @@ const MORE_MAX = 64;
 const WHOLE_SEARCH_ENDS = 2;
 /** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
 const PAGE_ITEMS_MAX = 512;
-/** `choose` keeps surplus victims for its next call, but drops them if more than this many reads and writes pass. */
-const STALE_EVENTS = 4096;
+/** `choose` keeps surplus victims for its next call, but drops them if more than this many uses pass. */
+const STALE_USES = 4096;
 
 /**
  * The capacity of `RecentVictims`. With more evictions in flight, an item may be chosen twice. The second eviction frees
@@ -102,18 +85,14 @@ export function createEvictor(
 }
 
 class SamplingEvictor implements Evictor {
-  private ranking: Ranking | null = null;
-  private stats: AccessStats | null = null;
+  readonly uses: UseTable | null;
+  private readonly ranking: Ranking;
   private readonly item = new Item();
   private cursor = 0;
   private highestVersion = 0;
-  private events = 0;
-  /** Decaying sums of the uses, and of the time in which they happened. */
-  private uses = 0;
-  private usesMs = 0;
-  private valuedAtMs: number | null = null;
-  /** Includes the items that can't be evicted. */
-  private visitedCount = 0;
+  /** `UseTable.useCount` at the last call of `choose`. */
+  private chosenAtUses = 0;
+  private valuedCursor = 0;
   /** The moving average of the items' charges, or 0 before the first item is visited. */
   private meanCharge = 0;
 
@@ -146,28 +125,13 @@ class SamplingEvictor implements Evictor {
   private searchedBytes = 0;
 
   constructor(
-    private readonly policy: EvictionOrder,
+    order: EvictionOrder,
     private readonly source: SweepSource,
-    private readonly seed: number,
+    seed: number,
     private readonly candidates: EvictionCandidates,
-  ) {}
-
-  get memoryBytes(): number {
-    return this.ranking === null ? 0 : this.ranking.memoryBytes;
-  }
-
-  onRead(hash: number, hit: boolean): void {
-    this.events++;
-    this.uses++;
-    if (this.ranking === null) return;
-    this.ranking.onRead(hash, hit);
-    (this.stats as AccessStats).onRead(hash, hit);
-  }
-
-  onWrite(hash: number, isNew: boolean): void {
-    this.events++;
-    this.uses++;
-    if (this.ranking !== null) this.ranking.onWrite(hash, isNew);
+  ) {
+    this.uses = order === 'ttl' ? null : new UseTable(order, source, seed);
+    this.ranking = this.uses ?? new ExpiryRanking(candidates);
   }
 
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number {
@@ -176,9 +140,9 @@ class SamplingEvictor implements Evictor {
     if (bytes !== this.searchedBytes) this.endsPassed = 0;
     this.searchedBytes = source.itemCount === 0 ? 0 : bytes;
     if (this.searchedBytes === 0 || chargeMin <= 0 || countMax <= 0) return 0;
-    this.begin().fit(source.itemCount);
-    if (this.events > STALE_EVENTS) this.victims.length = this.nextVictim = 0;
-    this.events = 0;
+    const useCount = this.uses?.useCount ?? 0;
+    if (useCount - this.chosenAtUses > STALE_USES) this.victims.length = this.nextVictim = 0;
+    this.chosenAtUses = useCount;
 
     const first = into.length;
     const wanted = this.meanCharge === 0 ? 1 : Math.min(countMax, chargeMin / this.meanCharge);
@@ -207,59 +171,26 @@ class SamplingEvictor implements Evictor {
   }
 
   marginalValue(nowMs: number, chargeMin: number, countMin: number): number {
-    const elapsedMs = nowMs - (this.valuedAtMs ?? nowMs - 1000);
-    this.valuedAtMs = nowMs;
-    const { itemCount } = this.source;
-    const usesPerSecond = (1000 * this.uses) / Math.max(1, (this.usesMs += elapsedMs));
-    const decay = 0.5 ** (elapsedMs / 5000);
-    this.uses *= decay;
-    this.usesMs *= decay;
-    if (itemCount === 0) return Infinity;
-    this.begin().fit(itemCount);
-    const sample: { score: number; charge: number }[] = [];
-    this.visitedCount = 0;
-    for (let pages = 0; pages < VALUED_PAGES_MAX && this.visitedCount < itemCount; pages++) {
-      this.count = this.victims.length = this.nextVictim = 0;
-      this.cursor = this.source.sweep(this.cursor, this.item, this.visit);
-      for (let i = 0; i < this.count; i++)
-        sample.push({ score: this.scores[i] as number, charge: this.charges[i] as number });
-    }
+    const { item, ranking, source } = this;
+    this.uses?.onTime(nowMs);
+    const sample: { score: number; charge: number; worth: number }[] = [];
+    let visitedCount = 0;
+    const visit = (): void => {
+      visitedCount++;
+      if (!this.candidates.has(item)) return;
+      sample.push({ score: this.scoreOf(item), charge: chargeOfItem(item), worth: ranking.worthOf(item) });
+    };
+    for (let pages = 0; pages < VALUED_PAGES_MAX && visitedCount < source.itemCount; pages++)
+      this.valuedCursor = source.sweep(this.valuedCursor, item, visit);
     sample.sort((a, b) => a.score - b.score);
-    const scale = itemCount / this.visitedCount;
-    const highest = sample.at(-1)?.score ?? 0;
+    const scale = source.itemCount / visitedCount;
     let [charge, count] = [0, 0];
     for (const each of sample) {
       charge += each.charge * scale;
       count += scale;
-      if (charge < chargeMin || count < countMin) continue;
-      if (this.policy === 'ttl') return secondsLeftAt(each.score);
-      return ((usesPerSecond / itemCount) * (1 + each.score)) / (1 + highest);
+      if (charge >= chargeMin && count >= countMin) return each.worth;
     }
     return Infinity;
-  }
-
-  takeAccessStats(countMax: number): Uint32Array {
-    if (this.ranking === null) return new Uint32Array(0);
-    return (this.stats as AccessStats).take(countMax, this.ranking);
-  }
-
-  onAccessStats(words: Uint32Array): void {
-    if (words.length === 0 || this.source.itemCount === 0) return;
-    learnAccessStats(words, this.begin());
-  }
-
-  frequencyOf(hash: number): number | null {
-    return this.policy === 'lfu' ? (this.ranking?.hotness(hash) ?? null) : null;
-  }
-
-  private begin(): Ranking {
-    if (this.ranking !== null) return this.ranking;
-    const { itemCount } = this.source;
-    this.stats = new AccessStats(this.source);
-    if (this.policy === 'ttl') return (this.ranking = new ExpiryRanking(this.candidates));
-    this.ranking =
-      this.policy === 'lfu' ? new FrequencyRanking(itemCount, this.seed) : new RecencyRanking(itemCount);
-    return this.ranking;
   }
 
   private takeVictims(chargeMin: number, countMax: number, into: ItemRef[]): number {
@@ -303,12 +234,10 @@ class SamplingEvictor implements Evictor {
   /** Called for each item of the page. */
   private visitItem(): void {
     const { item } = this;
-    this.visitedCount++;
     if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version) || !this.candidates.has(item))
       return;
     const i = this.count++;
-    if (item.version > this.highestVersion) this.highestVersion = item.version;
-    const score = (this.ranking as Ranking).score(item, this.recencyOf(item.version));
+    const score = this.scoreOf(item);
     const charge = chargeOfItem(item);
     this.hashes[i] = item.hash;
     this.versions[i] = item.version;
@@ -316,6 +245,11 @@ class SamplingEvictor implements Evictor {
     this.scores[i] = score;
     this.histogram.add(score);
     this.meanCharge += this.meanCharge === 0 ? charge : (charge - this.meanCharge) / 64;
+  }
+
+  private scoreOf(item: Item): number {
+    if (item.version > this.highestVersion) this.highestVersion = item.version;
+    return this.ranking.score(item, this.recencyOf(item.version));
   }
 
   /**
@@ -431,70 +365,5 @@ class ScoreHistogram {
   private decay(): void {
     for (let bin = 0; bin < BINS; bin++) this.bins[bin] = (this.bins[bin] as number) / 2;
     this.total /= 2;
-  }
-}
-
-/** The number of recent hits that are remembered. It must be a power of two. */
-const RECENT_COUNT = 512;
-/** The maximum number of table pages visited for one frame of access stats, which bounds the work. */
-const FRAME_PAGES_MAX = 64;
-
-export interface SweepSource {
-  readonly itemCount: number;
-  sweep(cursor: number, into: Item, visit: () => void): number;
-}
-
-/**
- * Read statistics that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot items. They
- * are sent in frames of 32-bit words. The first word is the number of reads since the last frame. Each further word
- * describes one key. It is the key's hash, with the lowest four bits replaced by the key's hotness (0 to 15). The
- * rankings don't need these bits to identify a key.
- *
- * Half of each frame holds the most recently read keys, so the hottest keys are sent first. The other half cycles
- * through the table, so every key is eventually sent.
- */
-class AccessStats {
-  private readonly recent = new Uint32Array(RECENT_COUNT);
-  private hits = 0;
-  private reads = 0;
-  private cursor = 0;
-  private readonly item = new Item();
-
-  constructor(private readonly source: SweepSource) {}
-
-  onRead(hash: number, hit: boolean): void {
-    this.reads++;
-    if (hit) this.recent[this.hits++ & (RECENT_COUNT - 1)] = hash;
-  }
-
-  take(countMax: number, ranking: Ranking): Uint32Array {
-    if (countMax < 2) return new Uint32Array(0);
-    const words = new Uint32Array(countMax);
-    let count = 1;
-    words[0] = Math.min(this.reads, 0xffffffff);
-    const add = (hash: number): void => {
-      const hotness = ranking.hotness(hash);
-      if (hotness > 0 && count < countMax) words[count++] = ((hash & ~HOTNESS_MAX) | hotness) >>> 0;
-    };
-    const recentCount = Math.min(this.hits, RECENT_COUNT, countMax >>> 1);
-    for (let i = 1; i <= recentCount; i++) {
-      add(this.recent[(this.hits - i) & (RECENT_COUNT - 1)] as number);
-    }
-    this.reads = this.hits = 0;
-    const { item, source } = this;
-    for (let pages = 0; pages < FRAME_PAGES_MAX && count < countMax && source.itemCount > 0; pages++) {
-      this.cursor = source.sweep(this.cursor, item, () => add(item.hash));
-      if (this.cursor === 0) break;
-    }
-    return words.subarray(0, count);
-  }
-}
-
-function learnAccessStats(words: Uint32Array, ranking: Ranking): void {
-  if (words.length === 0) return;
-  ranking.onRemoteReads(words[0] as number);
-  for (let i = 1; i < words.length; i++) {
-    const word = words[i] as number;
-    if ((word & HOTNESS_MAX) !== 0) ranking.learn((word & ~HOTNESS_MAX) >>> 0, word & HOTNESS_MAX);
   }
 }

@@ -6,29 +6,20 @@ import { SCORE_LIMIT, type Ranking } from './ranking.js';
 /** The score of a key that never expires, which a prefix rule can make evictable. */
 const SCORE_MAX = SCORE_LIMIT - 1 / 1024;
 
-/** The reverse of `ExpiryRanking.score`. */
-export function secondsLeftAt(score: number): number {
-  return 2 ** score - 1;
-}
-
 export class ExpiryRanking implements Ranking {
-  readonly memoryBytes = 0;
-
   constructor(private readonly shard: { readonly timestampMs: number }) {}
 
   /** The logarithm of the time left, so that the evictor's histogram resolves seconds as well as years. */
   score(item: Item): number {
-    const leftMs = (endMsOf(item) || Infinity) - this.shard.timestampMs;
-    return Math.min(SCORE_MAX, Math.log2(1 + Math.max(0, leftMs) / 1000));
+    return Math.min(SCORE_MAX, Math.log2(1 + this.secondsLeftOf(item)));
   }
 
-  hotness(): number {
-    return 0;
+  /** The seconds until the item expires. */
+  worthOf(item: Item): number {
+    return 2 ** this.score(item) - 1;
   }
 
-  fit(): void {}
-  onRead(): void {}
-  onWrite(): void {}
-  learn(): void {}
-  onRemoteReads(): void {}
+  private secondsLeftOf(item: Item): number {
+    return Math.max(0, (endMsOf(item) || Infinity) - this.shard.timestampMs) / 1000;
+  }
 }

@@ -269,6 +269,7 @@ export class GatewayNode {
       logger: quietLogger,
       bus: {} as ForwardFramesDeps['bus'],
       memory: {} as ForwardFramesDeps['memory'],
+      uses: {} as ForwardFramesDeps['uses'],
       shutdown: {} as ForwardFramesDeps['shutdown'],
     });
     peers.attach(id, {

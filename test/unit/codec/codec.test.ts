@@ -21,7 +21,7 @@ import {
   encodeMapRequest,
   encodeMemoryReport,
   encodeRelayed,
-  encodeAccessStats,
+  encodeUses,
   encodeUndelivered,
   encodeWelcome,
   ForwardRequestWriter,
@@ -68,7 +68,7 @@ function readForward(bytes: Uint8Array): unknown[] {
     onGossip: (node, mapVersion) => seen.push(['gossip', node, mapVersion]),
     onGossipGroup: (group, term, version, leader) => seen.push([group, term, version, leader]),
     onMemory: (report) => seen.push(['memory', report]),
-    onAccessStats: (group, hashes) => seen.push(['touches', group, [...hashes]]),
+    onUses: (message) => seen.push(['uses', message]),
     onReachability: (statements) => seen.push(['hearing', statements]),
     onAddresses: (records) => seen.push(['addresses', records]),
     onLeaving: (node) => seen.push(['leaving', node]),
@@ -266,11 +266,15 @@ describe('memory frames', () => {
     const report = { node: 2, bytesMax: 2 ** 42, itemsMax: 5, rows };
     const w = new ByteWriter(16);
     expect(readForward(encodeMemoryReport(w, report))).toEqual([['memory', report]]);
-    expect(readForward(encodeAccessStats(w, 7, Uint32Array.of(1, 2 ** 32 - 1)))).toEqual([
-      ['touches', 7, [1, 2 ** 32 - 1]],
-    ]);
-    const cut = encodeAccessStats(w, 7, Uint32Array.of(1, 2)).slice(0, -1);
-    expect(() => readForward(cut)).toThrow(MalformedFrame);
+    for (const message of [
+      { group: 7, topic: 'reads', table: 0, hashes: [1, -1] },
+      { group: 7, topic: 'request', table: 2 ** 32 - 1, cursor: 2 ** 33 },
+      { group: 7, topic: 'usages', table: 0, cursor: 1, next: 2 ** 33, hashes: [1, -1], usages: [16, 127] },
+      { group: 7, topic: 'nearHits', keys: [Uint8Array.of(1, 2), Uint8Array.of(3)] },
+    ] as const) {
+      expect(readForward(encodeUses(w, message))).toEqual([['uses', message]]);
+      expect(() => readForward(encodeUses(w, message).slice(0, -1))).toThrow(MalformedFrame);
+    }
   });
 });
 

@@ -24,7 +24,7 @@ function repliesOf(w: GatewayWorld, from: number): { id: number; text: string; h
     onGossipGroup: () => undefined,
     onMapRequest: () => undefined,
     onMemory: () => undefined,
-    onAccessStats: () => undefined,
+    onUses: () => undefined,
     onReachability: () => undefined,
     onAddresses: () => undefined,
     onLeaving: () => undefined,

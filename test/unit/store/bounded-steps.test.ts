@@ -1,16 +1,14 @@
 /**
  * Every step does a bounded amount of work, however large the table is. Work is counted rather than timed: items
- * visited, slots and frames freed, and sketch buckets moved or halved in one call.
+ * visited, and slots and frames freed in one call.
  */
 import { describe, expect, test } from 'vitest';
 import { CompactTable } from '../../../src/store/table/compact-table.js';
-import { FrequencySketch } from '../../../src/store/eviction/frequency-ranking.js';
+import { UseTable } from '../../../src/store/eviction/use-table.js';
 import { Item } from '../../../src/store/table/item.js';
 import { KeyHasher } from '../../../src/store/table/hashing.js';
 import { FramePool, Arenas } from '../../../src/store/table/arenas.js';
-import { RecencySketch } from '../../../src/store/eviction/recency-ranking.js';
 import { SegmentStore } from '../../../src/store/table/segment-store.js';
-import { MOVED_BUCKETS } from '../../../src/store/eviction/sketch-buckets.js';
 
 /** The limit from `compact-table.ts`, plus the rest of a page. */
 const DUE_ITEMS_MAX = 256 + 100;
@@ -131,72 +129,27 @@ test('after a clear every write frees a bounded part of the cleared memory', () 
   numbers.table.check();
 });
 
-describe('the frequency sketch', () => {
-  const SIZE = 20_000;
-  const hashOf = (n: number): number => Math.imul(n + 1, 0x9e3779b1) >>> 0;
-
-  test('is resized in slices, and keeps all frequencies meanwhile', () => {
-    const sketch = new FrequencySketch(SIZE, 1e9, 1);
-    for (let n = 0; n < SIZE / 4; n++) sketch.learn(hashOf(n), 9);
-    const known = (): number => {
-      let count = 0;
-      for (let n = 0; n < SIZE / 4; n++) if (sketch.estimate(hashOf(n)) >= 9) count++;
-      return count;
-    };
-    const before = known();
-    sketch.resize(2 * SIZE);
-    expect([sketch.isMoving, sketch.movedBuckets]).toEqual([true, 0]);
-    let steps = 0;
-    for (; sketch.isMoving; steps++) {
-      const moved = sketch.movedBuckets;
-      sketch.add(hashOf(0));
-      expect(sketch.movedBuckets - moved).toBeLessThanOrEqual(MOVED_BUCKETS);
-      if (steps % 500 === 0) expect(known()).toBe(before);
-    }
-    expect(steps).toBeGreaterThan(100);
-    expect(known()).toBe(before);
-    sketch.resize(SIZE / 2);
-    while (sketch.isMoving) sketch.advance(1000);
-    expect(known()).toBeGreaterThan(before / 2);
-  });
-
-  test('is halved in slices, even when another replica reports many reads at once', () => {
-    const sketch = new FrequencySketch(10 * SIZE, 1000, 1);
-    for (let n = 0; n < SIZE; n++) sketch.learn(hashOf(n), 8);
-    sketch.advance(1_000_000);
-    let most = 0;
-    for (let frame = 0; frame < 100 && sketch.halvedBuckets < 50_000; frame++) {
-      const before = sketch.halvedBuckets;
-      sketch.advance(1_000_000);
-      most = Math.max(most, sketch.halvedBuckets - before);
-    }
-    expect(most).toBe(8192);
-    expect(sketch.halvedBuckets).toBe(50_000);
-    expect(sketch.estimate(hashOf(3))).toBe(4);
-  });
-});
-
-test('the recency sketch is resized and swept in slices', () => {
-  const SIZE = 20_000;
-  const hashOf = (n: number): number => Math.imul(n + 1, 0x9e3779b1) >>> 0;
-  const sketch = new RecencySketch(SIZE);
-  for (let n = 0; n < SIZE / 4; n++) sketch.touch(hashOf(n));
-  for (let i = 0; i < 10; i++) sketch.tick();
-  sketch.resize(2 * SIZE);
-  let steps = 0;
-  for (; sketch.isMoving; steps++) {
-    const before = sketch.movedBuckets;
-    sketch.touch(hashOf(SIZE));
-    expect(sketch.movedBuckets - before).toBeLessThanOrEqual(MOVED_BUCKETS);
-    expect(sketch.age(hashOf(7))).toBe(10);
+test('the table of uses is resized in slices, and keeps all usages meanwhile', () => {
+  const PAGES = 1024;
+  const hashes = Array.from({ length: 20 * PAGES }, (_, n) => n * 209_715);
+  let sweeps = 0;
+  const source = {
+    itemCount: hashes.length,
+    sweep(page: number, into: Item, visit: () => void): number {
+      sweeps++;
+      for (into.hash of hashes.slice(20 * page, 20 * page + 20)) visit();
+      return (page + 1) % PAGES;
+    },
+  };
+  const uses = new UseTable('lfu', source, 1);
+  for (const hash of hashes) uses.merge(hash, 50);
+  const knownCount = (): number => hashes.filter((hash) => uses.usageOf(hash) === 50).length;
+  source.itemCount *= 2;
+  for (let step = 0; sweeps < PAGES; step++) {
+    const before = sweeps;
+    uses.onTime(step);
+    expect(sweeps - before).toBeLessThanOrEqual(256);
+    expect(knownCount()).toBe(hashes.length);
   }
-  expect(steps).toBeGreaterThan(100);
-  for (let i = 0; i < 120; i++) sketch.tick();
-  expect(sketch.age(hashOf(7))).toBe(130); // out of date, not swept yet
-  for (let i = 0; i < 2 * SIZE; i++) {
-    const before = sketch.sweptBuckets;
-    sketch.sweep();
-    expect(sketch.sweptBuckets - before).toBeLessThanOrEqual(2);
-  }
-  expect(sketch.age(hashOf(7))).toBe(128);
+  expect(uses.memoryBytes).toBeLessThan(5 * source.itemCount);
 });

@@ -3,9 +3,10 @@
  * learn.
  */
 import { describe, expect, it } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { must, Prng } from '../../../src/base/index.js';
 import { chargeOf } from '../../../src/store/eviction/budget.js';
 import { createEvictor, type Evictor } from '../../../src/store/eviction/evictor.js';
+import { UNSENT_READS_MAX, type UseTable } from '../../../src/store/eviction/use-table.js';
 import type { Item } from '../../../src/store/table/item.js';
 import type { ItemRef } from '../../../src/store/table/table.js';
 
@@ -20,7 +21,6 @@ interface Held {
   readonly hash: number;
   readonly key: number;
   version: number;
-  touches: number;
 }
 
 function mix(key: number): number {
@@ -33,6 +33,7 @@ function mix(key: number): number {
 class Shard {
   readonly held = new Map<number, Held>();
   readonly evictor: Evictor;
+  readonly uses: UseTable;
   /** Work counters: pages swept, and items visited on those pages. */
   sweeps = 0;
   looks = 0;
@@ -45,6 +46,7 @@ class Shard {
   ) {
     for (let i = 0; i < 1 << PAGE_BITS; i++) this.pages.push(new Map());
     this.evictor = createEvictor(policy, this, 1);
+    this.uses = must(this.evictor.uses, 'uses');
   }
 
   get itemCount(): number {
@@ -57,7 +59,6 @@ class Shard {
     for (const held of (this.pages[page] as Map<number, Held>).values()) {
       into.hash = held.hash;
       into.version = held.version;
-      into.readCount = held.touches;
       into.valueEnd = VALUE_BYTES;
       visit();
       this.looks++;
@@ -68,8 +69,7 @@ class Shard {
   ask(key: number): boolean {
     const hash = mix(key);
     const held = this.held.get(key);
-    this.evictor.onRead(hash, held !== undefined);
-    if (held !== undefined) held.touches = Math.min(3, held.touches + 1);
+    if (held !== undefined) this.uses.onRead(hash);
     else this.set(key);
     return held !== undefined;
   }
@@ -81,11 +81,25 @@ class Shard {
       this.evict(names);
     }
     const hash = mix(key);
-    const isNew = !this.held.has(key);
-    const held = { hash, key, version: ++this.version, touches: 0 };
+    const held = { hash, key, version: ++this.version };
     this.held.set(key, held);
     this.pageOf(hash).set(key, held);
-    this.evictor.onWrite(hash, isNew);
+    this.uses.onWrite(hash);
+    this.uses.fit();
+  }
+
+  /** Takes the items of another shard without counting uses, as from a checkpoint. */
+  load(other: Shard): void {
+    for (const held of other.held.values()) {
+      this.held.set(held.key, held);
+      this.pageOf(held.hash).set(held.key, held);
+    }
+    this.version = other.version;
+    this.uses.onTime(0);
+  }
+
+  countHeld(keyCount: number): number {
+    return [...this.held.keys()].filter((key) => key < keyCount).length;
   }
 
   evict(names: readonly ItemRef[]): void {
@@ -155,12 +169,26 @@ describe.each(POLICIES)('policy %s', (policy) => {
     expect(busy.looks / 1000).toBeLessThan(40);
   });
 
-  it('takes no memory until the first eviction, then a few bytes per item', () => {
-    const shard = filled(policy, 2000);
-    expect(shard.evictor.memoryBytes).toBe(0);
-    shard.evictor.choose(CHARGE, 1, []);
-    expect(shard.evictor.memoryBytes).toBeGreaterThanOrEqual(2000);
-    expect(shard.evictor.memoryBytes).toBeLessThanOrEqual(2000 * 5 + 24 * 1024);
+  it('takes at most five bytes per item, while it grows and after it shrinks', () => {
+    const shard = filled(policy, 5000);
+    shard.uses.onTime(0);
+    expect(shard.uses.memoryBytes).toBeLessThanOrEqual(5000 * 5);
+    while (shard.itemCount > 2000) {
+      const victims: ItemRef[] = [];
+      shard.evictor.choose(100 * CHARGE, 100, victims);
+      shard.evict(victims);
+      shard.uses.onTime(0);
+    }
+    expect(shard.uses.memoryBytes).toBeLessThanOrEqual(shard.itemCount * 5);
+  });
+
+  it('E440 keeps the keys that were read while the shard first filled up', () => {
+    const shard = new Shard(policy, 5000);
+    for (let key = 0; key < 6000; key++) {
+      shard.set(key);
+      if (key >= 200 && key < 4500 && key % 500 === 0) for (let hot = 0; hot < 200; hot++) shard.ask(hot);
+    }
+    expect(shard.countHeld(200)).toBeGreaterThanOrEqual(196);
   });
 
   it('values the items of a busy shard above those of an idle one, although neither evicts', () => {
@@ -171,30 +199,42 @@ describe.each(POLICIES)('policy %s', (policy) => {
       busyValue = busy.evictor.marginalValue(1000 * second, 0, 50);
       idleValue = idle.evictor.marginalValue(1000 * second, 0, 50);
     }
-    expect(busyValue).toBeGreaterThan(0.1);
+    expect(busyValue).toBeGreaterThan(0.25);
     expect(busyValue).toBeLessThan(4);
     expect(idleValue).toBeLessThan(busyValue / 10);
     expect(new Shard(policy, 10).evictor.marginalValue(0, 0, 1)).toBe(Infinity);
     expect(idle.evictor.marginalValue(30_000, 2 ** 30, 0)).toBe(Infinity);
   });
 
-  it('a follower that received the accesses keeps the items that the leader would keep', () => {
-    const leader = filled(policy, 1000);
-    const prng = new Prng(3);
-    for (let i = 0; i < 20_000; i++) leader.ask(prng.chance(0.9) ? prng.below(300) : 10_000 + i);
-    const hot = [...Array(300).keys()].filter((key) => leader.held.has(key));
-    expect(hot.length).toBeGreaterThan(280);
-
-    const follower = new Shard(policy, 1000);
-    for (const { key } of [...leader.held.values()].sort((a, b) => a.version - b.version)) follower.set(key);
-    for (let second = 0; second < 12; second++) {
-      for (let i = 0; i < 100; i++) leader.ask(prng.below(300));
-      const words = leader.evictor.takeAccessStats(256);
-      expect(words.length).toBeLessThanOrEqual(256);
-      follower.evictor.onAccessStats(words);
+  it('E441 a replica that is told of the reads of another keeps their keys', () => {
+    const [reader, leader] = [filled(policy, 1000), filled(policy, 1000)];
+    for (let round = 0; round < 30; round++) {
+      for (let key = 0; key < 300; key++) reader.ask(key);
+      leader.uses.onRemoteReads(reader.uses.takeReads());
+      for (let key = 0; key < 100; key++)
+        for (const shard of [reader, leader]) shard.set(10_000 + 100 * round + key);
     }
-    for (let key = 0; key < 500; key++) follower.set(1_000_000 + key);
-    expect(hot.filter((key) => follower.held.has(key)).length).toBeGreaterThan(hot.length * 0.95);
+    expect(leader.countHeld(300)).toBeGreaterThan(280);
+  });
+
+  it('has few reads to send for hot keys, and a bounded sample for many keys', () => {
+    const shard = filled(policy, 1000);
+    for (let i = 0; i < 10_000; i++) shard.ask(i % 5);
+    expect(shard.uses.takeReads().length).toBeLessThan(100);
+    for (let i = 0; i < 10_000; i++) shard.ask(i % 1000);
+    expect(shard.uses.takeReads()).toHaveLength(UNSENT_READS_MAX);
+    expect(shard.uses.takeReads()).toEqual([]);
+  });
+
+  it('E442 a replica that copied the usages of another keeps the hot keys', () => {
+    const [leader, restarted] = [filled(policy, 1000), new Shard(policy, 1000)];
+    restarted.load(leader);
+    for (let i = 0; i < 3000; i++) leader.ask(i % 300);
+    const { hashes, usages, next } = leader.uses.list(0);
+    expect(next).toBe(0);
+    hashes.forEach((hash, i) => restarted.uses.merge(hash, usages[i] as number));
+    for (let key = 0; key < 400; key++) restarted.set(1_000_000 + key);
+    expect(restarted.countHeld(300)).toBeGreaterThan(285);
   });
 });
 
@@ -231,7 +271,6 @@ describe('policy lfu', () => {
 describe('policy lru', () => {
   it('evicts the items that were not used lately', () => {
     const shard = filled('lru', 1000);
-    shard.set(5000); // the first write that needs an eviction; accesses are tracked from here on
     for (let round = 0; round < 10; round++) {
       for (let key = 0; key < 400; key++) shard.ask(key);
       for (let key = 0; key < 100; key++) shard.ask(10_000 + 100 * round + key);

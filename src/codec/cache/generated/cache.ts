@@ -535,7 +535,7 @@ export interface WatchRequest {
   readonly clusterId: string;
   /** First request only. Requests up to this many of the most read keys under the first prefix, and at most 1,000. */
   readonly hotKeysLimit: number;
-  /** Keys that the client has recently served from its own cache, without the first prefix. They count toward other watches' `hot_keys`. Only the first 256 are used. */
+  /** Keys that the client has recently served from its own cache, without the first prefix. They count as reads for eviction, and toward other watches' `hot_keys`. Only the first 1,024 are used. */
   readonly hitKeys: readonly Uint8Array[];
 }
 export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.messageType({

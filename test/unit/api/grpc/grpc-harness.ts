@@ -161,6 +161,7 @@ export class GrpcHarness {
   /** The callbacks of the queries for hot keys. */
   readonly hotKeyQueries: ((keys: Uint8Array[]) => void)[] = [];
   nearHits = 0;
+  nearReads = 0;
   /** The longest duration of an operation so far. */
   longestMs = 0;
   scriptsEnabled = true;
@@ -184,6 +185,7 @@ export class GrpcHarness {
       scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
       isCutOff: () => false,
+      countReads: (_prefix, keys) => void (this.nearReads += keys.length),
       keyUsage: () => ({
         hotKeys: (_prefix, done) => void this.hotKeyQueries.push(done),
         onNearHits: (_prefix, keys) => void (this.nearHits += keys.length),

@@ -128,9 +128,10 @@ it('lists hot keys for one prefix at a time, and none once the permission is rev
 it('limits the size and frequency of the reports of hits', () => {
   const harness = new GrpcHarness();
   const { send } = open(harness, { prefixes: [KEY] });
-  for (let i = 0; i < 10; i++) {
-    send({ hitKeys: Array.from({ length: 300 }, () => KEY) });
+  for (let i = 0; i < 20; i++) {
+    for (let again = 0; again < 3; again++) send({ hitKeys: Array.from({ length: 1100 }, () => KEY) });
     harness.time.advance(1000);
   }
+  expect(harness.nearReads).toBe(20 * 1024);
   expect(harness.nearHits).toBe(2 * 256);
 });

@@ -42,19 +42,26 @@ test('the lfu policy tracks access frequency, and querying it does not count as 
   d.kv.setEviction('lru', 1);
   expect(d.read(frequency)).toBe('-frequencyNotCounted');
   d.kv.setEviction('lfu', 1);
-  expect(d.read(frequency)).toMatch(/^-ERR /);
-  d.kv.evictor?.choose(1, 1, []); // accesses are counted from here on
-  expect(d.read(frequency)).toBe(0n);
-  for (let i = 0; i < 5; i++) d.read(cmd.get('k'));
-  expect([d.read(frequency), d.read(frequency)]).toEqual([5n, 5n]);
+  expect([d.read(frequency), d.read(frequency)]).toEqual([0n, 0n]);
+  d.read(cmd.get('k'));
+  expect([d.read(frequency), d.read(frequency)]).toEqual([2n, 2n]);
+  for (let i = 0; i < 500; i++) d.read(cmd.get('k'));
+  expect(d.read(frequency)).toBe(7n);
 });
 
-test('with the policy lfu there is no number while the shard has no budget, and evicts nothing', () => {
+test('E440 uses are counted while the shard has no budget, and evicts nothing', () => {
   const d = new KvDriver();
-  d.run(cmd.set('k', 'v'));
   d.kv.setEviction('lfu', 1);
+  d.run(cmd.set('k', 'v'));
   expect(d.kv.evictor).toBeNull();
-  expect(d.read(call('object|freq', 'freq', 'k'))).toMatch(/^-ERR /);
+  expect(d.read(call('object|freq', 'freq', 'k'))).toBe(1n);
+});
+
+test('E441 a read in a write transaction counts as a use', () => {
+  const d = withBudget();
+  d.kv.setEviction('lfu', 1);
+  d.run(cmd.transaction([cmd.get('k'), cmd.set('other', '1')]));
+  expect(d.read(call('object|freq', 'freq', 'k'))).toBe(1n);
 });
 
 test('a write transaction never sees access frequencies, because they differ between replicas', () => {

@@ -124,7 +124,7 @@ describe('eviction', () => {
       const hot = keys('a:hot', 20);
       fill(shard, [...staying, ...hot]);
       for (let round = 0; round < 100; round++) {
-        expect(existing(shard, hot)).toBe(20);
+        expect(shard.read(cmd.many('touch', hot))).toBe(20n);
         expect(fill(shard, keys(`a:${round}:`, 10))).toEqual(Array(10).fill('OK'));
         shard.settle();
       }

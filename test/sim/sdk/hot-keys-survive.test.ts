@@ -1,0 +1,105 @@
+/**
+ * Hot keys aren't evicted, wherever they were read and whatever has happened to their shard since
+ * (docs/decisions/0010-eviction.md). They are the oldest keys, so a leader that knows nothing of their reads evicts them
+ * first.
+ */
+import { describe, expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
+import type { CacheClient } from '../../../src/client/index.js';
+import { whatIsAwake } from '../checks/converge.js';
+import { playing, type CacheWorld } from '../worlds/cache-world.js';
+
+const ITEMS = 1000;
+const HOT_COUNT = 100;
+const HOT = Array.from({ length: HOT_COUNT }, (_, i) => `hot:${i}`);
+
+type Step = (cache: CacheClient, world: CacheWorld) => Promise<unknown> | unknown;
+
+const readHot: Step = (cache) => Promise.all(HOT.map((key) => cache.get(key)));
+
+/** The limit is set only after the reads. Then a third of the keys have to go. */
+function keepsHotKeys(policy: string, read: Step, disturb: Step = () => undefined): () => Promise<void> {
+  return playing(
+    async (cache, world) => {
+      world.set('eviction.policy', policy);
+      await world.sleep(1000);
+      await Promise.all(HOT.map((key) => cache.set(key, 'value')));
+      // These reads fill a near cache, and are too old to keep the keys.
+      if (read === readNear) await read(cache, world);
+      world.fill('old:', 800);
+      await world.sleep(1000);
+      await read(cache, world);
+      await world.sleep(1000);
+      await disturb(cache, world);
+      world.set('memory.maxItems', String(ITEMS));
+      await world.sleep(15_000);
+      world.fill('new:', 500);
+      expect(world.number('DBSIZE')).toBeLessThanOrEqual(ITEMS);
+      expect(HOT.filter((key) => world.number('EXISTS', key) === 1).length).toBeGreaterThanOrEqual(95);
+    },
+    { shards: 1 },
+  );
+}
+
+const readNear: Step = (cache) => {
+  const hot = cache.namespace('hot', { near: true, maxStale: '1h' });
+  return Promise.all(HOT.map((_, i) => hot.get(i)));
+};
+
+describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
+  test('E440 a first limit', keepsHotKeys(policy, readHot));
+
+  test(
+    'E441 if they are read behind a write',
+    keepsHotKeys(policy, (_, world) => world.ask(['SET', 'other', '1'], ...HOT.map((key) => ['GET', key]))),
+  );
+
+  test(
+    'E441 if they are read by a script that may write',
+    keepsHotKeys(policy, (_, world) =>
+      world.ask(['EVAL', "for _, key in ipairs(KEYS) do redis.call('GET', key) end", `${HOT_COUNT}`, ...HOT]),
+    ),
+  );
+
+  test(
+    'E441 if they are read at a follower, and the group still quiesces',
+    keepsHotKeys(policy, async (_, world) => {
+      const follower = must(
+        world.cluster.machines.find((machine) => machine !== world.leaderOf(1)),
+        'follower',
+      );
+      const reader = await world.connect({ endpoints: [follower.settings.grpc] });
+      await Promise.all(HOT.map((key) => reader.get(key, { consistency: 'stale' })));
+      world.until('quiesced', 30_000, () => whatIsAwake(world.cluster));
+    }),
+  );
+
+  test('E441 if they are read from a near cache', keepsHotKeys(policy, readNear));
+
+  test(
+    'E442 a failover',
+    keepsHotKeys(policy, readHot, (_, world) => world.cluster.crash(world.leaderOf(1), 'kill')),
+  );
+
+  test(
+    'E442 a rolling restart',
+    keepsHotKeys(policy, readHot, async (_, world) => {
+      for (const machine of world.cluster.machines) {
+        world.cluster.crash(machine, 'kill');
+        await world.sleep(2000);
+        world.cluster.start(machine);
+        await world.sleep(4000);
+      }
+    }),
+  );
+
+  test(
+    'E443 a split',
+    keepsHotKeys(policy, readHot, (_, world) => world.split(1)),
+  );
+
+  test(
+    'E443 a split and a merge',
+    keepsHotKeys(policy, readHot, (_, world) => world.merge(1, world.split(1))),
+  );
+});
