@@ -6,7 +6,7 @@ import { QuorateError, type ErrorReason } from '../base/errors/index.js';
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../base/index.js';
 import { chargeOf } from '../store/index.js';
 import type { MetaBackup, RestoreState } from '../ports/index.js';
-import { isClusterSettingName, isSettingName, readClusterSetting, RULE_SETTING } from '../settings/index.js';
+import { isClusterSettingName, isOverrideName, readClusterSetting, RULE_SETTING } from '../settings/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import {
   chooseCut,
@@ -597,7 +597,7 @@ async function planSettings(calls: ClusterCalls, settings: Settings): Promise<Se
     const row = present.get(name);
     if (row === undefined) return name.startsWith(RULE_SETTING);
     // Overrides were chosen and checked against the old nodes' own settings, which a backup doesn't have.
-    if (isSettingName(name)) return false;
+    if (isOverrideName(name)) return false;
     // The backup may be from a version that accepted other values.
     if (isClusterSettingName(name) && !readClusterSetting(name, value).ok) return false;
     return !CLUSTER_SPECIFIC.test(name) && (row.isDefault || row.value === value);
