@@ -115,7 +115,7 @@ export class SlotMigrationMemory implements CopyMemory {
       return movedSlotCount === 0 ? inputs : { ...inputs, copy: { sources: [], targets, ratio: 0 } };
     const uses = new Map(inputs.uses);
     for (const [group, use] of uses)
-      if (watched.starved.includes(group)) uses.set(group, { ...use, isUnderPressure: true });
+      if (watched.starved.includes(group)) uses.set(group, { ...use, neededBytes: use.charge + 1 });
     return {
       ...inputs,
       uses,

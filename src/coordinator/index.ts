@@ -3,11 +3,15 @@ export { needsMemory, type SlotMigrationMemory } from './copy-memory.js';
 export { MemoryAllocator, PRESSURE_MS, type MemoryAllocatorDeps } from './memory-allocator.js';
 export {
   chargeBytesMax,
+  canYieldMemory,
   evenShareOf,
   partOfMachineLimit,
   hasSpareMemory,
+  isShortOfMemory,
+  isUnderPressure,
   type NodeLimits,
 } from './memory-shares.js';
+export { STEP_RATIO, VALUE_MARGIN } from './memory-division.js';
 export { compareAddresses, initialVersion, planGenesis } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {

@@ -1,6 +1,6 @@
 /**
  * Collects the nodes' memory reports on the meta group's leader, and decides when to divide the memory among the shards
- * again (docs/decisions/0011-budgets.md). memory-shares.ts computes the shares.
+ * again (docs/decisions/0181-memory-shares.md). memory-shares.ts computes the shares.
  */
 import { hasSlots, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import type { MemoryReport } from '../codec/index.js';
@@ -9,6 +9,7 @@ import { SHARD_BYTES_MAX } from '../store/index.js';
 import { SlotMigrationMemory, type SlotMigrationMemoryDeps } from './copy-memory.js';
 import {
   chargeBytesMax,
+  isShortOfMemory,
   nextShares,
   shardsByMachine,
   type NodeLimits,
@@ -95,7 +96,7 @@ export class MemoryAllocator {
     if (!this.reporters.has(from)) this.divideSoon();
     this.reporters.add(from);
     for (const row of rows) this.uses.set(row.group, row);
-    if (rows.some(({ isUnderPressure }) => isUnderPressure)) this.hurryUntil(nowMs + PRESSURE_MS);
+    if (rows.some(isShortOfMemory)) this.hurryUntil(nowMs + PRESSURE_MS);
     this.isDivisionUrgent ||= nowMs < this.urgentUntilMs;
   }
 

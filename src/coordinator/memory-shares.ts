@@ -1,5 +1,5 @@
 /**
- * Divides the nodes' memory among the shards (docs/decisions/0011-budgets.md). A shard's share is first written to the
+ * Divides the nodes' memory among the shards (docs/decisions/0181-memory-shares.md). A shard's share is first written to the
  * meta group. The shard then applies the share as its memory limit, which is called its budget. This module is pure: it
  * takes the meta group's state and the reports from nodes and leaders, and returns the shares that can be written now.
  *
@@ -9,12 +9,16 @@
  *   - A shard gets memory only when that memory is known to be free. After a limit is lowered or a replica is added,
  *     other shares shrink first.
  *
+ * memory-division.ts decides what the shares should be.
+ *
  * A slot migration copies keys from source shards to target shards. The targets' nodes must also free memory for that
  * copy (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
+import type { MemoryRow } from '../codec/index.js';
 import { SHARD_BYTES_MAX } from '../store/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
+import { divideByValue, floorOf, roomFor, type Demand } from './memory-division.js';
 
 /**
  * The fraction of the limit that is reserved for garbage and the index. The rest is for the items' charges (the size of
@@ -24,21 +28,17 @@ const OVERHEAD_RATIO = 1 / 8;
 /** The minimum share, if the shard's nodes have that much. */
 const FLOOR_BYTES = 1024 * 1024;
 const FLOOR_ITEMS = 64;
-/** This fraction of a limit is divided evenly, and the rest by usage. */
+/** During a slot migration, this fraction of the spare memory is divided evenly, and the rest by usage. */
 const EVEN_RATIO = 1 / 4;
-/**
- * When memory is divided by usage, the usage of a shard with a full budget is multiplied by this factor, so that the
- * shard can grow.
- */
-const WANT_RATIO = 1.25;
-/**
- * A shard gets this multiple of its `queueBytes` before other shards get anything, because it can't free that memory.
- * `queueBytes` counts the keys that a placement rule keeps in the shard and that are never evicted, such as job queues.
- */
-const QUEUE_RATIO = 1.5;
+/** A slot migration's target that runs out of memory gets this fraction of the copied data as room. */
+const COPY_ROOM_RATIO = 1 / 4;
+/** A shard is short of memory when it has less than this fraction of the room that it should have (`roomFor`). */
+const SHORT_RATIO = 3 / 4;
 const FULL_RATIO = 0.9;
-/** A share isn't changed by less than this fraction, unless the node is short of memory. */
+/** A share isn't changed by less than this fraction, unless the node or one of its shards is short of memory. */
 const MOVE_RATIO = 0.1;
+/** The smallest fraction by which a shard that is short of memory grows. */
+const SHORT_MOVE_RATIO = 1 / 256;
 /**
  * During a slot migration, keys that can't be evicted get this fraction of their size as headroom, and shares change in
  * much smaller steps (`SLOT_MIGRATION_MOVE_RATIO`).
@@ -70,18 +70,8 @@ export function chargeBytesMax({ bytesMax }: NodeLimits): number {
 }
 
 /** The latest report from a shard's leader. */
-export interface ShardUse {
-  readonly charge: number;
-  readonly items: number;
-  readonly budgetVersion: number;
-  readonly budgetBytes: number;
-  readonly budgetItems: number;
-  /** See `MemoryRow`. */
-  readonly queueBytes?: number;
-  readonly orphanedBytes?: number;
-  readonly evictableBytes?: number;
-  readonly isUnderPressure?: boolean;
-}
+export type ShardUse = Pick<MemoryRow, 'charge' | 'items' | 'budgetVersion' | 'budgetBytes' | 'budgetItems'> &
+  Partial<MemoryRow>;
 
 /** The aspects of a slot migration that affect memory. */
 export interface Copy {
@@ -181,13 +171,41 @@ export function hasSpareMemory(limits: NodeLimits, bytes: number, items: number)
   );
 }
 
+/** Whether one of a node's `shardCount` shards would evict keys for another shard, whose writes wait. */
+export function canYieldMemory(limits: NodeLimits, shardCount: number, use: ShardUse): boolean {
+  return [BYTES, ITEMS].some((d) => {
+    const limit = d.limitOf(limits);
+    const { kept, evictable } = partsOf(use, d);
+    const yielded = kept + evictable - Math.max(kept, floorOf(limit, shardCount, d.floor));
+    return limit > 0 && yielded >= (limit * SHORT_MOVE_RATIO) / shardCount;
+  });
+}
+
+/** Whether the shard's writes have lacked memory that it couldn't free by evicting. */
+export function isUnderPressure(use: ShardUse | undefined): boolean {
+  return use !== undefined && BYTES.neededOf(use) + ITEMS.neededOf(use) > 0;
+}
+
+/** Whether the shard lacks memory, evicts, or will soon do either. */
+export function isShortOfMemory(use: ShardUse): boolean {
+  return isShort(use, BYTES) || isShort(use, ITEMS);
+}
+
+function isShort(use: ShardUse, d: Dimension): boolean {
+  const [used, budget, intake] = [d.useOf(use), d.budgetOf(use), d.intakeOf(use)];
+  if (budget === 0) return false;
+  return d.neededOf(use) > 0 || (intake > 0 && budget - used < SHORT_RATIO * roomFor(used, intake));
+}
+
 /** One of the two quantities that a share limits: bytes or items. Both are handled in the same way. */
 interface Dimension {
   readonly limitOf: (limits: NodeLimits) => number;
   readonly shareOf: (share: MemoryShare) => number;
   readonly useOf: (use: ShardUse) => number;
   readonly budgetOf: (use: ShardUse) => number;
-  readonly queueOf: (use: ShardUse) => number;
+  readonly intakeOf: (use: ShardUse) => number;
+  readonly evictedOf: (use: ShardUse) => number;
+  readonly neededOf: (use: ShardUse) => number;
   readonly describe: (amount: number) => string;
   readonly setting: string;
   readonly floor: number;
@@ -199,7 +217,9 @@ const BYTES: Dimension = {
   shareOf: ({ bytesMax }) => bytesMax,
   useOf: ({ charge }) => charge,
   budgetOf: ({ budgetBytes }) => budgetBytes,
-  queueOf: ({ queueBytes = 0 }) => queueBytes,
+  intakeOf: ({ intakeBytes = 0 }) => intakeBytes,
+  evictedOf: ({ evictedBytes = 0 }) => evictedBytes,
+  neededOf: ({ neededBytes = 0 }) => neededBytes,
   describe: (bytes) => `${(bytes / 1024 ** 2).toFixed(1)} MiB`,
   setting: 'memory.max',
   floor: FLOOR_BYTES,
@@ -210,7 +230,9 @@ const ITEMS: Dimension = {
   shareOf: ({ itemsMax }) => itemsMax,
   useOf: ({ items }) => items,
   budgetOf: ({ budgetItems }) => budgetItems,
-  queueOf: ({ queueBytes = 0, charge, items }) => (queueBytes === 0 ? 0 : (items * queueBytes) / charge),
+  intakeOf: ({ intakeItems = 0 }) => intakeItems,
+  evictedOf: ({ evictedItems = 0 }) => evictedItems,
+  neededOf: ({ neededItems = 0 }) => neededItems,
   describe: (items) => `${count(Math.round(items), 'key')}`,
   setting: 'memory.maxItems',
   floor: FLOOR_ITEMS,
@@ -246,15 +268,22 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     else if (now === 0 || target < now * (1 - moveRatio)) next.set(group, target);
   }
   const written = (group: GroupId): number => next.get(group) ?? present(group);
-  const needed = (group: GroupId): number => {
-    const target = targets.get(group) ?? 0;
-    const isUrgent = isMigratingSlots || uses.get(group)?.isUnderPressure === true;
-    const isGrowing = isUrgent && target > present(group) * (1 + moveRatio);
-    return isGrowing ? target : written(group);
+  const stepMinOf = (group: GroupId): number => {
+    const use = uses.get(group);
+    const isUrgent = !isMigratingSlots && use !== undefined && isShort(use, d);
+    return present(group) * (isUrgent ? SHORT_MOVE_RATIO : moveRatio);
   };
+  const needed = (group: GroupId): number => {
+    const [target, use] = [targets.get(group) ?? 0, uses.get(group)];
+    const isUrgent = isMigratingSlots || (use !== undefined && isShort(use, d));
+    return isUrgent && target > present(group) + stepMinOf(group) ? target : written(group);
+  };
+  const settledNodes = new Set([...onNode.keys()].filter((node) => onNode.get(node)?.every(isSettled)));
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
-    const neededSum = sumOf(groups.map(needed));
+    // Each step is confirmed before the next begins. Otherwise some change would always be unconfirmed, and shards would
+    // keep shrinking while none could grow.
+    const neededSum = sumOf(groups.map(isMigratingSlots || settledNodes.has(node) ? needed : written));
     // Tolerate a small shortfall during a slot migration. No share can grow while a change to another share on the node
     // is unconfirmed. If shares were adjusted after every client write, some change would always be unconfirmed, and
     // the copy's target shard would never get any memory.
@@ -273,15 +302,15 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     }
     taken.set(node, sum);
   }
-  for (const { id: group, replicas } of shards) {
-    const [target, now] = [targets.get(group) ?? 0, present(group)];
-    const stepMin = now * (uses.get(group)?.isUnderPressure === true ? SLOT_MIGRATION_MOVE_RATIO : moveRatio);
+  const pressureOf = ({ id }: MetaShard): number => Number(isUnderPressure(uses.get(id)));
+  for (const { id: group, replicas } of [...shards].sort((a, b) => pressureOf(b) - pressureOf(a))) {
+    const [target, now, stepMin] = [targets.get(group) ?? 0, present(group), stepMinOf(group)];
     if (now === 0 || target <= now + stepMin) continue;
     let room = target - now;
     for (const { node } of replicas) {
       const limit = limitOn(limits, node, d);
       if (limit === 0) continue;
-      const isKnown = limit !== null && (onNode.get(node) ?? []).every(isSettled);
+      const isKnown = limit !== null && settledNodes.has(node);
       room = isKnown ? Math.min(room, limit - (taken.get(node) ?? 0)) : 0;
     }
     if (room < stepMin) continue;
@@ -299,60 +328,23 @@ function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const { shards, limits, uses, copy } = inputs;
   const present = presentShares(inputs, d);
   const withoutSlots = new Set(shards.filter((shard) => !hasSlots(shard)).map(({ id }) => id));
-  const wanted = (group: GroupId): number => {
-    const use = uses.get(group);
-    if (use === undefined) return present(group);
-    if (use.isUnderPressure === true) return Math.max(d.useOf(use), d.budgetOf(use)) * WANT_RATIO;
-    const isFull = d.useOf(use) >= FULL_RATIO * d.budgetOf(use) && d.budgetOf(use) > 0;
-    return d.useOf(use) * (isFull ? WANT_RATIO : 1);
-  };
-  const claimed = (group: GroupId): number => {
-    const use = uses.get(group);
-    return use === undefined ? 0 : Math.min(d.ceiling, d.queueOf(use) * QUEUE_RATIO) / (1 - EVEN_RATIO);
-  };
-  const divideOnNode = (limit: number, groups: readonly GroupId[]): number[] => {
-    const floor = Math.min(d.floor, Math.floor(limit / groups.length));
-    const free = limit - floor * groups.length;
-    const parts = divideByUse(free, groups.map(wanted), groups.map(claimed)).map(
-      (byUse) => floor + (free / groups.length) * EVEN_RATIO + byUse * (1 - EVEN_RATIO),
-    );
-    // After an uneven split of a nearly full shard, the larger half may hold more than its part. It keeps the memory for
-    // keys that it can't evict, as long as the other shards don't need theirs.
-    const keptOf = (group: GroupId): number =>
-      Math.min(present(group), partsOf(uses.get(group), d).kept * (1 + HEADROOM_RATIO));
-    const neededOf = (group: GroupId): number => {
-      const use = uses.get(group);
-      // Under pressure, a shard wants more than its budget, however little of that it uses by now.
-      const soon = Math.min(wanted(group), use === undefined ? Infinity : d.useOf(use) * WANT_RATIO);
-      return floor + Math.max(soon * WANT_RATIO, claimed(group));
-    };
-    // A shard that has run short and can't evict also gets the even parts that other shards don't use.
-    const urgentOf = (group: GroupId): number =>
-      uses.get(group)?.isUnderPressure === true
-        ? Math.min(partsOf(uses.get(group), d).kept * WANT_RATIO, d.ceiling)
-        : 0;
-    const [kept, reserves] = [groups.map(keptOf), groups.map(neededOf)];
-    const raised = withSpareMoved(withSpareMoved(parts, kept, reserves), groups.map(urgentOf), reserves);
-    // Keys that can't be evicted also come before the other shards' room to grow.
-    const heldOf = (group: GroupId): number => Math.min(present(group), partsOf(uses.get(group), d).kept);
-    const usedOf = (group: GroupId): number => {
-      const use = uses.get(group);
-      return floor + (use === undefined ? present(group) : d.useOf(use));
-    };
-    return withSpareMoved(raised, groups.map(heldOf), groups.map(usedOf));
-  };
+  const isTarget = (group: GroupId): boolean => copy?.targets.includes(group) === true;
   const targets = new Map<GroupId, number>();
+  const give = (group: GroupId, amount: number): void => {
+    // Without the fraction, a rounding error would take a byte from a share that shouldn't change.
+    const capped = Math.max(SHARE_MIN, Math.min(Math.floor(amount + 1e-4), d.ceiling));
+    targets.set(group, Math.min(capped, targets.get(group) || Infinity));
+  };
+  /** The memory of the nodes that hold no target of a slot migration. */
+  const undivided = new Map<NodeId, number>();
   for (const [node, groups] of groupsByNode(shards)) {
-    const limit = limitOn(limits, node, d);
-    if (limit === null) continue;
-    const give = (group: GroupId, amount: number): void => {
-      const capped = limit === 0 ? 0 : Math.max(SHARE_MIN, Math.min(Math.floor(amount), d.ceiling));
-      const known = targets.get(group);
-      if (known === undefined || known === 0 || (capped !== 0 && capped < known)) targets.set(group, capped);
-    };
-    const isTarget = (group: GroupId): boolean => copy?.targets.includes(group) === true;
+    let left = limitOn(limits, node, d);
+    if (left === null) continue;
+    if (left === 0) {
+      for (const group of groups) if (!targets.has(group)) targets.set(group, 0);
+      continue;
+    }
     const active = groups.filter((group) => isTarget(group) || !withoutSlots.has(group));
-    let left = limit;
     // A shard without slots keeps only the memory for keys that it hasn't deleted yet.
     for (const group of groups) {
       if (active.includes(group)) continue;
@@ -361,16 +353,41 @@ function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
       give(group, held);
       left = Math.max(0, left - held);
     }
-    const parts = active.some(isTarget)
-      ? divideByNeed(
-          left,
-          active.map((group) => needOf(inputs, d, group, groups)),
-          d,
-        )
-      : divideOnNode(left, active);
-    for (const [i, group] of active.entries()) give(group, parts[i] as number);
+    if (active.some(isTarget)) {
+      const needs = active.map((group) => needOf(inputs, d, group, groups));
+      for (const [i, part] of divideByNeed(left, needs, d).entries()) give(active[i] as GroupId, part);
+    } else undivided.set(node, left);
   }
+  const demands = new Map<GroupId, Demand>();
+  for (const { id: group, replicas } of shards) {
+    const nodes = [...new Set(replicas.map(({ node }) => node))].filter((node) => undivided.has(node));
+    if (nodes.length === 0 || withoutSlots.has(group)) continue;
+    const share = present(group);
+    // No shard should evict for one that can't grow, because the limit of one of its nodes is unknown.
+    const mayGrow = share === 0 || replicas.every(({ node }) => limits.has(node));
+    const shareMax = Math.min(targets.get(group) || d.ceiling, mayGrow ? Infinity : share);
+    demands.set(group, { nodes, share, shareMax, ...demandOf(uses.get(group), share, d) });
+  }
+  const amounts = divideByValue(undivided, [...demands.values()], d.floor);
+  for (const [i, group] of [...demands.keys()].entries()) give(group, amounts[i] as number);
   return targets;
+}
+
+/** A shard that has not reported may be using all of its share, for keys that it can't evict. */
+function demandOf(
+  use: ShardUse | undefined,
+  share: number,
+  d: Dimension,
+): Omit<Demand, 'nodes' | 'share' | 'shareMax'> {
+  return {
+    used: use === undefined ? share : d.useOf(use),
+    kept: use === undefined ? share : partsOf(use, d).kept,
+    intake: use === undefined ? 0 : d.intakeOf(use),
+    evicted: use === undefined ? 0 : d.evictedOf(use),
+    needed: use === undefined ? 0 : d.neededOf(use),
+    evictionValue: use?.evictionValue ?? Infinity,
+    offerValue: use?.offerValue ?? Infinity,
+  };
 }
 
 function presentShares({ shares }: ShareInputs, d: Dimension): (group: GroupId) => number {
@@ -380,39 +397,6 @@ function presentShares({ shares }: ShareInputs, d: Dimension): (group: GroupId) 
 
 function sumOf(numbers: readonly number[]): number {
   return numbers.reduce((sum, number) => sum + number, 0);
-}
-
-/**
- * Divides `total` in proportion to `wants`. A shard that would get less than its minimum in `claims` gets that minimum
- * first, as far as `total` allows.
- */
-function divideByUse(total: number, wants: readonly number[], claims: readonly number[]): number[] {
-  const wantedSum = sumOf(wants);
-  if (wantedSum === 0) return wants.map(() => total / wants.length);
-  const unmet = claims.map((claim, i) => (claim > (total * (wants[i] as number)) / wantedSum ? claim : 0));
-  const unmetSum = sumOf(unmet);
-  const rest = Math.max(0, total - unmetSum);
-  const restWanted = sumOf(wants.filter((_, i) => unmet[i] === 0));
-  return unmet.map((claim, i) => {
-    if (claim > 0) return claim * Math.min(1, total / unmetSum);
-    return restWanted === 0 ? 0 : (rest * (wants[i] as number)) / restWanted;
-  });
-}
-
-/** Raises each part toward its `goals` entry, as far as other parts exceed their `reserves` entries. */
-function withSpareMoved(
-  parts: readonly number[],
-  goals: readonly number[],
-  reserves: readonly number[],
-): number[] {
-  const lacking = parts.map((part, i) => Math.max(0, (goals[i] as number) - part));
-  const spare = parts.map((part, i) => Math.max(0, part - (reserves[i] as number)));
-  const [lackingSum, spareSum] = [sumOf(lacking), sumOf(spare)];
-  const moved = Math.min(lackingSum, spareSum);
-  if (moved === 0) return [...parts];
-  return parts.map(
-    (part, i) => part + moved * ((lacking[i] as number) / lackingSum - (spare[i] as number) / spareSum),
-  );
 }
 
 function limitOn(limits: ReadonlyMap<NodeId, NodeLimits>, node: NodeId, d: Dimension): number | null {
@@ -473,7 +457,7 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
     ...parts,
     evictable: parts.evictable - gained,
     gained,
-    isUnderPressure: use?.isUnderPressure === true,
+    isUnderPressure: isUnderPressure(use),
   };
   // A shard that has not reported may be using all of its share.
   if (!uses.has(group))
@@ -490,8 +474,8 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
 }
 
 /**
- * Divides `total` during a slot migration. Data that can't be evicted is served first, then the copy, then caches. Any
- * remaining memory is divided as usual.
+ * Divides `total` during a slot migration. Data that can't be evicted is served first, then the copy, then caches. The
+ * rest is divided partly evenly, and partly by size.
  */
 function divideByNeed(total: number, needs: readonly Need[], d: Dimension): number[] {
   const floor = Math.min(d.floor, (total * HEADROOM_RATIO) / needs.length);
@@ -501,8 +485,11 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
     ({ comingKept }) => comingKept * (1 + HEADROOM_RATIO),
     // A target that is still under pressure after receiving all the expected data gets extra memory, because more may
     // arrive.
-    ({ isUnderPressure, orphans, comingKept, comingEvictable }) =>
-      floor + (isUnderPressure && comingKept + comingEvictable === 0 ? orphans * (WANT_RATIO - 1) : 0),
+    (need) =>
+      floor +
+      (need.isUnderPressure && need.comingKept + need.comingEvictable === 0
+        ? need.orphans * COPY_ROOM_RATIO
+        : 0),
     ({ evictable, comingEvictable }) => evictable + comingEvictable,
     ({ gained }) => gained,
   ];

@@ -314,8 +314,18 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.admission.lackedAtMs;
   }
 
-  set lackedMemoryAtMs(atMs: MonoMs) {
-    this.admission.lackedAtMs = atMs;
+  /** The budget that the writes around that time needed. */
+  get neededMemory(): WriteAdmission['needed'] {
+    return this.admission.needed;
+  }
+
+  get evictedMemory(): WriteAdmission['evicted'] {
+    return this.admission.evicted;
+  }
+
+  /** Records that a command needed a budget of `bytes` and `items`. */
+  noteLackOfMemory(bytes: number, items: number): void {
+    this.admission.noteLack(bytes, items);
   }
 
   /**
@@ -332,11 +342,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * While the node has unused memory beyond this shard's budget, a write waits for that memory instead of being
-   * rejected. While the node `isLoading` a backup or a copy and has room, it also waits instead of evicting.
+   * While the node has memory that is unused or that other shards can free, a write waits for it instead of being
+   * rejected. It also waits instead of evicting a very large key that is worth more than `value`, and instead of any
+   * eviction while the node `isLoading` a backup or a copy and has room.
    */
-  setSpareMemory(hasSpare: boolean, isLoading: boolean): void {
+  setSpareMemory(hasSpare: boolean, isLoading: boolean, value = Infinity): void {
     this.admission.hasNodeSpareMemory = hasSpare;
+    this.admission.spareMemoryValue = value;
     this.admission.isLoading = isLoading;
   }
 

@@ -199,12 +199,8 @@ export interface Kv extends StateMachine, ValueLengths {
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropOrphans`, to remove keys that the shard still stores but doesn't own. */
   readonly isDroppingOrphans: boolean;
-  /** Whether a placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
-  readonly hasPlacedKeys: boolean;
   /** How many commands this replica has rejected while applying them, because they didn't fit in the budget. */
   readonly lackOfMemoryCount: number;
-  /** The part of `charge` used by keys that have a placement and are never evicted. */
-  readonly queueBytes: number;
   /**
    * The shard's state for cross-shard transactions. Loading a snapshot replaces this object, so don't keep a reference.
    */

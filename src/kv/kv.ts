@@ -13,7 +13,6 @@ import {
   assert,
   ByteReader,
   ByteWriter,
-  encodeUtf8,
   ENTRY_HEADER_BYTES,
   ENTRY_VERSION,
   hasCommand,
@@ -541,29 +540,6 @@ class ShardKv implements Kv, LocalState {
 
   get lackOfMemoryCount(): number {
     return this.writes.context.lackOfMemoryCount;
-  }
-
-  get hasPlacedKeys(): boolean {
-    const { state } = this;
-    return !state.ownsAllSlots && state.placements.list.some(({ slot }) => state.ownsSlot(slot));
-  }
-
-  get queueBytes(): number {
-    const { state } = this;
-    let sum = 0;
-    const counted = new Set<Rule>();
-    for (const { database, prefix, slot, isQueue, automatic } of state.placements.list) {
-      if (!state.ownsSlot(slot)) continue;
-      // A rule usually covers all of a library's queues, and an automatic placement only one.
-      const bytes = encodeUtf8(prefix);
-      const rule =
-        automatic === undefined ? state.rules.withPrefix(bytes) : state.rules.match(bytes, 0, bytes.length);
-      if (database === undefined && rule?.eviction === 'never') counted.add(rule);
-      else if (database !== undefined && isQueue) sum += state.chargeOfDatabase(database);
-    }
-    for (const { usage } of counted) sum += usage.bytesInMemory;
-    // A key may have been counted twice, if both its prefix and its database are pinned to this shard by placements.
-    return Math.min(sum, state.charge);
   }
 
   get unacknowledgedPops(): ReadonlyMap<number, SessionPops> {

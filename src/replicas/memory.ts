@@ -1,11 +1,11 @@
 /**
- * A node's part in allocating memory to shards (docs/decisions/0011-budgets.md). Nodes report their limits and usage to
+ * A node's part in allocating memory to shards (docs/decisions/0181-memory-shares.md). Nodes report their limits and usage to
  * the meta group's leader, which computes each shard's *share* of the memory (coordinator/memory-allocator.ts). The
  * shard's leader then proposes that share as the shard's *budget* (its memory limit). Every node also applies the
  * cluster's eviction policy to its replicas.
  *
- * Reports and reallocations normally run seconds apart. Both run at the next poll instead if a shard is under memory
- * pressure, or if keys are moving between shards (a slot migration).
+ * Reports and reallocations normally run seconds apart. Both run at the next poll instead if a shard is short of
+ * memory, or if keys are moving between shards (a slot migration).
  */
 import {
   ByteWriter,
@@ -18,19 +18,23 @@ import {
 } from '../base/index.js';
 import { encodeMemoryReport, type MemoryReport, type MemoryRow } from '../codec/index.js';
 import {
+  canYieldMemory,
   evenShareOf,
   hasSpareMemory,
+  isShortOfMemory,
+  isUnderPressure,
   MemoryAllocator,
   needsMemory,
   partOfMachineLimit,
   PRESSURE_MS,
+  VALUE_MARGIN,
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
 import { NO_REPLY, type Replica, type Machine } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeSetBudget, type Kv } from '../kv/index.js';
-import { SHARED_ARENAS, type EvictionPolicy } from '../store/index.js';
+import { chargeLimit, itemsLimit, SHARED_ARENAS, type EvictionPolicy } from '../store/index.js';
 import {
   isRetired,
   openSlotMigration,
@@ -41,19 +45,15 @@ import {
 import type { Logger, PeerNetwork } from '../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings, type NodeSettings } from '../settings/index.js';
 import type { ClusterView } from '../membership/index.js';
+import { MemoryDemand } from './memory-demand.js';
 
 const NO_LIMITS: NodeLimits = { bytesMax: 0, itemsMax: 0 };
 const REPORT_MS = 5000;
 /** Time between the reports of a shard that keeps running short of memory. */
 const PRESSURE_REPORT_MS = 1000;
 const RETRY_MS = 2000;
-/**
- * A key placement keeps all keys of a prefix or database in one shard. A shard with placed keys also counts as under
- * pressure if it has used `PRESSURE_FULL_RATIO` of its budget, and has grown by `PRESSURE_GROWTH_RATIO` of its budget
- * since its last report.
- */
-const PRESSURE_FULL_RATIO = 1 / 2;
-const PRESSURE_GROWTH_RATIO = 1 / 16;
+/** An index that has stopped building for lack of memory asks for this multiple of its shard's data. */
+const INDEX_GROWTH_RATIO = 1.25;
 
 /**
  * The memory available for key tables according to the node's own settings. With `--processes`, each process's settings
@@ -92,8 +92,7 @@ export class Memory {
   private reportedTo: NodeId = 0;
   private limitsSentAtMs: MonoMs = -REPORT_MS;
   private reported = new Map<GroupId, MemoryRow>();
-  /** When each shard led by this node was last seen growing quickly. */
-  private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
+  private readonly demands = new WeakMap<Replica, MemoryDemand>();
   /** When each shard last postponed evictions for a restore or a copy. */
   private readonly postponedAtMs = new WeakMap<Replica, MonoMs>();
   private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
@@ -231,6 +230,7 @@ export class Memory {
       this.allocator.hurryUntil(this.migratesSlotsUntilMs);
       for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
+    this.measureDemands(nowMs);
     this.findSpareMemory(nowMs);
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
     // Also report when the meta group's leader changes, because a new leader has no reports yet.
@@ -247,7 +247,39 @@ export class Memory {
 
   // ---- shards led by this node ------------------------------------------------------------------------------------
 
-  /** Tells each shard whether its budget could grow into memory that the node's other shards don't use. */
+  private demandOf(replica: Replica): MemoryDemand {
+    const demand = this.demands.get(replica) ?? new MemoryDemand();
+    this.demands.set(replica, demand);
+    return demand;
+  }
+
+  private measureDemands(nowMs: MonoMs): void {
+    for (const replica of this.deps.host.all()) {
+      const { memory } = replica.machine;
+      if (memory === undefined) continue;
+      const demand = this.demandOf(replica);
+      demand.measureFlow(memory, replica.evictedMemory, this.isMigratingSlots, nowMs);
+      if (nowMs - demand.valuedAtMs > REPORT_MS) demand.measureValues(memory, nowMs);
+    }
+  }
+
+  /** The two replicas that would evict the least valuable keys for another shard, so that one is always another. */
+  private cheapestReplicas(): Replica[] {
+    const { ownLimits } = this;
+    if (ownLimits.bytesMax === 0 && ownLimits.itemsMax === 0) return [];
+    const shards = [...this.deps.host.all()].filter(({ machine }) => machine.memory !== undefined);
+    const valueOf = (replica: Replica): number =>
+      Math.min(Number.MAX_VALUE, this.demandOf(replica).offerValue);
+    const cheapest: Replica[] = [];
+    for (const replica of shards.sort((a, b) => valueOf(a) - valueOf(b))) {
+      if (replica.machine.memory?.evictor === null) continue;
+      if (!canYieldMemory(ownLimits, shards.length, this.rowOf(replica, this.polledAtMs))) continue;
+      if (cheapest.push(replica) === 2) break;
+    }
+    return cheapest;
+  }
+
+  /** Tells each shard whether its budget could grow into memory that the node's other shards don't use, or can free. */
   private findSpareMemory(nowMs: MonoMs): void {
     const { ownLimits } = this;
     let [bytes, items] = [0, 0];
@@ -257,16 +289,20 @@ export class Memory {
     }
     const hasLoader = this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
     const isLoading = hasLoader && hasSpareMemory(ownLimits, bytes, items);
+    const cheapest = this.cheapestReplicas();
     for (const replica of this.deps.host.all()) {
       if (replica.machine.memory === undefined) continue;
       const { budget, charge, itemCount, lackOfMemoryCount } = replica.machine.memory;
-      const hasSpare = hasSpareMemory(
+      const hasUnused = hasSpareMemory(
         ownLimits,
         bytes - charge + budget.bytesMax,
         items - itemCount + budget.itemsMax,
       );
       const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
-      replica.setSpareMemory(hasSpare, isLoading && mayGrow);
+      const donor = cheapest.find((other) => other !== replica);
+      const hasSpare = hasUnused || donor !== undefined;
+      const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue * VALUE_MARGIN;
+      replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue);
       if (replica.postponesEviction) this.postponedAtMs.set(replica, nowMs);
       const wasLeader = this.leaders.has(replica);
       if (replica.serves) this.leaders.add(replica);
@@ -278,8 +314,12 @@ export class Memory {
       // A new leader's rejections may come from the replay of its log.
       if (wasLeader && rejectedCount > 0)
         countLimitHit(this.deps.metrics, 'stored_result_bytes', rejectedCount);
-      // The leader can't foresee how much a script will store, so the budget grows for the retry.
-      if (hasSpare) replica.lackedMemoryAtMs = nowMs;
+      if (!hasSpare) continue;
+      // The leader can't foresee how much a script will store, so the retry gets twice the room.
+      replica.noteLackOfMemory(
+        2 * chargeLimit(budget) - Math.min(charge, budget.bytesMax),
+        2 * itemsLimit(budget) - Math.min(itemCount, budget.itemsMax),
+      );
     }
   }
 
@@ -304,28 +344,50 @@ export class Memory {
 
   /** Whether a shard led by this node has a change that reallocation may be waiting for. */
   private hasUpdate(nowMs: MonoMs): boolean {
-    let hasUpdate = false;
-    for (const [group, last] of this.reported) {
-      const replica = this.deps.host.replica(group);
-      const memory = replica?.machine.memory;
-      if (replica?.serves !== true || memory === undefined) continue;
-      const { charge, budget } = memory;
-      const isGrowing =
-        memory.hasPlacedKeys &&
-        budget.bytesMax > 0 &&
-        charge >= budget.bytesMax * PRESSURE_FULL_RATIO &&
-        Math.max(charge - last.charge, memory.queueBytes - last.queueBytes) >=
-          budget.bytesMax * PRESSURE_GROWTH_RATIO;
-      const hasLacked = replica.lackedMemoryAtMs > this.reportedAtMs;
-      if (isGrowing) this.grewAtMs.set(replica, nowMs);
-      const hasShrunk = last.budgetBytes > 0 && last.charge > last.budgetBytes && charge < last.charge;
-      hasUpdate ||=
-        isGrowing ||
-        (hasLacked && (!last.isUnderPressure || nowMs - this.reportedAtMs >= PRESSURE_REPORT_MS)) ||
-        hasShrunk ||
-        budget.version !== last.budgetVersion;
+    const isDue = nowMs - this.reportedAtMs >= PRESSURE_REPORT_MS;
+    for (const replica of this.deps.host.all()) {
+      if (!replica.serves || replica.machine.memory === undefined) continue;
+      const [last, now] = [this.reported.get(replica.group), this.useOf(replica, nowMs)];
+      if (isShortOfMemory(now) && (isDue || last === undefined || !isShortOfMemory(last))) return true;
+      if (last === undefined) continue;
+      const hasShrunk =
+        (last.charge > (last.budgetBytes || Infinity) && now.charge < last.charge) ||
+        (last.items > (last.budgetItems || Infinity) && now.items < last.items);
+      const isNewlyUnderPressure = isUnderPressure(now) && !isUnderPressure(last);
+      if (hasShrunk || isNewlyUnderPressure || now.budgetVersion !== last.budgetVersion) return true;
     }
-    return hasUpdate;
+    return false;
+  }
+
+  /** The part of a shard's report that is cheap to compute. */
+  private useOf(replica: Replica, nowMs: MonoMs): Omit<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
+    const { charge, itemCount, budget, rules } = replica.machine.memory as Kv;
+    const { flow, evictionValue, offerValue } = this.demandOf(replica);
+    const needed = nowMs - replica.lackedMemoryAtMs < PRESSURE_MS ? replica.neededMemory : null;
+    const isIndexPaused =
+      charge > (budget.bytesMax || Infinity) && rules.indexes.some(({ isBuilding }) => isBuilding);
+    return {
+      group: replica.group,
+      charge,
+      items: itemCount,
+      budgetVersion: budget.version,
+      budgetBytes: budget.bytesMax,
+      budgetItems: budget.itemsMax,
+      ...flow,
+      neededBytes: Math.max(needed?.bytes ?? 0, isIndexPaused ? Math.ceil(charge * INDEX_GROWTH_RATIO) : 0),
+      neededItems: needed?.items ?? 0,
+      evictionValue,
+      offerValue,
+    };
+  }
+
+  private rowOf(replica: Replica, nowMs: MonoMs): MemoryRow {
+    // The last shard of a load is still under pressure afterward, and must not take memory that the others use.
+    const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
+    return {
+      ...this.useOf(replica, nowMs),
+      ...partsOfCharge(replica.machine, keepsKeys ? 'none' : this.settings.evictionPolicy),
+    };
   }
 
   private report(nowMs: MonoMs): void {
@@ -337,24 +399,8 @@ export class Memory {
     for (const replica of this.deps.host.all()) {
       const { memory } = replica.machine;
       if (memory === undefined || !replica.serves) continue;
-      // The last shard of a load is still under pressure afterward, and must not take memory that the others use.
-      const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
-      const isIndexPaused =
-        memory.charge > (memory.budget.bytesMax || Infinity) &&
-        memory.rules.indexes.some(({ isBuilding }) => isBuilding);
-      rows.push({
-        group: replica.group,
-        charge: memory.charge,
-        items: memory.itemCount,
-        budgetVersion: memory.budget.version,
-        budgetBytes: memory.budget.bytesMax,
-        budgetItems: memory.budget.itemsMax,
-        queueBytes: memory.queueBytes,
-        ...partsOfCharge(replica.machine, keepsKeys ? 'none' : this.settings.evictionPolicy),
-        isUnderPressure:
-          isIndexPaused ||
-          nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSURE_MS,
-      });
+      this.demandOf(replica).measureValues(memory, nowMs);
+      rows.push(this.rowOf(replica, nowMs));
     }
     this.reported = new Map(rows.map((row) => [row.group, row]));
     this.send(leader, rows);

@@ -522,7 +522,10 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
-//                    | u64 queue bytes | u64 orphaned bytes | u64 evictable bytes | u8 isUnderPressure)…
+//                    | u64 orphaned bytes | u64 evictable bytes | u64 intake bytes | u64 intake items
+//                    | u64 evicted bytes | u64 evicted items | u64 needed bytes | u64 needed items
+//                    | u64 eviction value | u64 offer value)…
+//                 A value is sent as the nanoseconds between two uses, so 0 means Infinity.
 //   uses          see uses-frame.ts
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
@@ -530,7 +533,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP
 //                    | string16 RESP with redirects | string16 HTTP)…
 
-const MEMORY_ROW_BYTES = 69;
+const MEMORY_ROW_BYTES = 124;
 const REACHABILITY_BYTES_MIN = 20;
 const ADDRESSES_BYTES_MIN = 24;
 
@@ -542,16 +545,27 @@ export interface MemoryRow {
   readonly budgetVersion: number;
   readonly budgetBytes: number;
   readonly budgetItems: number;
-  /** The part of `charge` used by keys that a placement rule protects from eviction, such as job queues. */
-  readonly queueBytes: number;
   /**
    * `orphanedBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own.
    * `evictableBytes` estimates how much can be evicted or moved to disk.
    */
   readonly orphanedBytes: number;
   readonly evictableBytes: number;
-  /** The shard is out of memory, or is about to be. */
-  readonly isUnderPressure: boolean;
+  /** How much the shard has added in about the last ten seconds, including what evictions made room for. */
+  readonly intakeBytes: number;
+  readonly intakeItems: number;
+  /** How much it has evicted in that time. */
+  readonly evictedBytes: number;
+  readonly evictedItems: number;
+  /** The budget that recent writes needed and couldn't get by evicting, or 0 if they had enough. */
+  readonly neededBytes: number;
+  readonly neededItems: number;
+  /**
+   * What the keys are worth that the shard evicts unless it gets more memory, and those that it would evict if it gave
+   * some up. See `Evictor.marginalValue`.
+   */
+  readonly evictionValue: number;
+  readonly offerValue: number;
 }
 
 export interface MemoryReport {
@@ -595,10 +609,16 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
     putSafe(w, row.budgetVersion);
     putSafe(w, row.budgetBytes);
     putSafe(w, row.budgetItems);
-    putSafe(w, row.queueBytes);
     putSafe(w, row.orphanedBytes);
     putSafe(w, row.evictableBytes);
-    w.u8(row.isUnderPressure ? 1 : 0);
+    putSafe(w, row.intakeBytes);
+    putSafe(w, row.intakeItems);
+    putSafe(w, row.evictedBytes);
+    putSafe(w, row.evictedItems);
+    putSafe(w, row.neededBytes);
+    putSafe(w, row.neededItems);
+    for (const value of [row.evictionValue, row.offerValue])
+      putSafe(w, Math.min(Number.MAX_SAFE_INTEGER, Math.ceil(1e9 / value)));
   }
   return w.view();
 }
@@ -651,10 +671,16 @@ function readMemoryReport(r: ByteReader): MemoryReport {
       budgetVersion: r.u64(),
       budgetBytes: r.u64(),
       budgetItems: r.u64(),
-      queueBytes: r.u64(),
       orphanedBytes: r.u64(),
       evictableBytes: r.u64(),
-      isUnderPressure: r.u8() !== 0,
+      intakeBytes: r.u64(),
+      intakeItems: r.u64(),
+      evictedBytes: r.u64(),
+      evictedItems: r.u64(),
+      neededBytes: r.u64(),
+      neededItems: r.u64(),
+      evictionValue: 1e9 / r.u64(),
+      offerValue: 1e9 / r.u64(),
     });
   }
   return { node, bytesMax, itemsMax, rows };

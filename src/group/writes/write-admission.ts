@@ -24,10 +24,9 @@
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
  * - The shard is close to `SHARD_BYTES_MAX` during a slot migration. The delay slows clients down, so that splits catch up.
  * - A checkpoint is being written and is keeping overwritten items in memory.
- * - The shard's budget may be about to grow, for one of three reasons. The node may have memory that no shard uses. A
- *   placement may keep all keys of a prefix or database in this shard, and such a shard takes memory from caches. Or a
- *   transfer of slots between shards (a slot migration) may have temporarily reduced the budgets. This wait lasts up to
- *   `LONG_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
+ * - The shard's budget may be about to grow, because the node has memory that is unused or that other shards can free
+ *   (docs/decisions/0181-memory-shares.md), or because a slot migration has temporarily reduced the budgets. This wait
+ *   lasts up to `LONG_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
  *
  * A write for which nothing can free memory doesn't wait at all (`mayFreeMemory`).
  *
@@ -111,6 +110,9 @@ const UNSURE_SHARE = 1 / 64;
 /** How far scripts may exceed the ceiling. Evictions only make room for a script's keys and arguments. */
 const SCRIPT_OVERDRAFT_BYTES = 1024 * 1024;
 
+/** An eviction that frees this fraction of the budget beyond what is needed may wait for a larger budget instead. */
+const LARGE_VICTIM_RATIO = 1 / 4;
+
 export type BudgetLimits = Omit<Budget, 'version'>;
 
 type Verdict = 'admitted' | 'waits' | ErrorReason;
@@ -177,12 +179,16 @@ export class WriteAdmission implements CommandSink {
    * larger budget.
    */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** The budget that the writes around that time needed. 0 means that they didn't lack any. */
+  readonly needed = { bytes: 0, items: 0 };
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** See `Replica.setPossibleBudget`. */
   possibleBudget: BudgetLimits | null = null;
-  /** Whether the node has unused memory beyond this shard's budget. */
+  /** Whether the node has memory beyond this shard's budget that is unused, or that other shards can free. */
   hasNodeSpareMemory = false;
+  /** That memory would go to keys that are worth more than this. See `Evictor.marginalValue`. */
+  spareMemoryValue = Infinity;
   /** Whether a restore or a copy is the cluster's only writer, and the node has room for more of it. */
   isLoading = false;
   /**
@@ -220,6 +226,22 @@ export class WriteAdmission implements CommandSink {
     if (this.waiting.length > 0 || reservations.evictionsInFlight > 0) return true;
     if (memory === undefined || memory.evictor === null) return false;
     return this.bytesToFree(0) + reservations.excessItems(0) > 0;
+  }
+
+  /** The total that this replica has evicted as a leader. */
+  get evicted(): Readonly<{ bytes: number; items: number }> {
+    return this.reservations.evicted;
+  }
+
+  /** Records that a write needed a budget of `bytes` and `items`, so that the next memory report asks for it. */
+  noteLack(bytes: number, items: number): void {
+    const { needed } = this;
+    const { bytesMax, itemsMax } = (this.memory as Kv).budget;
+    const nowMs = this.host.clock.monoMs();
+    if (nowMs - this.lackedAtMs >= LONG_WAIT_MS) needed.bytes = needed.items = 0;
+    this.lackedAtMs = nowMs;
+    if (bytes > (bytesMax || Infinity)) needed.bytes = Math.max(needed.bytes, Math.ceil(bytes));
+    if (items > (itemsMax || Infinity)) needed.items = Math.max(needed.items, Math.ceil(items));
   }
 
   private get hasCeiling(): boolean {
@@ -608,9 +630,10 @@ export class WriteAdmission implements CommandSink {
     if (this.isTooLarge(budget)) {
       if (this.isTooLarge(this.possibleBudget ?? budget)) return 'TOO_LARGE';
       if (this.mayPassWhileFull()) return 'admitted';
-      // The budget grows for the retry, but not at the cost of a slot migration's copy.
-      if (!this.isBudgetTemporary) this.lackedAtMs = this.host.clock.monoMs();
-      return 'MEMORY_SHARE_EXCEEDED';
+      // The budget doesn't grow at the cost of a slot migration's copy.
+      if (this.isBudgetTemporary) return 'MEMORY_SHARE_EXCEEDED';
+      this.noteLackOfWrite();
+      return this.awaitBudget(sinceMs) ?? 'MEMORY_SHARE_EXCEEDED';
     }
     const fits = this.fitsBudget;
     this.waitsForCheckpoint = fits && this.isPinnedExcess;
@@ -621,25 +644,38 @@ export class WriteAdmission implements CommandSink {
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
     const isEvictionOver = isSettled ? !this.mayFreeMemory : evictor === null || this.postponesEviction;
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
-    if (!fits) this.lackedAtMs = nowMs;
+    // A new leader starts to evict once it knows the shard's size.
+    const isEvictionSlow =
+      !isEvictionOver && (reservations.evictionsInFlight > 0 || this.isSearching || !isSettled);
+    if (!fits && !isEvictionSlow) this.noteLackOfWrite();
     if (this.mayPassWhileFull()) return 'admitted';
     // Only a checkpoint or an earlier leader's entries are in the way.
     if (fits) return 'OVERLOADED';
     const mayWaitLonger = nowMs - sinceMs < LONG_WAIT_MS;
-    // A new leader starts to evict once it knows the shard's size.
-    if (
-      !isEvictionOver &&
-      !growth.isEstimate &&
-      (reservations.evictionsInFlight > 0 || this.isSearching || !isSettled)
-    )
+    if (isEvictionSlow && !growth.isEstimate)
       return mayWaitLonger && !this.isQueueFull ? 'waits' : 'OVERLOADED';
-    if (this.mayBudgetGrow) {
-      if (mayWaitLonger) return this.isQueueFull ? 'OVERLOADED' : 'waits';
-      this.finalBudgetVersion = budget.version;
-    }
+    const verdict = this.awaitBudget(sinceMs);
+    if (verdict !== null) return verdict;
     if (isLargestBudget(budget) && reservations.excessBytes(this.need.bytes.max) > 0) return 'SHARD_FULL';
     // A budget also fails to grow without a coordinator, or while another shard has no leader.
     return this.hasNodeSpareMemory ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
+  }
+
+  private noteLackOfWrite(): void {
+    const { itemsMax } = (this.memory as Kv).budget;
+    const { reservations, need } = this;
+    this.noteLack(
+      reservations.bytesWith(need.bytes.max),
+      itemsMax + reservations.excessItems(need.items.max),
+    );
+  }
+
+  /** Returns null if a write that has waited since `sinceMs` can't expect a larger budget. */
+  private awaitBudget(sinceMs: MonoMs): Verdict | null {
+    if (!this.mayBudgetGrow) return null;
+    if (this.host.clock.monoMs() - sinceMs < LONG_WAIT_MS) return this.isQueueFull ? 'OVERLOADED' : 'waits';
+    this.finalBudgetVersion = (this.memory as Kv).budget.version;
+    return null;
   }
 
   /**
@@ -681,8 +717,8 @@ export class WriteAdmission implements CommandSink {
   }
 
   private get mayBudgetGrow(): boolean {
-    const { budget, hasPlacedKeys } = this.memory as Kv;
-    const isExpected = this.hasNodeSpareMemory || this.isLoading || hasPlacedKeys || this.isBudgetTemporary;
+    const { budget } = this.memory as Kv;
+    const isExpected = this.hasNodeSpareMemory || this.isLoading || this.isBudgetTemporary;
     return isExpected && budget.version > this.finalBudgetVersion;
   }
 
@@ -830,10 +866,22 @@ export class WriteAdmission implements CommandSink {
       if (this.isSearching) this.wake();
       return 'foundNone';
     }
+    if (need.bytes.max > 0 && this.isWorthMoreMemory(freedBytes, bytes)) return 'foundNone';
     this.victims.push(...victims);
     reservations.addFreed(reservation, freedBytes, victims.length);
     this.evictsForCount = bytes <= 0;
     return reservations.claims.addVictims(reservation, victims) ? 'tookClaimed' : 'took';
+  }
+
+  /**
+   * Whether to wait for a larger budget instead of evicting a very large key. A growing key pushes out the rest of its
+   * shard, and would be next before the coordinator has noticed, even if it is the node's busiest key.
+   */
+  private isWorthMoreMemory(freedBytes: number, neededBytes: number): boolean {
+    const { budget, evictor } = this.memory as Kv;
+    const isLarge = freedBytes - neededBytes > LARGE_VICTIM_RATIO * (budget.bytesMax || Infinity);
+    if (!isLarge || evictor === null || !this.mayBudgetGrow || this.isBudgetTemporary) return false;
+    return evictor.marginalValue(this.host.clock.monoMs(), freedBytes, 0) > this.spareMemoryValue;
   }
 
   /** Returns the final batch to propose, including its `evict` command if there is one. */
@@ -950,6 +998,7 @@ class MemoryReservations {
   freedBytes = 0;
   private freedItems = 0;
   evictionsInFlight = 0;
+  readonly evicted = { bytes: 0, items: 0 };
   /** See `MemoryReservation.writesInTurn`. */
   writesInTurn = 0;
 

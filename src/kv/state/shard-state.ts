@@ -312,12 +312,6 @@ export class ShardState {
     return chargeLimit(this.budget) + KEPT_BYTES_FREE - this.charge - this.keptBytes;
   }
 
-  /** The charges of a database's items, including cold ones. */
-  chargeOfDatabase(database: number): number {
-    const { contentBytes, itemCount } = this.databases.toRead(database);
-    return contentBytes + ITEM_CHARGE_BYTES * itemCount;
-  }
-
   /**
    * Whether a shard with a cold tier can keep another item with this charge in memory. The shard may exceed its budget
    * by a sixteenth until the leader has moved other items to disk.

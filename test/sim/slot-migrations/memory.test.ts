@@ -19,7 +19,8 @@ function limitedWorld(seed: number, policy = 'none', nodes = 3): ReshardingWorld
   let events = 0;
   world.loop.afterEvent = () => {
     afterEvent?.();
-    if (++events % 16 !== 0) return;
+    // While a node replays its logs, its shards pass through budgets from different times.
+    if (++events % 16 !== 0 || !world.cluster.ready) return;
     const bytes = Math.max(...world.metric('cache_budget_bytes'));
     if (!(bytes <= USABLE_BYTES + 1)) expect.fail(`a node's budgets add up to ${bytes} bytes`);
   };
@@ -102,7 +103,7 @@ test.each(['none', 'lru'])(
   },
 );
 
-test('a write that exceeds a lowered budget can be retried however long ago that happened, and then fits', () => {
+test('a write that exceeds a lowered budget waits for a larger one, however long ago that happened', () => {
   const world = limitedWorld(3, 'none', 1);
   world.split(1);
   world.fillMany('{a}:', 1000, 1000);
@@ -112,11 +113,7 @@ test('a write that exceeds a lowered budget can be retried however long ago that
   world.run(10_000);
   const write = (mib: number): string => JSON.stringify(world.ask(['SET', '{b}', 'v'.repeat(mib * MIB)]));
   expect(write(2)).toContain('too large');
-  expect(write(1.375)).toContain('Retry in a few seconds');
-  for (let attempts = 1; !write(1.375).includes('OK'); attempts++) {
-    expect(attempts).toBeLessThan(10);
-    world.run(1000);
-  }
+  expect(write(1.375)).toContain('OK');
 });
 
 test('a copy has to fit into memory.maxItems too', () => {

@@ -50,6 +50,7 @@ class Cluster {
       budgetVersion: share?.version ?? 0,
       budgetBytes,
       budgetItems,
+      intakeBytes: budgetBytes === 0 ? 0 : Math.max(0, charge - budgetBytes),
     });
   }
 

@@ -369,6 +369,20 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['1: rejected MEMORY_SHARE_EXCEEDED']);
   });
 
+  it.each([
+    [0, []],
+    [1e6, ['1: ok']],
+  ])('E455 evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
+    const shard = new Shard(10 * ITEM_BYTES);
+    shard.t.replica.setSpareMemory(true, false, value);
+    shard.set(0, 'aa', 'v'.repeat(950));
+    shard.settle();
+    shard.told();
+    shard.set(1, 'zz');
+    shard.tickFor(ADMISSION_WAIT_MS);
+    expect(shard.told()).toEqual(told);
+  });
+
   it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.t.replica.setSpareMemory(true, true);

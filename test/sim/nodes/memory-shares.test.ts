@@ -1,0 +1,120 @@
+/** In a full cache, memory moves to the shards whose keys are worth most (docs/decisions/0181-memory-shares.md). */
+import { expect, test } from 'vitest';
+import { Prng } from '../../../src/base/index.js';
+import { ReshardingWorld } from '../worlds/resharding-world.js';
+
+const ITEMS = 1000;
+const VALUE = 'v'.repeat(1000);
+const LIMITS = { 'memory.maxItems': String(ITEMS), 'memory.max': '1150kb' };
+
+/** Four shards that hold about `ITEMS` keys, which nobody reads. */
+function fullWorld(policy: string, setting: keyof typeof LIMITS, nodes = 3): ReshardingWorld {
+  const world = new ReshardingWorld(4, 1, undefined, { nodes, requestTimeoutMs: 5000 });
+  world.set('eviction.policy', policy);
+  world.set(setting, LIMITS[setting]);
+  world.run(7000);
+  for (let i = 0; i < 13; i++)
+    world.ask(...Array.from({ length: 100 }, (_, j) => ['SET', `old:${i}:${j}`, VALUE, 'EX', '9999']));
+  world.run(10_000);
+  return world;
+}
+
+/** Reads 150 random keys each second, and stores the missing ones. Returns the hit ratio of the last five seconds. */
+function useKeys(world: ReshardingWorld, prefix: string, keyCount: number, seconds: number): number {
+  const prng = new Prng(world.loop.now());
+  let hits = 0;
+  for (let left = seconds; left > 0; left--) {
+    const endMs = world.loop.now() + 1000;
+    const keys = Array.from({ length: 150 }, () => `${prefix}${prng.between(1, keyCount)}`);
+    const replies = world.ask(...keys.map((key) => ['GETRANGE', key, '0', '2']));
+    const missed = keys.filter((_, i) => replies[i]?.includes('vvv') !== true);
+    const stored = world.ask(...missed.map((key) => ['SET', key, VALUE]));
+    expect(stored.filter((reply) => !reply.includes('OK'))).toEqual([]);
+    if (left <= 5) hits += keys.length - missed.length;
+    world.loop.runUntil(endMs);
+  }
+  return hits / 750;
+}
+
+/** From now on, checks that the shares on each node add up to at most its limit. */
+function watchItemShares(world: ReshardingWorld): void {
+  const { afterEvent } = world.loop;
+  let checked = world.state;
+  world.loop.afterEvent = () => {
+    afterEvent?.();
+    if (checked === world.state) return;
+    checked = world.state;
+    for (const { id } of checked.nodes) {
+      const here = checked.shards.filter(({ replicas }) => replicas.some(({ node }) => node === id));
+      const shares = checked.shares.filter(({ group }) => here.some((shard) => shard.id === group));
+      // A new shard starts with a share of one key, because 0 means no limit.
+      expect(shares.reduce((sum, { itemsMax }) => sum + itemsMax, 0)).toBeLessThanOrEqual(ITEMS + 1);
+    }
+  };
+}
+
+test.each([
+  ['lru', 'memory.maxItems'],
+  ['lfu', 'memory.max'],
+] as const)(
+  'E450 with %s and %s, memory follows the keys in use from shard to shard, and then stays',
+  (policy, setting) => {
+    const world = fullWorld(policy, setting, 1);
+    for (const tag of ['{a}', '{b}']) expect(useKeys(world, tag, 600, 45)).toBeGreaterThan(0.95);
+    useKeys(world, '{b}', 600, 20);
+    const before = world.number('DBSIZE');
+    expect(useKeys(world, '{b}', 600, 20)).toBe(1);
+    expect(world.number('DBSIZE')).toBeGreaterThanOrEqual(before);
+    expect(before).toBeGreaterThan(0.8 * ITEMS);
+  },
+);
+
+test.each(['lru', 'lfu'])('E452 with %s, an even load leaves the shares of a full cache alone', (policy) => {
+  const world = fullWorld(policy, 'memory.maxItems', 1);
+  useKeys(world, 'key:', 2500, 30);
+  const { shares } = world.state;
+  useKeys(world, 'key:', 2500, 40);
+  // The few keys that belong to no shard may still be handed out.
+  for (const [i, { itemsMax }] of world.state.shares.entries())
+    expect(itemsMax).toBeGreaterThanOrEqual(shares[i]?.itemsMax ?? Infinity);
+  for (const { itemsMax } of shares) expect(itemsMax).toBeGreaterThan(0.8 * (ITEMS / 4));
+});
+
+test('E453 memory keeps moving after the coordinator fails, on nodes with different shards', () => {
+  const world = fullWorld('lru', 'memory.maxItems', 5);
+  watchItemShares(world);
+  const before = world.state.shares;
+  useKeys(world, '{a}', 700, 5);
+  expect(world.state.shares).not.toEqual(before);
+  const coordinator = world.leaderOf(0);
+  world.cluster.crash(coordinator, 'kill');
+  world.run(5000);
+  expect(useKeys(world, '{a}', 700, 40)).toBeGreaterThan(0.95);
+});
+
+test('E454 a split keeps the division, and memory moves again afterward', () => {
+  const world = fullWorld('lru', 'memory.maxItems', 1);
+  watchItemShares(world);
+  useKeys(world, '{a}', 600, 35);
+  world.split(2);
+  expect(useKeys(world, '{a}', 600, 5)).toBeGreaterThan(0.8);
+  expect(useKeys(world, '{b}', 600, 45)).toBeGreaterThan(0.95);
+});
+
+test('E451 a list that can’t be evicted gets OOM only when the other shards have next to nothing to evict', () => {
+  const world = fullWorld('volatile-lru', 'memory.max');
+  let reply = '';
+  while (!reply.includes('OOM')) reply = world.ask(['RPUSH', 'jobs', ...Array<string>(8).fill(VALUE)]).join();
+  expect(reply).toContain('OOM command not allowed');
+  expect(world.number('LLEN', 'jobs')).toBeGreaterThan(0.8 * ITEMS);
+  expect(world.number('DBSIZE')).toBeLessThan(ITEMS / 16);
+});
+
+test('E455 a busy key that outgrows its shard’s share isn’t evicted while other shards hold unused keys', () => {
+  const world = fullWorld('lru', 'memory.max', 1);
+  for (let i = 0; i < 50; i++) {
+    const fields = Array.from({ length: 10 }, (_, j) => [`${i}:${j}`, VALUE]).flat();
+    world.ask(['HSET', 'catalog', ...fields]);
+    expect(world.number('HLEN', 'catalog')).toBe(10 * (i + 1));
+  }
+});
