@@ -75,12 +75,12 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
 const BATCH_BYTES_MIN = 64;
 const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
 
-/** This bit of a line marks independent reads. It is above those of a queue ID. */
-const INDEPENDENT_LINE = 0x10000;
-
-/** A read keeps its order with the reads that have the same sink and *line*, which is its connection's queue ID. */
+/**
+ * A read keeps its order with the reads that have the same sink and *line*, which is its connection's queue ID. An independent
+ * read's line is negative, because a forwarded command's queue ID includes its node's ID and leaves no bit free.
+ */
 export function lineOf(queueId: number, flags: number): number {
-  return hasFlag(flags, CommandFlag.independent) ? queueId + INDEPENDENT_LINE : queueId;
+  return hasFlag(flags, CommandFlag.independent) ? -1 - queueId : queueId;
 }
 
 /** The connections and keys that a batch of time reads holds up. */
@@ -870,7 +870,7 @@ export class ReadExecutor {
 
   /** The keys on which a read keeps its order, or null for all keys. The result is valid until the next call. */
   private keysOf(batch: ReadBatch, position: number): readonly number[] | null {
-    if ((batch.lines[position] as number) < INDEPENDENT_LINE) return null;
+    if ((batch.lines[position] as number) >= 0) return null;
     const { machine } = this.replica;
     footprint.read(
       machine as KeyHasher,

@@ -1,7 +1,9 @@
 /** What an SDK client's reads wait for, and what they don't (docs/decisions/0178-independent-reads.md). */
 import assert from 'node:assert/strict';
 
+import { must } from '../../../src/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 
 const OPTIONS = { deadline: '1m', breaker: false } as const;
@@ -94,6 +96,31 @@ export function readsPassExpiringKey(seed: number, via: 'leader' | 'follower' = 
       ],
     );
   });
+}
+
+/** Unlike an SDK client's reads, a Redis connection's next read follows one that waits for a key to expire. */
+export function pipelineFollowsExpiringKey(seed: number, via: 'leader' | 'follower' = 'follower'): void {
+  const world = new CacheWorld({ seed, shards: 1 });
+  const leader = world.leaderOf(1);
+  const node = must(
+    world.cluster.machines.find((each) => (each === leader) === (via === 'leader')),
+    via,
+  );
+  askRedis(world, node, ['SET', 'expiring', '1', 'PX', '100']);
+  const held: (() => void)[] = [];
+  for (const { disk } of world.cluster.machines) disk.hold = (_what, resume) => held.push(resume) > 0;
+  world.run(300);
+  // This write is in the log before the entry that the first read waits for.
+  const write = sendRedis(world, leader, [['MSET', 'first', '1', 'second', '1']]);
+  world.run(20);
+  const reads = sendRedis(world, node, [
+    ['MGET', 'expiring', 'first'],
+    ['GET', 'second'],
+  ]);
+  world.run(100);
+  for (const { disk } of world.cluster.machines) disk.hold = null;
+  for (const resume of held) resume();
+  assert.deepEqual([write(), reads()], [['OK'], ['[(nil) 1]', '1']]);
 }
 
 /** A script uses a key that it doesn't declare. */

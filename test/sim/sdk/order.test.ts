@@ -1,7 +1,7 @@
 /** The order of an SDK client's calls that aren't awaited (order-scenarios.ts). For failovers, see failovers.test.ts. */
 import { test } from 'vitest';
 
-import { ORDER_SCENARIOS } from './order-scenarios.js';
+import { ORDER_SCENARIOS, pipelineFollowsExpiringKey } from './order-scenarios.js';
 
 test.each(['leader', 'follower'] as const)(
   'A3 while all disks hang, a client with pending writes reads other keys through a %s',
@@ -11,6 +11,11 @@ test.each(['leader', 'follower'] as const)(
 test.each(['leader', 'follower'] as const)(
   'A3 a read that waits for a key to expire holds up only the reads of its keys, through a %s',
   (via) => ORDER_SCENARIOS.readsPassExpiringKey(1, via),
+);
+
+test.each(['leader', 'follower'] as const)(
+  "E423 a Redis connection's reads stay behind one that waits for a key to expire, through a %s",
+  (via) => pipelineFollowsExpiringKey(1, via),
 );
 
 test('A3 reads stay in order with a script, whose keys are unknown', () =>
