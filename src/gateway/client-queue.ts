@@ -97,9 +97,11 @@ export class ClientQueue {
   newestIndex = -1;
   /**
    * A number that is sent with the client's commands. While a command waits for a lock or for memory, the leader keeps
-   * later commands with the same number behind it. Clients may share a number. It is 0 until the first command is sent.
+   * later commands with the same number behind it. It is 0 until the first command is sent, and changes only while
+   * none is pending (pending/queue-ids.ts).
    */
   id = 0;
+  isUsingId = false;
   /** See `SHARED_QUEUE`. It must be set before the first command is sent. */
   isShared = false;
   blocking: BlockingRequest | null = null;

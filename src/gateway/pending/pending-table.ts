@@ -13,6 +13,7 @@ import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
 import type { ClientQueue, Home, QueueSession } from '../client-queue.js';
 import type { GatewayClient, Request } from '../request.js';
 import type { ShardView } from '../shard-view.js';
+import { QueueIds } from './queue-ids.js';
 
 const INDEX_BITS = 20;
 const PENDING_MAX = 1 << INDEX_BITS;
@@ -87,6 +88,7 @@ interface WriteSession {
  * after the deadline therefore has an outdated handle, and is dropped.
  */
 export class PendingTable {
+  private readonly queueIds = new QueueIds();
   private capacity = 1024;
   private clients: (GatewayClient | null)[] = [];
   /** Not a `Float64Array`, whose elements V8 treats as doubles wherever they go. */
@@ -246,8 +248,11 @@ export class PendingTable {
     client.queue.add(this.shardOf(pendingIndex), true);
   }
 
+  /** Its client has a queue ID afterward. */
   setSent(pendingIndex: number, target: NodeId): void {
     assert(this.states[pendingIndex] === PendingState.held, 'only a command in its route can be sent');
+    const queue = this.queueOf(pendingIndex);
+    if (!queue.isUsingId) this.queueIds.take(queue);
     this.states[pendingIndex] = PendingState.sent;
     this.targets[pendingIndex] = target;
   }
@@ -493,6 +498,7 @@ export class PendingTable {
     if (next >= 0) this.previousOfClient[next] = previous;
     if (previous >= 0) this.nextOfClient[previous] = next;
     else client.queue.newestIndex = next;
+    if (client.queue.newestIndex < 0 && client.queue.isUsingId) this.queueIds.release(client.queue);
   }
 
   private grow(): void {

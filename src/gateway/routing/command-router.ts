@@ -12,15 +12,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import {
-  ADMIN_QUEUE,
-  CommandFlag,
-  hasFlag,
-  isInLog,
-  SHARED_QUEUE,
-  type CommandSink,
-  type Replica,
-} from '../../group/index.js';
+import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { COMMAND_HEADER_BYTES } from '../../protocol/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
@@ -70,7 +62,6 @@ export class CommandRouter {
   private readonly delaying = new Set<ShardRoute>();
   /** A cache, because each command looks up its route several times in a row. */
   private lastRoute: ShardRoute | null = null;
-  private lastQueueId = ADMIN_QUEUE;
   private isStepScheduled = false;
   private isStopped = false;
 
@@ -235,11 +226,9 @@ export class CommandRouter {
   /** Records that the command is in flight, and returns its queue's id. */
   private beginSending(route: ShardRoute, pendingIndex: number): number {
     const { table } = this.deps;
-    const queue = table.queueOf(pendingIndex);
-    queue.id ||= this.nextQueueId() + (queue.isShared ? SHARED_QUEUE : 0);
     table.setSent(pendingIndex, route.target);
     route.onSent();
-    return queue.id;
+    return table.queueOf(pendingIndex).id;
   }
 
   /** Sends `bytes` to the route's target. */
@@ -264,10 +253,6 @@ export class CommandRouter {
     this.deps.spans?.onSubmitted(handle, replica, flags);
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags, queueId);
     else replica.submitRead(bytes, start, end, sink, handle, flags, false, queueId);
-  }
-
-  private nextQueueId(): number {
-    return (this.lastQueueId = Math.max(ADMIN_QUEUE + 1, (this.lastQueueId + 1) % SHARED_QUEUE));
   }
 
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */

@@ -1,6 +1,7 @@
 /** After a rejection, a command that waits for a lock at the leader holds up only its own client. */
 import { expect, test } from 'vitest';
 import { DRAIN_MS, REROUTE_GRACE_MS } from '../../../src/gateway/routing/shard-route.js';
+import { ADMIN_QUEUE, SHARED_QUEUE } from '../../../src/group/index.js';
 import { KvError, Tag } from '../../../src/protocol/index.js';
 import { call, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
@@ -50,6 +51,26 @@ test.each([
   w.run(100);
   expect(leader.texts()).toEqual(['getdel b', 'getdel locked'].slice(0, resentCount));
   expect(sink.lines.filter((line) => line.startsWith('1:'))).toHaveLength(resentCount === 0 ? 1 : 0);
+});
+
+test('E424 no other client uses the queue ID of one that waits', () => {
+  const { w, node, leader, sinks } = setUp(1);
+  const [idle, waiter] = sinks;
+  const idOfWrite = (sink: RecordingSink): number => {
+    node.submit(sink, 1, setCommand('k', '1'));
+    const { id } = sink.queue;
+    leader.handed.reverse();
+    leader.ok();
+    return id;
+  };
+  const idleId = idOfWrite(idle);
+  for (let i = 0; i < SHARED_QUEUE - ADMIN_QUEUE - 2; i++) idOfWrite(new RecordingSink());
+  node.submit(waiter, 1, setCommand('locked', '1'));
+  expect(waiter.queue.id).toBe(idleId);
+  const ids = new Set([idOfWrite(idle)]);
+  for (let i = 0; i < SHARED_QUEUE; i++) ids.add(idOfWrite(new RecordingSink()));
+  w.run(10);
+  expect([ids.has(waiter.queue.id), waiter.lines]).toEqual([false, []]);
 });
 
 test('E436 only the clients with commands at an earlier leader wait for it, until it is abandoned', () => {
