@@ -283,12 +283,17 @@ export class OperationTable {
     return this.next[pendingIndex] as number;
   }
 
-  /** Inserts the index in call order. It is almost always last, or else first. */
+  /**
+   * Inserts the index in call order. It is almost always last. Operations that were held return near the front, behind those
+   * of other keys, so the search starts from both ends.
+   */
   insert(list: OperationList, pendingIndex: number): void {
     const number = this.numbers[pendingIndex] as number;
-    let before = list.count > 0 && (this.numbers[list.first] as number) > number ? NO_INDEX : list.last;
-    while (before !== NO_INDEX && (this.numbers[before] as number) > number)
-      before = this.previous[before] as number;
+    let before = list.last;
+    for (let front = list.first; before !== NO_INDEX && (this.numbers[before] as number) > number;) {
+      before = this.previous[(this.numbers[front] as number) > number ? front : before] as number;
+      front = this.next[front] as number;
+    }
     const behind = before === NO_INDEX ? list.first : (this.next[before] as number);
     this.previous[pendingIndex] = before;
     this.next[pendingIndex] = behind;

@@ -83,3 +83,19 @@ describe('lists', () => {
     }
   });
 });
+
+it('E425 inserts near the front of a long list in a few steps', () => {
+  const table = new OperationTable();
+  const list = createList(Place.fresh);
+  const [first, second, ...later] = Array.from({ length: 1000 }, () => table.add(operation, 0, 1, 0)) as [
+    number,
+    number,
+  ];
+  for (const pendingIndex of [first, ...later]) table.insert(list, pendingIndex);
+  let steps = 0;
+  const counted = new Proxy(table['numbers'], { get: (numbers, at) => (steps++, numbers[Number(at)]) });
+  Object.assign(table, { numbers: counted });
+  table.insert(list, second);
+  expect([list.first, table.after(first)]).toEqual([first, second]);
+  expect(steps).toBeLessThan(10);
+});
