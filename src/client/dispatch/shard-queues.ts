@@ -427,7 +427,7 @@ export class ShardQueues<Stream> {
     if (reads === undefined || !isInLine(queue) || table.placeOf(pendingIndex) !== Place.fresh)
       return NO_INDEX;
     if (queue === main ? isEmpty(reads) : isEmpty(main) && reads.held.count === 0) return NO_INDEX;
-    if (!hasUnknownKeys(table.operation(pendingIndex)))
+    if (queue === reads || !hasUnknownKeys(table.operation(pendingIndex)))
       return table.findClosestOnKeys(pendingIndex, this.relationOf);
     const number = table.numberOf(pendingIndex);
     const lists = [reads.held, reads.fresh, reads.rejected, reads.sent];
@@ -646,12 +646,11 @@ export class ShardQueues<Stream> {
     // Reads don't wait for memory. If one has passed the write, that write is superseded.
     if (queue.lane === Lane.main && session !== null && !isLackOfMemory(reason))
       queue.firstMissed = Math.min(queue.firstMissed, table.numberOf(pendingIndex));
-    // A read that the replica is too old for goes to the leader as a new operation. As a retry it would stop the leader's
-    // queue for a round trip, and a stream of such reads would starve the shard's writes. During a clear it is a retry,
-    // or a rejected clear and the read could wait for each other.
-    const next = reason === 'TOO_STALE' && queue.lane === Lane.replica ? queue.main : queue;
-    const isNew = next !== queue && this.barriers.length === 0;
-    this.moveBack(pendingIndex, queue, next, isNew ? next.fresh : next.rejected);
+    // A read that the replica is too old for goes to the leader as a new independent read. As a retry it would stop that
+    // queue for a round trip, and a stream of such reads would starve the others.
+    const next =
+      reason === 'TOO_STALE' && queue.lane === Lane.replica ? this.laneOf(queue.main, Lane.reads) : queue;
+    this.moveBack(pendingIndex, queue, next, next === queue ? next.rejected : next.fresh);
     return null;
   }
 

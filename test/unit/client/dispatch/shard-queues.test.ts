@@ -428,11 +428,11 @@ describe('any-replica reads', () => {
     expect([queue.main, leaderQueue.others[Lane.replica]]).toEqual([leaderQueue, queue]);
     client.send('one');
     expect(client.reject(read, 'TOO_STALE')).toBeNull();
-    expect(queues.queueOf(read)).toBe(leaderQueue);
+    expect(queues.queueOf(read)).toBe(leaderQueue.others[Lane.reads]);
     queues.release(write);
     queues.onSlotsMoved();
     queues.remap(() => 5);
-    expect([queues.queueOf(read).shard, queues.queueOf(read).lane]).toEqual([5, Lane.main]);
+    expect([queues.queueOf(read).shard, queues.queueOf(read).lane]).toEqual([5, Lane.reads]);
     expect(client.send('one')).toEqual(['get a']);
   });
 
@@ -446,6 +446,16 @@ describe('any-replica reads', () => {
       // The earlier rounds are still in flight.
       expect(client.send('one')).toEqual([`get ${key}`, `set ${key}`]);
     }
+  });
+
+  it("don't wait for the shard's writes when they go to the leader", () => {
+    const client = new Client();
+    const [write] = [client.call('set', 'a'), client.call('set', 'b')];
+    const read = client.call('get', 'c', { consistency: Consistency.stale });
+    client.send('one');
+    client.reject(write);
+    client.reject(read, 'TOO_STALE');
+    expect(client.send('one')).toEqual(['get c']);
   });
 
   it("don't block a rejected clear when they go to the leader", () => {
