@@ -3,13 +3,24 @@ import assert from 'node:assert/strict';
 import { multi } from '../../../chaos/workloads/workload.js';
 import { must } from '../../../src/base/index.js';
 import { MemoryAllocator } from '../../../src/coordinator/index.js';
-import { askRedis, sendRedis } from '../clients/resp-call.js';
+import { askRedis, sendRedis, show } from '../clients/resp-call.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { keysOf } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { pausingNode } from '../worlds/pausing-node.js';
 import { PlainWorld } from '../worlds/plain-world.js';
-import { A, C, INCREMENT, NEAR_A, PARTICIPANT, SHARDS, TransactionWorld } from './transaction-world.js';
+import {
+  A,
+  B,
+  C,
+  INCREMENT,
+  NEAR_A,
+  PARTICIPANT,
+  PRIMARY,
+  SHARDS,
+  TransactionWorld,
+} from './transaction-world.js';
 
 /** Far below any wait for a lock or for memory. */
 export const PROMPT_MS = 100;
@@ -84,8 +95,8 @@ function lockFollowsMemoryWaiter(seed: number): void {
 }
 
 /** Locks `A` for good, because the primary shard loses its majority. Returns the participant's own nodes. */
-export function lockForGood(world: TransactionWorld): Machine[] {
-  const { participantOnly, primaryOnly: lost } = world.separate();
+export function lockForGood(world: TransactionWorld, apart?: number[]): Machine[] {
+  const { participantOnly, primaryOnly: lost } = world.separate(apart);
   world.sendUntil(lost[0] as Machine, INCREMENT, 'decided');
   for (const machine of lost) world.cluster.crash(machine, 'kill');
   world.run(3_000);
@@ -111,6 +122,35 @@ function lockWaitFollowsTimeout(seed: number): void {
       assert.ok(world.loop.now() - sentMs > 0.7 * timeoutMs, 'the command gave up early');
     }
   }
+}
+
+/** The transactions have the same keys, so those that arrive while an earlier one waits share a batch. */
+function batchMembersWaitForTheirOwnTimeouts(seed: number): void {
+  const timeoutMs = 5_000;
+  const world = new TransactionWorld(seed, 5, timeoutMs);
+  const [via] = lockForGood(world, [PRIMARY]) as [Machine];
+  const ended: { reply: string; tookMs: number }[] = [];
+  for (let i = 0; i < 8; i++) {
+    const sentMs = world.loop.now();
+    const replies = new RespReplies();
+    const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+      onData: (bytes) => {
+        for (const reply of replies.push(bytes))
+          ended.push({ reply: show(reply), tookMs: world.loop.now() - sentMs });
+      },
+      onDrain: () => undefined,
+      onClose: () => undefined,
+    });
+    stream.write(encodeRequest(['MSET', A, 'x', B, 'x']));
+    world.run(300);
+  }
+  world.run(2 * timeoutMs);
+  assert.equal(ended.length, 8);
+  for (const { reply, tookMs } of ended)
+    assert.ok(
+      reply.startsWith('TRYAGAIN') && tookMs > 0.7 * timeoutMs && tookMs <= timeoutMs,
+      JSON.stringify(ended),
+    );
 }
 
 /**
@@ -177,5 +217,6 @@ export const WAIT_SCENARIOS = {
   othersPassMemoryWaiter,
   lockFollowsMemoryWaiter,
   lockWaitFollowsTimeout,
+  batchMembersWaitForTheirOwnTimeouts,
   othersPassLockWaiterAtUnknownLeader,
 } as const;

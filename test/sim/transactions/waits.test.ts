@@ -18,6 +18,9 @@ test('E433 a transaction does not lock the key of a write that waits for memory'
 test('E434 the wait for a lock follows the request’s timeout, and ends with a definite error', () =>
   scenarios.lockWaitFollowsTimeout(1));
 
+test('E434 each transaction in a batch waits for a lock about as long as its own timeout allows', () =>
+  scenarios.batchMembersWaitForTheirOwnTimeouts(1));
+
 test('E436 other connections pass a command that waits for a lock at a leader that their node has not heard from', () =>
   scenarios.othersPassLockWaiterAtUnknownLeader(1));
 
