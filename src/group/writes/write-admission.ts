@@ -1080,6 +1080,8 @@ class MemoryReservations {
     reservation.freedItems += items;
     this.freedBytes += bytes;
     this.freedItems += items;
+    this.evicted.bytes += bytes;
+    this.evicted.items += items;
   }
 
   /** Releases a reservation after its batch was applied or dropped. Returns false if there was nothing to release. */
