@@ -383,6 +383,14 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(told);
   });
 
+  it('E450 counts what it has evicted, because the shard asks for that much memory', () => {
+    const shard = new Shard(2 * ITEM_BYTES);
+    shard.fill(2);
+    shard.set(1, 'zz');
+    shard.settle();
+    expect(shard.t.replica.evictedMemory).toEqual({ bytes: ITEM_BYTES, items: 1 });
+  });
+
   it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.t.replica.setSpareMemory(true, true);
