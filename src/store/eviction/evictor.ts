@@ -57,11 +57,10 @@ const SHARE_MAX = 0.5;
 /** The maximum number of pages sampled in one call. A page has about 48 items. */
 const PAGES_MAX = 128;
 const VALUED_PAGES_MAX = 8;
-/**
- * The maximum number of extra items that a call chooses if sampling found too few. Each extra item is the
- * lowest-scoring one on another page.
- */
+/** If too few items have a low score, a call chooses at most this many more, from a sample of at most these sizes. */
 const MORE_MAX = 64;
+const MORE_PAGES_MAX = 192;
+const MORE_SAMPLE_MAX = 1024;
 /** A search that wraps around twice has covered the whole table. */
 const WHOLE_SEARCH_ENDS = 2;
 /** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
@@ -114,11 +113,6 @@ class SamplingEvictor implements Evictor {
   private nextVictim = 0;
   /** The fraction left over when a page's number of victims is rounded down. It carries over to the next page. */
   private carry = 0;
-  /**
-   * The number of pages that `takeLowest` may still visit in this call. The limit is needed because prefix rules may
-   * protect every item on most pages from eviction.
-   */
-  private pagesLeft = 0;
   /** How often the cursor has wrapped around since it passed a candidate, or since `searchedBytes` changed. */
   private endsPassed = 0;
   /** The candidates' charges at the last call of `choose`. */
@@ -145,6 +139,7 @@ class SamplingEvictor implements Evictor {
     this.chosenAtUses = useCount;
 
     const first = into.length;
+    const { cursor, endsPassed } = this;
     const wanted = this.meanCharge === 0 ? 1 : Math.min(countMax, chargeMin / this.meanCharge);
     const share = Math.min(SHARE_MAX, Math.max(SHARE, wanted / (PAGES_MAX * 20)));
     let charge = 0;
@@ -154,12 +149,10 @@ class SamplingEvictor implements Evictor {
       if (pages++ === PAGES_MAX) break;
       this.samplePage(share);
     }
-    this.pagesLeft = PAGES_MAX + MORE_MAX;
-    for (let more = 0; more < MORE_MAX && charge < chargeMin && into.length - first < countMax; more++) {
-      const found = this.takeLowest(into);
-      if (found === 0) break;
-      charge += found;
-    }
+    // Go back, or a lone candidate with a high score could be passed over in every round.
+    this.cursor = cursor;
+    this.endsPassed = endsPassed;
+    charge += this.takeLowest(chargeMin - charge, Math.min(MORE_MAX, countMax - (into.length - first)), into);
     // If none is in the table, the remaining candidates may all have been chosen before but never evicted, because this
     // replica lost its leadership or the command was lost. Allow them to be chosen again.
     if (into.length === first && !this.isSearching && this.recentVictims.clear()) this.endsPassed = 0;
@@ -207,13 +200,17 @@ class SamplingEvictor implements Evictor {
     return charge;
   }
 
-  /** Visits the next page, and chooses its items with the lowest scores. */
-  private samplePage(share: number): void {
+  private visitPage(): void {
     this.count = 0;
     this.victims.length = this.nextVictim = 0;
     this.cursor = this.source.sweep(this.cursor, this.item, this.visit);
     if (this.count > 0) this.endsPassed = 0;
     else if (this.cursor === 0) this.endsPassed++;
+  }
+
+  /** Visits the next page, and chooses its items with the lowest scores. */
+  private samplePage(share: number): void {
+    this.visitPage();
     const { histogram, scores, victims } = this;
     histogram.findLowest(share);
     let most = this.carry;
@@ -275,19 +272,36 @@ class SamplingEvictor implements Evictor {
   }
 
   /**
-   * The fallback when too few items have a low score. Chooses the lowest-scoring item on the next page that has a
-   * candidate.
+   * The fallback when too few items have a low score, usually because few are evictable. A page then has one candidate
+   * or none, so this ranks the candidates of many pages together. It leaves the better half, unless they are all there are.
    */
-  private takeLowest(into: ItemRef[]): number {
-    for (let pages = 0; pages < PAGES_MAX && this.pagesLeft-- > 0; pages++) {
-      this.samplePage(0);
-      const lowest = this.victims.length > 0 ? (this.victims[0] as number) : this.lowest();
-      if (lowest < 0) continue;
-      this.victims.length = 0;
-      this.victims.push(lowest);
-      return this.takeVictims(1, 1, into);
+  private takeLowest(chargeMin: number, countMax: number, into: ItemRef[]): number {
+    const sample: (ItemRef & { score: number; charge: number })[] = [];
+    const from = this.cursor;
+    let isWhole = false;
+    for (let pages = 0; pages < MORE_PAGES_MAX && sample.length < MORE_SAMPLE_MAX && !isWhole; pages++) {
+      this.visitPage();
+      for (let i = 0; i < this.count; i++) {
+        const [hash, version] = [this.hashes[i] as number, this.versions[i] as number];
+        sample.push({ hash, version, score: this.scores[i] as number, charge: this.charges[i] as number });
+      }
+      isWhole = this.cursor === from;
     }
-    return 0;
+    if (isWhole && sample.length === 0) this.endsPassed = WHOLE_SEARCH_ENDS;
+    sample.sort((a, b) => a.score - b.score);
+    const end = into.length + countMax;
+    let sum = 0;
+    for (const { hash, version, charge } of isWhole
+      ? sample
+      : sample.slice(0, Math.ceil(sample.length / 2))) {
+      if (sum >= chargeMin || into.length === end) break;
+      // If `from` is inside a page that has been merged since, a small table is visited several times.
+      if (this.recentVictims.has(version)) continue;
+      into.push({ hash, version });
+      this.recentVictims.add(version);
+      sum += charge;
+    }
+    return sum;
   }
 }
 

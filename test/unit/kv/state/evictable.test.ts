@@ -114,6 +114,16 @@ describe('the volatile policies', () => {
     expect([existing(d, counters), existing(d, pages)]).toEqual([200, 1000]);
   });
 
+  it('E472 volatile-ttl keeps its order if most pages have no key that expires', () => {
+    const d = evicting('volatile-ttl');
+    for (let i = 0; i < 60; i++) d.do('mset', names(`user${i}:`, 2000));
+    const [counters, pages] = [names('quota', 40), names('page', 300)];
+    for (const key of counters) d.do(`set ${key} 7 ex ${48 * 3600}`);
+    for (const key of pages) d.do(`set ${key} value ex ${24 * 3600}`);
+    evict(d, 150);
+    expect([existing(d, counters), existing(d, pages)]).toEqual([40, 150]);
+  });
+
   it('E472 volatile-lfu evicts the least frequently used keys that expire', () => {
     const d = evicting('volatile-lfu');
     const [lasting, hot, cold] = [names('user', 100), names('hot', 100), names('cold', 1000)];
