@@ -459,8 +459,9 @@ export async function measureCluster(
 ): Promise<void> {
   const { context } = round;
   const { keys } = context.options;
-  if (rows.some((row) => row.turn === 'evicting')) {
-    await fillCache(context, cluster);
+  const evicting = rows.find((row) => row.turn === 'evicting');
+  if (evicting !== undefined) {
+    await fillCache(context, evicting, cluster);
   } else if (rows.some((row) => row.load !== 'writes' && row.system !== 'map')) {
     await fillResp(context, {
       addresses: addressesOf(cluster.forwardPorts),

@@ -31,9 +31,13 @@ export interface RespLoadConfig extends Timing {
   readonly valueBytes: number;
   /** The exponent of a Zipf distribution over the keys. By default, all keys are equally likely. */
   readonly zipf?: number;
+  /** Runs with the same seed, 0 by default, use the same keys in the same order. */
+  readonly seed?: number;
 }
 
 const TICK_MS = 1;
+/** More than the number of connections in any row. */
+const SEEDS_PER_RUN = 65_536;
 /** A paced run stops sending when this many commands are in flight, to bound memory when the server falls behind. */
 const IN_FLIGHT_MAX = 100_000;
 
@@ -52,7 +56,7 @@ const connections = Array.from({ length: config.clients }, (_, i) => {
   const { address, keys } = targets[i % targets.length] as Target;
   return new RespConnection(
     address,
-    i,
+    (config.seed ?? 0) * SEEDS_PER_RUN + i,
     keys,
     COMMANDS[config.mode],
     config.valueBytes,

@@ -171,7 +171,7 @@ export function runRedisBenchmark(
   return context.children.run('redis-benchmark', command, limitMs(context), context.scratch);
 }
 
-export type RespTarget = Pick<RespLoadConfig, 'addresses' | 'slotMap' | 'detours' | 'pids' | 'ca'>;
+export type RespTarget = Pick<RespLoadConfig, 'addresses' | 'slotMap' | 'detours' | 'pids' | 'ca' | 'seed'>;
 
 export async function driveResp(context: BenchContext, row: Row, target: RespTarget): Promise<Driven> {
   const { clients, pipeline, perSecond } = row;
