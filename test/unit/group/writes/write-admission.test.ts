@@ -3,7 +3,7 @@
  * writes that need them.
  */
 import { describe, expect, it, test } from 'vitest';
-import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
+import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES, Prng } from '../../../../src/base/index.js';
 import { encodeSetBudget, MARKER_LEASE_MS } from '../../../../src/kv/index.js';
 import { NO_QUEUE } from '../../../../src/group/index.js';
 import { isCall, KvError, MarkerAction, Op } from '../../../../src/protocol/index.js';
@@ -895,6 +895,39 @@ describe('real growth', () => {
     submit(shard, [bitmap()]);
     shard.settle();
     expect([shard.told(), evicted(shard)]).toEqual([[`1: error ${KvError.prefixFull}`], 0]);
+  });
+
+  it('E463 stays within the budget, and answers every write, in any order of changes to a few keys', () => {
+    const random = new Prng(1);
+    const shard = new Shard(100_000, 'none', 0, [1, 2, 3]);
+    const { t } = shard;
+    const name = (): string => key(random.below(6));
+    const makers = [
+      () => call('setrange', name(), random.below(40_000), 'x'),
+      () => call('setrange', name(), random.below(40_000), 'x'),
+      () => call('append', name(), LARGE.slice(0, random.below(5000))),
+      () => call('rename', name(), name()),
+      () => call('swapdb', 0, 1),
+      () => delCommand(name()),
+    ];
+    const command = (): Uint8Array => random.pick(makers)();
+    const count = 2000;
+    for (let i = 0; i < count; i++) {
+      shard.write(
+        i,
+        random.chance(0.2) ? cmd.transaction(times(3, command)) : command(),
+        1 + random.below(3),
+      );
+      t.settle();
+      if (random.chance(0.3)) continue;
+      t.acknowledge(Math.min(t.replica.appliedIndex + random.below(4), t.replica.raft.lastIndex));
+      t.settle();
+      expect(t.kv.charge).toBeLessThanOrEqual(100_000);
+    }
+    while (t.replica.appliedIndex < t.replica.raft.lastIndex) shard.settle();
+    const told = shard.told();
+    expect([told.length, told.filter((line) => line.includes('OVERLOADED'))]).toEqual([count, []]);
+    expect(told.some((line) => line.includes('OUT_OF_MEMORY'))).toBe(true);
   });
 
   it('is not kept waiting by a stream of commands that may move its value', () => {
