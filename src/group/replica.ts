@@ -358,7 +358,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Whether there are commands to propose or reject in the next turn. */
   get hasClientWork(): boolean {
-    return this.rejectsClients ? this.writes.hasAny : this.writes.isDue;
+    return this.rejectsClients ? this.writes.hasAny : this.writes.isDue && !this.checkpoints.holdsBackWrites;
   }
 
   /** Whether there are reads whose read index hasn't been requested yet. */
@@ -577,7 +577,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       return 0;
     }
     this.background?.onProposed();
-    return this.writes.propose();
+    const bytes = this.writes.propose();
+    this.checkpoints.onProposed(bytes);
+    return bytes;
   }
 
   /** Requests a read index for the reads that were submitted since the last turn. */

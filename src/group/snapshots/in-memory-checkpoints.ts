@@ -3,9 +3,10 @@
  *
  * Such a replica never restarts, so it has no checkpoint to recover from, and drops entries soon after it has applied
  * them. It writes a checkpoint only for a follower or a request, and deletes it afterward. It keeps older entries only
- * for a follower or a backup, and only while they fit into `roomBytes`.
+ * for a follower or a backup, and only while they fit into `roomBytes`. If a snapshot transfer has to restart because
+ * they don't, the leader halves the rate of writes for the next one, which would otherwise end in the same way.
  */
-import type { LogIndex } from '../../base/index.js';
+import type { LogIndex, MonoMs } from '../../base/index.js';
 import type { CheckpointPace, CheckpointPointer } from '../../storage/index.js';
 import { shardBytesMax } from '../pinned-memory.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './replica-checkpoints.js';
@@ -19,6 +20,8 @@ const RETAINED_RATIO = 1.5;
 const UNAPPLIED_RATIO = 1 / 16;
 /** What an entry takes in the log besides its data. */
 const ENTRY_OVERHEAD_BYTES = 32;
+/** Writes wait at most this long for their turn, so that they don't time out. */
+const PAUSE_MS_MAX = 1000;
 
 export class InMemoryCheckpoints extends ReplicaCheckpoints {
   override readonly canRecover = false;
@@ -28,6 +31,9 @@ export class InMemoryCheckpoints extends ReplicaCheckpoints {
   private olderMark: LogIndex = 0;
   private newerMark: LogIndex = 0;
   private bytesSinceMark = 0;
+  /** The limit on writes while a restarted transfer runs, and when they may continue. */
+  private writeBytesPerMs = Infinity;
+  private nextWriteMs: MonoMs = 0;
 
   override setLimits(limits: CheckpointLimits): void {
     super.setLimits(limits);
@@ -71,6 +77,16 @@ export class InMemoryCheckpoints extends ReplicaCheckpoints {
     return bytes > this.recentBytes + UNAPPLIED_RATIO * this.budgetBytes;
   }
 
+  override get holdsBackWrites(): boolean {
+    return this.streams.isRetrying && this.host.clock.monoMs() < this.nextWriteMs;
+  }
+
+  override onProposed(bytes: number): void {
+    if (!this.streams.isRetrying) return;
+    const pauseMs = Math.min(PAUSE_MS_MAX, bytes / this.writeBytesPerMs);
+    this.nextWriteMs = this.host.clock.monoMs() + pauseMs;
+  }
+
   protected override onWritten(pointer: CheckpointPointer, bytes: number): void {
     super.onWritten(pointer, bytes);
     // A request has opened the file by now, if it needs it. The request may be for a follower that must not get the
@@ -100,7 +116,12 @@ export class InMemoryCheckpoints extends ReplicaCheckpoints {
     const fits = (after: LogIndex): boolean =>
       after >= truncatedIndex && host.store.logBytes(group, after) <= this.roomBytes;
 
-    const streamed = streams.oldestNeeded(fits);
+    const streamed = streams.oldestNeeded((after) => {
+      if (fits(after)) return true;
+      const tookMs = Math.max(1, host.clock.monoMs() - this.newestAtMs);
+      if (after >= truncatedIndex) this.writeBytesPerMs = host.store.logBytes(group, after) / tookMs / 2;
+      return false;
+    });
     const [newest] = this.pointers;
     const isNeeded =
       newest !== undefined && (this.requests.any || (streams.needsCheckpoint && fits(newest.index)));

@@ -56,7 +56,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   protected readonly due = new CheckpointDue();
   protected readonly requests = new CheckpointRequests();
   /** When the newest checkpoint was started, or when the replica started if it hasn't written one since. */
-  private newestAtMs: MonoMs;
+  protected newestAtMs: MonoMs;
   /** Log bytes between the older checkpoint and the newest. */
   private bytesBetween = 0;
   /** The largest size of the state from the older checkpoint to the newest, and since then. See `measureShrinkage`. */
@@ -371,6 +371,15 @@ export class ReplicaCheckpoints implements CheckpointSource {
     return false;
   }
 
+  /** Whether a leader's writes wait, so that a follower can catch up. The next tick proposes them. */
+  get holdsBackWrites(): boolean {
+    return false;
+  }
+
+  onProposed(_bytes: number): void {
+    // A log on a disk has room for the writes during a transfer.
+  }
+
   get isWriting(): boolean {
     return this.writing;
   }
@@ -381,7 +390,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /** Whether no checkpoint is being written or streamed, so that the group may quiesce. */
   get isQuiet(): boolean {
-    return !this.streams.isBusy && !this.writing;
+    return !this.streams.isBusy && !this.writing && !this.holdsBackWrites;
   }
 
   // ---- receiving -----------------------------------------------------------------------------------------------

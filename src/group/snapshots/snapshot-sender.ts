@@ -202,6 +202,18 @@ export class SnapshotStreams {
     return holds;
   }
 
+  /** Whether a transfer is in progress after one of its first restarts. A follower that is down doesn't count for long. */
+  get isRetrying(): boolean {
+    if (this.followers.size === 0) return false;
+    const nowMs = this.host.clock.monoMs();
+    for (const { restarts, wanted, sender, sentAtMs } of this.followers.values()) {
+      const isCatchingUp = sentAtMs !== null && nowMs - sentAtMs <= CATCH_UP_MS * limitFactor(restarts);
+      if (restarts > 0 && restarts <= DOUBLINGS_MAX && (wanted || sender !== null || isCatchingUp))
+        return true;
+    }
+    return false;
+  }
+
   /** Whether a follower has yet to get its snapshot. */
   get needsCheckpoint(): boolean {
     for (const { sentAtMs } of this.followers.values()) if (sentAtMs === null) return true;

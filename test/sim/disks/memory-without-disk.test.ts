@@ -98,6 +98,24 @@ test('E484 a restarted node is rebuilt from a snapshot while clients write', () 
   expect(world.three.flatMap(checkpointsOf)).toEqual([]);
 });
 
+test('E484 writes that outrun a snapshot are slowed down until the new replica has caught up', () => {
+  const world = startCache(9);
+  world.set('moves.bytesPerSecondMax', '1mb');
+  fill(world, 2 * MEMORY_MAX);
+  const follower = followerIn(world);
+  world.renew(follower);
+  let mostBytes = 0;
+  for (let round = 0; world.cluster.status(follower)?.ready !== true; round++) {
+    expect(round).toBeLessThan(60);
+    mostBytes = Math.max(mostBytes, fill(world, MIB));
+  }
+  expect(mostBytes).toBeLessThan(1.5 * (MEMORY_MAX + RECENT_BYTES));
+  untilEqual(world);
+  const sinceMs = world.loop.now();
+  fill(world, 4 * MIB);
+  expect(world.loop.now() - sinceMs).toBeLessThan(1500);
+});
+
 test('E486 a follower that applies slowly stops taking entries, and then catches up', () => {
   const world = startCache(6);
   const follower = followerIn(world);
