@@ -174,8 +174,10 @@ export class KeySampler {
   /** Called after a command has looked up a key, on the replica that sends the reply. */
   onLookup(lookup: KeyLookup, isThere: boolean): void {
     if (--this.countdown === 0) this.sample(lookup, isThere);
-    if (!isThere && !lookup.isWrite && (lookup.state.lookupHash & this.followedMask) === 0)
-      this.explain(lookup);
+    if (isThere || (lookup.state.lookupHash & this.followedMask) !== 0) return;
+    // A write may be a delete, which has no change to report, but would have removed the key from a larger cache too.
+    if (lookup.isWrite) this.causes?.forgetEviction(lookup.state.lookupHash);
+    else this.explain(lookup);
   }
 
   /** Called on every replica before an item changes. */
@@ -224,7 +226,7 @@ export class KeySampler {
     if (kind === EventKind.evicted) {
       const weight = this.followedMask + 1;
       const bytes = weight * chargeOfItem(item);
-      (this.causes ??= new MissCauses()).onEvicted(hash, bytes);
+      (this.causes ??= new MissCauses()).onEvicted(hash, bytes, expiryMs);
       if (!state.hasCaller) return;
       const counts = this.prefixes.of(item.keyBytes.subarray(item.keyStart, item.keyEnd));
       counts.evictedKeys += weight;
@@ -586,6 +588,8 @@ class MissCauses {
   private readonly moments = new Float64Array(SLOTS);
   /** The key's TTL in milliseconds, or its bytes if it was evicted. */
   private readonly amounts = new Float32Array(SLOTS);
+  /** When an evicted key would have expired. From then on, more memory wouldn't have kept it. */
+  private readonly evictedExpiriesMs = new Float64Array(SLOTS);
   /** Ring buffer with, for each block, the bytes of the keys that haven't been written again. */
   private readonly blockBytes = new Float64Array(BLOCKS);
   private evictions = 0;
@@ -595,11 +599,16 @@ class MissCauses {
     this.put(hash, Cause.expires, expiryMs, ttlMs);
   }
 
-  onEvicted(hash: number, bytes: number): void {
+  onEvicted(hash: number, bytes: number, expiryMs: number): void {
     const block = Math.floor(this.evictions / BLOCK_KEYS);
     if (this.evictions++ % BLOCK_KEYS === 0) this.blockBytes[block % BLOCKS] = 0;
     this.put(hash, Cause.evicted, block, bytes);
+    this.evictedExpiriesMs[slotOf(hash)] = expiryMs || Infinity;
     this.addToBlock(block, bytes);
+  }
+
+  forgetEviction(hash: number): void {
+    if (this.causes[slotOf(hash)] === Cause.evicted) this.forget(hash);
   }
 
   /** The key was deleted, or written without an expiry. */
@@ -619,7 +628,8 @@ class MissCauses {
     const slot = slotOf(hash);
     const stored = this.hashes[slot] === hash ? this.causes[slot] : Cause.unknown;
     const moment = this.moments[slot] as number;
-    if (stored === Cause.evicted) return { kind: 'evicted', bytesInFront: this.bytesSince(moment) };
+    if (stored === Cause.evicted && nowMs < (this.evictedExpiriesMs[slot] as number))
+      return { kind: 'evicted', bytesInFront: this.bytesSince(moment) };
     if (stored !== Cause.expires || moment > nowMs) return null;
     this.causes[slot] = Cause.unknown;
     return { kind: 'expired', ttlMs: this.amounts[slot] as number, lateMs: nowMs - moment };

@@ -213,6 +213,8 @@ function fillingDisks({ limits }: Facts): Advice[] {
 }
 
 function moreMemory(facts: Facts): Advice[] {
+  // The estimate assumes that a larger cache keeps the keys in use. This policy ignores their use, and gains less.
+  if (clusterSettingsOf(facts.state).evictionPolicy === 'volatile-ttl') return [];
   const { prefixes } = facts;
   const reads = sum(prefixes, (row) => row.reads);
   const hits = reads - sum(prefixes, (row) => row.misses);
