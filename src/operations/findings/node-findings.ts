@@ -450,7 +450,7 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
       yield problem('memory_full', what, next, 'quorate config get eviction.policy', 'quorate rules list');
     } else {
       const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
-      yield problem('memory_full', what, next, 'quorate config set eviction.policy lru');
+      yield problem('memory_full', what, next, 'quorate config set eviction.policy lfu');
     }
   }
   const [evicted, evictors] = total((node) => reportOf(node).recent?.evictedKeys);
