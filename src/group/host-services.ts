@@ -30,6 +30,8 @@ export interface HostServices {
    */
   readonly isExiting?: boolean;
   readonly clusterClock: ClusterTime;
+  /** Calls `run` after this time, unless the node has stopped. */
+  after(ms: number, run: () => void): void;
   /** Adds a message to the frame that is sent to the recipient's node in this turn of the event loop. */
   send(group: GroupId, message: Message): void;
   /** Calls `run` once everything that is currently in the node's next log write is durable. */

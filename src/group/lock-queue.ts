@@ -59,6 +59,11 @@ const OWN_TIMEOUT_MS = 5000;
  */
 const RESERVED_RATIO = 0.1;
 const RESERVED_MS_MAX = 500;
+/**
+ * Ticks end most waits. One that is shorter than two ticks is checked this often instead, because a tick would end it too late, or
+ * before a lock that is held for only a few milliseconds is released.
+ */
+const SHORT_CHECK_MS = 5;
 /** A batch of transactions or a `SHARED_QUEUE` gives up sooner, because most of its requests may not need the locked key. */
 const SHARED_WAIT_MS_MAX = 250;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
@@ -196,6 +201,7 @@ export class LockQueue {
   private inheritsPrepare = false;
   /** The time of the last tick, if the shard was running a long request then. */
   private busyAtMs: MonoMs | null = null;
+  private shortCheck: 'none' | 'scheduled' | 'due' = 'none';
 
   constructor(
     private readonly replica: ReplicaContext,
@@ -307,7 +313,7 @@ export class LockQueue {
     const { queueId, needs } = queued;
     const backlog = backlogs.get(queueId);
     if (backlog !== undefined) {
-      this.waiting.push(queued);
+      this.wait(queued);
       backlogs.set(queueId, backlog + 1);
       if (backlog === BACKLOG_MAX && queued.isUncertain) this.want(WHOLE_SHARD);
       return true;
@@ -317,10 +323,9 @@ export class LockQueue {
       this.send(queued);
       return true;
     }
-    // Only a tick can end the wait in time.
-    const mayWait = queued.mayWait && queued.waitMsMax >= this.host.tickMs;
+    const mayWait = queued.mayWait && queued.waitMsMax >= SHORT_CHECK_MS;
     if (isBlocked && mayWait && !this.holdsUpOthers(queued)) {
-      this.waiting.push(queued);
+      this.wait(queued);
       if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
       // Ticks end the wait, and a quiesced group gets none.
       if (this.replica.raft.quiesced) {
@@ -334,6 +339,22 @@ export class LockQueue {
       this.replica.markDirty();
     }
     return false;
+  }
+
+  private wait(queued: QueuedCommand): void {
+    this.waiting.push(queued);
+    if (!this.isShort(queued) || this.shortCheck !== 'none') return;
+    this.shortCheck = 'scheduled';
+    this.host.after(SHORT_CHECK_MS, this.onShortCheckDue);
+  }
+
+  private readonly onShortCheckDue = (): void => {
+    this.shortCheck = this.waiting.length === 0 ? 'none' : 'due';
+    if (this.shortCheck === 'due') this.replica.markDirty();
+  };
+
+  private isShort({ waitMsMax }: QueuedCommand): boolean {
+    return waitMsMax < 2 * this.host.tickMs;
   }
 
   private holdsUpOthers({ isStepOfMixedBatch, queueId, needs, sinceMs }: QueuedCommand): boolean {
@@ -409,8 +430,11 @@ export class LockQueue {
   poll(): void {
     if (this.rejected.length > 0)
       for (const queued of this.rejected.splice(0)) reply(queued, queued.isSuspect ? SEND_AGAIN : LOCKED);
+    const isShortCheckDue = this.shortCheck === 'due';
+    if (isShortCheckDue) this.shortCheck = 'none';
     if (this.waiting.length === 0 && this.backlogs.size === 0) return;
-    if (this.isSettled && this.checkedAt !== this.transactions.releaseCount) this.check(-Infinity);
+    if (isShortCheckDue) this.check(this.host.clock.monoMs());
+    else if (this.isSettled && this.checkedAt !== this.transactions.releaseCount) this.check(-Infinity);
   }
 
   /** Called on every tick. Detects stuck transactions and times out commands that have waited too long. */
@@ -436,11 +460,11 @@ export class LockQueue {
       if (queued.isPrepare && !queued.isStepOfMixedBatch && coordinators.has(coordinatorOf(queued.command)))
         queued.isSuspect ||= this.stuck.blocks(queued.needs);
     }
-    this.check(nowMs + this.host.tickMs);
+    this.check(nowMs);
   }
 
-  /** Admits the waiting commands again. Those whose wait ends before `untilMs` fail if they would have to keep waiting. */
-  private check(untilMs: MonoMs): void {
+  /** Admits the waiting commands again. Those whose wait ends before their next check fail if they would have to keep waiting. */
+  private check(nowMs: MonoMs): void {
     const { waiting, backlogs } = this;
     this.checkedAt = this.isSettled ? this.transactions.releaseCount : null;
     this.waiting = [];
@@ -449,7 +473,8 @@ export class LockQueue {
     for (const { queueId } of this.inFlight) if (queueId !== NO_QUEUE) backlogs.set(queueId, 0);
     const overdue: QueuedCommand[] = [];
     for (const queued of waiting) {
-      const isOverdue = queued.sinceMs + queued.waitMsMax < untilMs;
+      const nextCheckMs = nowMs + (this.isShort(queued) ? SHORT_CHECK_MS : this.host.tickMs);
+      const isOverdue = queued.sinceMs + queued.waitMsMax < nextCheckMs;
       if (isOverdue && (backlogs.has(queued.queueId) || this.isBlocked(queued))) overdue.push(queued);
       else this.admit(queued);
     }

@@ -261,6 +261,12 @@ export class Host implements ReplicaHost {
     return this.turns.isStopped;
   }
 
+  after(ms: number, run: () => void): void {
+    this.options.timers.after(ms, () => {
+      if (!this.turns.isStopped) run();
+    });
+  }
+
   /** Whether all groups are quiesced, and no request or message has needed the host for a while. */
   get isIdle(): boolean {
     return this.turns.isIdle;

@@ -1,6 +1,6 @@
 /** One client's wait for a lock or for memory isn't another's. */
 import { expect, onTestFinished, test } from 'vitest';
-import { A, NEAR_A, TransactionWorld } from './transaction-world.js';
+import { A, C, NEAR_A, TransactionWorld } from './transaction-world.js';
 import {
   fillParticipant,
   LARGE,
@@ -30,7 +30,7 @@ test('E435 an SDK call that waits for a lock ends with a definite error, and hol
   await world.play(async () => {
     const [waiter, other] = [await world.connect({ endpoints }), await world.connect({ endpoints })];
     await Promise.all([waiter.get(NEAR_A), other.set(NEAR_A, 'x')]);
-    for (const deadline of [300, 1_000, 8_000]) {
+    for (const deadline of [50, 300, 1_000, 8_000]) {
       const sentMs = world.loop.now();
       const failure = waiter.set(A, 'x', { deadline }).catch((error: unknown) => error);
       for (let i = 0; i < 8; i++) {
@@ -44,6 +44,22 @@ test('E435 an SDK call that waits for a lock ends with a definite error, and hol
         details: { lastReason: 'OVERLOADED' },
       });
       expect(world.loop.now() - sentMs).toBeGreaterThan(0.7 * deadline);
+    }
+  });
+});
+
+test('E426 a call whose deadline is shorter than a tick waits for a lock that is released in time', async () => {
+  const world = new TransactionWorld(1);
+  await world.play(async () => {
+    const [locker, other] = [await world.connect(), await world.connect()];
+    await Promise.all([locker.call('MSET', A, 0, C, 0), other.set(NEAR_A, 0)]);
+    for (let round = 1; round <= 10; round++) {
+      await world.sleep(20);
+      const locking = locker.call('MSET', A, round, C, round);
+      while (!world.isLocked) await world.sleep(0.05);
+      const call = round % 2 === 0 ? other.get(A, { deadline: 50 }) : other.increment(A, 0, { deadline: 50 });
+      expect(await call).toBe(round);
+      await locking;
     }
   });
 });

@@ -36,6 +36,7 @@ export class ManualHost implements ReplicaHost {
   readonly snapshotTraffic = new SnapshotTraffic(1 << 30);
   readonly largeRequestSlot = new LargeRequestSlot();
   readonly largeBuffers = new LargeBuffers((run) => this.world.timers.soon(run));
+  readonly after = (ms: number, run: () => void): void => void this.world.timers.after(ms, run);
   readonly observer = null;
   readonly stages = null;
   readonly fatal = throwingFatal;
