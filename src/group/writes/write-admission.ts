@@ -1080,8 +1080,6 @@ class MemoryReservations {
     reservation.freedItems += items;
     this.freedBytes += bytes;
     this.freedItems += items;
-    this.evicted.bytes += bytes;
-    this.evicted.items += items;
   }
 
   /** Releases a reservation after its batch was applied or dropped. Returns false if there was nothing to release. */
@@ -1091,6 +1089,9 @@ class MemoryReservations {
     this.addUnclaimed(reservation, -1);
     this.freedBytes -= reservation.freedBytes;
     this.freedItems -= reservation.freedItems;
+    // If they counted before the charge has fallen, a shard that gives up memory would seem to take in data.
+    this.evicted.bytes += reservation.freedBytes;
+    this.evicted.items += reservation.freedItems;
     this.writesInTurn -= reservation.writesInTurn;
     if (reservation.freedItems > 0) this.evictionsInFlight--;
     return true;
