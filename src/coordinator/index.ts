@@ -11,7 +11,7 @@ export {
   isUnderPressure,
   type NodeLimits,
 } from './memory-shares.js';
-export { STEP_RATIO, VALUE_MARGIN } from './memory-division.js';
+export { STEP_RATIO } from './memory-division.js';
 export { compareAddresses, initialVersion, planGenesis } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {

@@ -20,7 +20,7 @@ export const STEP_RATIO = 1 / 16;
  * Memory moves only to data that is worth this much more. Values are estimates, so without a margin, two equally busy
  * shards would keep evicting each other's keys.
  */
-export const VALUE_MARGIN = 1.5;
+const VALUE_MARGIN = 1.5;
 /** The minimum takes at most this part of a node's memory, for all of its shards together. */
 const FLOORS_RATIO = 1 / 16;
 /** A shard whose writes wait gets this part of its data as room, so that the next writes don't wait too. */

@@ -27,7 +27,6 @@ import {
   needsMemory,
   partOfMachineLimit,
   PRESSURE_MS,
-  VALUE_MARGIN,
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
@@ -301,7 +300,7 @@ export class Memory {
       const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
       const donor = cheapest.find((other) => other !== replica);
       const hasSpare = hasUnused || donor !== undefined;
-      const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue * VALUE_MARGIN;
+      const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
       replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue);
       if (replica.postponesEviction) this.postponedAtMs.set(replica, nowMs);
       const wasLeader = this.leaders.has(replica);
