@@ -84,6 +84,13 @@ type Prepared =
 
 /** Checks everything that can be checked before a process is started or a file changed. */
 async function prepare(options: DevOptions, platform: Platform): Promise<Prepared> {
+  const policy = readClusterSetting('eviction.policy', options.evictionPolicy ?? 'none');
+  if (!policy.ok)
+    return {
+      problem: policy.problem,
+      next: 'for a cache, use --eviction-policy lfu',
+      exitCode: EXIT_CODES.usage,
+    };
   const directory = inspectDirectory(options.data);
   if (directory.kind === 'foreign') {
     return { problem: directory.problem, next: OTHER_DIRECTORY, exitCode: EXIT_CODES.rejected };
