@@ -24,7 +24,7 @@ const SILENT_MS_MAX = 1000;
 const SLOW_LINK_BYTES_PER_MS = 1000;
 
 export class LinkPool {
-  /** By address. A retired stream has a key that is no address. */
+  /** By address. A retired or spare stream has a key that is no address, so it is closed once it is idle. */
   private readonly links = new Map<string, NodeLink>();
   private retiredCount = 0;
   private turn: number;
@@ -93,6 +93,21 @@ export class LinkPool {
   }
 
   /**
+   * Returns the stream for independent reads, given the `chosen` one. A node stops reading a stream that is full of writes, so
+   * the reads then use a spare stream to that node. They keep it while it is busy, since each change waits for their responses.
+   */
+  besideWrites(chosen: NodeLink, present: NodeLink | null, now: MonoMs): NodeLink | null {
+    const isPaused = chosen.windows.isNodePaused;
+    if (!isPaused && (present === chosen || present === null || present.sentCount === 0)) return chosen;
+    const key = `spare ${chosen.address}`;
+    if (!isPaused && present !== this.links.get(key)) return chosen;
+    const spare = this.linkTo(chosen.address, key);
+    if (spare.mayOpen(now)) spare.open(now);
+    if (spare.isUsable) return spare;
+    return isWorthWaitingFor(spare, now) ? null : chosen;
+  }
+
+  /**
    * The earliest time at which `choose` may open another stream. If it is Infinity, wait for `owner.onRoom` instead.
    */
   nextOpenAt(now: MonoMs): MonoMs {
@@ -142,7 +157,7 @@ export class LinkPool {
    */
   retire(link: NodeLink): void {
     link.isRetired = true;
-    this.links.delete(link.address);
+    for (const [key, other] of this.links) if (other === link) this.links.delete(key);
     this.links.set(`retired ${++this.retiredCount}`, link);
   }
 
@@ -160,11 +175,11 @@ export class LinkPool {
     this.links.clear();
   }
 
-  private linkTo(address: string): NodeLink {
-    let link = this.links.get(address);
+  private linkTo(address: string, key = address): NodeLink {
+    let link = this.links.get(key);
     if (link === undefined) {
       link = new NodeLink(address, this.ports, this.owner);
-      this.links.set(address, link);
+      this.links.set(key, link);
     }
     return link;
   }

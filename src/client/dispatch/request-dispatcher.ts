@@ -392,7 +392,14 @@ export class RequestDispatcher {
 
   private linkFor(queue: ShardQueue<NodeLink>, now: MonoMs): NodeLink | null {
     const { shard, stream } = queue;
-    if (queue.lane === Lane.replica) return this.links.chooseReplica(shard, stream, now);
+    if (isIndependent(queue)) {
+      const { links } = this;
+      const link =
+        queue.lane === Lane.replica
+          ? links.chooseReplica(shard, stream, now)
+          : links.choose(shard, stream, now);
+      return link && links.besideWrites(link, stream, now);
+    }
     // Changing streams would wait for the slowest operation.
     if (isUnordered(queue) && queue.sent.count > 0 && stream?.isUsable === true) return stream;
     return this.links.choose(shard, stream, now);

@@ -74,6 +74,19 @@ export function readsPassHungWrites(seed: number, via: 'leader' | 'follower' = '
   });
 }
 
+/** The node stops reading a stream that has this much in flight. */
+export function readsPassLargeWrite(seed: number): Promise<void> {
+  return inOneShard(seed, 'leader', async (cache, world) => {
+    await cache.set('other', 1);
+    const { early } = await duringHang(world, () => ({
+      write: cache.set('large', new Uint8Array(5 << 20)),
+      first: world.sleep(100).then(() => cache.get('other')),
+      second: world.sleep(600).then(() => cache.get('other')),
+    }));
+    assert.deepEqual(early, ['first', 'second']);
+  });
+}
+
 /** A key has expired by the clock, and a read can't say so before an entry with a later time is committed. */
 export function readsPassExpiringKey(seed: number, via: 'leader' | 'follower' = 'leader'): Promise<void> {
   return inOneShard(seed, via, async (cache, world) => {
@@ -222,6 +235,7 @@ export function writesWaitForEarlierReads(seed: number): Promise<void> {
 
 export const ORDER_SCENARIOS = {
   readsPassHungWrites,
+  readsPassLargeWrite,
   readsPassExpiringKey,
   readsKeepOrderWithScripts,
   namespaceReadsFollowTagsAndLeases,

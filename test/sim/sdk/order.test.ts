@@ -18,6 +18,8 @@ test.each(['leader', 'follower'] as const)(
   (via) => pipelineFollowsExpiringKey(1, via),
 );
 
+test('A3 reads pass a write that fills their stream', () => ORDER_SCENARIOS.readsPassLargeWrite(1));
+
 test('A3 reads stay in order with a script, whose keys are unknown', () =>
   ORDER_SCENARIOS.readsKeepOrderWithScripts(1));
 
