@@ -163,10 +163,6 @@ export class TieredTable implements Table {
     else this.hot.remove(item, isExpired);
   }
 
-  countRead(item: Item): void {
-    if (!item.isCold) this.hot.countRead(item);
-  }
-
   clear(): void {
     this.hot.clear();
     this.cold.retire();

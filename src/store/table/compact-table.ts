@@ -206,7 +206,7 @@ export class CompactTable implements Table, UntidyTable {
     } else if (lookupSlot >= 0) {
       const old = index.positionAt(lookupSlot);
       store.view(old | 0, scratch);
-      const { readCount, version } = scratch;
+      const { version } = scratch;
       this.uncount(scratch);
       digest.ofItem(item);
       if (item.forest !== null && scratch.forest !== null) {
@@ -214,12 +214,12 @@ export class CompactTable implements Table, UntidyTable {
       } else if (!store.overwrite(old, item)) {
         // `item` may point to the old bytes, so it must be copied before they are zeroed.
         const versionsAhead = AHEAD_RATIO * (item.version - version);
-        index.setPosition(lookupSlot, store.add(item, digest, readCount, versionsAhead));
+        index.setPosition(lookupSlot, store.add(item, digest, versionsAhead));
         store.delete(old);
       }
     } else {
       digest.ofItem(item);
-      index.insert(item.hash | 0, store.add(item, digest, 0));
+      index.insert(item.hash | 0, store.add(item, digest));
     }
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);
@@ -240,7 +240,7 @@ export class CompactTable implements Table, UntidyTable {
       this.uncount(scratch);
     }
     const value = new BorrowedValue(item);
-    const position = LARGE_FROM + store.large.add(item, value.digest, old < 0 ? 0 : scratch.readCount, value);
+    const position = LARGE_FROM + store.large.add(item, value.digest, value);
     this.borrowing.add(position);
     if (old < 0) return index.insert(item.hash | 0, position);
     index.setPosition(slot, position);
@@ -350,7 +350,7 @@ export class CompactTable implements Table, UntidyTable {
     if (dueMs !== 0) this.duePages.lower(index.directory.pageOf(hash), dueMs);
     const position =
       buffer === undefined
-        ? this.store.add(item, digest, 0)
+        ? this.store.add(item, digest)
         : LARGE_FROM + this.store.large.adopt(item, buffer.keep(), digest);
     unindexed.add(hash, position | 0);
     if (index.wantsSplit) this.split();
@@ -402,10 +402,6 @@ export class CompactTable implements Table, UntidyTable {
     this.unsummed.clear();
     this.borrowing.clear();
     this.lanes.a = this.lanes.b = 0;
-  }
-
-  countRead(item: Item): void {
-    this.store.countRead(item.position);
   }
 
   scan(fromHash: number, into: Item, visit: () => boolean): void {

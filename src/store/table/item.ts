@@ -20,7 +20,7 @@ export const STRING_TYPE = 0;
 export const ITEM_CHARGE_BYTES = 16;
 
 /** An item without the fields that differ between replicas. */
-export type StoredItem = Omit<Item, 'readCount' | 'position' | 'show'>;
+export type StoredItem = Omit<Item, 'position' | 'show'>;
 
 export class Item {
   /** The table's hash of the key. */
@@ -31,11 +31,6 @@ export class Item {
   version = 0;
   /** When the item expires, in milliseconds since the epoch. 0 means never. */
   expiryMs = 0;
-  /**
-   * The number of reads since the key was created, up to 3. The table sets it. It is local to a replica, and not part
-   * of the state.
-   */
-  readCount = 0;
   /** The item's position in the table. Set by the table, valid until the table changes. */
   position = 0;
   keyBytes: Uint8Array = EMPTY_BYTES;
@@ -75,7 +70,6 @@ export class Item {
     this.hash = other.hash;
     this.version = other.version;
     this.expiryMs = other.expiryMs;
-    this.readCount = other.readCount;
     this.position = other.position;
     this.setKey(other.keyBytes, other.keyStart, other.keyEnd);
     this.setValueOf(other);

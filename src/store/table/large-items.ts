@@ -9,7 +9,7 @@
  * unless a frozen view may need the old bytes. In that case the value is copied first.
  *
  * The directory is divided into parts. `freeze` captures the list of parts, and a part that a view may use is copied
- * before it is changed (copy-on-write). A `LargeItem` never changes, except for its read count and what is filled in
+ * before it is changed (copy-on-write). A `LargeItem` never changes, except for what is filled in
  * later: its key's hash, its digest (see `DeferredDigests`) and its value's bytes (see `BorrowedValue`).
  *
  * A large collection is also a large item, with its key in the buffer and its elements in B+trees (tree.ts). Unlike
@@ -34,7 +34,6 @@ const SPARE_RATIO = 1 / 16;
 export const HUGE_COLLECTION_BYTES = 1024 * 1024;
 
 export class LargeItem {
-  readCount = 0;
   /** The hash of the key, once a scan has computed it; else -1. */
   keyHash = -1;
   /** False until the digest has been computed and added to the table's sum of all item digests. */
@@ -117,22 +116,16 @@ export class LargeItems {
   constructor(private readonly holds: RequestHolds | null) {}
 
   /** Copies the item, or only its key if its value is `borrowed`. */
-  add(item: Item, digest: Digest, readCount: number, borrowed: BorrowedValue | null = null): number {
+  add(item: Item, digest: Digest, borrowed: BorrowedValue | null = null): number {
     const buffer = new LargeBuffer(bufferBytesOf(item));
     buffer.write(0, item.keyBytes, item.keyStart, item.keyEnd);
     if (borrowed === null && item.forest === null)
       buffer.write(buffer.used, item.valueBytes, item.valueStart, item.valueEnd);
-    return this.adopt(item, buffer, digest, readCount, borrowed);
+    return this.adopt(item, buffer, digest, borrowed);
   }
 
   /** Like `add`, but takes over one reference to a buffer that has the item's bytes. */
-  adopt(
-    item: Item,
-    buffer: LargeBuffer,
-    digest: Digest,
-    readCount = 0,
-    borrowed: BorrowedValue | null = null,
-  ): number {
+  adopt(item: Item, buffer: LargeBuffer, digest: Digest, borrowed: BorrowedValue | null = null): number {
     const keyLength = item.keyEnd - item.keyStart;
     const { forest } = item;
     const large = new LargeItem(
@@ -145,7 +138,6 @@ export class LargeItems {
       digest.b,
       this.epoch,
     );
-    large.readCount = readCount;
     large.borrowed = borrowed;
     large.isSummed = borrowed === null;
     large.type = item.type;
@@ -246,7 +238,6 @@ export class LargeItems {
   private replaceString(number: number, old: LargeItem, oldSpareBytes: number, item: LargeItem): void {
     // The request needs no hold. It can't rely on the old bytes, because most edits overwrite them.
     old.addUsers(-1);
-    item.readCount = old.readCount;
     item.keyHash = old.keyHash;
     this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
     this.contentBytes += item.length - old.length;
@@ -302,7 +293,6 @@ export class LargeItems {
       digestB,
       this.epoch,
     );
-    item.readCount = old.readCount;
     item.type = old.type;
     item.forest = (old.forest as Forest).clone();
     item.forestBytes = old.forestBytes;
@@ -485,7 +475,6 @@ export class FrozenLargeItems {
 export function viewLarge(large: LargeItem, into: Item): void {
   into.version = large.version;
   into.expiryMs = large.expiryMs;
-  into.readCount = large.readCount;
   const { bytes, start } = large.buffer;
   into.setKey(bytes, start, start + large.keyLength);
   if (large.forest !== null)

@@ -85,20 +85,20 @@ export class SegmentStore {
    * Appends a new item and returns its position. If a frozen view pins so much garbage that no segment is left, a small
    * item is stored as a large item. That uses more memory, but never fails. For `versionsAhead`, see `Segment.append`.
    */
-  add(item: Item, digest: Digest, readCount: number, versionsAhead = 0): number {
+  add(item: Item, digest: Digest, versionsAhead = 0): number {
     const contentBytes = item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
     if (contentBytes > SMALL_BYTES_MAX || item.forest !== null)
-      return LARGE_FROM + this.large.add(item, digest, readCount);
-    if (this.writing === null && !this.hasFree()) return LARGE_FROM + this.large.add(item, digest, readCount);
+      return LARGE_FROM + this.large.add(item, digest);
+    if (this.writing === null && !this.hasFree()) return LARGE_FROM + this.large.add(item, digest);
     let segment = (this.writing ??= this.begin());
     let before = segment.used;
-    let offset = segment.append(item, readCount, versionsAhead);
+    let offset = segment.append(item, versionsAhead);
     if (offset < 0) {
-      if (!this.hasFree()) return LARGE_FROM + this.large.add(item, digest, readCount);
+      if (!this.hasFree()) return LARGE_FROM + this.large.add(item, digest);
       this.close(segment);
       segment = this.writing = this.begin();
       before = 0;
-      offset = segment.append(item, readCount, versionsAhead);
+      offset = segment.append(item, versionsAhead);
     }
     this.usedBytes += segment.used - before;
     return segment.number * SEGMENT_BYTES + offset;
@@ -199,15 +199,6 @@ export class SegmentStore {
       this.layout.read(segment, position & OFFSET_MASK);
       viewItem(segment, position & OFFSET_MASK, this.layout, into);
     }
-  }
-
-  countRead(position: number): void {
-    if (position >= LARGE_FROM) {
-      const large = this.large.at(position - LARGE_FROM);
-      if (large.readCount < READ_COUNT_MAX) large.readCount++;
-      return;
-    }
-    (this.segments[position >>> SEGMENT_BITS] as Segment).countRead(position & OFFSET_MASK);
   }
 
   /**
@@ -626,8 +617,6 @@ export class FrozenSegments {
   }
 }
 
-const READ_COUNT_MASK = 3;
-const READ_COUNT_MAX = 3;
 const DEAD = 4;
 const HAS_EXPIRY = 8;
 const HAS_KEY_LENGTH = 16;
@@ -656,9 +645,9 @@ const NO_VIEW = new DataView(new ArrayBuffer(0));
 
 /**
  * A 64 KiB segment, to which items are appended as in a log. A live item can change in only two ways. Its first byte
- * (read count and `dead`) can be updated, or the whole item can be overwritten by a new version with the same layout.
+ * (`dead`) can be updated, or the whole item can be overwritten by a new version with the same layout.
  *
- *   u8 head       bits 0-1 read count | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows
+ *   u8 head       bits 0-1 unused | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows
  *                 | 6-7 version form
  *   version       2, 3 or 4 bytes: difference from the version of the segment's first item, in offset binary;
  *                 7 bytes: the version itself
@@ -715,7 +704,7 @@ export class Segment implements Holder {
    * Appends the item; returns its offset, or -1 when it doesn't fit. The version field is made long enough to hold
    * `item.version + versionsAhead`, so that `overwrite` can later store a newer version in place.
    */
-  append(item: Item, readCount: number, versionsAhead = 0): number {
+  append(item: Item, versionsAhead = 0): number {
     const keyLength = item.keyEnd - item.keyStart;
     const valueLength = item.valueEnd - item.valueStart;
     const { expiryMs, version } = item;
@@ -723,16 +712,7 @@ export class Segment implements Holder {
     const bodyBytes = expiryBytes + keyLength + valueLength;
     const offset = this.used;
     const form = this.formFor(version, versionsAhead);
-    let at = this.appendHead(
-      version,
-      form,
-      readCount,
-      expiryBytes > 0,
-      keyLength,
-      valueLength,
-      item.type,
-      bodyBytes,
-    );
+    let at = this.appendHead(version, form, expiryBytes > 0, keyLength, valueLength, item.type, bodyBytes);
     if (at < 0) return -1;
     const { bytes } = this;
     if (expiryBytes > 0) at = putExpiry(bytes, at, expiryMs);
@@ -756,21 +736,11 @@ export class Segment implements Holder {
     const bodyBytes = layout.valueEnd - bodyStart;
     const keyLength = layout.keyEnd - layout.keyStart;
     const valueLength = layout.valueEnd - layout.keyEnd;
-    const readCount = other.readCountAt(from);
     const offset = this.used;
     const hasExpiry = layout.keyStart > bodyStart;
     const version = other.versionAt(from);
     const form = this.formFor(version, 0);
-    const at = this.appendHead(
-      version,
-      form,
-      readCount,
-      hasExpiry,
-      keyLength,
-      valueLength,
-      layout.type,
-      bodyBytes,
-    );
+    const at = this.appendHead(version, form, hasExpiry, keyLength, valueLength, layout.type, bodyBytes);
     if (at < 0) return -1;
     copyWords(this, at, other.bytes, other.view, other.start + bodyStart, bodyBytes);
     return offset;
@@ -822,16 +792,6 @@ export class Segment implements Holder {
     zeroWords(this, this.start + keyStart, this.start + valueEnd);
   }
 
-  readCountAt(offset: number): number {
-    return (this.bytes[this.start + offset] as number) & READ_COUNT_MASK;
-  }
-
-  /** Counts a read, up to `READ_COUNT_MAX`. */
-  countRead(offset: number): void {
-    const at = this.start + offset;
-    if (this.readCountAt(offset) < READ_COUNT_MAX) this.bytes[at] = (this.bytes[at] as number) + 1;
-  }
-
   private formFor(version: number, versionsAhead: number): number {
     const { baseVersion } = this;
     if (this.used === 0) return formOf(versionsAhead);
@@ -843,7 +803,6 @@ export class Segment implements Holder {
   private appendHead(
     version: number,
     form: number,
-    readCount: number,
     hasExpiry: boolean,
     keyLength: number,
     valueLength: number,
@@ -863,7 +822,6 @@ export class Segment implements Holder {
     const { bytes } = this;
     let at = this.start + this.used;
     bytes[at] =
-      readCount |
       (hasExpiry ? HAS_EXPIRY : 0) |
       (keyLengthBytes > 0 ? HAS_KEY_LENGTH : 0) |
       (valueLengthBytes > 0 ? HAS_VALUE_LENGTH : 0) |
@@ -931,7 +889,6 @@ function viewItem(segment: Segment, offset: number, layout: ItemLayout, into: It
   const { bytes, start } = segment;
   into.version = segment.versionAt(offset);
   into.expiryMs = layout.expiryMs(segment);
-  into.readCount = segment.readCountAt(offset);
   into.setKey(bytes, start + layout.keyStart, start + layout.keyEnd);
   into.setValue(bytes, start + layout.keyEnd, start + layout.valueEnd);
   into.type = layout.type;

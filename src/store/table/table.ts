@@ -143,11 +143,6 @@ export interface Table {
   /** Frees all memory, and cuts off all frozen views. The table must not be used again. */
   close(): void;
   /**
-   * Increments the read count of the item that `find` has just found. The count stops at 3. An item that is overwritten
-   * keeps its count.
-   */
-  countRead(item: Item): void;
-  /**
    * Visits items in order of hash and then version, starting at `fromHash`. Fills `into` and calls `visit` for each
    * item, until `visit` returns false. `visit` must not change the table. The order depends only on the items, not on
    * the table's layout. The cost is the items visited, plus one index page and any empty pages along the way. If

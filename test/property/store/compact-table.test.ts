@@ -397,24 +397,7 @@ describe('frozen views', () => {
   });
 });
 
-describe('access counts and sweeps', () => {
-  it('access counts go up to three, and survive compaction and overwriting', () => {
-    const twin = filled(3000);
-    const item = new Item();
-    const key = Uint8Array.of(1, 0, 0); // number 1
-    const find = (): boolean => twin.table.find(twin.hasher.hash32(key, 0, 3) >>> 0, key, 0, 3, item);
-    for (const expected of [0, 1, 2, 3, 3]) {
-      expect(find()).toBe(true);
-      expect(item.readCount).toBe(expected);
-      twin.table.countRead(item);
-    }
-    for (let round = 0; round < 10; round++) for (let n = 2; n < 3000; n++) twin.put(n, 32 + (round % 2), 0);
-    expect(twin.table.movedItems).toBeGreaterThan(0);
-    expect(find() && item.readCount).toBe(3);
-    twin.put(1, 32, 0);
-    expect(find() && item.readCount).toBe(3);
-  });
-
+describe('sweeps', () => {
   it('a sweep visits every item once, with its hash, and ends at 0', () => {
     const twin = filled(5000);
     const seen = new Set<number>();

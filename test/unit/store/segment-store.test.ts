@@ -19,7 +19,7 @@ test('without a free segment a small item is stored as a large one, until segmen
     item.setValue(new Uint8Array(4000).fill(n), 0, 4000);
     item.version = n;
     item.expiryMs = 0;
-    return store.add(item, digest, 0);
+    return store.add(item, digest);
   };
   const positions: number[] = [];
   for (let n = 1; n <= 100; n++) positions.push(add(n));
