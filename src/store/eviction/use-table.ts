@@ -36,8 +36,9 @@ const IDLE_MOVED_PAGES = 64;
  * other use. So a pass ends when about 1/16 of the items have been used, however often each of them was.
  */
 const HAND_CELLS = 21;
-/** The predictions are updated after this many moves of the hand. */
-const LEARNING_MOVES = 256;
+/** The predictions are updated four times per pass, within these bounds on the moves of the hand in between. */
+const LEARNING_MOVES_MIN = 256;
+const LEARNING_MOVES_MAX = 4096;
 /** Among keys with about the same score, the one that was written first is evicted first. */
 const RECENCY_WEIGHT = 0.5;
 
@@ -174,9 +175,11 @@ export class UseTable implements Ranking {
     this.hand = hand;
     this.pass = pass;
     this.handDebt -= HAND_CELLS;
-    if (++this.handMoves < LEARNING_MOVES) return;
+    if (++this.handMoves < LEARNING_MOVES_MIN) return;
+    const passes = (this.handMoves * HAND_CELLS) / usages.length;
+    if (passes < 1 / 4 && this.handMoves < LEARNING_MOVES_MAX) return;
     this.handMoves = 0;
-    this.rates.learn((LEARNING_MOVES * HAND_CELLS) / usages.length);
+    this.rates.learn(passes);
   }
 
   private below(limit: number): number {
