@@ -132,6 +132,23 @@ describe('eviction', () => {
     },
   );
 
+  it("a prefix at its limit keeps the keys that another replica's clients read", () => {
+    const rules = { 'a:': { bytesMax: 20_000, eviction: 'lru' } } as const;
+    const [leader, follower] = [new RuleDriver(rules), new RuleDriver(rules)];
+    const hot = keys('a:hot', 20);
+    for (const shard of [leader, follower]) fill(shard, hot);
+    for (let round = 0; round < 40; round++) {
+      follower.read(cmd.many('touch', hot));
+      for (const [table, uses] of follower.kv.useTables())
+        leader.kv.useTables().get(table)?.onRemoteReads(uses.takeReads());
+      for (const shard of [leader, follower]) {
+        fill(shard, keys(`a:${round}:`, 10));
+        shard.settle();
+      }
+    }
+    expect([leader.usedBytes('a:'), existing(leader, hot)]).toEqual([20_000, 20]);
+  });
+
   it('volatile evicts only keys with an expiry; without any, writes stop at the overdraft', () => {
     const shard = new RuleDriver({ a: { bytesMax: 500, eviction: 'volatile-lru' } });
     expect(fill(shard, keys('a', 11))).toEqual([...Array<string>(10).fill('OK'), '-prefixFull']);
