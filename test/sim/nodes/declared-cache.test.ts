@@ -11,7 +11,7 @@ function startCache(seed: number): MemoryWorld {
   return MemoryWorld.start(2, seed, 3, 3, CACHE);
 }
 
-test('E480 a new cluster evicts, also when it is created again after it lost its data', async () => {
+test('E457 a new cluster evicts, also when it is created again after it lost its data', async () => {
   const world = startCache(1);
   world.set('eviction.policy', 'none');
   for (const machine of world.three.slice(0, 2)) world.renew(machine);
@@ -22,7 +22,7 @@ test('E480 a new cluster evicts, also when it is created again after it lost its
   expect(world.number('DBSIZE')).toBeLessThanOrEqual(40);
 });
 
-test('E481 servers with different policies create no cluster, and say why', async () => {
+test('E458 servers with different policies create no cluster, and say why', async () => {
   const world = startCache(2);
   const [, odd] = world.three;
   odd.settings = { ...odd.settings, eviction: { policy: '' } };
@@ -39,7 +39,7 @@ test('E481 servers with different policies create no cluster, and say why', asyn
   expect(await policyOf(world)).toContain('lfu');
 });
 
-test('E482 a node that joins with another policy changes nothing', async () => {
+test('E459 a node that joins with another policy changes nothing', async () => {
   const world = startCache(3);
   await world.json('config reset eviction.policy --yes');
   for (const machine of world.three) {

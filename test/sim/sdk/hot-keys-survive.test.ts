@@ -47,22 +47,22 @@ const readNear: Step = (cache) => {
 };
 
 describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
-  test('E440 a first limit', keepsHotKeys(policy, readHot));
+  test('E435 a first limit', keepsHotKeys(policy, readHot));
 
   test(
-    'E441 if they are read behind a write',
+    'E436 if they are read behind a write',
     keepsHotKeys(policy, (_, world) => world.ask(['SET', 'other', '1'], ...HOT.map((key) => ['GET', key]))),
   );
 
   test(
-    'E441 if they are read by a script that may write',
+    'E436 if they are read by a script that may write',
     keepsHotKeys(policy, (_, world) =>
       world.ask(['EVAL', "for _, key in ipairs(KEYS) do redis.call('GET', key) end", `${HOT_COUNT}`, ...HOT]),
     ),
   );
 
   test(
-    'E441 if they are read at a follower, and the group still quiesces',
+    'E436 if they are read at a follower, and the group still quiesces',
     keepsHotKeys(policy, async (_, world) => {
       const follower = must(
         world.cluster.machines.find((machine) => machine !== world.leaderOf(1)),
@@ -74,15 +74,15 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
     }),
   );
 
-  test('E441 if they are read from a near cache', keepsHotKeys(policy, readNear));
+  test('E436 if they are read from a near cache', keepsHotKeys(policy, readNear));
 
   test(
-    'E442 a failover',
+    'E437 a failover',
     keepsHotKeys(policy, readHot, (_, world) => world.cluster.crash(world.leaderOf(1), 'kill')),
   );
 
   test(
-    'E442 a rolling restart',
+    'E437 a rolling restart',
     keepsHotKeys(policy, readHot, async (_, world) => {
       for (const machine of world.cluster.machines) {
         world.cluster.crash(machine, 'kill');
@@ -94,12 +94,12 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
   );
 
   test(
-    'E443 a split',
+    'E438 a split',
     keepsHotKeys(policy, readHot, (_, world) => world.split(1)),
   );
 
   test(
-    'E443 a split and a merge',
+    'E438 a split and a merge',
     keepsHotKeys(policy, readHot, (_, world) => world.merge(1, world.split(1))),
   );
 });

@@ -65,7 +65,7 @@ test(
 );
 
 test(
-  'E465 a write to a full cluster fails at once, and the calls behind it run',
+  'E450 a write to a full cluster fails at once, and the calls behind it run',
   playing(
     async (cache, world) => {
       world.set('memory.maxItems', '4');

@@ -73,7 +73,7 @@ test('E424 no other client uses the queue ID of one that waits', () => {
   expect([ids.has(waiter.queue.id), waiter.lines]).toEqual([false, []]);
 });
 
-test('E436 only the clients with commands at an earlier leader wait for it, until it is abandoned', () => {
+test('E433 only the clients with commands at an earlier leader wait for it, until it is abandoned', () => {
   const { w, node, sinks } = setUp(2);
   const [waiter, other] = sinks;
   const next = w.node(3).replica(1);

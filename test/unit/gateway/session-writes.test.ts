@@ -198,7 +198,7 @@ test('E206 a pop waits while the session has too many pending writes', () => {
   expect(leader.texts()).toEqual(['lpop b']);
 });
 
-test('E437 a write that waits keeps no other client’s pops out of the node’s session', () => {
+test('E434 a write that waits keeps no other client’s pops out of the node’s session', () => {
   const { w, node, leader, sink } = setUp(1);
   node.submit(new RecordingSink(), 0, POP);
   leader.handed.shift();
@@ -210,7 +210,7 @@ test('E437 a write that waits keeps no other client’s pops out of the node’s
   expect(sink.lines).toHaveLength(NODE_SESSION_WINDOW + 1);
 });
 
-test('E437 a pop that waits for room in the session holds up no other client', () => {
+test('E434 a pop that waits for room in the session holds up no other client', () => {
   const { node, leader, sink } = setUp(1);
   for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
   node.submit(new RecordingSink(), 0, setCommand('k', 'v'));

@@ -659,7 +659,7 @@ function fillPrefix(d: KvDriver, countMax = 4000): number {
 test.each([
   ['split', false],
   ['merge', true],
-])('E475 a prefix stays within its limit at each step of a %s, whatever is written', (_, isMerge) => {
+])('E456 a prefix stays within its limit at each step of a %s, whatever is written', (_, isMerge) => {
   const pair = new Pair(isMerge);
   for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
   const fillBoth = (): number => fillPrefix(pair.source) + fillPrefix(pair.target);
@@ -687,7 +687,7 @@ test.each([
 test.each([
   ['split', false],
   ['merge', true],
-])('E475 orphaned keys cause no rejections or evictions under a limit during a %s', (_, isMerge) => {
+])('E456 orphaned keys cause no rejections or evictions under a limit during a %s', (_, isMerge) => {
   const pair = new Pair(isMerge);
   for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
   for (const d of pair.both) fillPrefix(d, 2400);

@@ -137,7 +137,7 @@ describe('a shard at its budget', () => {
     expect(shard.t.host.metrics.evicted('memory').value).toBe(1);
   });
 
-  it('E474 finds the one evictable key among many others, in steps, while the write waits', () => {
+  it('E455 finds the one evictable key among many others, in steps, while the write waits', () => {
     const shard = new Shard(1 << 30, 'volatile-lru');
     const pairs = (from: number): string[] => Array.from({ length: 2000 }, (_, i) => `${from + i}`);
     for (let i = 0; i < 100; i++) {
@@ -326,7 +326,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['3: ok']);
   });
 
-  it('E432 fails immediately if nothing can be evicted, unless a write ahead of it may free memory', () => {
+  it('E429 fails immediately if nothing can be evicted, unless a write ahead of it may free memory', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'volatile-lru');
     shard.fill(2);
     shard.set(1, 'zz');
@@ -372,7 +372,7 @@ describe('a write that does not fit', () => {
   it.each([
     [0, []],
     [1e6, ['1: ok']],
-  ])('E455 evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
+  ])('E444 evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
     const shard = new Shard(10 * ITEM_BYTES);
     shard.t.replica.setSpareMemory(true, false, value);
     shard.set(0, 'aa', 'v'.repeat(950));
@@ -383,7 +383,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(told);
   });
 
-  it('E450 counts what it has evicted, because the shard asks for that much memory', () => {
+  it('E439 counts what it has evicted, because the shard asks for that much memory', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.fill(2);
     shard.set(1, 'zz');
@@ -543,7 +543,7 @@ describe('another client’s command that needs no memory', () => {
     expect(shard.t.replica.hasClientWork).toBe(false);
   });
 
-  it('E430 passes as soon as its own client has no write waiting', () => {
+  it('E427 passes as soon as its own client has no write waiting', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.t.replica.setSpareMemory(true, false);
     shard.fill(2);
@@ -558,7 +558,7 @@ describe('another client’s command that needs no memory', () => {
     expect(shard.told().slice(1)).toEqual(['1: ok', `3: "${VALUE}"`]);
   });
 
-  it('E431 may be an overwrite, until overwrites are all that keeps the waiting write out', () => {
+  it('E428 may be an overwrite, until overwrites are all that keeps the waiting write out', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1, 2, 3]);
     shard.t.replica.setSpareMemory(true, false);
     shard.fill(2);
@@ -798,7 +798,7 @@ describe('real growth', () => {
       ['a transaction', [cmd.transaction(SETBITS)]],
       ['BITOP', [call('bitop', 'not', 'bitmap', 'bitmap')]],
       ['COPY', [call('copy', 'bitmap', 'second', 'replace')]],
-    ])('E461 %s in place evicts nothing, and does not wait', (_, commands) => {
+    ])('E446 %s in place evicts nothing, and does not wait', (_, commands) => {
       const shard = fullShard(
         policy,
         bitmap(),
@@ -809,7 +809,7 @@ describe('real growth', () => {
       expect([drain(shard), evicted(shard)]).toEqual([[], 0]);
     });
 
-    it('E462 writes that may add nothing wait for those in flight', () => {
+    it('E447 writes that may add nothing wait for those in flight', () => {
       const value = 'v'.repeat(2000);
       const shard = fullShard(policy, call('hset', 'hash', 'field', value));
       if (policy === 'none') shard.budget(BUDGET + SLACK);
@@ -854,7 +854,7 @@ describe('real growth', () => {
     expect([drain(shard), shard.t.kv.itemCount]).toEqual([[], 256]);
   });
 
-  it('E463 keeps the memory of a value that is deleted ahead of a write in place', () => {
+  it('E448 keeps the memory of a value that is deleted ahead of a write in place', () => {
     const shard = fullShard('none', bitmap());
     submit(shard, [delCommand('bitmap')]);
     const deletedAt = shard.t.replica.raft.lastIndex;
@@ -869,14 +869,14 @@ describe('real growth', () => {
   it.each([
     ['renamed', [call('rename', 'bitmap', 'b'), bitmap()]],
     ['renamed in its transaction', [cmd.transaction([call('rename', 'bitmap', 'b'), bitmap()])]],
-  ])('E463 does not count on a value that is %s first', (_, commands) => {
+  ])('E448 does not count on a value that is %s first', (_, commands) => {
     const shard = fullShard('volatile-lru', bitmap());
     submit(shard, commands);
     expect(drain(shard)).toEqual([]);
     expect(evicted(shard)).toBeGreaterThanOrEqual(BITMAP_BYTES / 1000);
   });
 
-  it('E463 does not count on a value that is evicted first', () => {
+  it('E448 does not count on a value that is evicted first', () => {
     const shard = new Shard(BUDGET, 'volatile-lru', 0, [1, 2, 3]);
     submit(shard, [bitmap(), call('expire', 'bitmap', 9999), setCommand('rest', 'v'.repeat(790_000))]);
     drain(shard);
@@ -884,20 +884,20 @@ describe('real growth', () => {
     expect(drain(shard)).toEqual(['1: rejected OUT_OF_MEMORY']);
   });
 
-  it('E464 evicts nothing for a write that is larger than all evictable keys', () => {
+  it('E449 evicts nothing for a write that is larger than all evictable keys', () => {
     const shard = fullShard('volatile-lru', setCommand('kept', 'v'.repeat(BUDGET - BITMAP_BYTES + 5000)));
     submit(shard, [bitmap()]);
     expect([drain(shard), evicted(shard)]).toEqual([['1: rejected OUT_OF_MEMORY'], 0]);
   });
 
-  it('E464 evicts nothing for a write that is larger than its prefix’s limit', () => {
+  it('E449 evicts nothing for a write that is larger than its prefix’s limit', () => {
     const shard = fullShard('volatile-lru', setRules(1, { bit: { bytesMax: BITMAP_BYTES / 2 } }));
     submit(shard, [bitmap()]);
     shard.settle();
     expect([shard.told(), evicted(shard)]).toEqual([[`1: error ${KvError.prefixFull}`], 0]);
   });
 
-  it('E463 stays within the budget, and answers every write, in any order of changes to a few keys', () => {
+  it('E448 stays within the budget, and answers every write, in any order of changes to a few keys', () => {
     const random = new Prng(1);
     const shard = new Shard(100_000, 'none', 0, [1, 2, 3]);
     const { t } = shard;
