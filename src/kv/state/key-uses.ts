@@ -42,11 +42,11 @@ export function usageOf({ evictor, rules }: Pick<UsedShard, 'evictor' | 'rules'>
   return uses?.usageOf(item.hash | 0) ?? 0;
 }
 
-/** Takes over the result of another shard's `usageOf`. */
+/** Takes over the result of another shard's `usageOf`, after the item has been stored. */
 export function mergeUsage({ evictor, rules, databases }: UsedShard, item: Item, usage: number): void {
-  evictor?.uses?.merge(item.hash | 0, usage);
+  evictor?.uses?.adopt(item.hash | 0, usage);
   for (let rule = rules.ruleOf(item); rule !== null; rule = rule.parent)
-    rule.evictor?.usesIn(databases.inMemory).merge(item.hash | 0, usage);
+    rule.evictor?.usesIn(databases.inMemory).adopt(item.hash | 0, usage);
 }
 
 /** See `UseTable.fit`. */

@@ -244,6 +244,15 @@ export class UseTable implements Ranking {
     return { hashes, usages, next };
   }
 
+  /**
+   * `merge` for an item that has just been added. One entry of a slot migration can add many times the items that the
+   * table has room for, so the table can't wait for the entry's end to grow. It visits items, like `fit`.
+   */
+  adopt(hash: number, usage: number): void {
+    if (this.addedCount >= BUCKET_CELLS) this.fit();
+    this.merge(hash, usage);
+  }
+
   /** Takes over a usage from another table. If the key has one already, it gets the higher count and the lower age. */
   merge(hash: number, usage: number): void {
     if (usage < ONE_USE || usage > USAGE_MASK) return;
@@ -262,8 +271,8 @@ export class UseTable implements Ranking {
   }
 
   /**
-   * Resizes the table in steps, as the number of items changes. Call it after each log entry, and not during a command,
-   * because it visits items. A step is large enough to finish before the next resize is due.
+   * Resizes the table in steps, as the number of items changes. Call it after each log entry. It visits items, so it
+   * must not come between a lookup and its write. A step is large enough to finish before the next resize is due.
    */
   fit(pagesMin = 1): void {
     const { item, source } = this;

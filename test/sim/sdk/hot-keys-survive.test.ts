@@ -102,4 +102,24 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
     'E438 a split and a merge',
     keepsHotKeys(policy, readHot, (_, world) => world.merge(1, world.split(1))),
   );
+
+  test(
+    'E438 a split that moves thousands of them in one entry',
+    playing(
+      async (_, world) => {
+        world.set('eviction.policy', policy);
+        await world.sleep(1000);
+        const hot = world.fill('hot:', 1000);
+        world.fill('old:', 4000);
+        world.ask(['MGET', ...hot]);
+        await world.sleep(1000);
+        world.split(1);
+        world.set('memory.maxItems', '3500');
+        await world.sleep(15_000);
+        expect(world.number('DBSIZE')).toBeLessThanOrEqual(3500);
+        expect(world.number('EXISTS', ...hot)).toBeGreaterThanOrEqual(950);
+      },
+      { shards: 1 },
+    ),
+  );
 });
