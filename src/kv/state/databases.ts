@@ -128,7 +128,7 @@ export class Databases {
   /** The items in memory, for evictors to choose from. */
   readonly inMemory: SweepSource = sourceOf(
     () => this.itemsInMemory,
-    (cursor, into, visit) => this.sweep(cursor, into, visit),
+    (cursor, into, visit) => this.sweepInterleaved(cursor, into, visit),
   );
   /** The items on disk, for evictors to choose from. */
   readonly onDisk: SweepSource = sourceOf(
@@ -327,6 +327,25 @@ export class Databases {
       if (this.tables[other] !== null) return other * HASH_COUNT;
     }
     return 0;
+  }
+
+  /**
+   * Like `sweep`, but visits the pages of all databases in the order of their first hashes. An evictor compares an item
+   * with those of the last few pages. If they were all of one database, a database of hot keys would lose as large a
+   * part as one of unused keys. A page that is merged with the one before it may be left out until the next round.
+   */
+  private sweepInterleaved(cursor: number, into: Item, visit: () => void): number {
+    const swept = (this.sweptDatabase = cursor % DATABASE_COUNT);
+    const hash = ((cursor - swept) / DATABASE_COUNT) % HASH_COUNT;
+    this.tables[swept]?.sweep(hash, into, visit);
+    let next = HASH_COUNT * DATABASE_COUNT;
+    for (let database = 0; database < DATABASE_COUNT; database++) {
+      const table = this.tables[database] ?? null;
+      if (table === null) continue;
+      const passedHash = database <= swept ? hash : hash - 1;
+      next = Math.min(next, (passedHash < 0 ? 0 : table.pageEnd(passedHash)) * DATABASE_COUNT + database);
+    }
+    return next % (HASH_COUNT * DATABASE_COUNT);
   }
 
   /** A point-in-time view that iterates over all databases in turn. */

@@ -207,6 +207,10 @@ export class TieredTable implements Table {
     return this.hot.sweep(cursor, into, visit);
   }
 
+  pageEnd(hash: number): number {
+    return this.hot.pageEnd(hash);
+  }
+
   visitHuge(into: Item, visit: () => void): void {
     this.hot.visitHuge(into, visit);
   }

@@ -714,7 +714,7 @@ export class CompactTable implements Table, UntidyTable {
   }
 
   /** The first hash after the range of the page that covers this hash. */
-  private pageEnd(hash: number): number {
+  pageEnd(hash: number): number {
     const { directory } = this.index;
     const width = 2 ** (32 - directory.levelOf(directory.pageOf(hash)));
     return (Math.floor(hash / width) + 1) * width;

@@ -155,6 +155,8 @@ export interface Table {
    * page. A page has about 50 items, and may be empty. `into` is released at the end.
    */
   sweep(cursor: number, into: Item, visit: () => void): number;
+  /** The first hash after the index page that has this hash. The last page ends at 2^32. */
+  pageEnd(hash: number): number;
   /** Visits the collections in memory that have at least `HUGE_COLLECTION_BYTES`. Doesn't set `into.hash`. */
   visitHuge(into: Item, visit: () => void): void;
   /** A view of the current items, in no particular order, that stays valid while the table changes. Cheap to create. */

@@ -150,6 +150,19 @@ describe('the volatile policies', () => {
   });
 });
 
+describe('several databases', () => {
+  it.each(POLICIES)('%s compares the keys of one with those of another', (policy) => {
+    const d = evicting(policy);
+    const [pages, sessions] = [names('page', 8000), names('session', 8000)];
+    for (const key of pages) d.do(`set ${key} value ex 100`);
+    d.do('swapdb 0 1');
+    for (const key of sessions) d.do(`set ${key} value ex 10000`);
+    d.do('mget', sessions);
+    evict(d, 4000);
+    expect(existing(d, sessions)).toBeGreaterThan(7900);
+  });
+});
+
 describe('the count of evictable bytes', () => {
   const RULES: Rules[] = [
     {},
