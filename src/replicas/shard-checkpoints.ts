@@ -8,6 +8,8 @@
  *     with the highest ratio of time saved to write time goes first.
  *   - After large deletions: a shard that has shrunk to less than half replaces both of its checkpoints, which also
  *     truncates its log. This needs no further writes.
+ *   - After memory has moved to other shards: a restart would otherwise load each shard at its largest, and together
+ *     they would exceed the node's memory (docs/decisions/0181-memory-shares.md).
  *
  * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
  */
@@ -50,6 +52,8 @@ const SHRUNK_MS = 10_000;
 /** A shard's deletions count if they are at least this part of the node's threshold. */
 const SHRUNK_SHARD_RATIO = 1 / 256;
 const SHRINK_CHECK_MS = 1000;
+/** How far a restart may take the shards beyond their budgets, as a part of the budgets' sum. */
+const REPLAYED_EXCESS_RATIO = 1 / 16;
 
 type Reply<T> = (failure: ControlFailure | null, response: T | null) => void;
 
@@ -86,12 +90,29 @@ export class ShardCheckpoints {
     if (this.wasPostponing) return;
     // A replica checks whether a checkpoint is due when it applies an entry, and it may not get another one.
     if (wasPostponing) for (const { checkpoints } of host.all()) checkpoints.maybeStart();
+    this.writeMostOversized();
     if (intervalMs === 0) return;
     if (nowMs >= this.pausedUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
     if (nowMs >= this.nextShrinkCheckMs) this.rewriteShrunken(nowMs);
     if (nowMs < this.nextCheckMs) return;
     this.nextCheckMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
     for (const replica of host.all()) replica.checkpoints.startIfOlder(intervalMs, nowMs);
+  }
+
+  private writeMostOversized(): void {
+    let oversized: Replica | null = null;
+    let [budgetBytes, excessBytes, most] = [0, 0, 0];
+    for (const replica of this.deps.host.all()) {
+      const { checkpoints } = replica;
+      const { memory } = replica.machine;
+      if (memory === undefined || memory.budget.bytesMax === 0 || !checkpoints.canRecover) continue;
+      budgetBytes += memory.budget.bytesMax;
+      const bytes = checkpoints.replayedCharge - Math.max(memory.budget.bytesMax, memory.charge);
+      if (bytes <= 0 || checkpoints.isWriting || !checkpoints.hasNewEntries) continue;
+      excessBytes += bytes;
+      if (bytes > most) [oversized, most] = [replica, bytes];
+    }
+    if (excessBytes > REPLAYED_EXCESS_RATIO * budgetBytes) oversized?.checkpoints.start();
   }
 
   private rewriteShrunken(nowMs: MonoMs): void {

@@ -52,6 +52,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   readonly streams: SnapshotStreams;
   /** The replica's checkpoints, newest first. There are at most two. */
   pointers: readonly CheckpointPointer[] = [];
+  /** The largest charge since the newest checkpoint began. A restart would pass through it. */
+  replayedCharge = 0;
   private limits!: DueLimits;
   protected readonly due = new CheckpointDue();
   protected readonly requests = new CheckpointRequests();
@@ -98,6 +100,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   restore(pointers: readonly CheckpointPointer[], bytes: number): void {
     this.pointers = [...pointers];
     this.due.clear(bytes);
+    this.replayedCharge = this.charge;
     const newest = pointers[0];
     const { store } = this.host;
     if (newest !== undefined)
@@ -111,6 +114,11 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   onApplied(entryBytes: number, tookMs: number): void {
     this.due.onApplied(entryBytes, tookMs);
+    this.replayedCharge = Math.max(this.replayedCharge, this.charge);
+  }
+
+  private get charge(): number {
+    return this.replica.machine.memory?.charge ?? 0;
   }
 
   maybeStart(): void {
@@ -145,8 +153,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /** Returns the state's size, including its items' overhead, which a checkpoint has too. */
   private notePeak(): number {
-    const { machine } = this.replica;
-    const bytes = (machine.memory?.charge ?? 0) + (machine.figures?.().coldBytes ?? 0);
+    const bytes = this.charge + (this.replica.machine.figures?.().coldBytes ?? 0);
     this.peakBytesSince = Math.max(this.peakBytesSince, bytes);
     return bytes;
   }
@@ -241,6 +248,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     const peakBytes = this.peakBytesSince;
     this.peakBytesBetween = Math.max(this.peakBytesBetween, peakBytes);
     this.peakBytesSince = stateBytes;
+    this.replayedCharge = this.charge;
     this.newestAtMs = this.host.clock.monoMs();
     this.viewIndex = index;
     const written = (error: Error | null, pointer: CheckpointPointer | null, bytes: number): void => {

@@ -1,6 +1,7 @@
 /** In a full cache, memory moves to the shards whose keys are worth most (docs/decisions/0181-memory-shares.md). */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
+import type { Machine } from '../world/cluster.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 const ITEMS = 1000;
@@ -117,4 +118,33 @@ test('E444 a busy key that outgrows its shard’s share isn’t evicted while ot
     world.ask(['HSET', 'catalog', ...fields]);
     expect(world.number('HLEN', 'catalog')).toBe(10 * (i + 1));
   }
+});
+
+test.each([
+  ['restarts', 1],
+  ['was down', 3],
+])('a node that %s after memory has moved from shard to shard stays within its limit', (_, nodes) => {
+  const world = fullWorld('lru', 'memory.max', nodes);
+  const machine = world.cluster.machines.at(-1) as Machine;
+  for (const tag of ['{a}', '{b}', '{c}']) {
+    if (nodes > 1 && tag === '{b}') world.cluster.crash(machine, 'kill');
+    for (let second = 0; second < 30; second++) {
+      world.ask(...Array.from({ length: 25 }, (_, i) => ['SET', `${tag}${second}:${i}`, VALUE.repeat(4)]));
+      world.run(1000);
+    }
+    const { group } = world.state.shares.reduce((a, b) => (a.bytesMax > b.bytesMax ? a : b));
+    world.cluster.call(world.leaderOf(group), 'checkpoint', { group, timeoutMs: 5000 }, () => undefined);
+    world.run(1000);
+  }
+  if (nodes === 1) world.cluster.crash(machine, 'kill');
+  world.cluster.start(machine);
+  const { afterEvent } = world.loop;
+  let peakBytes = 0;
+  world.loop.afterEvent = () => {
+    afterEvent?.();
+    peakBytes = Math.max(peakBytes, ...world.metric('cache_bytes'));
+  };
+  world.run(5000);
+  expect(world.cluster.ready).toBe(true);
+  expect(peakBytes).toBeLessThan(1150 * 1024);
 });

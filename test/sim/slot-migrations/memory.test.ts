@@ -1,6 +1,7 @@
 /** Memory budgets, rule limits and the cluster's settings while shards split and merge (docs/decisions/0115-changing-shards.md). */
 import { expect, test } from 'vitest';
 
+import type { Machine } from '../world/cluster.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 import { merging, splitting } from './requests.js';
 
@@ -19,10 +20,16 @@ function limitedWorld(seed: number, policy = 'none', nodes = 3): ReshardingWorld
   let events = 0;
   world.loop.afterEvent = () => {
     afterEvent?.();
-    // While a node replays its logs, its shards pass through budgets from different times.
-    if (++events % 16 !== 0 || !world.cluster.ready) return;
-    const bytes = Math.max(...world.metric('cache_budget_bytes'));
-    if (!(bytes <= USABLE_BYTES + 1)) expect.fail(`a node's budgets add up to ${bytes} bytes`);
+    if (++events % 16 !== 0) return;
+    const running = world.cluster.machines.filter(({ life }) => life !== null);
+    for (const [i, budgetBytes] of world.metric('cache_budget_bytes').entries()) {
+      if (budgetBytes <= USABLE_BYTES + 1) continue;
+      // While a node replays its logs, its shards have budgets from different times. Its data must still fit.
+      const isReplaying = world.cluster.status(running[i] as Machine)?.ready === false;
+      const bytes = world.metric('cache_bytes')[i] as number;
+      if (!isReplaying || bytes > USABLE_BYTES)
+        expect.fail(`a node's budgets add up to ${budgetBytes} bytes, and it holds ${bytes}`);
+    }
   };
   return world;
 }
