@@ -547,7 +547,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     what: "What a command such as `SUNIONSTORE` or a script adds to a shard. It may use the shard's free memory and 1/16 of its budget",
     value: { setting: 'memory.max' },
     effect:
-      'The command fails with `OOM`, and no keys are evicted for it. The budget then grows if the nodes have free memory',
+      'The command fails with `OOM`. The budget then grows if the nodes have spare memory, and the retry of a command other than a script evicts keys',
   },
   {
     name: 'data_memory',

@@ -90,6 +90,9 @@ import { watchRetainedValues, type RetentionCheck } from './state/retained-value
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
 
+/** How long a retry is expected to store as much as the attempt that didn't fit. */
+const REJECTED_RESULT_MS = 10_000;
+
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
 export function createKv(options: KvOptions): Kv {
@@ -715,6 +718,12 @@ class ShardKv implements Kv, LocalState {
 
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
     return this.state.valueLengthOf(database, bytes, start, end);
+  }
+
+  rejectedResultBytesOf(bytes: Uint8Array, start: number, end: number): number {
+    const result = this.writes.context.rejectedResult;
+    const isRecent = this.state.timestampMs - result.timestampMs < REJECTED_RESULT_MS;
+    return isRecent && result.hash === this.hash(bytes, start, end) ? result.bytes : 0;
   }
 
   /** Drops a paused entry or read, and frees what the state holds outside its tables. */

@@ -87,13 +87,12 @@ export function addsIfAbsent(firstAt: number, step = 1): CommandDefinition['leas
   return (args, exists) => (exists ? 0 : elementBytesOf(args, firstAt, step));
 }
 
-/**
- * The growth of a command that stores a computed collection, such as SUNIONSTORE. The collection's size isn't known in
- * advance, so `CommandContext.saveAs` checks the memory limit when it stores the collection. It declares one byte, so that
- * it doesn't run in a full shard even if its target exists.
- */
+/** The growth of a command that stores a computed collection, such as SINTERSTORE. */
 export const storesResult: CommandDefinition['growth'] & {} = (growth, _args, keyAt) =>
-  growth.addElements(keyAt, 1);
+  growth.storeResult(keyAt, false);
+
+export const storesUnion: CommandDefinition['growth'] & {} = (growth, _args, keyAt) =>
+  growth.storeResult(keyAt, true);
 
 // Arguments. All of these throw `ArgumentError`.
 

@@ -210,6 +210,8 @@ export class CommandContext implements CollectionHost {
   lastScript: { readonly result: ByteWriter } | null = null;
   /** Not replicated. When it rises, the leader asks for a larger budget. */
   lackOfMemoryCount = 0;
+  /** Not replicated. The last collection that didn't fit, so that the leader can make room when the command is retried. */
+  rejectedResult = { hash: 0, bytes: 0, timestampMs: 0 };
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   count = 0;
   /** Any other data that a command needs to pass to those functions. */
@@ -652,7 +654,12 @@ export class CommandContext implements CollectionHost {
   saveAs(collection: Collection, keyAt: number, event: EventName, isWatched = true): void {
     const exists = this.find(keyAt);
     const addedBytes = collection.charge - (exists && !this.state.found.isCold ? this.foundLength : 0);
-    if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) throw this.lackOfMemory();
+    if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) {
+      const { args, timestampMs } = this;
+      const hash = this.hash(args.bytes, args.start(keyAt), args.end(keyAt));
+      this.rejectedResult = { hash, bytes: collection.charge, timestampMs };
+      throw this.lackOfMemory();
+    }
     collection.keyAt = keyAt;
     collection.exists = exists;
     collection.isChanged = true;

@@ -160,6 +160,11 @@ export interface Growth {
   extend(keyAt: number, valueBytes: number, tooLongError?: string): void;
   /** The target gets the source's value. `database` is the target's database, and defaults to the command's. */
   copy(sourceAt: number, targetAt: number, isMove: boolean, database?: number): void;
+  /**
+   * The key gets a collection that is computed from the command's other keys. Its size isn't known in advance, so
+   * `CommandContext.saveAs` checks the memory. A union is about as large as its largest source, or larger.
+   */
+  storeResult(keyAt: number, isUnion: boolean): void;
   /** The current length of the key's value; 0 if it is absent or not known. */
   valueLengthOf(keyAt: number): number;
 }

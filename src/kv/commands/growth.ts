@@ -5,7 +5,7 @@
  */
 import { equalBytes } from '../../base/index.js';
 import { ArgumentError, KEY_BYTES_MAX, lengthOf, type Arguments } from '../../protocol/index.js';
-import { chargeOf, chargeOfItem } from '../../store/index.js';
+import { chargeOf, chargeOfItem, type Budget } from '../../store/index.js';
 import { comparePrefix } from '../rules/rule-encoding.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { ShardRules } from '../rules/shard-rules.js';
@@ -63,8 +63,18 @@ function declare(growth: Growth, command: Command, args: Arguments): void {
 export interface ValueLengths {
   /** The shard's rules, whose indexes grow with each new key. */
   readonly rules?: Pick<ShardRules, 'indexes' | 'indexChargeOf'>;
+  readonly budget?: Budget;
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number;
+  /** The size of the result that a command has just failed to store under this key for lack of memory, or 0. */
+  rejectedResultBytesOf?(bytes: Uint8Array, start: number, end: number): number;
 }
+
+/**
+ * The part of the budget that is reserved for a result that may be anything from empty to as large as its sources. It
+ * is what a shard may evict for unsure growth, so in a full shard such commands wait for each other. Each then finds the
+ * whole excess of `chargeLimit` unused.
+ */
+const UNKNOWN_RESULT_SHARE = 1 / 64;
 
 /** What a command declares for one key. */
 export interface KeyWrite {
@@ -112,6 +122,7 @@ export class GrowthEstimate implements Growth {
   /** The length of that key's new value, if it replaces the old one; else -1. */
   replacingBytes = -1;
   listener: KeyWriteListener | null = null;
+  private command!: Command;
   private args!: Arguments;
   private database = 0;
   private values: ValueLengths | null = null;
@@ -137,6 +148,7 @@ export class GrowthEstimate implements Growth {
 
   /** Adds a command. Copied values are only counted if `values` is given. */
   add(command: Command, args: Arguments, database: number, values: ValueLengths | null): void {
+    this.command = command;
     this.args = args;
     this.database = database;
     this.values = values;
@@ -173,6 +185,31 @@ export class GrowthEstimate implements Growth {
    */
   copy(sourceAt: number, targetAt: number, isMove: boolean, database = this.database): void {
     this.addWrite(database, targetAt, isMove ? 0 : this.valueLengthOf(sourceAt), 0);
+  }
+
+  /** Reserving the sources' size would empty a cache for a few members of a huge set. */
+  storeResult(keyAt: number, isUnion: boolean): void {
+    const { args, values } = this;
+    let [sum, largest] = [0, 0];
+    for (const spec of this.command.keys) {
+      if (spec.isWritten) continue;
+      for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+        const length = this.valueLengthOf(at);
+        sum += length;
+        largest = Math.max(largest, length);
+      }
+    }
+    const rejectedBytes =
+      values?.rejectedResultBytesOf?.(args.bytes, args.start(keyAt), args.end(keyAt)) ?? 0;
+    const expectedBytes = Math.max(rejectedBytes, isUnion ? largest : 0);
+    const unknownBytesMax = Math.floor(UNKNOWN_RESULT_SHARE * (values?.budget?.bytesMax ?? 0));
+    // At least one byte, so that the command doesn't run in a full shard even if its target exists.
+    this.addWrite(
+      this.database,
+      keyAt,
+      expectedBytes,
+      Math.max(1, Math.min(sum - expectedBytes, unknownBytesMax)),
+    );
   }
 
   private addWrite(database: number, keyAt: number, valueBytes: number, addedBytes: number): void {
@@ -268,6 +305,10 @@ export class PrefixPlan implements Growth {
     this.addWrite(keyAt, valueBytes, false);
   }
 
+  storeResult(keyAt: number): void {
+    this.append(keyAt, 1);
+  }
+
   copy(sourceAt: number, targetAt: number, isMove: boolean, database = this.database): void {
     const { args } = this;
     const longest = this.ruleOf(targetAt);
@@ -348,6 +389,10 @@ class ValueLimit implements Growth {
 
   addElements(): void {
     // Nothing to check, because the parsers limit each element's size.
+  }
+
+  storeResult(): void {
+    // Nothing to check, because the elements already exist.
   }
 
   copy(): void {

@@ -6,7 +6,7 @@ import { integerAt, isWord, putInt, reject, SYNTAX_ERROR, wordAt } from '../../p
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT, SET, SORTED_SET, SortedSet, type Members, type ValueType } from '../../store/index.js';
 import type { Pausable } from '../../compute/index.js';
-import { floatAt, integerFrom, READS, storesResult, UNORDERED } from './collections.js';
+import { floatAt, integerFrom, READS, storesResult, storesUnion, UNORDERED } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { countedKeys, key, keysFrom, type CommandDefinition } from './command.js';
 import { RankSet } from './rank-set.js';
@@ -254,6 +254,7 @@ export const ALGEBRA_COMMANDS: readonly CommandDefinition[] = [
     ...STORED_SETS,
     id: 283,
     name: 'sunionstore',
+    growth: storesUnion,
     summary: 'Store the result of SUNION',
     run: (c) => runSets(c, 'union', true),
   },
@@ -305,6 +306,7 @@ export const ALGEBRA_COMMANDS: readonly CommandDefinition[] = [
     ...STORED_SORTED_SETS,
     id: 333,
     name: 'zunionstore',
+    growth: storesUnion,
     summary: 'Store the result of ZUNION',
     run: (c) => runSortedSets(c, 'union', 'store'),
   },

@@ -148,3 +148,18 @@ test.each([
   expect(world.cluster.ready).toBe(true);
   expect(peakBytes).toBeLessThan(1150 * 1024);
 });
+
+test('a full cache makes room for computed collections, and not for more', () => {
+  const world = fullWorld('lru', 'memory.max', 1);
+  const ask = (...commands: string[][]): string => world.ask(...commands).join();
+  const members = (count: number): string[] => Array.from({ length: count }, (_, i) => `${i}${VALUE}`);
+  ask(['SADD', '{a}small', ...members(8)], ['SADD', '{a}large', ...members(40)]);
+  const pipeline = Array.from({ length: 8 }, (_, i) => ['SDIFFSTORE', `{a}${i}`, '{a}small']);
+  expect(ask(...pipeline)).not.toContain('OOM');
+  expect(ask(['SUNIONSTORE', '{a}union', '{a}large', '{a}small'])).toContain('40');
+  expect(ask(['SDIFFSTORE', '{a}rest', '{a}large', '{a}small'])).toContain('OOM');
+  expect(ask(['SDIFFSTORE', '{a}rest', '{a}large', '{a}small'])).toContain('32');
+  const before = world.number('DBSIZE');
+  expect(ask(['SINTERSTORE', '{a}none', '{a}large', '{a}missing'])).not.toContain('OOM');
+  expect(before - world.number('DBSIZE')).toBeLessThan(8);
+});

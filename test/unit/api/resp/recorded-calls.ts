@@ -3,7 +3,7 @@
  * recordings in test/data/resp, so recording a new command adds it to these tests.
  */
 import { DATA_COMMAND_LIST, type Command } from '../../../../src/kv/index.js';
-import { storesResult } from '../../../../src/kv/commands/collections.js';
+import { storesResult, storesUnion } from '../../../../src/kv/commands/collections.js';
 import { callWith } from '../../../support/loop/commands.js';
 import { cmd } from '../../kv/kv-driver.js';
 import { loadRecordings } from './recordings.js';
@@ -93,7 +93,8 @@ export function isDraining({ name }: Command): boolean {
 
 /** Whether the command can't declare how much it adds, and checks the memory when it runs (hostile-collections.test.ts). */
 export function checksMemoryItself(command: Command): boolean {
-  return isDraining(command) || command.definition?.growth === storesResult;
+  const growth = command.definition?.growth;
+  return isDraining(command) || growth === storesResult || growth === storesUnion;
 }
 
 export function latin1Bytes(word: string): Uint8Array {
