@@ -114,7 +114,9 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   onApplied(entryBytes: number, tookMs: number): void {
     this.due.onApplied(entryBytes, tookMs);
-    this.replayedCharge = Math.max(this.replayedCharge, this.charge);
+    // A full shard often exceeds its budget briefly, which must not cause a checkpoint each time.
+    const budgetBytes = this.replica.machine.memory?.budget.bytesMax || Infinity;
+    this.replayedCharge = Math.max(this.replayedCharge, Math.min(this.charge, budgetBytes));
   }
 
   private get charge(): number {
