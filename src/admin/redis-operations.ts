@@ -207,14 +207,14 @@ export class RedisOperations implements NodeOperations, NodeService {
     this.survey.stop();
   }
 
+  get configuredMemoryBytesMax(): number {
+    return this.deps.memory.configuredLimits.bytesMax;
+  }
+
   changeClusterSetting(name: string, value: string, done: OperationDone): void {
     const { meta, view, elections } = this.deps;
     const read = value === '' ? ({ ok: true, value: '' } as const) : readClusterSetting(name, value);
     if (!read.ok) return done(read.problem);
-    // The cluster setting can only lower a node's own limit, so a higher value would have no effect.
-    const { bytesMax } = this.deps.memory.configuredLimits;
-    if (name === 'memory.max' && bytesMax > 0 && Number(value) > bytesMax)
-      return done(`argument must be at most ${bytesMax}, which is this node's memory.max`);
     elections.run<MetaResult>(
       META_GROUP,
       (attempted) => meta.set(name, read.value, attempted),

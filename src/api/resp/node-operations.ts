@@ -89,6 +89,8 @@ export interface NodeOperations {
   countKeys(done: (databases: readonly DatabaseFacts[] | null) => void): readonly DatabaseFacts[] | null;
   /** The node and cluster settings that CONFIG GET shows, under their Redis names. */
   config(): readonly ConfigRow[];
+  /** `memory.max` in this node's own settings, or 0 for no limit. */
+  readonly configuredMemoryBytesMax: number;
   /** Changes a cluster setting on all nodes. An empty value restores the default. */
   changeClusterSetting(name: string, value: string, done: OperationDone): void;
   /** Changes the cluster's users. */

@@ -172,5 +172,7 @@ test("CONFIG SET maxmemory is rejected if it is above the node's own limit", asy
   world.run(5000);
   const set = (size: string): string => world.ask(['CONFIG', 'SET', 'maxmemory', size]).join();
   expect(set('65mb')).toContain("argument must be at most 67108864, which is this node's memory.max");
+  world.ask(['CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lfu', 'maxmemory', '65mb']);
+  expect(world.ask(['CONFIG', 'GET', 'maxmemory-policy']).join()).toContain('noeviction');
   expect([set('32mb'), set('64mb'), set('0')].join()).not.toContain('ERR');
 });

@@ -196,6 +196,7 @@ const SILENT: Logger = {
 
 /** A fake node. Changes and checkpoints wait until the test calls `done`. */
 export class FakeNode implements NodeOperations {
+  readonly configuredMemoryBytesMax = 0;
   changeUsers!: NodeOperations['changeUsers'];
   readonly changes: { name: string; value: string; done: OperationDone }[] = [];
   readonly checkpoints: OperationDone[] = [];

@@ -91,6 +91,9 @@ const MAX_MEMORY: Parameter = {
   prepare: ({ node }, text) => {
     const bytes = parseSize(text);
     if (bytes === null) return NOT_A_SIZE;
+    // The cluster setting can only lower a node's own limit, so a higher value would have no effect.
+    const bytesMax = node.configuredMemoryBytesMax || Infinity;
+    if (bytes > bytesMax) return `argument must be at most ${bytesMax}, which is this node's memory.max`;
     return (done) => node.changeClusterSetting('memory.max', bytes === 0 ? '' : String(bytes), done);
   },
 };
