@@ -654,10 +654,9 @@ class ShardKv implements Kv, LocalState {
     const order = POLICY_PARTS[policy].order ?? state.rules.evictionOrder;
     state.countsUses = POLICY_PARTS[policy].order === 'lfu';
     // There is an evictor even without a budget, so that it knows the hot keys when a limit is set.
+    const candidates = new EvictableItems(state, scope);
     state.evictor =
-      order === null
-        ? null
-        : createEvictor(order, state.databases.inMemory, seed, new EvictableItems(state, scope));
+      order && createEvictor(order, state.databases.inMemory, seed, candidates, state.evictor?.uses);
   }
 
   private onRules(former: ShardRules): void {

@@ -74,17 +74,20 @@ const STALE_USES = 4096;
  */
 const RECENT_VICTIMS = 2048;
 
+/** `uses` is the table of the evictor that this one replaces, so that a new policy still knows the hot keys. */
 export function createEvictor(
   policy: EvictionOrder,
   source: SweepSource,
   seed: number,
   candidates = ALL_ITEMS,
+  uses: UseTable | null = null,
 ): Evictor {
-  return new SamplingEvictor(policy, source, seed, candidates);
+  if (policy === 'ttl') return new SamplingEvictor(source, candidates, null);
+  uses?.rankBy(policy);
+  return new SamplingEvictor(source, candidates, uses ?? new UseTable(policy, source, seed));
 }
 
 class SamplingEvictor implements Evictor {
-  readonly uses: UseTable | null;
   private readonly ranking: Ranking;
   private readonly item = new Item();
   private cursor = 0;
@@ -119,13 +122,11 @@ class SamplingEvictor implements Evictor {
   private searchedBytes = 0;
 
   constructor(
-    order: EvictionOrder,
     private readonly source: SweepSource,
-    seed: number,
     private readonly candidates: EvictionCandidates,
+    readonly uses: UseTable | null,
   ) {
-    this.uses = order === 'ttl' ? null : new UseTable(order, source, seed);
-    this.ranking = this.uses ?? new ExpiryRanking(candidates);
+    this.ranking = uses ?? new ExpiryRanking(candidates);
   }
 
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number {
@@ -165,7 +166,7 @@ class SamplingEvictor implements Evictor {
 
   marginalValue(nowMs: number, chargeMin: number, countMin: number): number {
     const { item, ranking, source } = this;
-    this.uses?.onTime(nowMs);
+    ranking.onTime(nowMs);
     const sample: { score: number; charge: number; worth: number }[] = [];
     let visitedCount = 0;
     const visit = (): void => {

@@ -10,6 +10,8 @@ export interface Ranking {
    * that was just written, and near 0 for an old item.
    */
   score(item: Item, recency: number): number;
+  /** Call it before `worthOf`. */
+  onTime(nowMs: number): void;
   /** What the item is worth, in about uses per second. Unlike scores, these values can be compared between shards. */
   worthOf(item: Item): number;
 }

@@ -54,7 +54,7 @@ export class UseRates {
   /** By usage: the same order as `rates`, in `[1, SCORE_LIMIT - 1]`. */
   readonly scores = new Float32Array(USAGE_MASK + 1);
 
-  constructor(private readonly order: UseOrder) {
+  constructor(readonly order: UseOrder) {
     this.predict();
   }
 

@@ -60,7 +60,7 @@ export interface Usages {
 export class UseTable implements Ranking {
   /** The uses that have been counted so far. */
   useCount = 0;
-  private readonly rates: UseRates;
+  private rates: UseRates;
   private cells: Cells;
   /**
    * The cells from before a resize. A cell doesn't have enough of its hash to find its new bucket, so `fit` visits the
@@ -188,6 +188,11 @@ export class UseTable implements Ranking {
   }
 
   // ---- ranking
+
+  /** Keeps the usages, which mean the same for both orders. */
+  rankBy(order: UseOrder): void {
+    if (order !== this.rates.order) this.rates = new UseRates(order);
+  }
 
   /** The key's usage, or 0 if it isn't known. */
   usageOf(hash: number): number {

@@ -124,6 +124,13 @@ describe('the volatile policies', () => {
     expect([existing(d, counters), existing(d, pages)]).toEqual([40, 150]);
   });
 
+  it('E453 volatile-ttl values the keys of an idle shard by the time that they have left', () => {
+    const d = evicting('volatile-ttl');
+    d.do('set page value ex 3600');
+    const valueAt = (nowMs: number): number => Math.round(d.kv.evictor?.marginalValue(nowMs, 1, 1) ?? 0);
+    expect([valueAt(5000), valueAt(3_005_000)]).toEqual([3600, 600]);
+  });
+
   it('E453 volatile-lfu evicts the least frequently used keys that expire', () => {
     const d = evicting('volatile-lfu');
     const [lasting, hot, cold] = [names('user', 100), names('hot', 100), names('cold', 1000)];
@@ -147,6 +154,21 @@ describe('the volatile policies', () => {
     eachItem(d.kv, ({ hash, version }) => all.push({ hash, version }));
     d.run(encoded((w) => d.kv.encodeEviction(all, w)));
     expect([existing(d, cold), existing(d, pages), d.kv.figures().coldItems]).toEqual([20, 0, 1]);
+  });
+});
+
+describe('a change of the policy', () => {
+  it.each([
+    ['lru', 'lfu'],
+    ['volatile-lfu', 'lru'],
+  ] as const)('from %s to %s keeps the hot keys', (former, policy) => {
+    const d = evicting(former);
+    const [hot, cold] = [names('hot', 100), names('cold', 1000)];
+    for (const key of [...hot, ...cold]) d.do(`set ${key} value`);
+    d.do('mget', hot);
+    d.kv.setEviction(policy, 1);
+    evict(d, 500);
+    expect(existing(d, hot)).toBeGreaterThanOrEqual(95);
   });
 });
 
