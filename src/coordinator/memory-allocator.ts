@@ -49,6 +49,7 @@ export class MemoryAllocator {
   private polledAtMs: MonoMs = 0;
   private urgentUntilMs: MonoMs = 0;
   private isDivisionUrgent = false;
+  private waitsUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryAllocatorDeps) {
     this.slotMigration = new SlotMigrationMemory({
@@ -84,6 +85,11 @@ export class MemoryAllocator {
     this.urgentUntilMs = Math.max(this.urgentUntilMs, untilMs);
   }
 
+  /** Postpones even an urgent reallocation, while the nodes send new reports. */
+  waitForReports(): void {
+    this.waitsUntilMs = this.polledAtMs + SOON_MS;
+  }
+
   onLimits(from: NodeId, { bytesMax, itemsMax }: NodeLimits): void {
     const known = this.limits.get(from);
     if (known?.bytesMax !== bytesMax || known.itemsMax !== itemsMax) this.divideSoon();
@@ -112,6 +118,7 @@ export class MemoryAllocator {
     }
     if (this.divideAtMs === 0) this.divideAtMs = nowMs + SOON_MS;
     if ((nowMs < this.divideAtMs && !this.isDivisionUrgent) || this.isDividing) return;
+    if (nowMs < this.waitsUntilMs) return;
     const state = this.deps.state();
     const inputs = this.inputsOf(state);
     if (inputs === null) return;

@@ -188,8 +188,13 @@ export class Memory {
   }
 
   onMap(state: MetaState): void {
-    const { evictionPolicy } = this.settings;
+    const { evictionPolicy, memoryBytesMax, memoryItemsMax } = this.settings;
     this.settings = clusterSettingsOf(state);
+    // If a new limit were divided by older reports, a shard that has just grown would evict keys that fit.
+    if (this.settings.memoryBytesMax !== memoryBytesMax || this.settings.memoryItemsMax !== memoryItemsMax) {
+      this.reportedAtMs = -REPORT_MS;
+      this.allocator.waitForReports();
+    }
     if (this.settings.evictionPolicy !== evictionPolicy) {
       this.deps.logger.info('eviction policy changed', { policy: this.settings.evictionPolicy });
       for (const replica of this.deps.host.all()) this.configure(replica.machine);
