@@ -228,7 +228,8 @@ export function encodeOperation(
     case OperationKind.get:
       if (op.ttlOnly) beginKeyCall(w, op.withMeta ? KEY_INFO : PTTL, 0, op, keySource);
       else if (op.envelopeOnly) {
-        beginKeyCall(w, GET_WITH_META, 0, op, keySource);
+        // The SDK's `has` and `ttl` only inspect the key, like EXISTS and TTL.
+        beginKeyCall(w, GET_WITH_META, HeaderFlag.noTouch, op, keySource);
         putNumber(w, ENVELOPE_BYTES_MAX);
       } else beginKeyCall(w, op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
       return null;

@@ -38,6 +38,7 @@ import {
   KEY_BYTES_MAX,
   KvError,
   PATTERN_BYTES_MAX,
+  markAsNoTouch,
   putDatabase,
   putValue,
   putWatchedKey,
@@ -358,6 +359,8 @@ export class ShardOperation {
           putValue(command, body, keyStart, keyEnd);
         }
       }
+      // An export or a copy reads every key, which would make the hot keys look like the others.
+      if (this.withExpiryTimes) markAsNoTouch(command.buffer);
       addCommand();
       if (this.withExpiryTimes) {
         begin('pexpiretime');

@@ -4,8 +4,8 @@
  * first.
  */
 import { describe, expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import type { CacheClient } from '../../../src/client/index.js';
+import { encodeUtf8, must } from '../../../src/base/index.js';
+import { BulkClient, type CacheClient } from '../../../src/client/index.js';
 import { whatIsAwake } from '../checks/converge.js';
 import { playing, type CacheWorld } from '../worlds/cache-world.js';
 
@@ -33,6 +33,7 @@ function keepsHotKeys(policy: string, read: Step, disturb: Step = () => undefine
       await disturb(cache, world);
       world.set('memory.maxItems', String(ITEMS));
       await world.sleep(15_000);
+      expect(world.number('DBSIZE'), 'the keys fit').toBeGreaterThanOrEqual(HOT_COUNT + 800);
       world.fill('new:', 500);
       expect(world.number('DBSIZE')).toBeLessThanOrEqual(ITEMS);
       expect(HOT.filter((key) => world.number('EXISTS', key) === 1).length).toBeGreaterThanOrEqual(95);
@@ -71,6 +72,17 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
       const reader = await world.connect({ endpoints: [follower.settings.grpc] });
       await Promise.all(HOT.map((key) => reader.get(key, { consistency: 'stale' })));
       world.until('quiesced', 30_000, () => whatIsAwake(world.cluster));
+    }),
+  );
+
+  test(
+    'E436 if all other keys are then exported or inspected',
+    keepsHotKeys(policy, readHot, async (cache) => {
+      const others = Array.from({ length: 800 }, (_, i) => `old:${i}`);
+      for (let round = 0; round < 3; round++) {
+        await new BulkClient(cache).read(0, others.map(encodeUtf8));
+        await Promise.all(others.flatMap((key) => [cache.has(key), cache.ttl(key)]));
+      }
     }),
   );
 

@@ -215,7 +215,7 @@ export interface TransactionComparisons {
   readonly writer: number;
   /** Declares that all operations are gets. The transaction then bypasses the log, and works on a read-only cluster. */
   readonly isRead: boolean;
-  /** With `is_read`, makes each result's `ttl_ms` the key's expiration time in milliseconds since the Unix epoch. */
+  /** With `is_read`, makes each result's `ttl_ms` the key's expiration time in milliseconds since the Unix epoch. This is meant for copying keys, so the reads don't count as uses for eviction. */
   readonly withExpiryTimes: boolean;
   /** If set, a node of any other cluster rejects the transaction with WRONG_CLUSTER. */
   readonly clusterId: string;
