@@ -7,6 +7,7 @@ export {
   evenShareOf,
   partOfMachineLimit,
   hasSpareMemory,
+  hasUnassignedMemory,
   isShortOfMemory,
   isUnderPressure,
   type NodeLimits,

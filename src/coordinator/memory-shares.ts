@@ -35,6 +35,8 @@ const COPY_ROOM_RATIO = 1 / 4;
 /** A shard is short of memory when it has less than this fraction of the room that it should have (`roomFor`). */
 const SHORT_RATIO = 3 / 4;
 const FULL_RATIO = 0.9;
+/** If a node's budgets add up to this fraction of its limit, the rest isn't worth waiting for. */
+const ASSIGNED_RATIO = 31 / 32;
 /** A share isn't changed by less than this fraction, unless the node or one of its shards is short of memory. */
 const MOVE_RATIO = 0.1;
 /** The smallest fraction by which a shard that is short of memory grows. */
@@ -168,6 +170,14 @@ export function hasSpareMemory(limits: NodeLimits, bytes: number, items: number)
   return (
     bytes < FULL_RATIO * (BYTES.limitOf(limits) || Infinity) &&
     items < FULL_RATIO * (ITEMS.limitOf(limits) || Infinity)
+  );
+}
+
+/** Whether budgets that add up to `bytes` and `items` leave memory that the coordinator will give to a shard that lacks it. */
+export function hasUnassignedMemory(limits: NodeLimits, bytes: number, items: number): boolean {
+  return (
+    bytes < ASSIGNED_RATIO * (BYTES.limitOf(limits) || Infinity) &&
+    items < ASSIGNED_RATIO * (ITEMS.limitOf(limits) || Infinity)
   );
 }
 

@@ -21,6 +21,7 @@ import {
   canYieldMemory,
   evenShareOf,
   hasSpareMemory,
+  hasUnassignedMemory,
   isShortOfMemory,
   isUnderPressure,
   MemoryAllocator,
@@ -286,11 +287,15 @@ export class Memory {
   /** Tells each shard whether its budget could grow into memory that the node's other shards don't use, or can free. */
   private findSpareMemory(nowMs: MonoMs): void {
     const { ownLimits } = this;
-    let [bytes, items] = [0, 0];
+    let [bytes, items, budgetBytes, budgetItems] = [0, 0, 0, 0];
     for (const { machine } of this.deps.host.all()) {
       bytes += machine.memory?.charge ?? 0;
       items += machine.memory?.itemCount ?? 0;
+      budgetBytes += machine.memory?.budget.bytesMax ?? 0;
+      budgetItems += machine.memory?.budget.itemsMax ?? 0;
     }
+    // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
+    const hasUnassigned = hasUnassignedMemory(ownLimits, budgetBytes, budgetItems);
     const hasLoader = this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
     const isLoading = hasLoader && hasSpareMemory(ownLimits, bytes, items);
     const cheapest = this.cheapestReplicas();
@@ -304,7 +309,7 @@ export class Memory {
       );
       const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
       const donor = cheapest.find((other) => other !== replica);
-      const hasSpare = hasUnused || donor !== undefined;
+      const hasSpare = hasUnused || hasUnassigned || donor !== undefined;
       const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
       replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue);
       if (replica.postponesEviction) this.postponedAtMs.set(replica, nowMs);

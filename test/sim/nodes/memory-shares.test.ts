@@ -107,7 +107,7 @@ test('E440 a list that can’t be evicted gets OOM only when the other shards ha
   let reply = '';
   while (!reply.includes('OOM')) reply = world.ask(['RPUSH', 'jobs', ...Array<string>(8).fill(VALUE)]).join();
   expect(reply).toContain('OOM command not allowed');
-  expect(world.number('LLEN', 'jobs')).toBeGreaterThan(0.8 * ITEMS);
+  expect(world.number('LLEN', 'jobs')).toBeGreaterThan(0.85 * ITEMS);
   expect(world.number('DBSIZE')).toBeLessThan(ITEMS / 16);
 });
 
