@@ -287,15 +287,18 @@ export class Memory {
   /** Tells each shard whether its budget could grow into memory that the node's other shards don't use, or can free. */
   private findSpareMemory(nowMs: MonoMs): void {
     const { ownLimits } = this;
-    let [bytes, items, budgetBytes, budgetItems] = [0, 0, 0, 0];
+    let [bytes, items, takenBytes, takenItems] = [0, 0, 0, 0];
     for (const { machine } of this.deps.host.all()) {
-      bytes += machine.memory?.charge ?? 0;
-      items += machine.memory?.itemCount ?? 0;
-      budgetBytes += machine.memory?.budget.bytesMax ?? 0;
-      budgetItems += machine.memory?.budget.itemsMax ?? 0;
+      if (machine.memory === undefined) continue;
+      const { budget, charge, itemCount } = machine.memory;
+      bytes += charge;
+      items += itemCount;
+      // A shard may hold more than its budget. Shares are rounded down, and the remainder never goes to any shard.
+      takenBytes += Math.max(budget.bytesMax, charge);
+      takenItems += Math.max(budget.itemsMax, itemCount) + 1;
     }
     // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
-    const hasUnassigned = hasUnassignedMemory(ownLimits, budgetBytes, budgetItems);
+    const hasUnassigned = hasUnassignedMemory(ownLimits, takenBytes, takenItems);
     const hasLoader = this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
     const isLoading = hasLoader && hasSpareMemory(ownLimits, bytes, items);
     const cheapest = this.cheapestReplicas();
