@@ -64,6 +64,7 @@ import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snap
 import { BackgroundWork, batchesInFlightMax } from './writes/background-work.js';
 import { backgroundTasksOf } from './writes/background-tasks.js';
 import { Redelivery } from './writes/redelivery.js';
+import type { Budget } from '../store/index.js';
 import { WriteAdmission, type BudgetLimits } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
@@ -321,6 +322,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   get evictedMemory(): WriteAdmission['evicted'] {
     return this.admission.evicted;
+  }
+
+  /** See `WriteAdmission.prepareBudget`. */
+  prepareBudget(budget: Budget): boolean {
+    return this.admission.prepareBudget(budget);
   }
 
   /** Records that a command needed a budget of `bytes` and `items`. */

@@ -345,7 +345,7 @@ export class Memory {
       this.pending.delete(group);
       return;
     }
-    if (!replica.serves) return;
+    if (!replica.serves || !replica.prepareBudget(share)) return;
     this.pending.set(group, nowMs + RETRY_MS);
     this.w.reset();
     encodeSetBudget(this.w, share);

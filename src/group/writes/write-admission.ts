@@ -196,6 +196,8 @@ export class WriteAdmission implements CommandSink {
    * writes don't wait for a larger budget until the version changes.
    */
   private finalBudgetVersion = 0;
+  /** See `prepareBudget`. It also has the shard's lowest charge since then, and when that was reached. */
+  private next: { readonly budget: Budget; readonly charge: number; readonly atMs: MonoMs } | null = null;
   private advancedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The items that the next `evict` command will remove. */
   private readonly victims: ItemRef[] = [];
@@ -225,7 +227,45 @@ export class WriteAdmission implements CommandSink {
     const { memory, reservations } = this;
     if (this.waiting.length > 0 || reservations.evictionsInFlight > 0) return true;
     if (memory === undefined || memory.evictor === null) return false;
-    return this.bytesToFree(0) + reservations.excessItems(0) > 0;
+    return this.bytesToFree(0) + reservations.excessItems(0) > 0 || this.isOverNextBudget(0);
+  }
+
+  /**
+   * Evicts in the background until the shard fits into its next budget. Call this repeatedly, and propose the budget once it
+   * returns true. If a smaller budget came first, writes would wait for all of those evictions, and the scripts in flight
+   * behind it would fail for lack of memory.
+   */
+  prepareBudget(budget: Budget): boolean {
+    const nowMs = this.host.clock.monoMs();
+    const memory = this.memory as Kv;
+    if (this.next?.budget.version !== budget.version || memory.charge < this.next.charge)
+      this.next = { budget, charge: memory.charge, atMs: nowMs };
+    const mayEvict = memory.evictor !== null && !this.postponesEviction && !this.isBudgetTemporary;
+    const isShrinking = mayEvict && nowMs - this.next.atMs < ADMISSION_WAIT_MS;
+    if (isShrinking && this.isOverNextBudget(UNSURE_SHARE) && memory.evictableBytes() > 0) {
+      this.wake();
+      return false;
+    }
+    this.reservations.proposedBudget = budget;
+    return true;
+  }
+
+  /** How far the shard is sure to exceed its next budget. */
+  private get excessOverNextBudget(): { bytes: number; items: number } {
+    const { reservations, next } = this;
+    if (next === null || next.budget.version <= (this.memory as Kv).budget.version) return NO_EXCESS;
+    const { bytesMax, itemsMax } = next.budget;
+    return {
+      bytes: reservations.bytesWith(-reservations.unsureBytes) - (bytesMax || Infinity),
+      items: reservations.itemsWith(-reservations.unsureItems) - (itemsMax || Infinity),
+    };
+  }
+
+  /** `margin` is a fraction of that budget. */
+  private isOverNextBudget(margin: number): boolean {
+    if (this.next === null) return false;
+    const { bytes, items } = this.excessOverNextBudget;
+    return bytes > margin * this.next.budget.bytesMax || items > margin * this.next.budget.itemsMax;
   }
 
   /** The total that this replica has evicted as a leader. */
@@ -274,6 +314,7 @@ export class WriteAdmission implements CommandSink {
   /** Called when this replica becomes leader. */
   restart(): void {
     this.reservations.restart();
+    this.next = null;
     this.ceiling.takeOver(this.replica.configuration);
     this.due = false;
     this.settledIndex = this.replica.raft.lastIndex;
@@ -300,7 +341,8 @@ export class WriteAdmission implements CommandSink {
     const { bytesMax, itemsMax } = memory.budget;
     const isUnchecked = bytesMax === 0 && itemsMax === 0 && memory.charge < UNCHECKED_BYTES_MAX;
     this.updateCeiling();
-    if (isUnchecked && !this.hasCeiling && this.waiting.length === 0) return batches;
+    if (isUnchecked && !this.hasCeiling && this.waiting.length === 0 && !this.isOverNextBudget(0))
+      return batches;
     for (const batch of batches) this.addWaiting(batch);
     this.reservations.claims.recount();
     let admitted: readonly WriteBatch[] = NO_ITEMS;
@@ -808,11 +850,11 @@ export class WriteAdmission implements CommandSink {
 
   // ---- evictions -----------------------------------------------------------------------------------------------
 
-  /** Builds an eviction-only entry for a shard that is over budget while no writes are waiting. */
+  /** Builds an eviction-only entry for a shard that is over its budget or its next one, while no writes are waiting. */
   private bareEviction(stampMs: number): WriteBatch | null {
     const reservation = this.reservations.create();
     this.beginEntry();
-    this.reserveVictims(reservation, NO_NEED);
+    this.reserveVictims(reservation, NO_NEED, this.excessOverNextBudget);
     return this.victims.length === 0 ? null : this.complete(EMPTY_BATCH, reservation, stampMs);
   }
 
@@ -839,16 +881,19 @@ export class WriteAdmission implements CommandSink {
   private reserveVictims(
     reservation: MemoryReservation,
     need: Amounts,
+    atLeast = NO_EXCESS,
   ): 'notTried' | 'foundNone' | 'took' | 'tookClaimed' {
     const { reservations } = this;
     let bytes = this.bytesToFree(need.bytes.max);
     let items = reservations.excessItems(need.items.max);
-    if (bytes === 0 && items === 0) return 'notTried';
+    if (bytes === 0 && items === 0 && atLeast.bytes <= 0 && atLeast.items <= 0) return 'notTried';
     const { evictor, budget } = this.memory as Kv;
     if (evictor === null || !this.isSettled) return 'notTried';
     if (this.replica.machine.isPaused === true || this.postponesEviction) return 'notTried';
     bytes -= this.unsureExcess(reservations.unsureBytes, need.bytes, this.bytesMax);
     items -= Math.ceil(this.unsureExcess(reservations.unsureItems, need.items, budget.itemsMax));
+    bytes = Math.max(bytes, atLeast.bytes);
+    items = Math.max(items, atLeast.items);
     const countMax = EVICT_COUNT_MAX - this.victims.length;
     if ((bytes <= 0 && items <= 0) || countMax === 0) return 'notTried';
     const victims: ItemRef[] = [];
@@ -905,6 +950,7 @@ export class WriteAdmission implements CommandSink {
 }
 
 const NO_NEED = new Amounts();
+const NO_EXCESS = { bytes: 0, items: 0 };
 const footprint = new Footprint();
 
 /** The commands that keep waiting, up to the one that `withPassing` is looking at. */
@@ -1001,6 +1047,8 @@ class MemoryReservations {
   readonly evicted = { bytes: 0, items: 0 };
   /** See `MemoryReservation.writesInTurn`. */
   writesInTurn = 0;
+  /** The writes behind this budget in the log must fit into it, although it may not be applied yet. */
+  proposedBudget: Budget | null = null;
 
   constructor(private readonly machine: Machine) {}
 
@@ -1025,6 +1073,7 @@ class MemoryReservations {
   /** Called when this replica becomes leader, at which point it has no proposals in flight. */
   restart(): void {
     this.leadership++;
+    this.proposedBudget = null;
     this.claims.clear();
     this.unclaimed.reset();
     this.freedBytes = this.freedItems = this.evictionsInFlight = this.writesInTurn = 0;
@@ -1106,14 +1155,28 @@ class MemoryReservations {
 
   /** Returns how far over budget the shard would be with `more` additional bytes, or 0 if they fit. */
   excessBytes(more: number): number {
-    return Math.max(0, this.bytesWith(more) - shardBytesMax(this.memory.budget));
+    const bytesMax = Math.min(shardBytesMax(this.memory.budget), shardBytesMax(this.latestBudget));
+    return Math.max(0, this.bytesWith(more) - bytesMax);
+  }
+
+  private get latestBudget(): Budget {
+    const { budget } = this.memory;
+    return this.proposedBudget !== null && this.proposedBudget.version > budget.version
+      ? this.proposedBudget
+      : budget;
   }
 
   /** Like `excessBytes`, but for the number of items. */
   excessItems(more: number): number {
-    const { itemCount, budget } = this.memory;
-    if (budget.itemsMax === 0) return 0;
-    return Math.max(0, itemCount + this.items - this.freedItems + more - budget.itemsMax);
+    const itemsMax = Math.min(
+      this.memory.budget.itemsMax || Infinity,
+      this.latestBudget.itemsMax || Infinity,
+    );
+    return Math.max(0, this.itemsWith(more) - itemsMax);
+  }
+
+  itemsWith(more: number): number {
+    return this.memory.itemCount + this.items - this.freedItems + more;
   }
 
   /**

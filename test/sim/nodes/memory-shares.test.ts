@@ -1,7 +1,9 @@
 /** In a full cache, memory moves to the shards whose keys are worth most (docs/decisions/0181-memory-shares.md). */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
+import type { Kv } from '../../../src/kv/index.js';
 import type { Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 const ITEMS = 1000;
@@ -162,4 +164,32 @@ test('a full cache makes room for computed collections, and not for more', () =>
   const before = world.number('DBSIZE');
   expect(ask(['SINTERSTORE', '{a}none', '{a}large', '{a}missing'])).not.toContain('OOM');
   expect(before - world.number('DBSIZE')).toBeLessThan(8);
+});
+
+test('scripts and other writes keep succeeding in a shard whose budget shrinks', () => {
+  const world = new CacheWorld({ shards: 1, seed: 1 });
+  world.set('eviction.policy', 'lru');
+  world.set('memory.max', '4mb');
+  world.run(7000);
+  return world.play(async () => {
+    const cache = await world.connect();
+    let count = 0;
+    const store = (): Promise<unknown> =>
+      cache.eval("redis.call('SET', KEYS[1], ARGV[1])", {
+        keys: [`key:${count++}`],
+        args: [VALUE.repeat(10)],
+      });
+    await Promise.all(Array.from({ length: 400 }, store));
+    const memory = world.leaderOf(1).life?.kvs.at(-1) as Kv;
+    const before = memory.budget.bytesMax;
+    world.cluster.set('memory.max', '2mb', () => undefined);
+    const write = async (): Promise<void> => {
+      while (memory.budget.bytesMax === before || memory.charge > 0.6 * before) {
+        await store();
+        await world.sleep(world.prng.between(0, 4));
+      }
+    };
+    await Promise.all(Array.from({ length: 4 }, write));
+    expect(memory.lackOfMemoryCount).toBe(0);
+  });
 });
