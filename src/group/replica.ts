@@ -350,16 +350,18 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /**
    * While the node has memory that is unused or that other shards can free, a write waits for it instead of being
    * rejected. It also waits instead of evicting a very large key that is worth more than `value`, and instead of any
-   * eviction while the node `isLoading` a backup or a copy and has room.
+   * eviction while the node `hasUnused` memory, or `isLoading` a backup or a copy and has room.
    */
-  setSpareMemory(hasSpare: boolean, isLoading: boolean, value = Infinity): void {
+  setSpareMemory(hasSpare: boolean, isLoading: boolean, value = Infinity, hasUnused = false): void {
+    this.admission.hasNodeUnusedMemory = hasUnused;
     this.admission.hasNodeSpareMemory = hasSpare;
     this.admission.spareMemoryValue = value;
     this.admission.isLoading = isLoading;
   }
 
-  get postponesEviction(): boolean {
-    return this.admission.postponesEviction;
+  /** Whether writes wait for a larger budget instead of evicting, because a backup or a copy is being loaded. */
+  get keepsLoadedKeys(): boolean {
+    return this.admission.isLoading && this.admission.postponesEviction;
   }
 
   /** Whether there are commands to propose or reject in the next turn. */

@@ -314,8 +314,8 @@ export class Memory {
       const donor = cheapest.find((other) => other !== replica);
       const hasSpare = hasUnused || hasUnassigned || donor !== undefined;
       const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
-      replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue);
-      if (replica.postponesEviction) this.postponedAtMs.set(replica, nowMs);
+      replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue, hasUnused);
+      if (replica.keepsLoadedKeys) this.postponedAtMs.set(replica, nowMs);
       const wasLeader = this.leaders.has(replica);
       if (replica.serves) this.leaders.add(replica);
       else this.leaders.delete(replica);

@@ -113,6 +113,9 @@ const SCRIPT_OVERDRAFT_BYTES = 1024 * 1024;
 /** An eviction that frees this fraction of the budget beyond what is needed may wait for a larger budget instead. */
 const LARGE_VICTIM_RATIO = 1 / 4;
 
+/** For this long after an eviction, a shard counts as full, whatever its leader's node has. Another of its nodes may be smaller. */
+const FULL_FOR_MS = 60_000;
+
 export type BudgetLimits = Omit<Budget, 'version'>;
 
 type Verdict = 'admitted' | 'waits' | ErrorReason;
@@ -189,6 +192,9 @@ export class WriteAdmission implements CommandSink {
   hasNodeSpareMemory = false;
   /** That memory would go to keys that are worth more than this. See `Evictor.marginalValue`. */
   spareMemoryValue = Infinity;
+  /** Whether some of it is unused. */
+  hasNodeUnusedMemory = false;
+  private evictedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** Whether a restore or a copy is the cluster's only writer, and the node has room for more of it. */
   isLoading = false;
   /**
@@ -715,7 +721,16 @@ export class WriteAdmission implements CommandSink {
   /** Returns null if a write that has waited since `sinceMs` can't expect a larger budget. */
   private awaitBudget(sinceMs: MonoMs): Verdict | null {
     if (!this.mayBudgetGrow) return null;
-    if (this.host.clock.monoMs() - sinceMs < LONG_WAIT_MS) return this.isQueueFull ? 'OVERLOADED' : 'waits';
+    const nowMs = this.host.clock.monoMs();
+    if (!this.isLoading && this.isFilling && (this.memory as Kv).evictor !== null) {
+      // If no memory comes, the write evicts after all.
+      if (nowMs - sinceMs >= LONG_WAIT_MS - ADMISSION_WAIT_MS || this.waitingBytes > WAITING_BYTES_MAX) {
+        this.evictedAtMs = nowMs;
+        this.wake();
+      }
+      return 'waits';
+    }
+    if (nowMs - sinceMs < LONG_WAIT_MS) return this.isQueueFull ? 'OVERLOADED' : 'waits';
     this.finalBudgetVersion = (this.memory as Kv).budget.version;
     return null;
   }
@@ -751,11 +766,21 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Whether writes wait for a larger budget instead of evicting. A restore or a copy may fill one shard after another,
-   * faster than the shares follow, and would otherwise lose keys although they all fit.
+   * Whether writes wait for a larger budget instead of evicting. A burst may fill one shard faster than the shares follow, and
+   * would otherwise lose keys although they all fit. A restore or a copy never evicts while it can expect more memory.
    */
   get postponesEviction(): boolean {
-    return this.isLoading && this.mayBudgetGrow;
+    return (this.isLoading || this.isFilling) && this.mayBudgetGrow;
+  }
+
+  /** Whether the shard is within its budget, hasn't evicted lately, and could grow into unused memory. */
+  private get isFilling(): boolean {
+    const { reservations } = this;
+    if (!this.hasNodeUnusedMemory || this.hasCeiling || this.isBudgetTemporary) return false;
+    if (this.host.clock.monoMs() - this.evictedAtMs < FULL_FOR_MS || this.isOverNextBudget(0)) return false;
+    return (
+      reservations.excessBytes(-reservations.bytes) + reservations.excessItems(-reservations.items) === 0
+    );
   }
 
   private get mayBudgetGrow(): boolean {
@@ -913,6 +938,7 @@ export class WriteAdmission implements CommandSink {
     }
     if (need.bytes.max > 0 && this.isWorthMoreMemory(freedBytes, bytes)) return 'foundNone';
     this.victims.push(...victims);
+    this.evictedAtMs = this.host.clock.monoMs();
     reservations.addFreed(reservation, freedBytes, victims.length);
     this.evictsForCount = bytes <= 0;
     return reservations.claims.addVictims(reservation, victims) ? 'tookClaimed' : 'took';

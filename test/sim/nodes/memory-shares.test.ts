@@ -193,3 +193,15 @@ test('scripts and other writes keep succeeding in a shard whose budget shrinks',
     expect(memory.lackOfMemoryCount).toBe(0);
   });
 });
+
+test('a burst into one shard evicts nothing while the node has unused memory', () => {
+  const world = new ReshardingWorld(16, 1, undefined, { nodes: 1, requestTimeoutMs: 5000 });
+  world.set('eviction.policy', 'lru');
+  world.set('memory.max', '2mb');
+  world.run(7000);
+  for (let i = 0; i < 10; i++) {
+    const replies = world.ask(...Array.from({ length: 100 }, (_, j) => ['SET', `{a}${i}:${j}`, VALUE]));
+    expect(replies.filter((reply) => !reply.includes('OK'))).toEqual([]);
+  }
+  expect(world.number('DBSIZE')).toBe(1000);
+});
