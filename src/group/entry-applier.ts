@@ -146,7 +146,7 @@ export class EntryApplier implements EntryResults {
         const batch = proposals.peek(entry.index, entry.term);
         if (batch !== null && !this.replyToReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
         waitsForDisk =
-          checkpoints.holdsBackEntries ||
+          checkpoints.holdsBackEntries(this.wake) ||
           (entry.kind === EntryKind.configuration && !membership.isDurable(entry));
         if (waitsForDisk) break;
         this.head++;

@@ -52,6 +52,8 @@ export interface HostServices {
   nearestNodeOf(group: GroupId): NodeId;
   /** Calls `run` within about a millisecond, which is how long reads wait for others to share their round. */
   afterReadWait(run: () => void): void;
+  /** The node's `memory.max`, or 0 without a limit, and the total charge of its shards. */
+  readonly nodeMemory?: { readonly limitBytes: number; usedBytes(): number };
   /** Whether any node in the cluster is restarting. Non-urgent work is postponed during a restart. */
   readonly isNodeRestarting: boolean;
   /** Whether this node is loading its data. It then starts a checkpoint only if something needs one. */

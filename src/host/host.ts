@@ -127,6 +127,15 @@ export class Host implements ReplicaHost {
   readonly loading: LocalLoading;
   readonly links: LinkWatch;
   readonly memoryPressures = new Map<NodeId, MemoryPressure>();
+  readonly nodeMemory = {
+    limitBytes: 0,
+    usedBytes: (): number =>
+      [...this.all()].reduce(
+        (sum, { machine: { memory } }) =>
+          sum + (memory === undefined ? 0 : memory.charge + memory.loadingCharge),
+        0,
+      ),
+  };
   private readonly replicas = new Map<GroupId, Replica>();
   private readonly turns: TurnLoop;
   private readonly inbox: MessageInbox;

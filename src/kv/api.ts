@@ -181,6 +181,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly heldBytes: number;
   /** The bytes that count toward the budget: the items' charges, and `keptCharge`. */
   readonly charge: number;
+  /** The charge of the part of a snapshot that has been loaded, until it replaces the state. */
+  readonly loadingCharge: number;
   /** The part of `charge` for sessions, stored replies, unacknowledged pops and markers. It expires with the log's time. */
   readonly keptCharge: number;
   readonly budget: Budget;

@@ -502,6 +502,10 @@ class ShardKv implements Kv, LocalState {
     return this.state.databases.pinnedBytes;
   }
 
+  get loadingCharge(): number {
+    return this.loading?.charge ?? 0;
+  }
+
   get charge(): number {
     const { state } = this;
     return state.charge + state.keptCharge + state.transactions.reservedBytes;

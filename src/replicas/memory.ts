@@ -216,6 +216,7 @@ export class Memory {
     if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
     this.allocator.onMap(state);
     const { nodeId, host } = this.deps;
+    host.nodeMemory.limitBytes = this.ownLimits.bytesMax;
     this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShareOf(state, nodeId, this.ownLimits);
     for (const replica of host.all()) replica.setPossibleBudget(this.possibleShare);
   }

@@ -15,9 +15,10 @@ import {
   type MonoMs,
   type ReplicaId,
 } from '../../base/index.js';
-import type { Logger } from '../../ports/index.js';
+import type { Logger, SnapshotLoader } from '../../ports/index.js';
 import type { SnapshotMeta } from '../../raft/index.js';
 import type { CheckpointMeta, CheckpointPace, CheckpointPointer } from '../../storage/index.js';
+import { CatchUpPacer } from '../catch-up-pacer.js';
 import type { HostServices } from '../host-services.js';
 import { pinsTooMuch } from '../pinned-memory.js';
 import type { ReplicaContext } from '../replica-context.js';
@@ -55,6 +56,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /** The largest charge since the newest checkpoint began. A restart would pass through it. */
   replayedCharge = 0;
   private limits!: DueLimits;
+  private readonly pacer: CatchUpPacer;
   protected readonly due = new CheckpointDue();
   protected readonly requests = new CheckpointRequests();
   /** When the newest checkpoint was started, or when the replica started if it hasn't written one since. */
@@ -84,6 +86,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     limits: CheckpointLimits,
   ) {
     this.streams = new SnapshotStreams(replica, host, logger, this, limits.logBytesMax);
+    this.pacer = new CatchUpPacer(host);
     this.setLimits(limits);
     this.newestAtMs = host.clock.monoMs();
   }
@@ -369,11 +372,14 @@ export class ReplicaCheckpoints implements CheckpointSource {
     });
   }
 
-  /** Whether entries must wait for the checkpoint in progress. A leader holds back writes before the append instead. */
-  get holdsBackEntries(): boolean {
-    if (this.viewIndex === null) return false;
+  /**
+   * Whether entries must wait for the checkpoint in progress, or for other shards to shrink. A leader holds back writes before
+   * the append instead.
+   */
+  holdsBackEntries(wake: () => void): boolean {
     const { raft, machine } = this.replica;
-    return raft.role !== 'leader' && machine.memory !== undefined && pinsTooMuch(machine.memory);
+    if (raft.role === 'leader' || machine.memory === undefined) return false;
+    return (this.viewIndex !== null && pinsTooMuch(machine.memory)) || this.pacer.mustWait(this.charge, wake);
   }
 
   /** Whether a follower ignores new entries until it has applied more of those that it has. */
@@ -453,7 +459,15 @@ export class ReplicaCheckpoints implements CheckpointSource {
       done(received.pointer);
       this.prune();
     };
-    this.host.checkpoints.load(this.replica.group, received.pointer, loader, onLoaded, 'gentle');
+    const paced: SnapshotLoader = {
+      push: (chunk) => loader.push(chunk),
+      finish: () => loader.finish(),
+      drop: () => loader.drop(),
+      mustWait: (wake) =>
+        loader.mustWait?.(wake) === true ||
+        this.pacer.mustWait(this.replica.machine.memory?.loadingCharge ?? 0, wake),
+    };
+    this.host.checkpoints.load(this.replica.group, received.pointer, paced, onLoaded, 'gentle');
   }
 
   stop(): void {

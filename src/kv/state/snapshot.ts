@@ -270,6 +270,11 @@ export class KvSnapshotLoader implements SnapshotLoader {
     private readonly limits?: ShardLimits,
   ) {}
 
+  /** The charge of what has been loaded so far. */
+  get charge(): number {
+    return this.state?.charge ?? 0;
+  }
+
   mustWait(resume: () => void): boolean {
     return this.state?.databases.tier?.deps.store.mustWait(resume) ?? false;
   }

@@ -120,7 +120,7 @@ test('E463 a follower that applies slowly stops taking entries, and then catches
   const world = startCache(6);
   const follower = followerIn(world);
   const { nodeId } = follower;
-  const stall = vi.spyOn(ReplicaCheckpoints.prototype, 'holdsBackEntries', 'get');
+  const stall = vi.spyOn(ReplicaCheckpoints.prototype, 'holdsBackEntries');
   onTestFinished(() => stall.mockRestore());
   stall.mockImplementation(function (this: { host: { nodeId: number } }) {
     return this.host.nodeId === nodeId;
