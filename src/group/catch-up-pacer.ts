@@ -24,10 +24,12 @@ export class CatchUpPacer {
     const { nodeMemory } = this.host;
     if (!this.isWaiting) {
       const limitBytes = nodeMemory?.limitBytes || Infinity;
-      this.stepFrom = Math.min(this.stepFrom, charge);
-      if (charge - this.stepFrom < STEP_RATIO * limitBytes) return false;
+      if (Math.abs(charge - this.stepFrom) < STEP_RATIO * limitBytes) return false;
+      const isOver = (nodeMemory?.usedBytes() ?? 0) > FULL_RATIO * limitBytes;
+      // A shard that evicts and writes in turn isn't growing, and would never catch up if each rise counted.
+      if (isOver && charge < this.stepFrom) return false;
       this.stepFrom = charge;
-      if ((nodeMemory?.usedBytes() ?? 0) <= FULL_RATIO * limitBytes) return false;
+      if (!isOver) return false;
       this.isWaiting = true;
       this.host.after(STEP_MS, this.resume);
     }
