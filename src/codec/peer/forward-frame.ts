@@ -522,8 +522,8 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
-//                    | u64 orphaned bytes | u64 evictable bytes | u64 intake bytes | u64 intake items
-//                    | u64 evicted bytes | u64 evicted items | u64 needed bytes | u64 needed items
+//                    | u64 orphaned bytes | u64 evictable bytes | u64 intake bytes | u32 intake items
+//                    | u64 evicted bytes | u32 evicted items | u64 needed bytes | u64 needed items
 //                    | u64 eviction value | u64 offer value)…
 //                 A value is sent as the nanoseconds between two uses, so 0 means Infinity.
 //   uses          see uses-frame.ts
@@ -533,7 +533,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP
 //                    | string16 RESP with redirects | string16 HTTP)…
 
-const MEMORY_ROW_BYTES = 124;
+const MEMORY_ROW_BYTES = 116;
 const REACHABILITY_BYTES_MIN = 20;
 const ADDRESSES_BYTES_MIN = 24;
 
@@ -612,9 +612,9 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
     putSafe(w, row.orphanedBytes);
     putSafe(w, row.evictableBytes);
     putSafe(w, row.intakeBytes);
-    putSafe(w, row.intakeItems);
+    w.u32(Math.min(0xffffffff, row.intakeItems));
     putSafe(w, row.evictedBytes);
-    putSafe(w, row.evictedItems);
+    w.u32(Math.min(0xffffffff, row.evictedItems));
     putSafe(w, row.neededBytes);
     putSafe(w, row.neededItems);
     for (const value of [row.evictionValue, row.offerValue])
@@ -674,9 +674,9 @@ function readMemoryReport(r: ByteReader): MemoryReport {
       orphanedBytes: r.u64(),
       evictableBytes: r.u64(),
       intakeBytes: r.u64(),
-      intakeItems: r.u64(),
+      intakeItems: r.u32(),
       evictedBytes: r.u64(),
-      evictedItems: r.u64(),
+      evictedItems: r.u32(),
       neededBytes: r.u64(),
       neededItems: r.u64(),
       evictionValue: 1e9 / r.u64(),

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { UNUSED_MS_MAX } from '../../../src/gateway/streams/result-sources.js';
+import { REROUTE_GRACE_MS } from '../../../src/gateway/routing/shard-route.js';
 import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
 import { OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { sendRedis } from '../clients/resp-call.js';
@@ -282,27 +283,34 @@ test.each([
 );
 
 test.each([
-  ['continues', false],
-  ['fails with a retryable error if the old leader then dies', true],
-])('E310 when leadership moves while a part of a read is being fetched, the read %s', async (_name, dies) => {
-  const world = filledWorld(16 * OUTPUT_BYTES_MAX);
-  const [leader, via] = [world.leaderOf(PARTICIPANT), bystanderOf(world)];
-  const key = keysOf(PARTICIPANT, SHARDS, 2)[1] as string;
-  const reads = Array.from({ length: 1500 }, () => ['GET', key]);
-  world.network.setQuality({ delayMs: [12, 14] });
-  const pending = world.pipeline(via, [['MULTI'], ...reads, ['LLEN', C.list], ['EXEC']], 0);
-  world.run(500);
-  world.cluster.transfer(leader, PARTICIPANT, via.nodeId);
-  world.run(500);
-  // Other clients don't wait for the fetch.
-  expect(sendRedis(world, via, [['SET', A.string, 'new']])()).toEqual(['OK']);
-  expect([world.leaderOf(PARTICIPANT) === via, gauge(world, 'streamed_results')]).toEqual([true, 1]);
-  if (dies) world.cluster.crash(leader, 'kill');
-  const reply = (await world.play(() => pending)).at(-1);
-  if (dies) expect(reply).toMatch(/^-?(CLUSTERDOWN|TRYAGAIN)/);
-  else expect(reply).toBe(`[${`${values[strings.indexOf(key)]} `.repeat(reads.length)}${members.length}]`);
-  expectNothingLeft(world);
-});
+  ['continues', null],
+  ['runs again if the old leader dies while the route still waits for it', 0],
+  ['fails with a retryable error if the old leader dies later', REROUTE_GRACE_MS],
+])(
+  'E310 when leadership moves while a part of a read is being fetched, the read %s',
+  async (_name, diesInMs) => {
+    const world = filledWorld(16 * OUTPUT_BYTES_MAX);
+    const [leader, via] = [world.leaderOf(PARTICIPANT), bystanderOf(world)];
+    const key = keysOf(PARTICIPANT, SHARDS, 2)[1] as string;
+    const reads = Array.from({ length: 1500 }, () => ['GET', key]);
+    world.network.setQuality({ delayMs: [12, 14] });
+    const pending = world.pipeline(via, [['MULTI'], ...reads, ['LLEN', C.list], ['EXEC']], 0);
+    world.run(500);
+    world.cluster.transfer(leader, PARTICIPANT, via.nodeId);
+    world.run(500);
+    // Other clients don't wait for the fetch.
+    expect(sendRedis(world, via, [['SET', A.string, 'new']])()).toEqual(['OK']);
+    expect([world.leaderOf(PARTICIPANT) === via, gauge(world, 'streamed_results')]).toEqual([true, 1]);
+    if (diesInMs !== null) {
+      world.run(diesInMs);
+      world.cluster.crash(leader, 'kill');
+    }
+    const reply = (await world.play(() => pending)).at(-1);
+    if (diesInMs === REROUTE_GRACE_MS) expect(reply).toMatch(/^-?(CLUSTERDOWN|TRYAGAIN)/);
+    else expect(reply).toBe(`[${`${values[strings.indexOf(key)]} `.repeat(reads.length)}${members.length}]`);
+    expectNothingLeft(world);
+  },
+);
 
 test('E310 if the node of one stream dies, a reply that has begun ends the connection, and the SDK reads again', async () => {
   const world = filledWorld();
