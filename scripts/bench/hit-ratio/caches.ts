@@ -104,7 +104,16 @@ export function memcachedCache(context: BenchContext, items: number): OpenCache 
       client.close();
       await server.stop();
     };
-    return { client, countItems: () => countMemcachedItems(server.address), close };
+    // A cache this small may find all of its eviction candidates busy. The value then isn't cached, as for any application.
+    const set = (key: string, value: Buffer): Promise<unknown> =>
+      client.set(key, value).catch((error: unknown) => {
+        if (!String(error).includes('out of memory storing object')) throw error;
+      });
+    return {
+      client: { get: (key) => client.get(key), set, close: () => client.close() },
+      countItems: () => countMemcachedItems(server.address),
+      close,
+    };
   };
 }
 
