@@ -62,7 +62,12 @@ test.each([
 
 /** A shard of 64 MiB that is dropping orphaned keys. `started` has `isRoutine` for each checkpoint. */
 function migratingShard() {
-  const memory = { bytes: 2 ** 26, ownership: { next: null }, isDroppingOrphans: true };
+  const memory = {
+    bytes: 2 ** 26,
+    budget: { bytesMax: 0 },
+    ownership: { next: null },
+    isDroppingOrphans: true,
+  };
   const clock = { nowMs: 0, monoMs: () => clock.nowMs };
   const replica = { group: 1, id: 1, machine: { memory } };
   const limits = { ...LIMITS, logBytesMax: 0 };
