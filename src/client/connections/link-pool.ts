@@ -24,7 +24,7 @@ const SILENT_MS_MAX = 1000;
 const SLOW_LINK_BYTES_PER_MS = 1000;
 
 export class LinkPool {
-  /** By address. A retired or spare stream has a key that is no address, so it is closed once it is idle. */
+  /** Keyed by address. Retired and spare streams use other keys, so `check` closes them once they are idle. */
   private readonly links = new Map<string, NodeLink>();
   private retiredCount = 0;
   private turn: number;

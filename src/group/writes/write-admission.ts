@@ -918,7 +918,7 @@ export class WriteAdmission implements CommandSink {
     if ((bytes <= 0 && items <= 0) || countMax === 0) return 'notTried';
     const victims: ItemRef[] = [];
     let freedBytes = 0;
-    // A write fails if there are no victims. The first try skips those that were chosen for entries that got lost.
+    // Try twice before failing a write, because the first attempt skips victims whose log entries were lost.
     const triesMax = need.bytes.max + need.items.max > 0 && reservations.evictionsInFlight === 0 ? 2 : 1;
     for (let tries = 0; tries < triesMax && victims.length === 0; tries++) {
       if (bytes > 0) freedBytes += evictor.choose(bytes, countMax, victims);

@@ -109,8 +109,8 @@ export class UseTable implements Ranking {
   }
 
   /**
-   * Counts a read that only this replica runs. The others are told if it changed the key's usage, so a hot key is sent
-   * about once per pass.
+   * Counts a read that only this replica serves. It is reported to the other replicas only if it changes the key's usage,
+   * so a hot key is reported about once per pass.
    */
   onRead(hash: number): void {
     if (!this.count(hash, 'read')) return;
