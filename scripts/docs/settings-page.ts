@@ -73,8 +73,8 @@ const listOf = (names: readonly string[]): string => names.map((name) => `\`${na
 const REMEMBERED_TEXT = `### Remembered flags
 
 A node remembers only the flags that identify, size or protect it, and every other flag applies only to the start that has
-it. If dropping a flag could be harmful too (an address that other machines can reach, a listener's own TLS options, or lease
-reads), the node refuses to start until you pass the flag again or choose another value.
+it. If dropping a flag could be harmful too (an address that other machines can reach, or a listener's own TLS options),
+the node refuses to start until you pass the flag again or choose another value.
 
 These settings are remembered, in the data directory: ${listOf(REMEMBERED)}.
 These are remembered only with a value that is stricter than the default (\`off\`, or a higher number): ${listOf(REMEMBERED_IF_STRICTER)}.
@@ -86,7 +86,7 @@ const CLUSTER_HEAD = `## Cluster settings
 
 These settings apply to all nodes, and you can change them at runtime with \`quorate config set NAME VALUE\`. Each node uses
 the new value as soon as it receives it. \`quorate config reset NAME\` restores the default. Cluster settings have no flags
-or environment variables, but \`--eviction-policy\` sets the policy that a new cluster starts with. See [Change limits and timeouts](../operations/maintenance.md#change-limits-and-timeouts) for the
+or environment variables, but \`--eviction-policy\` and \`--reads\` set the values that a new cluster starts with. See [Change limits and timeouts](../operations/maintenance.md#change-limits-and-timeouts) for the
 effect on open connections and existing data.
 `;
 

@@ -7,7 +7,9 @@ import type { MetaState } from '../meta/index.js';
 import { memoryLimits } from '../replicas/index.js';
 import {
   clusterSettingsOf,
-  declaredPolicy,
+  clusterSettingText,
+  declaredSettings,
+  flagOf,
   describeByteSize,
   isOverrideName,
   type ClusterSettingName,
@@ -48,7 +50,8 @@ export function whyIneffective(name: string, state: MetaState, own: NodeSettings
 /** Logs each such setting once. A change may have come through another node, or from CONFIG SET, which can't warn. */
 export class IneffectiveSettingsLog implements NodeService {
   private logged: readonly string[] = [];
-  private policy = '';
+  /** The cluster's last values of the settings that this node declares. */
+  private readonly values = new Map<string, string>();
 
   constructor(private readonly deps: Pick<MemberContext, 'view' | 'logger' | 'ownSettings'>) {
     this.onMap(deps.view.state);
@@ -56,15 +59,16 @@ export class IneffectiveSettingsLog implements NodeService {
 
   onMap(state: MetaState): void {
     const { logger, ownSettings } = this.deps;
-    const declared = declaredPolicy(ownSettings);
-    const { evictionPolicy } = clusterSettingsOf(state);
-    if (declared !== '' && declared !== evictionPolicy && evictionPolicy !== this.policy)
-      logger.warn("--eviction-policy applies only to a new cluster, and differs from this cluster's policy", {
-        flag: declared,
-        policy: evictionPolicy,
-        next: `change the flag, or run \`quorate config set eviction.policy ${declared}\``,
-      });
-    this.policy = evictionPolicy;
+    for (const { name, value: declared } of declaredSettings(ownSettings)) {
+      const value = clusterSettingText(state, name);
+      if (value !== declared && value !== this.values.get(name))
+        logger.warn("a flag applies only to a new cluster, and differs from this cluster's setting", {
+          flag: `--${flagOf(name)} ${declared}`,
+          value,
+          next: `change the flag, or run \`quorate config set ${name} ${declared}\``,
+        });
+      this.values.set(name, value);
+    }
     this.logged = state.settings.flatMap(({ name, value }) => {
       const why = whyIneffective(name, state, ownSettings);
       if (why === null) return [];

@@ -1,6 +1,6 @@
 /** Read consistency levels (docs/decisions/0007-reads.md). The numbers match the public gRPC API. */
 export const Consistency = {
-  /** The read sees every write acknowledged before it. The node's `reads` setting selects how that is ensured. */
+  /** The read sees every write acknowledged before it. The cluster setting `reads` selects how that is ensured. */
   linearizable: 0,
   /** Like `linearizable`, but uses the leader's lease if the `reads` setting allows it. */
   lease: 1,

@@ -13,6 +13,8 @@ export interface HostServices {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly tickMs: number;
+  /** Whether the cluster setting `reads` is `lease`, as this node last saw it. It can change at any time. */
+  readonly usesLeases: boolean;
   readonly store: LogStore;
   readonly checkpoints: CheckpointStore;
   readonly metrics: GroupMetrics;

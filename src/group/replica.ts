@@ -129,8 +129,6 @@ export interface ReplicaOptions {
   readonly checkpointLimits: CheckpointLimits;
   readonly host: ReplicaHost;
   readonly logger: Logger;
-  /** Whether leader leases are enabled. If so, the replica passes the time to the core and can serve lease reads. */
-  readonly usesLeases?: boolean;
   /** Set if the node runs without fsync, so that a power loss could remove committed entries from a majority. */
   readonly mayLoseCommitted?: boolean;
 }
@@ -205,7 +203,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.host = host;
     this.logger = logger;
     this.logClock = new LogClock(host, options.machine);
-    this.usesLeases = options.usesLeases === true;
+    // Clients don't read from the meta group.
+    this.usesLeases = host.usesLeases && options.group !== META_GROUP;
     this.lostCommitCheck = options.mayLoseCommitted === true ? new LostCommitCheck() : null;
     this.membership = new Membership(this, host, () => host.onConfiguration(this));
     const limits = options.checkpointLimits;

@@ -85,6 +85,8 @@ export interface HostOptions {
   /** Returns the node that hosts a replica according to the shard map, or 0 if it is unknown. */
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId;
   readonly mapVersion: () => number;
+  /** See `HostServices.usesLeases`. */
+  readonly usesLeases: () => boolean;
   /** All nodes of the cluster. */
   readonly nodes?: () => readonly { readonly id: NodeId }[];
   readonly machines: ClusterClockDeps['machines'];
@@ -155,6 +157,10 @@ export class Host implements ReplicaHost {
 
   get tickMs(): number {
     return this.options.tickMs;
+  }
+
+  get usesLeases(): boolean {
+    return this.options.usesLeases();
   }
 
   constructor(private readonly options: HostOptions) {

@@ -41,6 +41,7 @@ import type {
   NodeAuthenticator,
   Timers,
 } from '../ports/index.js';
+import { clusterSettingText, DECLARED_NAMES, flagOf, type DeclaredSetting } from '../settings/index.js';
 import type { AddressProblems } from './addresses.js';
 import { callNode, greet, type Replied } from './node-calls.js';
 import type { Membership } from './node-identity.js';
@@ -85,8 +86,8 @@ export interface UninitializedNodeDeps {
   readonly rejectionToBootstrap: string | null;
   /** The initial user table if this node creates a cluster. */
   readonly firstUsers: Uint8Array | null;
-  /** The eviction policy of a cluster that this server helps to create. Empty means none. */
-  readonly evictionPolicy: string;
+  /** The settings of a cluster that this server helps to create. */
+  readonly declared: readonly DeclaredSetting[];
   readonly clock: Clock;
   readonly timers: Timers;
   readonly entropy: Entropy;
@@ -273,7 +274,7 @@ export class UninitializedNode {
     switch (request.step) {
       case 'claim': {
         this.note(initiator);
-        const rejection = this.deps.rejectionToBootstrap ?? this.policyConflict(request);
+        const rejection = this.deps.rejectionToBootstrap ?? this.settingsConflict(request);
         if (rejection !== null) reject(rejection);
         else if (this.over) reject('it is joining a cluster');
         else if (this.pendingInit?.decided === true) reject('it is creating a cluster itself');
@@ -311,14 +312,15 @@ export class UninitializedNode {
     }
   }
 
-  /** Without this check, whichever server happened to create the cluster would decide whether keys are evicted. */
-  private policyConflict({
-    initiator,
-    evictionPolicy,
-  }: ControlMethods['bootstrap']['request']): string | null {
-    const [own, other] = [this.deps.evictionPolicy || 'none', evictionPolicy || 'none'];
-    if (own === other) return null;
-    return `its --eviction-policy is ${own}, but that of ${initiator.addresses.grpc} is ${other}; restart the servers with the same policy`;
+  /** Without this check, whichever server happened to create the cluster would decide, say, whether keys are evicted. */
+  private settingsConflict({ initiator, declared }: ControlMethods['bootstrap']['request']): string | null {
+    for (const name of DECLARED_NAMES) {
+      const own = clusterSettingText({ settings: this.deps.declared }, name);
+      const other = clusterSettingText({ settings: declared }, name);
+      if (own !== other)
+        return `its --${flagOf(name)} is ${own}, but that of ${initiator.addresses.grpc} is ${other}; restart the servers with the same value`;
+    }
+    return null;
   }
 
   private claimedByOther(initiator: Instance): boolean {
@@ -472,13 +474,13 @@ export class UninitializedNode {
   private decide(pendingInit: PendingInit, instances: readonly Instance[]): void {
     pendingInit.decided = true;
     const clusterId = (this.isInMemory ? IN_MEMORY_PREFIX : '') + toHex(this.deps.entropy.bytes(8));
-    const { firstUsers, evictionPolicy } = this.deps;
+    const { firstUsers, declared } = this.deps;
     const planned = planGenesis({
       clusterId,
       instances,
       shards: pendingInit.request.shards,
       replicas: pendingInit.request.replicas,
-      settings: evictionPolicy === '' ? [] : [{ name: 'eviction.policy', value: evictionPolicy }],
+      settings: declared,
     });
     const state = firstUsers
       ? { ...planned, users: { version: planned.mapVersion, table: firstUsers } }
@@ -531,8 +533,8 @@ export class UninitializedNode {
     state: Uint8Array,
     done: (problem: string) => void,
   ): void {
-    const { self: initiator, evictionPolicy } = this.deps;
-    const request = { step, initiator, nodeId, state, ...(evictionPolicy !== '' && { evictionPolicy }) };
+    const { self: initiator, declared } = this.deps;
+    const request = { step, initiator, nodeId, state, declared };
     callNode(this.deps.client, other, 'bootstrap', request, CALL_MS, (failure, response) => {
       if (response === null) done(failure?.message ?? 'no response');
       else done(response.accepted ? '' : response.reason);

@@ -441,6 +441,7 @@ export class ClusterNode {
       snapshotBytesPerSecond: clusterSettingsOf(view.state).movesBytesPerSecondMax,
       nodeOf: (group, replica) => view.nodeOf(group, replica),
       mapVersion: () => view.version,
+      usesLeases: () => clusterSettingsOf(view.state).usesLeases,
       nodes: () => view.map.nodes,
       machines: () => view.machines(),
       metaNodes: () => view.metaNodes,

@@ -29,7 +29,7 @@ import { CompiledScripts, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { CloseListener, ControlHandler, Instance, NodePorts, RpcHandlers } from '../ports/index.js';
 import { createRaft } from '../raft/index.js';
-import { copySettings, declaredPolicy, weightInHundredths, type NodeSettings } from '../settings/index.js';
+import { copySettings, declaredSettings, weightInHundredths, type NodeSettings } from '../settings/index.js';
 import {
   DataDirectory,
   openCheckpoints,
@@ -483,7 +483,7 @@ class QuorateNode implements Node {
       ownCluster: ownClusterOf(settings),
       rejectionToBootstrap: rejection ?? this.access.rejectionToBootstrap()?.message ?? null,
       firstUsers: this.access.firstUsers,
-      evictionPolicy: declaredPolicy(settings),
+      declared: declaredSettings(settings),
       clock: ports.clock,
       timers: ports.timers,
       entropy: ports.entropy,

@@ -93,20 +93,12 @@ export function withProblems(
   return { ...status, missing, addressProblems, secretProblems };
 }
 
-/** Settings that must be equal on all nodes while reads rely on leases (docs/decisions/0007-reads.md). */
-export function leaseSettings({
-  reads,
-  raft,
-}: Pick<NodeSettings, 'reads' | 'raft'>): Record<string, unknown> {
-  return { reads, 'raft.tickMs': raft.tickMs, 'raft.electionTicks': raft.electionTicks };
-}
-
 /** See `NodeReport` in operations/findings/facts.ts. */
 function factsForDoctor({ options, view, host, monitoring, limitHits }: ClusterNode): object {
   const { nodeId, settings, store, ports } = options;
   const members = view.map.nodes.map(({ id }) => id);
   return {
-    settings: leaseSettings(settings),
+    electionTimeoutMs: settings.raft.tickMs * settings.raft.electionTicks,
     diskFailures: store.diskFailures.recent(ports.clock.wallMs()).length,
     ...monitoring.activity(),
     failures: limitHits.failures.recent(),

@@ -4,7 +4,7 @@
  */
 import type { ClusterResponse } from '../ports/index.js';
 import type { AdminClient } from './cluster.js';
-import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
+import { findCoordinators, findInCluster } from './findings/cluster-findings.js';
 import { findIdleCores, findThrottledNodes } from './findings/cpu-findings.js';
 import {
   collectFacts,
@@ -78,7 +78,6 @@ export function diagnose(facts: Facts): Finding[] {
     ...findInFollowing(facts),
     ...findInAccess(facts),
     ...findInEncryption(facts),
-    ...findUnequalSettings(facts),
     ...findInNodes(facts),
     ...findInLinks(facts),
     ...findThrottledNodes(facts),

@@ -216,7 +216,6 @@ function buildReplica(
     suspect,
     halt: deps.halt ?? null,
     checkpointLimits: checkpointLimits(deps.settings, recovered.group, deps.groupsHere),
-    usesLeases: usesLeases(deps, recovered.group),
     mayLoseCommitted: !deps.settings.log.sync && recovered.group !== META_GROUP,
     host: deps.host,
     logger: deps.logger.child({ component: 'raft', group: recovered.group }),
@@ -236,7 +235,7 @@ export function checkpointLimits(settings: NodeSettings, group: GroupId, groups:
 
 /** The meta group doesn't need leases, because clients don't read from it. */
 function usesLeases(deps: RecoveryDeps, group: GroupId): boolean {
-  return deps.settings.reads === 'lease' && group !== META_GROUP;
+  return deps.host.usesLeases && group !== META_GROUP;
 }
 
 /** Allows for the rounding error of a clock with millisecond resolution. */

@@ -28,6 +28,7 @@ import { isOverrideName, NODE, OVERRIDE_ROWS } from './overrides.js';
 import { removedProblem } from './removed.js';
 import { RESTART_REASONS } from './restart-reasons.js';
 import { MEMORY_BYTES_MIN, type NodeSettings } from './schema.js';
+import { settingOf } from './values.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 
 /** With `none`, nothing is evicted, and writes above the memory limit are rejected. */
@@ -67,6 +68,8 @@ export interface ClusterSettings {
   readonly memoryBytesMax: number;
   /** A cap on every node's `memory.maxItems`. 0 means no cap. */
   readonly memoryItemsMax: number;
+  /** Whether linearizable reads may rely on leases, and so on the rates of the nodes' clocks. */
+  readonly usesLeases: boolean;
   /** Whether a new node can get replicas immediately, or only after `quorate node add`. */
   readonly admission: Automation;
   /** Replicas per shard. 0 means the number that was passed to `quorate init` (`wantedReplicas` in meta/). */
@@ -219,6 +222,11 @@ const OPERATOR_ROWS = {
       if (text.toLowerCase() === NODE) return NODE;
       return /^[1-9]\d{0,14}$/.test(text) ? text : null;
     },
+  },
+  reads: {
+    help: 'how linearizable reads are confirmed: by a quorum, or by a lease, which relies on bounded clock drift',
+    fallback: 'quorum',
+    ...oneOf(['quorum', 'lease']),
   },
   admission: {
     help: 'whether a new node gets replicas immediately (auto), or only after quorate node add (manual)',
@@ -459,11 +467,31 @@ export function readClusterSetting(
 }
 
 /**
- * The policy that the node was started with, in its stored form, or empty if there is none. It applies only to a
- * cluster that the node helps to create (docs/decisions/0184-declared-caches.md).
+ * The cluster settings that a node's flags, environment or settings file can declare. They apply only to a cluster that
+ * the node helps to create (docs/decisions/0184-declared-caches.md).
  */
-export function declaredPolicy({ eviction }: NodeSettings): string {
-  return CLUSTER_SETTINGS['eviction.policy'].read(eviction.policy) ?? '';
+export const DECLARED_NAMES = ['eviction.policy', 'reads'] as const;
+export type DeclaredName = (typeof DECLARED_NAMES)[number];
+
+export interface DeclaredSetting {
+  readonly name: DeclaredName;
+  /** In its stored form. */
+  readonly value: string;
+}
+
+/** The cluster settings that the node was started with, sorted by name. */
+export function declaredSettings(settings: NodeSettings): DeclaredSetting[] {
+  return DECLARED_NAMES.flatMap((name) => {
+    const value = CLUSTER_SETTINGS[name].read(String(settingOf(settings, name)));
+    return value === null ? [] : [{ name, value }];
+  });
+}
+
+/** A setting's effective value, in its stored form. */
+export function clusterSettingText({ settings }: SettingsState, name: ClusterSettingName): string {
+  const stored = settings.find((setting) => setting.name === name)?.value;
+  const value = stored === undefined ? null : CLUSTER_SETTINGS[name].read(stored);
+  return value ?? CLUSTER_SETTINGS[name].fallback;
 }
 
 export function unknownSetting(name: string): string {
@@ -495,18 +523,15 @@ export function clusterSettingsOf(state: SettingsState): ClusterSettings {
  */
 const READ_BEFORE = new WeakMap<SettingsState, ClusterSettings>();
 
-function readSettings({ settings }: SettingsState): ClusterSettings {
-  const textOf = (name: ClusterSettingName): string => {
-    const stored = settings.find((setting) => setting.name === name)?.value;
-    const value = stored === undefined ? null : CLUSTER_SETTINGS[name].read(stored);
-    return value ?? CLUSTER_SETTINGS[name].fallback;
-  };
+function readSettings(state: SettingsState): ClusterSettings {
+  const textOf = (name: ClusterSettingName): string => clusterSettingText(state, name);
   const allowed = (listener: ListenerKind): Network[] | null => parseNetworks(textOf(`allow.${listener}`));
   const readOnly = parseReadOnly(textOf('readOnly'));
   return {
     evictionPolicy: EVICTION_POLICIES.find((policy) => policy === textOf('eviction.policy')) ?? 'none',
     memoryBytesMax: parseByteSize(textOf('memory.max')) ?? 0,
     memoryItemsMax: Number(textOf('memory.maxItems').replace(NODE, '0')),
+    usesLeases: textOf('reads') === 'lease',
     admission: textOf('admission') === 'manual' ? 'manual' : 'auto',
     replicas: Number(textOf('replicas')),
     rebalance: textOf('rebalance') === 'manual' ? 'manual' : 'auto',

@@ -9,7 +9,12 @@
 import { parse as parseYaml, stringify } from 'yaml';
 import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
 import { describeRespListener } from './listeners.js';
-import { readClusterSetting } from './cluster-settings.js';
+import {
+  clusterSettingsOf,
+  DECLARED_NAMES,
+  declaredSettings,
+  readClusterSetting,
+} from './cluster-settings.js';
 import {
   environmentVariableOf,
   flagOf,
@@ -166,7 +171,7 @@ export function loadSettings(sources: SettingsSources): LoadResult {
   const { problems } = collector;
   if (settings !== null) {
     problems.push(...checkAddresses(settings), ...checkTls(settings), ...checkCombinations(settings));
-    checkEviction(settings, collector);
+    checkDeclared(settings, collector);
   }
   if (settings === null || problems.length > 0) return { ok: false, reason: 'usage', problems };
   collector.warnings.push(...warnAboutLargeValues(settings));
@@ -333,9 +338,9 @@ function recallFlags(
         collector.warnings.push(
           `the last start had --${flagOf(name)} with ${dropped}, an option that is no longer in effect`,
         );
-    } else if (name === 'eviction.policy') {
+    } else if (DECLARED_NAMES.some((declared) => declared === name)) {
       collector.warnings.push(
-        `the last start had --${flagOf(name)}; a cluster keeps its policy without the flag, until you run \`quorate config set ${name} none\``,
+        `the last start had --${flagOf(name)}; a cluster keeps that setting without the flag, until you run \`quorate config reset ${name}\``,
       );
     } else collector.warnings.push(`the last start had --${flagOf(name)}, which is no longer in effect`);
   }
@@ -395,15 +400,17 @@ function withoutPrefix(message: string): string {
   return message.replace(/^[A-Z][a-z ]+: (?=expected)/, '');
 }
 
-function checkEviction(settings: NodeSettings, { given, problems, warnings }: Collector): void {
-  const name = 'eviction.policy';
-  const { eviction, memory } = settings;
-  if (eviction.policy === '') return;
-  const read = readClusterSetting(name, eviction.policy);
-  if (!read.ok) problems.push(read.problem.replace(name, `${name} (${given.get(name)?.source})`));
-  else if (read.value !== 'none' && memory.max === 0 && memory.maxItems === 0)
+function checkDeclared(settings: NodeSettings, { given, problems, warnings }: Collector): void {
+  for (const name of DECLARED_NAMES) {
+    const text = String(settingOf(settings, name));
+    if (text === '') continue;
+    const read = readClusterSetting(name, text);
+    if (!read.ok) problems.push(read.problem.replace(name, `${name} (${given.get(name)?.source})`));
+  }
+  const policy = clusterSettingsOf({ settings: declaredSettings(settings) }).evictionPolicy;
+  if (policy !== 'none' && settings.memory.max === 0 && settings.memory.maxItems === 0)
     warnings.push(
-      `${name} is ${read.value}, but memory.max is 0, so this node may run out of memory before it evicts keys; set --memory-max to a size, or to auto`,
+      `eviction.policy is ${policy}, but memory.max is 0, so this node may run out of memory before it evicts keys; set --memory-max to a size, or to auto`,
     );
 }
 

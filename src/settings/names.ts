@@ -125,7 +125,8 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   reads: isCommon(
     'text',
     'MODE',
-    'how leaders confirm reads: quorum, or lease, which relies on bounded clock drift; must be the same on all nodes',
+    'how a new cluster confirms linearizable reads: quorum, or lease, which relies on bounded clock drift; ' +
+      'give every node the same one, and change it later with `quorate config set reads` (default: quorum)',
   ),
   logLevel: isCommon('text', 'LEVEL', 'debug, info, warn or error'),
   logFormat: isCommon('text', 'FORMAT', 'json, text, or auto (text on a terminal, otherwise json)'),

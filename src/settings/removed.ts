@@ -15,7 +15,7 @@ export const REMOVED_SETTINGS: ReadonlyMap<string, string> = new Map([
   ['raft.quiesce', 'idle shards always stop their heartbeats'],
   [
     'raft.clockDriftRatio',
-    'leases allow clock speeds to differ by 10%; if yours differ more, use reads: quorum',
+    'leases allow clock speeds to differ by 10%; if yours differ more, leave the cluster setting reads at quorum',
   ],
   ['log.checkpointBytes', CHECKPOINTS],
   ['log.checkpointEntries', CHECKPOINTS],

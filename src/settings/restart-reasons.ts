@@ -45,7 +45,7 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName 
     'it is used only to create a cluster; afterward, use the cluster setting `eviction.policy`',
   label: PROFILE,
   weight: PROFILE,
-  reads: LEASE,
+  reads: 'it is used only to create a cluster; afterward, use the cluster setting `reads`',
   logLevel:
     'it is the level that the node starts with and returns to; `quorate log level` changes the level at run time',
   logFormat: "the program that reads a process's log expects one format",

@@ -144,12 +144,8 @@ export const nodeSettingsSchema = z.strictObject({
     .refine(isWeight, 'expected a number from 0.01 to 100 with at most two decimals, such as 0.5 or 2')
     .default(1),
   insecure: z.boolean().default(false),
-  /**
-   * How a leader serves reads that don't specify a consistency. `quorum` confirms each read with a quorum. `lease`
-   * assumes that the nodes' clock speeds differ by at most `CLOCK_DRIFT_RATIO`. This setting must be the same on all
-   * nodes, because a quorum has to grant the lease.
-   */
-  reads: z.enum(['quorum', 'lease']).default('quorum'),
+  /** Declares the cluster setting of the same name, like `eviction.policy`. */
+  reads: z.string().default(''),
   logLevel: z.enum(['debug', 'info', 'warn', 'error']).default('info'),
   logFormat: z.enum(['auto', 'json', 'text']).default('auto'),
   logKeys: z.enum(['hide', 'prefix', 'show']).default('hide'),

@@ -60,7 +60,7 @@ export function rememberedPart(name: SettingName, value: unknown): { value: unkn
 /**
  * Returns a problem if the node can neither keep a missing flag nor drop it safely, or else null. Keeping an outside
  * address leaves the node exposed, and dropping it cuts the node off. A listener's own TLS options can be weaker or
- * stricter than the node's. Lease reads can be stale while only some nodes use them.
+ * stricter than the node's.
  */
 export function missingFlagProblem(name: SettingName, value: unknown): string | null {
   const ask = (text: string, effect: string, example: string): string =>
@@ -72,8 +72,6 @@ export function missingFlagProblem(name: SettingName, value: unknown): string | 
     if (hasOwnTls) return ask(text, ownTls, address);
     return isLoopback(host) ? null : ask(text, 'other machines can reach', `127.0.0.1:${port}`);
   };
-  if (name === 'reads')
-    return value === 'lease' ? ask(value, "other nodes' reads may rely on", 'quorum') : null;
   if (name === 'tls.grpc' || name === 'tls.peer' || name === 'tls.http')
     return value === '' ? null : ask(String(value), ownTls, '""');
   if (name === 'grpc' || name === 'peer' || name === 'http') return check(String(value));

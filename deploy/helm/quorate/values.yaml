@@ -21,6 +21,9 @@ bootstrap:
   # For a cache that evicts keys when memory is full, use a policy such as lfu. Empty means that writes are rejected instead.
   # To change this later, run `quorate config set eviction.policy POLICY`.
   evictionPolicy: ''
+  # How linearizable reads are confirmed: quorum, or lease, which relies on bounded clock drift. Empty means quorum.
+  # To change this later, run `quorate config set reads MODE`.
+  reads: ''
 
 # For evaluation only: clients need no password and no TLS. Nodes still authenticate each other with certificates.
 insecure: false

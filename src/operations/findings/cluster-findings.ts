@@ -149,42 +149,6 @@ function* checkSettings(
 }
 
 /**
- * Finds node settings that must be the same on all nodes but aren't. With leases enabled, such a mismatch could let a
- * leader serve stale reads (docs/decisions/0007-reads.md).
- */
-export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
-  const reports = nodes.flatMap((node) => {
-    const { settings } = reportOf(node);
-    return node.status?.clusterId !== clusterId || settings === undefined ? [] : [{ id: node.id, settings }];
-  });
-  const names = new Set(reports.flatMap(({ settings }) => Object.keys(settings)));
-  const unequal = [...names].flatMap((name) => {
-    const nodesByValue = new Map<string | number, NodeId[]>();
-    for (const { id, settings } of reports) {
-      const value = settings[name];
-      if (value !== undefined) nodesByValue.set(value, [...(nodesByValue.get(value) ?? []), id]);
-    }
-    if (nodesByValue.size < 2) return [];
-    const values = [...nodesByValue].map(([value, ids]) => `${value} on ${numbered('node', ids)}`);
-    return [`\`${name}\` is ${values.join(' and ')}`];
-  });
-  if (unequal.length === 0) return [];
-  const what = unequal.join('; ');
-  if (reports.every(({ settings }) => settings['reads'] !== 'lease')) {
-    const next =
-      'restart the nodes one at a time with matching settings, before you use --reads lease on any of them';
-    return [
-      notice('settings_differ', `nodes differ in settings that must match for lease reads: ${what}`, next),
-    ];
-  }
-  const next =
-    'restart the nodes one at a time with --reads quorum. To go back to leases afterward, first make the other settings match, and then restart the nodes with --reads lease';
-  return [
-    problem('settings_differ', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
-  ];
-}
-
-/**
  * Checks that the nodes agree on one coordinator. If two nodes both lead the meta group, each acknowledges settings
  * and plans that the other never sees. That happens when `quorate recover-meta` was run on both
  * (docs/decisions/0018-lost-majority.md).

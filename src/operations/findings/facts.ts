@@ -47,7 +47,7 @@ export interface NodeFacts {
 
 /** The parts of a member's status that exist for `quorate doctor` (node/status.ts). */
 export interface NodeReport {
-  readonly settings?: Readonly<Record<string, string | number>>;
+  readonly electionTimeoutMs?: number;
   readonly recent?: RecentCounts;
   readonly failures?: readonly CommandFailure[];
   readonly hang?: HangReport;

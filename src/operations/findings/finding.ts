@@ -34,7 +34,6 @@ export const FINDING_KINDS = [
   'too_few_replicas',
   'repair_off',
   'rebalance_manual',
-  'settings_differ',
   'no_users',
   'login_optional',
   'tls_off',

@@ -39,7 +39,7 @@ export function linksOf({ nodes, clusterId }: Facts): Link[] {
         ends: [a.id, b.id],
         isBroken: misses(a.report, b.id) && misses(b.report, a.id),
         roundTripMs,
-        isSlow: roundTripMs > ELECTION_TIMEOUT_RATIO * electionTimeoutMsOf(a.report),
+        isSlow: roundTripMs > ELECTION_TIMEOUT_RATIO * (a.report.electionTimeoutMs ?? Infinity),
         interruptions: a.hasStalled || b.hasStalled ? 0 : interruptions,
       };
     }),
@@ -53,10 +53,6 @@ function misses({ unreachable = [] }: NodeReport, node: NodeId): boolean {
 /** A blocked event loop delays frames just as the network does. */
 function hasStalled({ metrics }: NodeFacts): boolean {
   return (metrics?.max('event_loop_delay_seconds') ?? 0) > LATE_FRAME_MS / 1000;
-}
-
-function electionTimeoutMsOf({ settings }: NodeReport): number {
-  return Number(settings?.['raft.tickMs']) * Number(settings?.['raft.electionTicks']);
 }
 
 /** For a cluster without a coordinator, which would otherwise report the broken links. */

@@ -307,19 +307,19 @@ export interface BootstrapRequest {
   /** For GENESIS, the receiver's node ID and the cluster's initial state. */
   readonly nodeId: number;
   readonly state: Uint8Array;
-  /** For CLAIM, the initiator's `--eviction-policy`. Empty means none. */
-  readonly evictionPolicy?: string | undefined;
+  /** For CLAIM, the cluster settings that the initiator was started with, such as `--eviction-policy`. */
+  readonly declared: readonly BootstrapRequestSetting[];
 }
 export const BOOTSTRAP_REQUEST: pb.JsonMessageType<BootstrapRequest> = /* @__PURE__ */ pb.messageType({
   required: ['step', 'initiator'],
-  create: (): BootstrapRequest => ({ step: undefined as never, initiator: undefined as never, nodeId: 0, state: pb.EMPTY_BYTES, evictionPolicy: undefined }),
+  create: (): BootstrapRequest => ({ step: undefined as never, initiator: undefined as never, nodeId: 0, state: pb.EMPTY_BYTES, declared: [] }),
   readField(m: pb.Draft<BootstrapRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.step = pb.readEnum(r, tag, BOOTSTRAP_STEP); return;
       case 2: m.initiator = pb.readMessage(r, tag, INSTANCE, m.initiator); return;
       case 3: m.nodeId = r.expect(tag, 0).uint32(); return;
       case 4: m.state = r.expect(tag, 2).view(); return;
-      case 5: m.evictionPolicy = r.expect(tag, 2).text(); return;
+      case 6: m.declared = pb.append(m.declared, pb.readMessage(r, tag, BOOTSTRAP_REQUEST_SETTING)); return;
       default: r.skip(tag);
     }
   },
@@ -328,9 +328,29 @@ export const BOOTSTRAP_REQUEST: pb.JsonMessageType<BootstrapRequest> = /* @__PUR
     pb.writeMessage(w, 2, INSTANCE, m.initiator, true);
     pb.writeUint32(w, 3, pb.clamp32(m.nodeId));
     pb.writeBytes(w, 4, m.state);
-    pb.writeString(w, 5, m.evictionPolicy);
+    pb.writeMessages(w, 6, BOOTSTRAP_REQUEST_SETTING, m.declared);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(BOOTSTRAP_STEP) }, initiator: INSTANCE.schema(use), nodeId: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.bytes, evictionPolicy: pb.SCALAR_SCHEMAS.string }, ['step', 'initiator'], ['evictionPolicy']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(BOOTSTRAP_STEP) }, initiator: INSTANCE.schema(use), nodeId: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.bytes, declared: pb.listSchema(BOOTSTRAP_REQUEST_SETTING.schema(use)) }, ['step', 'initiator'], []),
+});
+
+export interface BootstrapRequestSetting {
+  readonly name: string;
+  readonly value: string;
+}
+export const BOOTSTRAP_REQUEST_SETTING: pb.JsonMessageType<BootstrapRequestSetting> = /* @__PURE__ */ pb.messageType({
+  create: (): BootstrapRequestSetting => ({ name: '', value: '' }),
+  readField(m: pb.Draft<BootstrapRequestSetting>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.name = r.expect(tag, 2).text(); return;
+      case 2: m.value = r.expect(tag, 2).text(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<BootstrapRequestSetting>) {
+    pb.writeString(w, 1, m.name);
+    pb.writeString(w, 2, m.value);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { name: pb.SCALAR_SCHEMAS.string, value: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
 export interface BootstrapResponse {

@@ -13,7 +13,6 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   shards: '1',
   replicas: '3',
   weight: '1',
-  reads: 'quorum',
   logLevel: 'info',
   logFormat: 'auto',
   logKeys: 'hide',

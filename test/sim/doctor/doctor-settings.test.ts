@@ -91,16 +91,6 @@ test('finding keys_evicted: if only a rule evicts keys, the advice is to change 
   expect(fill(world, 200)).toBeGreaterThan(50);
 });
 
-test('finding settings_differ: the nodes are started with the same values', async () => {
-  const world = await DoctorWorld.settled(2, 4, { reads: 'quorum' });
-  const [, second] = world.three;
-  world.restart(second, { reads: 'lease' });
-  const finding = await world.find('settings_differ');
-  expect(finding.next).toMatch(/^restart the nodes one at a time with --reads quorum/);
-  world.restart(second, { reads: 'quorum' });
-  await world.untilGone();
-});
-
 test('finding repair_off: repairs are switched on again', async () => {
   const world = await DoctorWorld.settled(2, 5);
   world.set('repair.afterMs', 'off');

@@ -104,9 +104,15 @@ test('on the client port, an unknown server learns the peer address and can chan
     self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
     waiting: [],
   });
-  expect(call('bootstrap', { step: 'claim', initiator: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
-    'REJECTED',
-  );
+  expect(
+    call('bootstrap', {
+      step: 'claim',
+      initiator: STRANGER,
+      nodeId: 0,
+      state: new Uint8Array(0),
+      declared: [],
+    }),
+  ).toBe('REJECTED');
   cluster.init(() => undefined);
   settle();
   expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REJECTED');

@@ -75,6 +75,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       initiator: from,
       nodeId: 2,
       state,
+      declared: [{ name: 'reads', value: 'lease' }],
     })),
     report: [{ group: 1, members: { configurationVersion: version + 1, highestId: 3, replicas: members } }],
     transfer: [{ group: 1, node: 2, forwarded: false }],

@@ -31,7 +31,7 @@ test('E458 servers with different policies create no cluster, and say why', asyn
   const statuses = world.three.map((machine) => world.cluster.status(machine));
   expect(statuses.map((status) => status?.nodeId)).toEqual([0, 0, 0]);
   expect(statuses.map((status) => status?.missing).join()).toMatch(
-    /its --eviction-policy is (lfu|none), but that of \S+ is (lfu|none); restart the servers with the same policy/,
+    /its --eviction-policy is (lfu|none), but that of \S+ is (lfu|none); restart the servers with the same value/,
   );
   odd.settings = { ...odd.settings, ...CACHE };
   world.renew(odd);
@@ -47,4 +47,13 @@ test('E459 a node that joins with another policy changes nothing', async () => {
     world.untilWhole();
   }
   expect(await policyOf(world)).toContain('none');
+});
+
+test('`--reads` declares the cluster setting, which a restart with the flag does not undo', async () => {
+  const world = MemoryWorld.start(2, 4, 3, 3, { reads: 'lease' });
+  expect((await world.quorate('config get reads')).out).toContain('lease');
+  world.set('reads', 'quorum');
+  world.renew(world.three[0]);
+  world.untilWhole();
+  expect((await world.quorate('config get reads')).out).toContain('quorum');
 });

@@ -110,7 +110,7 @@ export class TestServer {
     this.waiting = new UninitializedNode({
       ownCluster,
       rejectionToBootstrap: null,
-      evictionPolicy: '',
+      declared: [],
       firstUsers: null,
       self: this.self,
       join: join.map((other) => makeInstance(other).addresses.grpc),

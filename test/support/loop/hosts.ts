@@ -69,6 +69,7 @@ export class TestNode {
       // Replica N of every group is on node N.
       nodeOf: (_group, replica: number) => replica,
       mapVersion: () => 1,
+      usesLeases: () => (cluster.raftOptions.lease ?? null) !== null,
       machines: () => new Map(cluster.nodes.map((node) => [node.id, node.id])),
       isStopping: (node) => cluster.stopping.has(node),
       evictsLeaders: (node) => cluster.evictsLeaders.has(node),
@@ -119,7 +120,6 @@ export class TestNode {
         makeInitial(voters),
       ),
       machine,
-      usesLeases: (this.cluster.raftOptions.lease ?? null) !== null,
       appliedIndex: 0,
       suspect,
       checkpointLimits: { logBytesMax: Infinity, ...checkpoints },

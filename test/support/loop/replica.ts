@@ -47,6 +47,7 @@ export class ManualHost implements ReplicaHost {
   readonly configurations: number[] = [];
   readonly removals: number[] = [];
   suspects = 0;
+  usesLeases = false;
   isNodeRestarting = false;
   hasWaitingCheckpoints = false;
   readonly postponesCheckpoints = false;
@@ -171,6 +172,7 @@ export class ReplicaUnderTest {
     checkpoints = { bytes: 1 << 30, entries: 1 << 30 },
     group = 1,
   ) {
+    this.host.usesLeases = (options.lease ?? null) !== null;
     this.replica = new Replica({
       group,
       id: 1,
@@ -179,7 +181,6 @@ export class ReplicaUnderTest {
       appliedIndex: 0,
       suspect: null,
       checkpointLimits: { ...checkpoints, logBytesMax: Infinity },
-      usesLeases: (options.lease ?? null) !== null,
       host: this.host,
       logger: quietLogger,
     });

@@ -5,9 +5,7 @@ import { MACHINE_LABEL } from '../../../src/base/index.js';
 import { diagnose } from '../../../src/operations/doctor.js';
 import type { Facts, NodeFacts } from '../../../src/operations/findings/facts.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
-import { leaseSettings } from '../../../src/node/status.js';
 import type { NodeInfo, StatusResponse } from '../../../src/ports/index.js';
-import { nodeSettingsSchema } from '../../../src/settings/index.js';
 import {
   FakeCluster,
   makeCluster,
@@ -186,43 +184,6 @@ describe('the cluster', () => {
       'notice: each shard should have 3 replicas, but the cluster has only 2 nodes',
       'notice: automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere | quorate config reset repair.afterMs',
       'notice: automatic rebalancing is off, so replicas are not moved to even out the load | quorate rebalance',
-    ]);
-  });
-});
-
-describe('node settings that must match for leases', () => {
-  type Change = { reads?: 'quorum' | 'lease'; tickMs?: number; electionTicks?: number };
-
-  /** The findings when nodes 1, 2, … were started with these changes. */
-  const said = (...changes: readonly Change[]): string[] => {
-    const facts = makeFacts();
-    const nodes = facts.nodes.map((node, i): NodeFacts => {
-      const { reads = 'quorum', ...raft } = changes[i] ?? {};
-      const settings = leaseSettings({ reads, raft: { ...nodeSettingsSchema.parse({}).raft, ...raft } });
-      return { ...node, status: makeStatus(node.id, { json: JSON.stringify({ settings }) }) };
-    });
-    return found({ ...facts, nodes });
-  };
-
-  it('cause no finding while they are equal', () => {
-    expect(said()).toEqual([]);
-    expect(said({ reads: 'lease' }, { reads: 'lease' }, { reads: 'lease' })).toEqual([]);
-  });
-
-  it('endanger reads when they differ and any node uses leases', () => {
-    const danger = "problem: lease reads may be stale because the nodes' settings differ:";
-    expect(said({ reads: 'lease' }, {}, { reads: 'lease' })).toEqual([
-      `${danger} \`reads\` is lease on nodes 1, 3 and quorum on node 2`,
-    ]);
-    const slow = { reads: 'lease', tickMs: 100, electionTicks: 20 } as const;
-    expect(said({ reads: 'lease' }, { reads: 'lease' }, slow)).toEqual([
-      `${danger} \`raft.tickMs\` is 50 on nodes 1, 2 and 100 on node 3; \`raft.electionTicks\` is 6 on nodes 1, 2 and 20 on node 3`,
-    ]);
-  });
-
-  it('cause a notice if they differ without leases', () => {
-    expect(said({}, { tickMs: 100 })).toEqual([
-      'notice: nodes differ in settings that must match for lease reads: `raft.tickMs` is 50 on nodes 1, 3 and 100 on node 2',
     ]);
   });
 });

@@ -62,6 +62,7 @@ function follower(flush = (): void => undefined): Follower {
     diskStallMs: 1000,
     snapshotBytesPerSecond: 1 << 30,
     hasRoomFor: () => true,
+    usesLeases: () => false,
     heartbeatTicks: 2,
     electionTicks: ELECTION_TICKS,
     clock: world.clock,

@@ -174,7 +174,13 @@ test('a claimed server rejects another bootstrap node until the claim is release
   const { waiting } = at(all, 1);
   const replies: string[] = [];
   const found = (step: 'claim' | 'release', initiator: number): void => {
-    const request = { step, initiator: makeInstance(initiator), nodeId: 0, state: new Uint8Array(0) };
+    const request = {
+      step,
+      initiator: makeInstance(initiator),
+      nodeId: 0,
+      state: new Uint8Array(0),
+      declared: [],
+    };
     waiting.onBootstrap(request, (_, response) => replies.push(response?.accepted === true ? 'yes' : 'no'));
   };
   found('claim', 5);
@@ -193,7 +199,13 @@ test('a claim whose bootstrap node died is forgotten after 15 s', () => {
   const replies: boolean[] = [];
   const claim = (initiator: number): void =>
     waiting.onBootstrap(
-      { step: 'claim', initiator: makeInstance(initiator), nodeId: 0, state: new Uint8Array(0) },
+      {
+        step: 'claim',
+        initiator: makeInstance(initiator),
+        nodeId: 0,
+        state: new Uint8Array(0),
+        declared: [],
+      },
       (_, response) => replies.push(response?.accepted === true),
     );
   claim(5);
@@ -213,7 +225,13 @@ test('E118 a bootstrap node that has decided, and is about to be a member, accep
   expect(server.member).toBeNull();
   const replies: boolean[] = [];
   server.waiting.onBootstrap(
-    { step: 'claim', initiator: makeInstance(0, 'a-lower-instance'), nodeId: 0, state: new Uint8Array(0) },
+    {
+      step: 'claim',
+      initiator: makeInstance(0, 'a-lower-instance'),
+      nodeId: 0,
+      state: new Uint8Array(0),
+      declared: [],
+    },
     (_, response) => replies.push(response?.accepted === true),
   );
   expect(replies).toEqual([false]);
@@ -226,7 +244,7 @@ test('a bootstrap node that has not decided yields to another bootstrap attempt'
   const replies: boolean[] = [];
   const claim = (initiator: ReturnType<typeof makeInstance>): void =>
     server.waiting.onBootstrap(
-      { step: 'claim', initiator, nodeId: 0, state: new Uint8Array(0) },
+      { step: 'claim', initiator, nodeId: 0, state: new Uint8Array(0), declared: [] },
       (_, response) => replies.push(response?.accepted === true),
     );
   claim(makeInstance(9, 'z-higher'));

@@ -61,7 +61,7 @@ describe('the eviction policy', () => {
     const { warnings, toStore } = load({ flags: { 'eviction.policy': 'lfu', 'memory.max': '0' } });
     expect(warnings.join()).toContain('set --memory-max');
     expect(load({ stored: toStore }).warnings.join()).toContain(
-      'a cluster keeps its policy without the flag',
+      'a cluster keeps that setting without the flag',
     );
   });
 });

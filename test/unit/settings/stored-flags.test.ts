@@ -98,8 +98,8 @@ it.each<Flags>([
 });
 
 it("a forgotten flag doesn't shorten the promises that other nodes' leases rely on", () => {
-  const first = started({ reads: 'lease', 'raft.tickMs': '200', 'raft.electionTicks': '20' });
-  expect(started({ reads: 'lease' }, first).settings.raft).toEqual(first.settings.raft);
+  const first = started({ 'raft.tickMs': '200', 'raft.electionTicks': '20' });
+  expect(started({}, first).settings.raft).toEqual(first.settings.raft);
 });
 
 describe.each<[SettingName, string, string]>([
@@ -109,7 +109,6 @@ describe.each<[SettingName, string, string]>([
   ['resp', '127.0.0.1:1 10.0.0.1:2', '127.0.0.1:2'],
   ['resp', '127.0.0.1:1,tls=off', '127.0.0.1:1'],
   ['resp', '127.0.0.1:1,clientAuth=require', '127.0.0.1:1'],
-  ['reads', 'lease', 'quorum'],
   ['tls.http', 'off', ''],
   ['tls.peer', 'optional', ''],
   ['tls.grpc', 'clientAuth=require', ''],

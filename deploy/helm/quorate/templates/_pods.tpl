@@ -170,6 +170,9 @@ env:
   {{- with .Values.bootstrap.evictionPolicy }}
   {{- $_ := set $defaults "eviction.policy" . }}
   {{- end }}
+  {{- with .Values.bootstrap.reads }}
+  {{- $_ := set $defaults "reads" . }}
+  {{- end }}
   {{- range $setting, $value := mergeOverwrite $defaults .Values.settings }}
   - name: QUORATE_{{ regexReplaceAll "([A-Z])" $setting "_${1}" | replace "." "_" | upper }}
     value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}

@@ -34,6 +34,7 @@ interface Flags {
   readonly baseProcess?: number;
   readonly storage: 'disk' | 'memory';
   readonly evictionPolicy?: string;
+  readonly reads?: string;
 }
 
 export function define(dev: Command, { deps, setExitCode }: CommandSetup): void {
@@ -93,6 +94,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
       '--eviction-policy <POLICY>',
       'make a new cluster evict keys when memory is full, with a policy such as lfu (recommended) or lru',
     )
+    .option('--reads <MODE>', 'how a new cluster confirms linearizable reads: quorum (default) or lease')
     .addHelpText('after', NOTES)
     .action(async (flags: Flags) => {
       const { runLocalCluster } = await import('./local-cluster.js');
@@ -119,7 +121,7 @@ function optionsFrom(flags: Flags): DevOptions {
     data: flags.data,
     fresh: flags.fresh === true,
     storage: flags.storage,
-    evictionPolicy: flags.evictionPolicy,
+    declared: { 'eviction.policy': flags.evictionPolicy, reads: flags.reads },
     processes: flags.processes,
     baseProcessPort: flags.baseProcess,
   };

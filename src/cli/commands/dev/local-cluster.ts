@@ -20,6 +20,9 @@ import {
   PROCESS_PORTS_OFFSET,
   PROCESSES_MAX,
   readClusterSetting,
+  DECLARED_NAMES,
+  flagOf,
+  type DeclaredSetting,
 } from '../../../settings/index.js';
 import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import { EXIT } from '../../runtime/exit-codes.js';
@@ -82,15 +85,24 @@ type Prepared =
   | { readonly shape: ClusterShape; readonly nodes: readonly PlannedNode[] }
   | (Rejection & { readonly exitCode: number });
 
+function declaredIn({ declared }: DevOptions): DeclaredSetting[] {
+  return DECLARED_NAMES.flatMap((name) => {
+    const value = declared?.[name];
+    return value === undefined ? [] : [{ name, value }];
+  });
+}
+
 /** Checks everything that can be checked before a process is started or a file changed. */
 async function prepare(options: DevOptions, platform: Platform): Promise<Prepared> {
-  const policy = readClusterSetting('eviction.policy', options.evictionPolicy ?? 'none');
-  if (!policy.ok)
-    return {
-      problem: policy.problem,
-      next: 'for a cache, use --eviction-policy lfu',
-      exitCode: EXIT_CODES.usage,
-    };
+  for (const { name, value } of declaredIn(options)) {
+    const read = readClusterSetting(name, value);
+    if (!read.ok)
+      return {
+        problem: read.problem,
+        next: `pass one of those values to --${flagOf(name)}`,
+        exitCode: EXIT_CODES.usage,
+      };
+  }
   const directory = inspectDirectory(options.data);
   if (directory.kind === 'foreign') {
     return { problem: directory.problem, next: OTHER_DIRECTORY, exitCode: EXIT_CODES.rejected };
@@ -182,7 +194,7 @@ class LocalCluster {
           node,
           this.deps,
           this.nodes.filter((other) => other !== node),
-          [...this.storageFlags(node), ...this.processFlags(node), ...this.evictionFlags],
+          [...this.storageFlags(node), ...this.processFlags(node), ...this.declaredFlags],
           (child) => this.onChildEnd(child),
         ),
     );
@@ -221,9 +233,8 @@ class LocalCluster {
     return ['--storage', 'memory', '--shards', String(shards), '--replicas', String(replicas), ...alone];
   }
 
-  private get evictionFlags(): string[] {
-    const { evictionPolicy } = this.options;
-    return evictionPolicy === undefined ? [] : ['--eviction-policy', evictionPolicy];
+  private get declaredFlags(): string[] {
+    return declaredIn(this.options).flatMap(({ name, value }) => [`--${flagOf(name)}`, value]);
   }
 
   private async bringUp(): Promise<void> {
@@ -231,7 +242,7 @@ class LocalCluster {
     if (!statuses) return;
     if (!this.isInMemory && statuses.every((status) => status.clusterId === '')) await this.createCluster();
     const ready = await this.waitForAll('to be ready', (status) => status.ready);
-    if (ready) await this.checkPolicy();
+    if (ready) for (const setting of declaredIn(this.options)) await this.checkDeclared(setting);
     if (!ready || this.phase !== 'starting') return;
     this.phase = 'ready';
     this.wasReady = true;
@@ -259,23 +270,22 @@ class LocalCluster {
   }
 
   /** The flag doesn't change a cluster that exists, and the nodes say so only in their log files. */
-  private async checkPolicy(): Promise<void> {
-    const name = 'eviction.policy';
-    const asked = readClusterSetting(name, this.options.evictionPolicy ?? '');
+  private async checkDeclared({ name, value }: DeclaredSetting): Promise<void> {
+    const asked = readClusterSetting(name, value);
     if (!asked.ok) return;
     const first = this.nodes[0]?.addresses.grpc ?? '';
     const request = { action: 'get', name, value: '' } as const;
     try {
       const { settings } = await callControl(this.deps.control, first, 'config', request, INIT_DEADLINE_MS);
-      const policy = settings[0]?.value;
-      if (policy === asked.value) return;
+      const kept = settings[0]?.value;
+      if (kept === asked.value) return;
       this.printNote(
-        `--eviction-policy applies only to a new cluster, and this one keeps the policy ${policy}; ` +
+        `--${flagOf(name)} applies only to a new cluster, and this one keeps the value ${kept}; ` +
           `run \`quorate config set ${name} ${asked.value}\`, or start again with --fresh`,
       );
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
-      this.printNote(`can't check that the cluster's eviction policy is ${asked.value}: ${error.message}`);
+      this.printNote(`can't check that the cluster's ${name} is ${asked.value}: ${error.message}`);
     }
   }
 

@@ -1,4 +1,5 @@
 /** Pure functions that compute a local cluster's shape and each node's ports and directory. */
+import type { DeclaredName } from '../../../settings/index.js';
 import path from 'node:path';
 
 /** The listeners of each node. `resp` forwards commands; `moved` and `sentinel` answer as Redis Cluster and Sentinel. */
@@ -20,8 +21,8 @@ export interface DevOptions {
   readonly fresh: boolean;
   /** With `memory`, the nodes write only their `.log` files to the `data` directory. Default: disk. */
   readonly storage?: 'disk' | 'memory';
-  /** Each server's `--eviction-policy`. */
-  readonly evictionPolicy?: string | undefined;
+  /** The cluster settings that each server is started with, such as `--eviction-policy`. */
+  readonly declared?: Readonly<Partial<Record<DeclaredName, string | undefined>>>;
   /**
    * Each server's `--processes`. Default: same as the last start, or 1. `baseProcessPort` is the first of the ports
    * that those processes use.

@@ -303,7 +303,13 @@ const SAMPLES: {
     response: { clusterId: 'c', nodes: [{ id: 1, addresses: ADDRESSES }], shards: 16, replicas: 3 },
   },
   bootstrap: {
-    request: { step: 'genesis', initiator: INSTANCE, nodeId: 2, state: STATE },
+    request: {
+      step: 'genesis',
+      initiator: INSTANCE,
+      nodeId: 2,
+      state: STATE,
+      declared: [{ name: 'reads', value: 'lease' }],
+    },
     response: { accepted: false, reason: 'claimed by another' },
   },
   place: {

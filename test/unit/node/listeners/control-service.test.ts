@@ -51,7 +51,7 @@ const HELLO = { from: makeInstance(2), clusterId: '' };
 const INIT = { shards: 1, replicas: 1, waitMs: 0, allowFewer: false };
 
 function bootstrapStep(step: 'claim' | 'genesis', state = STATE): ControlMethods['bootstrap']['request'] {
-  return { step, initiator: makeInstance(2), nodeId: 1, state: encodeMetaState(state) };
+  return { step, initiator: makeInstance(2), nodeId: 1, state: encodeMetaState(state), declared: [] };
 }
 
 test('status is answered at any time', () => {
