@@ -26,6 +26,7 @@ export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
   'getState',
   'storeUsers',
   'storeFunctions',
+  'preferLeader',
 ]);
 
 export interface ClientsPortDeps {

@@ -13,10 +13,13 @@ import type {
 } from '../ports/index.js';
 import {
   CLUSTER_SETTINGS,
+  clusterSettingsOf,
   describeRule,
+  describeUnknownZones,
   isClusterSettingName,
   isOverrideName,
   listedSettingNames,
+  memberZones,
   overrideConflict,
   patternProblem,
   readClusterSetting,
@@ -76,10 +79,16 @@ function rowOf(
   const kept = state.settings.find((setting) => setting.name === name);
   // `replicas` has no fixed default. It defaults to the number that was chosen when the cluster was created.
   const value = kept?.value ?? (name === 'replicas' ? String(state.replicas) : fallback);
+  const warning = warningOf(deps, name, state);
+  return { name, value, isDefault: kept === undefined, accepts, help, ...(warning !== null && { warning }) };
+}
+
+function warningOf(deps: ConfigDeps, name: ClusterSettingName, state: MetaState): string | null {
+  // An unknown zone isn't rejected, because its nodes may join later.
+  if (name === 'leader.zones')
+    return describeUnknownZones(clusterSettingsOf(state).leaderZones, memberZones(state).values());
   const why = whyIneffective(name, state, deps.ownSettings);
-  const warning =
-    why === null ? {} : { warning: `this has no effect on node ${deps.nodeId}, because ${why}` };
-  return { name, value, isDefault: kept === undefined, accepts, help, ...warning };
+  return why === null ? null : `this has no effect on node ${deps.nodeId}, because ${why}`;
 }
 
 const ROW = {

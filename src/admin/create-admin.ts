@@ -20,7 +20,7 @@ import { RedisOperations, type RedisOperationsDeps } from './redis-operations.js
 import { SelfDrain, SelfRemoval } from './self-removal.js';
 import { askSlotUsage } from './slot-migration-calls.js';
 import { handleCanStop } from './stop-check.js';
-import { handleTransfer } from './transfer-call.js';
+import { handlePreferLeader, handleTransfer } from './transfer-call.js';
 
 /** The statistics that monitor/ provides. */
 type Statistics = ReturnType<RedisOperationsDeps['monitor']> & {
@@ -107,6 +107,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     manage: (request, reply) => administration.manage(request, reply),
     order: (request, reply) => coordination.orders.execute(request, reply),
     transfer: (request, reply) => handleTransfer(context, request, reply),
+    preferLeader: (request, reply) => handlePreferLeader(context, request, reply),
     canStop: ({ node }, reply) => handleCanStop(context, node, reply),
     config: (request, reply) => handleConfig(context, request, reply),
     upgrade: (request, reply) => handleUpgrade(context, request, reply),

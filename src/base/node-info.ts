@@ -54,6 +54,13 @@ export function machineOf<T>(labels: readonly string[] | undefined, own: T): str
   return labels?.find((label) => label.startsWith(MACHINE_LABEL)) ?? own;
 }
 
+export const ZONE_LABEL = 'zone=';
+
+/** The value of a node's `zone` label, or empty if it has none. */
+export function zoneOf(labels: readonly string[] | undefined): string {
+  return labels?.find((label) => label.startsWith(ZONE_LABEL))?.slice(ZONE_LABEL.length) ?? '';
+}
+
 export function countMachines(nodes: readonly { readonly labels?: readonly string[] | undefined }[]): number {
   return new Set(nodes.map(({ labels }, i) => machineOf(labels, i))).size;
 }

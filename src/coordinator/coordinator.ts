@@ -179,7 +179,7 @@ export class Coordinator {
   }
 
   /**
-   * Sets the preferred leaders so that they are spread evenly and aren't on nodes that are leaving. The current leaders
+   * Sets the preferred leaders so that they are spread evenly over the staying nodes in the leader zones. The current leaders
    * then transfer leadership on their own (leaders.ts).
    */
   private preferLeaders(state: MetaState, facts: NodeFacts): void {

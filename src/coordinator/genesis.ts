@@ -9,6 +9,7 @@ import {
   type NodeProfile,
 } from '../meta/index.js';
 import type { Instance } from '../ports/index.js';
+import { nodesOutsideLeaderZones } from '../settings/index.js';
 import { planFirstPlacement, slotRanges, type PlacementNode } from '../topology/index.js';
 import { planMetaVoters, votersAfter } from './planning/placement-view.js';
 
@@ -44,10 +45,13 @@ export function planGenesis(options: GenesisOptions): MetaState {
   const firstOfEachMachine = nodes.filter((_, i) => machines.indexOf(machines[i] ?? 0) === i);
   const replicas = Math.min(options.replicas, firstOfEachMachine.length);
   const ranges = slotRanges(options.shards);
+  const settings = options.settings ?? [];
+  const outside = nodesOutsideLeaderZones({ settings, nodes, profiles });
   const placed = profiles.map(({ node, weight, labels }) => ({
     id: node,
     weight: weight / DEFAULT_WEIGHT,
     labels,
+    isOutside: outside.has(node),
   }));
   const placement = planFirstPlacement(placed, ranges.length, replicas);
   const shards = ranges.map((range, i): MetaShard => {
@@ -66,6 +70,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
   const takers = placed.map((node): PlacementNode => ({ ...node, role: 'takes' }));
   const first = firstOfEachMachine.slice(0, metaCount).map(({ id }) => id);
   const metaNodes = votersAfter(first, planMetaVoters(takers, first, metaCount));
+  metaNodes.sort((a, b) => Number(outside.has(a)) - Number(outside.has(b)));
   return {
     clusterId: options.clusterId,
     clusterVersion,
@@ -75,7 +80,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
     nodes,
     shards,
     metaGroup: firstMembers(metaNodes.map((node, r) => ({ replica: r + 1, node }))),
-    settings: options.settings ?? [],
+    settings,
     shares: [],
     ...NO_COORDINATION,
     profiles,

@@ -39,6 +39,8 @@ export interface LeaderBalanceDeps {
  * time. Each poll checks a limited number of groups in round-robin order, so its cost doesn't grow with the number of
  * groups.
  *
+ * While the preferred replica can't lead, a node outside the leader zones transfers to any replica inside them.
+ *
  * Some nodes shouldn't lead any groups, and transfer all of them:
  *   - A node that is low on disk space, because it rejects writes.
  *   - A node that is being drained. It gives up leadership first, and then its replicas move to other nodes
@@ -86,8 +88,8 @@ export class LeaderBalance {
     const isOneOfSeveral = replica.raft.quiesced || isDraining;
     const mustWait = isOneOfSeveral ? this.transfersLeft === 0 : nowMs - this.lastTransferMs <= PAUSE_MS;
     if (mustWait && !host.isLowOnDisk) return;
-    const request = this.requestFor(replica, isDraining);
-    if (request === null || host.leaderTransfers.begin(replica, request) === 0) return;
+    const requests = this.requestsFor(replica, isDraining);
+    if (!requests.some((request) => host.leaderTransfers.begin(replica, request) !== 0)) return;
     if (isOneOfSeveral) this.transfersLeft--;
     else this.lastTransferMs = nowMs;
     this.leadingSinceMs.set(replica, nowMs);
@@ -96,14 +98,18 @@ export class LeaderBalance {
     });
   }
 
-  /** Returns the transfer that a local leader needs, or null if it should remain the leader. */
-  private requestFor({ id, group }: Replica, isDraining: boolean): LeaderTransferRequest | null {
-    const preferred = this.deps.preferredLeader(group);
+  /** Returns the transfers to try for a local leader, best first. There are none if it should remain the leader. */
+  private requestsFor({ id, group }: Replica, isDraining: boolean): LeaderTransferRequest[] {
+    const { host, preferredLeader } = this.deps;
+    const preferred = preferredLeader(group);
     const constraints = { lag: 'close', mustKeep: true } as const;
-    if (this.deps.host.isLowOnDisk) return { reason: 'disk_full', preferred, ...constraints };
-    if (isDraining) return { reason: 'drain', preferred, ...constraints };
-    if (preferred === 0 || preferred === id) return null;
-    return { reason: 'balance', to: preferred, upForMs: UP_FOR_MS, ...constraints };
+    if (host.isLowOnDisk) return [{ reason: 'disk_full', preferred, ...constraints }];
+    if (isDraining) return [{ reason: 'drain', preferred, ...constraints }];
+    if (preferred === 0 || preferred === id) return [];
+    const planned = { upForMs: UP_FOR_MS, ...constraints };
+    const back = { reason: 'balance', to: preferred, ...planned } as const;
+    if (!host.leaderTransfers.isOutsideLeaderZones(host.nodeId)) return [back];
+    return [{ reason: 'zone', preferred, mustBeInZones: true, ...planned }, back];
   }
 }
 

@@ -96,6 +96,7 @@ export interface HostOptions {
   readonly isStopping: (node: NodeId) => boolean;
   /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
   readonly evictsLeaders: (node: NodeId) => boolean;
+  readonly isOutsideLeaderZones: (node: NodeId) => boolean;
   readonly onRoleChange: (replica: Replica, change: RoleChange) => void;
   /**
    * Called for a message to a replica that isn't on this node, because that replica hasn't been created yet or was

@@ -2,5 +2,5 @@
 export type { ReceiveStatus } from './snapshot-transfers.js';
 export type { SessionClock } from './session-clock.js';
 export { CheckpointQueue, Host, type HostOptions } from './host.js';
-export type { TransferOutcome, LeaderTransferRequest, TransferReason } from './leader-transfers.js';
+export type { TransferOutcome, LeaderTransferRequest, GivenUp, TransferReason } from './leader-transfers.js';
 export { TRANSFER_PAUSE_MS_MAX } from './leader-transfers.js';

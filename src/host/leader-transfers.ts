@@ -11,7 +11,8 @@
  *   2. It has had the fewest failed transfers in this term.
  *   3. It is the group's preferred leader.
  *   4. It is missing the fewest entries.
- *   5. Its node has received the fewest transfers from this node.
+ *   5. Its node is in the leader zones.
+ *   6. Its node has received the fewest transfers from this node.
  *
  * Each attempt can briefly block the group's writes. A replica that failed to take over is therefore skipped for a
  * while, with exponential backoff. The delay doesn't grow if the leader is shutting down or an administrator is
@@ -57,9 +58,10 @@ const REASONS = [
   'move',
   'request',
   'shutdown',
+  'zone',
 ] as const;
 
-/** The reason for a leadership transfer, used as a metric label. */
+/** The reason for a leadership transfer, for the metric's label and the event. */
 export type TransferReason = (typeof REASONS)[number];
 
 export interface LeaderTransferRequest {
@@ -79,6 +81,8 @@ export interface LeaderTransferRequest {
   readonly upForMs?: number;
   /** Whether to exclude nodes that are shedding leadership. */
   readonly mustKeep?: boolean;
+  /** Whether to exclude nodes outside the leader zones. */
+  readonly mustBeInZones?: boolean;
 }
 
 export interface TransferOutcome {
@@ -96,6 +100,14 @@ export interface LeaderTransfersOptions {
   readonly metrics: MetricsRegistry;
   /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
   readonly evictsLeaders: (node: NodeId) => boolean;
+  readonly isOutsideLeaderZones: (node: NodeId) => boolean;
+}
+
+export interface GivenUp {
+  readonly group: GroupId;
+  readonly reason: TransferReason;
+  /** The transferee's node, or 0 if the leader stepped down. */
+  readonly to: NodeId;
 }
 
 /** The part of `Host` that this file uses. */
@@ -121,7 +133,8 @@ export class LeaderTransfers {
   private readonly failed = new Map<GroupId, FailedTransferees>();
   /** The number of transfers attempted to each node. */
   private readonly given = new Map<NodeId, number>();
-  private readonly lastAttempts = new Map<Replica, { reason: TransferReason; atMs: MonoMs }>();
+  private readonly lastAttempts = new Map<Replica, GivenUp & { term: Term; atMs: MonoMs }>();
+  private readonly givenUp: GivenUp[] = [];
   private readonly counters: ReadonlyMap<TransferReason, Counter>;
 
   constructor(
@@ -146,7 +159,7 @@ export class LeaderTransfers {
     attempts.set(to, { count: (attempts.get(to)?.count ?? 0) + 1, lastAtMs: this.options.clock.monoMs() });
     const node = this.host.nodeOf(group, to);
     this.given.set(node, this.givenTo(node) + 1);
-    this.onAttempt(replica, request.reason);
+    this.onAttempt(replica, request.reason, node);
     return to;
   }
 
@@ -192,26 +205,36 @@ export class LeaderTransfers {
     return this.options.evictsLeaders(node);
   }
 
+  isOutsideLeaderZones(node: NodeId): boolean {
+    return this.options.isOutsideLeaderZones(node);
+  }
+
   /** Steps down without a transferee, so that the other replicas elect a leader. */
   stepDown(replica: Replica, reason: TransferReason): void {
     replica.raft.stepDown();
-    this.onAttempt(replica, reason);
+    this.onAttempt(replica, reason, 0);
   }
 
   /** Returns the leaderships that this node has given up since the last call, which must be within seconds. */
-  takeGivenUp(): { readonly group: GroupId; readonly reason: TransferReason }[] {
-    const nowMs = this.options.clock.monoMs();
-    const givenUp = [];
-    for (const [replica, { reason, atMs }] of this.lastAttempts) {
-      const hasEnded = replica.raft.role !== 'leader';
-      if (hasEnded) givenUp.push({ group: replica.group, reason });
-      if (hasEnded || nowMs - atMs >= TRANSFER_MS_MAX) this.lastAttempts.delete(replica);
-    }
-    return givenUp;
+  takeGivenUp(): GivenUp[] {
+    for (const replica of this.lastAttempts.keys()) this.settleAttempt(replica);
+    return this.givenUp.splice(0);
   }
 
-  private onAttempt(replica: Replica, reason: TransferReason): void {
-    this.lastAttempts.set(replica, { reason, atMs: this.options.clock.monoMs() });
+  private settleAttempt(replica: Replica): void {
+    const attempt = this.lastAttempts.get(replica);
+    if (attempt === undefined) return;
+    // The replica may have become the leader again since then.
+    const hasEnded = replica.raft.role !== 'leader' || replica.raft.term !== attempt.term;
+    if (hasEnded) this.givenUp.push(attempt);
+    if (hasEnded || this.options.clock.monoMs() - attempt.atMs >= TRANSFER_MS_MAX)
+      this.lastAttempts.delete(replica);
+  }
+
+  private onAttempt(replica: Replica, reason: TransferReason, to: NodeId): void {
+    const { group, raft } = replica;
+    if (this.lastAttempts.get(replica)?.term !== raft.term) this.settleAttempt(replica);
+    this.lastAttempts.set(replica, { group, reason, to, term: raft.term, atMs: this.options.clock.monoMs() });
     this.counters.get(reason)?.inc();
     this.host.markDirty(replica);
   }
@@ -232,6 +255,7 @@ export class LeaderTransfers {
           attempts.get(follower.id)?.count ?? 0,
           Number(follower.id !== request.preferred),
           transferLag(follower, status),
+          Number(this.options.isOutsideLeaderZones(node)),
           this.givenTo(node),
         ];
         return { id: follower.id, ranks };
@@ -243,14 +267,16 @@ export class LeaderTransfers {
     group: GroupId,
     status: RaftStatus,
     follower: FollowerStatus,
-    { reason, to = follower.id, except = [], lag, upForMs = 0, mustKeep = false }: LeaderTransferRequest,
+    request: LeaderTransferRequest,
   ): boolean {
+    const { reason, to = follower.id, except = [], lag, upForMs = 0, mustKeep = false } = request;
     const { id, match } = follower;
     if (id !== to || except.includes(id)) return false;
     if (lag === 'none' && match !== status.lastIndex) return false;
     if (lag === 'close' && transferLag(follower, status) > 0) return false;
     const node = this.host.nodeOf(group, id);
     if (!this.host.mayLead(node, upForMs) || (mustKeep && this.options.evictsLeaders(node))) return false;
+    if (request.mustBeInZones === true && this.options.isOutsideLeaderZones(node)) return false;
     const failed = this.failedIn(group, status.term).attempts.get(id);
     if (failed === undefined) return true;
     const waitMs = RETRY_BACKOFF.delayMs(reason === 'request' || reason === 'shutdown' ? 1 : failed.count);

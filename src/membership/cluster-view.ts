@@ -26,6 +26,7 @@ import {
 } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
+import { nodesOutsideLeaderZones } from '../settings/index.js';
 import { Reachability, LeaderHints, ShardMap } from '../topology/index.js';
 
 const NONE_SKIPPED: readonly number[] = [];
@@ -45,6 +46,7 @@ export class ClusterView {
   private shardMap: ShardMap;
   private readonly nodesOf = new Map<GroupId, Map<ReplicaId, NodeId>>();
   private readonly preferred = new Map<GroupId, ReplicaId>();
+  private outside: ReadonlySet<NodeId> = new Set();
 
   constructor(
     state: MetaState,
@@ -127,21 +129,28 @@ export class ClusterView {
     return membersOf(this.current, group)?.configurationVersion ?? 0;
   }
 
-  /** The group's first voter whose node isn't being drained, or 0 if there is none. */
+  /**
+   * The group's first voter whose node isn't being drained, or 0 if there is none. It is also 0 if that voter is
+   * needlessly outside the leader zones, so that the leader moves only once, when the coordinator has chosen another.
+   */
   preferredLeader(group: GroupId): ReplicaId {
     return this.preferred.get(group) ?? 0;
   }
 
+  isOutsideLeaderZones(node: NodeId): boolean {
+    return this.outside.has(node);
+  }
+
   private index(state: MetaState): void {
+    this.outside = nodesOutsideLeaderZones(state);
     this.nodesOf.clear();
     this.preferred.clear();
     const staying = new Set(state.nodes.filter((node) => node.state === 'up').map(({ id }) => id));
     const add = (group: GroupId, replicas: readonly MetaReplica[]): void => {
       this.nodesOf.set(group, new Map(replicas.map(({ replica, node }) => [replica, node])));
-      this.preferred.set(
-        group,
-        replicas.find(({ isLearner, node }) => !isLearner && staying.has(node))?.replica ?? 0,
-      );
+      const voters = replicas.filter(({ isLearner, node }) => !isLearner && staying.has(node));
+      const isMisplaced = voters.findIndex(({ node }) => !this.outside.has(node)) > 0;
+      this.preferred.set(group, isMisplaced ? 0 : (voters[0]?.replica ?? 0));
     };
     add(META_GROUP, state.metaGroup.replicas);
     this.metaNodes = state.metaGroup.replicas.map(({ node }) => ({ id: node }));

@@ -22,6 +22,7 @@ import {
   differencesBetween,
   EMPTY_REPORT,
   encodeBootstrap,
+  encodePrefer,
   encodeRaise,
   encodeRegister,
   encodeReport,
@@ -39,6 +40,7 @@ import {
   type StoredTable,
 } from '../meta/index.js';
 import type { ControlClient, ControlFailure, ControlMethods, Instance, Logger } from '../ports/index.js';
+import { clusterSettingsOf } from '../settings/index.js';
 import type { ClusterView } from './cluster-view.js';
 import { asRepeatable, callNode, type Replied, type NodeCalls } from './node-calls.js';
 
@@ -57,7 +59,14 @@ export interface MetaResult {
 
 type Done = (failure: ControlFailure | null, outcome: MetaResult | null) => void;
 type Fallback = (() => string) | null;
-type ChangeMethod = 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers' | 'storeFunctions';
+type ChangeMethod =
+  | 'join'
+  | 'report'
+  | 'config'
+  | 'upgrade'
+  | 'storeUsers'
+  | 'storeFunctions'
+  | 'preferLeader';
 
 export interface MetaClientDeps {
   readonly host: Pick<Host, 'replica'>;
@@ -129,6 +138,16 @@ export class MetaClient {
   storeFunctions({ version, table, readOnly }: FunctionsChange, done: Done): void {
     const change = { version, table, readOnly };
     this.change(encodeStoreFunctions(change), 'storeFunctions', change, done);
+  }
+
+  /**
+   * Makes a node the group's preferred leader, unless balancing is on. The meta group's leader decides that, because
+   * other nodes may not have seen a recent change of the setting.
+   */
+  preferLeader(group: GroupId, node: NodeId, done: Done): void {
+    const replica = this.leadingReplica();
+    const isBalancing = replica !== null && clusterSettingsOf(stateOf(replica)).balancesLoad;
+    this.change(encodePrefer(isBalancing ? [] : [{ group, node }]), 'preferLeader', { group, node }, done);
   }
 
   /** Raises the cluster version, if every node supports the new version. */

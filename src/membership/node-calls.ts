@@ -61,6 +61,7 @@ const FORWARDABLE: ReadonlySet<ControlMethod> = new Set([
   'upgrade',
   'storeUsers',
   'storeFunctions',
+  'preferLeader',
   'cluster',
   'manage',
 ]);

@@ -13,7 +13,7 @@
  *            (The ids of the replicas that the move adds, in order. An empty list leaves them unchanged.)
  *   action:  u32 plan | u8 action
  *   prefer:  u32 count | (u32 group | u32 node)…
- *            (Sets preferred leaders by moving the node's replica to the front of the shard's list.)
+ *            (Sets preferred leaders by moving the node's replica to the front of the group's list.)
  */
 import type { ByteReader } from '../base/index.js';
 import { ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
@@ -41,7 +41,7 @@ import {
   type PlanKind,
 } from './plans.js';
 import { recordSuccessor, prepareRecovery } from './recoveries.js';
-import { membersOf, type MetaState } from './state.js';
+import { membersOf, type GroupMembers, type MetaState } from './state.js';
 
 const PLANS_NAMED_MAX = 5;
 
@@ -341,14 +341,16 @@ function forgetOldest(state: MetaState): MetaState {
 export function applyPrefer(state: MetaState, r: ByteReader): MetaOutcome {
   const wanted = new Map(listOf(r, MOVES_MAX, () => [r.u32(), r.u32()] as const));
   let isChanged = false;
-  const shards = state.shards.map((shard) => {
-    const first = shard.replicas.find(({ node, isLearner }) => node === wanted.get(shard.id) && !isLearner);
-    if (first === undefined || first === shard.replicas[0]) return shard;
+  const reordered = <T extends GroupMembers>(id: GroupId, group: T): T => {
+    const first = group.replicas.find(({ node, isLearner }) => node === wanted.get(id) && !isLearner);
+    if (first === undefined || first === group.replicas[0]) return group;
     isChanged = true;
-    return { ...shard, replicas: [first, ...shard.replicas.filter((replica) => replica !== first)] };
-  });
+    return { ...group, replicas: [first, ...group.replicas.filter((replica) => replica !== first)] };
+  };
+  const shards = state.shards.map((shard) => reordered(shard.id, shard));
+  const metaGroup = reordered(META_GROUP, state.metaGroup);
   if (!isChanged) return { state, nodeId: 0 };
-  return { state: { ...state, shards, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
+  return { state: { ...state, shards, metaGroup, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
 }
 
 // ---- parts of the state ------------------------------------------------------------------------------------------

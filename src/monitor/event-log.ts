@@ -37,12 +37,13 @@ const REFILL_MS = 60_000;
 const BURST = 20;
 /**
  * Event kinds with their own burst allowance. Clients can produce rejected logins without limit, so those get
- * a small allowance. The balancer gets a large one, because it limits its own rate and each of its decisions needs an
- * event.
+ * a small allowance. Balancing and leadership transfers get large ones, because they limit their own rates and each needs
+ * an event.
  */
 const OTHER_BURSTS: Partial<Record<ClusterEventKind, number>> = {
   login_rejected: 5,
   balance: 1000,
+  leader_transfer: 1000,
 };
 const COUNT_MAX = 0xffff_ffff;
 

@@ -7,7 +7,7 @@ import {
   type NodeId,
 } from '../base/index.js';
 import type { Replica } from '../group/index.js';
-import type { Host, TransferReason } from '../host/index.js';
+import type { GivenUp, Host, TransferReason } from '../host/index.js';
 import type { ClusterEventKind, EventRecorder } from '../ports/index.js';
 import type { RoleChange } from '../raft/index.js';
 import {
@@ -24,19 +24,35 @@ const COLLECT_MS = 1000;
 export interface NodeEventsDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'nodeOf' | 'isNodeDown' | 'leaderTransfers'>;
+  readonly view: Pick<ClusterView, 'map'>;
   readonly events: EventRecorder;
   readonly writeRejection: () => ErrorReason | null;
   readonly isStopping: (node: NodeId) => boolean;
 }
 
-/** The faults that make a leader give up. The other transfers are planned, and aren't recorded. */
-const FAULTS: Partial<Record<TransferReason, string>> = {
+/** The faults that make a leader give up. */
+const FAULTS = {
   clock: 'has a wrong clock',
   disk: 'has a stalled disk',
   disk_full: 'is low on disk space',
   halted: 'failed to apply a log entry',
   inconsistent: 'has a replica that differs from the others',
 };
+
+/** The reasons for planned transfers. A node may exit before it can send an event, so its successors record a shutdown. */
+const PLANNED: Record<Exclude<TransferReason, keyof typeof FAULTS | 'shutdown'>, string> = {
+  balance: 'is not the preferred leader',
+  drain: 'is being drained',
+  move: 'is giving up its replica',
+  request: 'got a request from an administrator',
+  zone: 'is outside leader.zones',
+};
+
+function isFault(reason: TransferReason): reason is keyof typeof FAULTS {
+  return reason in FAULTS;
+}
+
+type LeaderEventKind = 'election' | 'leader_transfer';
 
 interface Leadership {
   /** The node that led the group last. */
@@ -46,13 +62,18 @@ interface Leadership {
 }
 
 /**
- * Records events about this node: a full disk, and the leader changes that a fault has caused. Leader changes with the
+ * Records events about this node: a full disk, and leader changes with their causes. Leader changes with the
  * same cause are batched for a second, so that a thousand shards produce one event.
  */
 export class NodeEvents {
   private readonly leaderships = new WeakMap<Replica, Leadership>();
   /** The groups whose leader has changed, by the start of the event's text. */
-  private readonly changes = new Map<string, Set<GroupId>>();
+  private readonly changes = new Map<
+    string,
+    { readonly kind: LeaderEventKind; readonly groups: Set<GroupId> }
+  >();
+  /** The leaderships that were transferred to this node, from nodes that hadn't announced a shutdown at the time. */
+  private readonly received: { readonly group: GroupId; readonly from: NodeId }[] = [];
   private collectedAtMs: MonoMs = 0;
   private isDiskFull = false;
 
@@ -64,27 +85,61 @@ export class NodeEvents {
     const last = this.leaderships.get(replica);
     if (last !== undefined && role === 'precandidate') last.hasTimedOut = true;
     if (leader === 0) return;
-    if (role === 'leader' && last?.hasTimedOut === true)
-      this.note(`node ${last.node} ${this.fateOf(last.node)}, so node ${nodeId} was elected to lead`, group);
+    if (role === 'leader' && last !== undefined) {
+      if (last.hasTimedOut)
+        this.note(
+          'election',
+          `node ${last.node} ${this.fateOf(last.node)}, so node ${nodeId} was elected to lead`,
+          group,
+        );
+      // The announcement uses another channel, so it may arrive after the transfer.
+      else if (!this.noteShutdown(group, last.node)) this.received.push({ group, from: last.node });
+    }
     this.leaderships.set(replica, { node: host.nodeOf(group, leader), hasTimedOut: false });
   }
 
   poll(nowMs: MonoMs): void {
     if (nowMs - this.collectedAtMs < COLLECT_MS) return;
     this.collectedAtMs = nowMs;
-    const { nodeId, host, events } = this.deps;
-    for (const { group, reason } of host.leaderTransfers.takeGivenUp()) {
-      const fault = FAULTS[reason];
-      if (fault !== undefined) this.note(`node ${nodeId} ${fault}, so it gave up the leadership of`, group);
-    }
+    this.recordLeaderChanges();
+    this.checkDisk();
+  }
+
+  recordLeaderChanges(): void {
+    const { host, events } = this.deps;
+    for (const givenUp of host.leaderTransfers.takeGivenUp()) this.noteGivenUp(givenUp);
+    for (const { group, from } of this.received.splice(0)) this.noteShutdown(group, from);
     for (const [text, changed] of this.changes) {
-      const groups = [...changed].sort((a, b) => a - b);
+      const groups = [...changed.groups].sort((a, b) => a - b);
       const names = nameGroups(groups).join(', ');
       const shard = groups.length === 1 ? (groups[0] as GroupId) : 0;
-      events.record('election', `${text} ${names.replaceAll(/(?<=\d), shard/g, ',')}`, { shard });
+      events.record(changed.kind, `${text} ${names.replaceAll(/(?<=\d), shard/g, ',')}`, { shard });
     }
     this.changes.clear();
-    this.checkDisk();
+  }
+
+  private noteGivenUp({ group, reason, to }: GivenUp): void {
+    if (reason === 'shutdown') return;
+    const { nodeId, view } = this.deps;
+    const gaveUp = (fault: string): void =>
+      this.note('election', `node ${nodeId} ${fault}, so it gave up the leadership of`, group);
+    if (isFault(reason)) gaveUp(FAULTS[reason]);
+    else if (reason === 'drain' && view.map.node(nodeId)?.state !== 'draining')
+      gaveUp("can't be reached by most nodes");
+    else
+      this.note(
+        'leader_transfer',
+        `node ${nodeId} ${PLANNED[reason]}, so it asked node ${to} to take over`,
+        group,
+      );
+  }
+
+  /** Notes a transfer to this node if the former leader is shutting down. Returns whether it is. */
+  private noteShutdown(group: GroupId, from: NodeId): boolean {
+    const { nodeId, isStopping } = this.deps;
+    if (!isStopping(from)) return false;
+    this.note('leader_transfer', `${stoppingText(from)}, so node ${nodeId} took over`, group);
+    return true;
   }
 
   /** What this node knows about why the former leader's followers stopped waiting for it. */
@@ -95,8 +150,10 @@ export class NodeEvents {
     return host.isNodeDown(former) ? 'became unreachable' : 'missed its heartbeats';
   }
 
-  private note(text: string, group: GroupId): void {
-    this.changes.set(text, (this.changes.get(text) ?? new Set<GroupId>()).add(group));
+  private note(kind: LeaderEventKind, text: string, group: GroupId): void {
+    const change = this.changes.get(text) ?? { kind, groups: new Set<GroupId>() };
+    change.groups.add(group);
+    this.changes.set(text, change);
   }
 
   private checkDisk(): void {

@@ -109,6 +109,7 @@ export class Monitor implements NodeService {
   onLeaving(): void {
     const { nodeId, view, events } = this.deps;
     if (view.map.nodes.length === 1) events.record('node_stopping', stoppingText(nodeId));
+    this.nodeEvents.recordLeaderChanges();
     this.sender.send();
   }
 

@@ -447,6 +447,7 @@ export class ClusterNode {
       metaNodes: () => view.metaNodes,
       isStopping: (node) => this.shutdown.isStopping(node),
       evictsLeaders: (node) => view.map.node(node)?.state === 'draining' || view.isUnreachable(node),
+      isOutsideLeaderZones: (node) => view.isOutsideLeaderZones(node),
       onRoleChange: (replica, change) => {
         for (const service of this.services) service.onRole?.(replica, change);
       },

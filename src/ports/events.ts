@@ -16,6 +16,7 @@ export const EVENT_SEVERITIES = {
   node_up: 'info',
   node_state: 'info',
   election: 'warning',
+  leader_transfer: 'info',
   plan_started: 'info',
   plan_state: 'info',
   move: 'info',

@@ -16,6 +16,7 @@ import {
   parseMetricsPrefixes,
   parseNetworks,
   parseReadOnly,
+  parseZones,
   READ_ONLY_REASON_LENGTH_MAX,
   readKeyspaceEvents,
   readReadOnly,
@@ -76,7 +77,9 @@ export interface ClusterSettings {
   readonly replicas: number;
   /** Whether replicas are moved automatically to spread them evenly across the nodes. */
   readonly rebalance: Automation;
-  /** Whether leaders and replicas are moved to balance load. */
+  /** The zones in which leaders should run. Empty means all zones. */
+  readonly leaderZones: readonly string[];
+  /** Whether leaders are moved to spread them evenly, and leaders and replicas to balance load. */
   readonly balancesLoad: boolean;
   /** Load is balanced only once the busiest node reaches this many key operations per second. */
   readonly loadMin: number;
@@ -244,8 +247,17 @@ const OPERATOR_ROWS = {
     fallback: 'auto',
     ...oneOf(AUTOMATIONS),
   },
+  'leader.zones': {
+    help: "the zones in which leaders run, as named by the nodes' zone labels; a shard is led elsewhere only while none of its replicas in these zones can lead",
+    fallback: ALL,
+    accepts: `comma-separated zones such as eu-west-1a,eu-west-1b, or ${ALL}`,
+    read: (text) => {
+      const zones = text.length <= VALUE_LENGTH_MAX ? parseZones(text) : null;
+      return zones === null || (zones.includes(ALL) && zones.length > 1) ? null : zones.join();
+    },
+  },
   'balance.load': {
-    help: 'whether leaders and replicas are moved automatically to balance the load',
+    help: 'whether leaders are moved automatically to spread them evenly, and leaders and replicas to balance the load; while it is off, quorate shard transfer lasts',
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
@@ -470,7 +482,7 @@ export function readClusterSetting(
  * The cluster settings that a node's flags, environment or settings file can declare. They apply only to a cluster that
  * the node helps to create (docs/decisions/0184-declared-caches.md).
  */
-export const DECLARED_NAMES = ['eviction.policy', 'reads'] as const;
+export const DECLARED_NAMES = ['eviction.policy', 'leader.zones', 'reads'] as const;
 export type DeclaredName = (typeof DECLARED_NAMES)[number];
 
 export interface DeclaredSetting {
@@ -505,8 +517,13 @@ export function unknownSetting(name: string): string {
   return `there is no cluster setting "${name}": ${hint}`;
 }
 
+/** The zones that a value of `leader.zones` names. Empty means all zones. */
+export function leaderZonesOf(text: string): string[] {
+  return text === ALL ? [] : (parseZones(text) ?? []);
+}
+
 /** The part of the cluster's state that determines its settings. */
-interface SettingsState {
+export interface SettingsState {
   readonly settings: readonly { readonly name: string; readonly value: string }[];
 }
 
@@ -535,6 +552,7 @@ function readSettings(state: SettingsState): ClusterSettings {
     admission: textOf('admission') === 'manual' ? 'manual' : 'auto',
     replicas: Number(textOf('replicas')),
     rebalance: textOf('rebalance') === 'manual' ? 'manual' : 'auto',
+    leaderZones: leaderZonesOf(textOf('leader.zones')),
     balancesLoad: textOf('balance.load') !== OFF,
     loadMin: Number(textOf('internal.loadMin')),
     loadWindowMs: Number(textOf('internal.loadWindowMs')),

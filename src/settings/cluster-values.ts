@@ -1,6 +1,8 @@
 /** Parsers for the cluster settings whose values have their own syntax. */
 import * as z from 'zod';
+import { ZONE_LABEL } from '../base/index.js';
 import type { Network } from '../ports/index.js';
+import { isLabels } from './schema.js';
 
 // ---- access settings ------------------------------------------------------------------------------------------------
 //
@@ -141,4 +143,12 @@ export function isMetricsPrefix(prefix: string): boolean {
 export function parseMetricsPrefixes(text: string): string[] | null {
   const prefixes = text.split(',');
   return prefixes.length <= METRICS_PREFIXES_MAX && prefixes.every(isMetricsPrefix) ? prefixes : null;
+}
+
+// ---- zones ----------------------------------------------------------------------------------------------------------
+
+/** Parses comma-separated values of the `zone` label, and sorts them. Returns null if the text is invalid. */
+export function parseZones(text: string): string[] | null {
+  const zones = text.split(',').map((zone) => zone.trim());
+  return zones.every((zone) => isLabels([ZONE_LABEL + zone])) ? [...new Set(zones)].sort() : null;
 }

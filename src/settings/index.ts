@@ -10,6 +10,7 @@ export {
 } from './listeners.js';
 export * from './names.js';
 export * from './cluster-settings.js';
+export * from './leader-zones.js';
 export { applyOverrides, copySettings, isOverrideName, overrideConflict } from './overrides.js';
 export { RESTART_REASONS } from './restart-reasons.js';
 export { REMEMBERED, REMEMBERED_IF_STRICTER } from './stored-flags.js';

@@ -128,6 +128,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'how a new cluster confirms linearizable reads: quorum, or lease, which relies on bounded clock drift; ' +
       'give every node the same one, and change it later with `quorate config set reads` (default: quorum)',
   ),
+  'leader.zones': isCommon(
+    'text',
+    'ZONES',
+    "the zones in which a new cluster's leaders run, separated by commas; " +
+      'give every node the same ones, and change them later with `quorate config set leader.zones` (default: all)',
+  ),
   logLevel: isCommon('text', 'LEVEL', 'debug, info, warn or error'),
   logFormat: isCommon('text', 'FORMAT', 'json, text, or auto (text on a terminal, otherwise json)'),
   logKeys: isCommon(

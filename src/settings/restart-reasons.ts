@@ -46,6 +46,7 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName 
   label: PROFILE,
   weight: PROFILE,
   reads: 'it is used only to create a cluster; afterward, use the cluster setting `reads`',
+  'leader.zones': 'it is used only to create a cluster; afterward, use the cluster setting `leader.zones`',
   logLevel:
     'it is the level that the node starts with and returns to; `quorate log level` changes the level at run time',
   logFormat: "the program that reads a process's log expects one format",

@@ -146,6 +146,8 @@ export const nodeSettingsSchema = z.strictObject({
   insecure: z.boolean().default(false),
   /** Declares the cluster setting of the same name, like `eviction.policy`. */
   reads: z.string().default(''),
+  /** Declares the cluster setting `leader.zones` in the same way. */
+  leader: z.strictObject({ zones: z.string().default('') }).prefault({}),
   logLevel: z.enum(['debug', 'info', 'warn', 'error']).default('info'),
   logFormat: z.enum(['auto', 'json', 'text']).default('auto'),
   logKeys: z.enum(['hide', 'prefix', 'show']).default('hide'),

@@ -1,6 +1,7 @@
 /** Slots, the shard map, placement, leader hints. Pure functions and values. */
 export {
   planFirstPlacement,
+  leaderCandidates,
   planLeaders,
   planRelocations,
   type PlacedShard,

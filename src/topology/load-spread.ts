@@ -73,12 +73,12 @@ export class LoadSpread {
    */
   private readonly usualLevel: number;
 
-  /** Computes each node's share and load. Only nodes that accept replicas have a share. */
+  /** Computes each node's share and load. Only nodes that accept replicas and are in the leader zones have a share. */
   constructor(
     private readonly nodes: readonly PlacementNode[],
     private readonly shards: readonly LoadedShard[],
   ) {
-    const sharing = nodes.filter(({ role }) => role === 'takes');
+    const sharing = nodes.filter(({ role, isOutside }) => role === 'takes' && isOutside !== true);
     for (const { id } of sharing) this.movable.set(id, []);
     const counted = shards.filter(({ leader }) => this.movable.has(leader));
     const total = counted.reduce((sum, { load }) => sum + load, 0);

@@ -24,6 +24,8 @@ export interface PlacementNode {
    * - `leaves`: All of its replicas must move, because it is being drained or removed, or has been down for too long.
    */
   readonly role: 'takes' | 'keeps' | 'leaves';
+  /** The node is outside the leader zones, so it leads only the shards that have no replica inside them. */
+  readonly isOutside?: boolean;
 }
 
 export interface PlacedShard {
@@ -553,7 +555,7 @@ function widestWithParts(domain: Domain): Domain {
 
 /**
  * Spreads leaders evenly. If the replicas' locations allow it, the nodes' leader counts differ by at most one.
- * Leaving nodes are ignored. Returns only the shards whose preferred leader changes.
+ * Leaving nodes are ignored, and so are a shard's replicas outside the leader zones if it has one inside. Returns only the shards whose preferred leader changes.
  */
 export function planLeaders(
   nodes: readonly PlacementNode[],
@@ -562,13 +564,28 @@ export function planLeaders(
   const ids = nodes.flatMap(({ id, role }) => (role === 'leaves' ? [] : [id])).sort((a, b) => a - b);
   const numbers = new Map<NodeId, number>(ids.map((id, number) => [id, number]));
   const sorted = [...shards].sort((a, b) => a.id - b.id);
-  const candidates = sorted.map((shard) => shard.nodes.flatMap((id) => numbers.get(id) ?? []));
-  const present = sorted.map((shard) => numbers.get(shard.nodes[0] ?? 0) ?? -1);
+  const candidates = sorted
+    .map(leaderCandidates(nodes))
+    .map((list) => list.map((id) => must(numbers.get(id), 'node')));
+  const present = sorted.map((shard, i) => {
+    const number = numbers.get(shard.nodes[0] ?? 0) ?? -1;
+    return candidates[i]?.includes(number) === true ? number : -1;
+  });
   const leaders = balanceLeaders(ids.length, candidates, present);
   return sorted.flatMap((shard, i) => {
     const node = ids[leaders[i] as number];
     return node === undefined || node === shard.nodes[0] ? [] : [{ group: shard.id, node }];
   });
+}
+
+/** Returns a function that lists the nodes that may be a group's preferred leader. */
+export function leaderCandidates(nodes: readonly PlacementNode[]): (shard: PlacedShard) => NodeId[] {
+  const staying = new Map(nodes.filter(({ role }) => role !== 'leaves').map((node) => [node.id, node]));
+  return (shard) => {
+    const all = shard.nodes.filter((id) => staying.has(id));
+    const inside = all.filter((id) => staying.get(id)?.isOutside !== true);
+    return inside.length > 0 ? inside : all;
+  };
 }
 
 /**

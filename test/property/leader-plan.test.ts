@@ -91,6 +91,28 @@ test('leaders that are spread evenly stay', () => {
   );
 });
 
+test('leader zones work as if the replicas outside them were missing, except in shards that have no others', () => {
+  fc.assert(
+    fc.property(clusters(12, 60), ({ nodes: all, shards }) => {
+      const nodes = all.map((node) => ({ ...node, isOutside: node.id % 3 === 1 }));
+      const leaders = leadersAfter({ nodes, shards });
+      const isInside = (id: NodeId): boolean => id % 3 !== 1 && all[id - 1]?.role !== 'leaves';
+      const after = shards.map(({ id, nodes: members }, i): PlacedShard => {
+        const leader = leaders[i] || (members[0] as NodeId);
+        expect(isInside(leader)).toBe(members.some(isInside));
+        return { id, nodes: [leader, ...members.filter((node) => node !== leader)] };
+      });
+      expect(planLeaders(nodes, after)).toEqual([]);
+      const inside = after.map(({ id, nodes: members }) => ({
+        id,
+        nodes: members.some(isInside) ? members.filter(isInside) : members,
+      }));
+      expect(planLeaders(all, inside)).toEqual([]);
+    }),
+    { numRuns: seedsToPlay(300) },
+  );
+});
+
 test('no other choice of leaders is more even, or equally even with two fewer changes', () => {
   fc.assert(
     fc.property(clusters(5, 7), (cluster) => {

@@ -24,6 +24,9 @@ bootstrap:
   # How linearizable reads are confirmed: quorum, or lease, which relies on bounded clock drift. Empty means quorum.
   # To change this later, run `quorate config set reads MODE`.
   reads: ''
+  # The zones in which leaders run, such as ['k8s:eu-west-1a']. The chart puts `k8s:` before each pod's zone. Empty means all.
+  # To change this later, run `quorate config set leader.zones ZONES`.
+  leaderZones: []
 
 # For evaluation only: clients need no password and no TLS. Nodes still authenticate each other with certificates.
 insecure: false

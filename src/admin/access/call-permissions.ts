@@ -114,6 +114,7 @@ const PERMISSIONS: {
   writeCheckpoint: nodeOnly,
   storeUsers: nodeOnly,
   storeFunctions: nodeOnly,
+  preferLeader: nodeOnly,
   loadFunctions: ({ isRestore }) =>
     toChange(isRestore === true ? ACTIONS.restore : commandNamed('function|restore')),
 };

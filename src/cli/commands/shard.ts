@@ -23,6 +23,9 @@ import { requestPlan } from '../runtime/plans.js';
 import { ShardProgress } from '../runtime/progress.js';
 import { defineSlotMigrations } from './slot-migrations.js';
 
+const TEMPORARY_TRANSFER =
+  'the leadership will return to the preferred leader: a transfer lasts only while balance.load is off, and within leader.zones';
+
 /** The node waits up to `--timeout` for the replicas. The CLI waits this much longer for the node's response. */
 const REPLY_MS = 2_000;
 
@@ -79,7 +82,10 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
       shard.command('transfer').description("transfer a shard's leadership to another replica"),
       async (run, group: number, { to = 0 }: { to?: number }) => {
         const reply = await run.call('transfer', { group, node: to, forwarded: false });
-        run.print(reply, [`node ${reply.leader} now leads shard ${group} (took ${reply.tookMs} ms)`]);
+        run.print(reply, [
+          `node ${reply.leader} now leads shard ${group} (took ${reply.tookMs} ms)`,
+          ...(reply.isTemporary ? [TEMPORARY_TRANSFER] : []),
+        ]);
       },
       { examples: ['quorate shard transfer 5 --to 2'] },
     )

@@ -57,12 +57,6 @@ export class Balancer {
     if (state === null) return this.forget();
     if (this.isProposing) return;
     const { balancesLoad, splitsAutomatically, loadWindowMs } = clusterSettingsOf(state);
-    if (!balancesLoad && areLeadersByLoad(state))
-      return this.execute(state, {
-        kind: 'release',
-        shard: 0,
-        text: 'giving each node an equal number of leaders again',
-      });
     const hasChoices = balancesLoad && state.nodes.length > 1 && state.shards.length > 1;
     if (!hasChoices && !splitsAutomatically) return this.forget();
     if (this.policy === null) {

@@ -43,7 +43,7 @@ import {
 import { YIELDED_TO_PLACEMENT } from '../planning/key-placement.js';
 import { flappingNodes } from '../planning/absent-nodes.js';
 import { nodesForNewShard, planSlotMigrations } from '../planning/slot-migration-requests.js';
-import { moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
+import { inLeaderOrder, moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
 import { areLeadersByLoad, isPausing, neededPlans, type PlanningFacts } from '../planning/planner.js';
 import type { CopySize } from '../slot-migrations/slices.js';
 import {
@@ -291,7 +291,8 @@ export class BalancePolicy {
   }
 
   private release({ state, settings }: Round): BalanceDecision | null {
-    if (!areLeadersByLoad(state) || this.light.lengthMs < QUIET_WINDOWS * settings.loadWindowMs) return null;
+    if (!settings.balancesLoad || !areLeadersByLoad(state)) return null;
+    if (this.light.lengthMs < QUIET_WINDOWS * settings.loadWindowMs) return null;
     const text = `giving each node an equal number of leaders again: no node has served ${rate(settings.loadMin / 2)} for a long time`;
     return { kind: 'release', shard: 0, text };
   }
@@ -445,7 +446,7 @@ function splitFirst(
       history.blockReportedAtMs = nowMs;
       return { kind: 'blocked', shard: group, text: `not splitting shard ${group}: ${why}, but ${obstacle}` };
     }
-    const nodes = slotMigration.nodes.toSorted((a, b) => spread.levelOf(a) - spread.levelOf(b));
+    const nodes = inLeaderOrder(state, slotMigration.nodes, (node) => spread.levelOf(node));
     const text = `splitting shard ${group} at slot ${point.slot}: ${why}`;
     return {
       kind: 'slotMigration',

@@ -14,6 +14,7 @@ import {
   type Move,
   type NewMove,
 } from '../../meta/index.js';
+import { nodesOutsideLeaderZones } from '../../settings/index.js';
 import {
   planRelocations,
   type PlacedShard,
@@ -32,6 +33,7 @@ export interface NodeFacts {
 /** `leaving` is a node to treat as draining. */
 export function placementNodes(state: MetaState, facts: NodeFacts, leaving: NodeId = 0): PlacementNode[] {
   const profiles = new Map(state.profiles.map((profile) => [profile.node, profile]));
+  const outside = nodesOutsideLeaderZones(state);
   return state.nodes.map((node) => {
     const profile = profiles.get(node.id);
     return {
@@ -39,6 +41,7 @@ export function placementNodes(state: MetaState, facts: NodeFacts, leaving: Node
       weight: (profile?.weight ?? 100) / 100,
       labels: profile?.labels ?? [],
       role: node.id === leaving ? 'leaves' : roleOf(state, node, facts),
+      isOutside: outside.has(node.id),
     };
   });
 }
@@ -62,6 +65,16 @@ function roleOf(
  */
 export function votersOf(replicas: GroupMembers['replicas']): NodeId[] {
   return [...new Set(replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node))];
+}
+
+/** Sorts a new group's nodes so that the best leader comes first: the least loaded one in the leader zones. */
+export function inLeaderOrder(
+  state: MetaState,
+  nodes: readonly NodeId[],
+  loadOf: (node: NodeId) => number,
+): NodeId[] {
+  const outside = nodesOutsideLeaderZones(state);
+  return nodes.toSorted((a, b) => Number(outside.has(a)) - Number(outside.has(b)) || loadOf(a) - loadOf(b));
 }
 
 /** The nodes of each shard's voters, as they will be after the open (unfinished) moves complete. */

@@ -15,9 +15,12 @@ import {
   type Plan,
   type PlanKind,
 } from '../../meta/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
 import {
+  leaderCandidates,
   planLeaders,
   planRelocations,
+  type PlacedShard,
   type PlacementNode,
   type PreferredLeader,
   type Relocation,
@@ -69,21 +72,33 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
 }
 
 /**
- * Returns new preferred leaders, so that leaving nodes lead no shards and the other nodes lead equal numbers of shards.
- * The numbers aren't evened out while the balancer chooses leaders by load. They aren't evened out while keys move
- * between shards (a slot migration) either, because a leader change restarts the copying.
+ * Returns new preferred leaders, so that none is on a leaving node or needlessly outside the leader zones, and the other
+ * nodes lead equal numbers of shards. The numbers aren't evened out while balancing is off, or while the balancer chooses
+ * leaders by load. They aren't evened out while keys move between shards (a slot migration) either, because a leader
+ * change restarts the copying.
  */
 export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLeader[] {
   const nodes = placementNodes(state, facts);
-  const all = placedShards(state);
-  const staying = new Set(nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id));
-  const leaving = new Set(all.filter((shard) => !staying.has(shard.nodes[0] ?? 0)).map(({ id }) => id));
-  const isByCount = !areLeadersByLoad(state) && openSlotMigration(state) === undefined;
+  const candidatesOf = leaderCandidates(nodes);
+  const isByCount =
+    clusterSettingsOf(state).balancesLoad &&
+    !areLeadersByLoad(state) &&
+    openSlotMigration(state) === undefined;
   const even = isByCount ? planLeaders(nodes, shardsWithSlots(state)) : [];
-  for (const { group } of even) leaving.delete(group);
-  return leaving.size === 0
-    ? even
-    : [...even, ...planLeaders(nodes, all).filter(({ group }) => leaving.has(group))];
+  const evened = new Map(even.map(({ group, node }) => [group, node]));
+  const isMisplaced = (group: PlacedShard): boolean => !candidatesOf(group).includes(group.nodes[0] ?? 0);
+  // The other shards keep their leaders, but count toward their nodes' numbers.
+  const shards = placedShards(state).map((shard) =>
+    evened.has(shard.id) || !isMisplaced(shard)
+      ? { id: shard.id, nodes: [evened.get(shard.id) ?? shard.nodes[0] ?? 0] }
+      : shard,
+  );
+  const meta = { id: META_GROUP, nodes: votersOf(state.metaGroup.replicas) };
+  return [
+    ...even,
+    ...(shards.some(isMisplaced) ? planLeaders(nodes, shards) : []),
+    ...(isMisplaced(meta) ? planLeaders(nodes, [meta]) : []),
+  ];
 }
 
 export function areLeadersByLoad({ settings }: MetaState): boolean {

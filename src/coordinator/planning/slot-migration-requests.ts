@@ -32,7 +32,13 @@ import {
 import { SPLIT_PARTS_MAX, type AdminRequest } from '../../ports/index.js';
 import { planRelocations, type PlacedShard } from '../../topology/index.js';
 import type { Rejection } from '../ports.js';
-import { placementNodes, shardsWithSlots, votersOf, type NodeFacts } from './placement-view.js';
+import {
+  inLeaderOrder,
+  placementNodes,
+  shardsWithSlots,
+  votersOf,
+  type NodeFacts,
+} from './placement-view.js';
 
 export type SlotMigrationRequest = Extract<AdminRequest, { action: 'split' | 'merge' | 'moveSlots' }>;
 type RequestOf<Action> = Extract<SlotMigrationRequest, { action: Action }>;
@@ -180,7 +186,7 @@ export function nodesForNewShard(
   );
   const chosen = relocations.find(({ group }) => group === id)?.add ?? [];
   const ledBy = (node: NodeId): number => others.filter((shard) => shard.nodes[0] === node).length;
-  return [...chosen].sort((a, b) => ledBy(a) - ledBy(b));
+  return inLeaderOrder(state, chosen, ledBy);
 }
 
 /**

@@ -59,6 +59,7 @@ const META_LEADER_CALLS: readonly ControlMethod[] = [
   'upgrade',
   'storeUsers',
   'storeFunctions',
+  'preferLeader',
 ];
 
 /** The administrators' calls that need the meta group's leader. */

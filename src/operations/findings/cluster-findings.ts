@@ -1,6 +1,7 @@
 /** Findings about the cluster as a whole: its coordinator, members, plans, versions and settings. */
-import { countMachines, machineOf, META_GROUP, type NodeId, numbered } from '../../base/index.js';
+import { countMachines, machineOf, META_GROUP, numbered, zoneOf, type NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
+import { describeUnknownZones, leaderZonesOf } from '../../settings/index.js';
 import { findWeakShards, namesOf, WAIT_FOR_LOADING, withoutWaitingShards } from '../health.js';
 import { loadingOf, parseStatus } from '../node-status.js';
 import { STUCK_MS } from '../plans.js';
@@ -45,6 +46,7 @@ export function findInCluster(facts: Facts): Finding[] {
     ...findStuckSlotMigration(cluster),
     ...checkVersions(cluster),
     ...checkSettings(cluster, settings),
+    ...checkLeaderZones(cluster, settings),
   ];
 }
 
@@ -104,6 +106,36 @@ function checkVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {
     ];
   const next = `continue the upgrade by restarting ${nodesText(old)} with the newer build`;
   return [notice('upgrade_unfinished', what, next, 'quorate upgrade status')];
+}
+
+function* checkLeaderZones(
+  { nodes, shards }: ClusterResponse,
+  settings: Facts['settings'],
+): Iterable<Finding> {
+  const leaderZones = leaderZonesOf(settings.get('leader.zones') ?? '');
+  const members = nodes.filter(({ state }) => state !== 'removed');
+  const zones = new Map(members.map(({ id, labels }) => [id, zoneOf(labels)]));
+  const known = leaderZones.filter((zone) => [...zones.values()].includes(zone));
+  const unknown = describeUnknownZones(leaderZones, zones.values());
+  if (unknown !== null)
+    yield notice(
+      'leader_zone_unknown',
+      `leader.zones ${known.length === 0 ? 'has no effect' : 'names an unknown zone'}: ${unknown}`,
+      'start nodes with that zone in their --label, or correct the setting',
+      known.length === 0
+        ? 'quorate config reset leader.zones'
+        : `quorate config set leader.zones ${known.join()}`,
+    );
+  const outside = shards.filter(
+    ({ id, replicas }) =>
+      id !== META_GROUP && !replicas.some(({ node }) => known.includes(zones.get(node) ?? '')),
+  );
+  if (known.length > 0 && outside.length > 0)
+    yield notice(
+      'leaders_outside_zones',
+      `${namesOf(outside)}: no replica is in leader.zones, so the leader runs elsewhere`,
+      'add zones to leader.zones, or raise the replicas setting to the number of zones',
+    );
 }
 
 function* checkSettings(

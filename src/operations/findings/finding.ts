@@ -34,6 +34,8 @@ export const FINDING_KINDS = [
   'too_few_replicas',
   'repair_off',
   'rebalance_manual',
+  'leader_zone_unknown',
+  'leaders_outside_zones',
   'no_users',
   'login_optional',
   'tls_off',

@@ -478,21 +478,65 @@ export interface TransferResponse {
   /** The node that now leads the shard. */
   readonly leader: number;
   readonly tookMs: number;
+  /** True if the cluster will move the leadership again. A transfer lasts while `balance.load` is off. */
+  readonly isTemporary: boolean;
 }
 export const TRANSFER_RESPONSE: pb.JsonMessageType<TransferResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): TransferResponse => ({ leader: 0, tookMs: 0 }),
+  create: (): TransferResponse => ({ leader: 0, tookMs: 0, isTemporary: false }),
   readField(m: pb.Draft<TransferResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.leader = r.expect(tag, 0).uint32(); return;
       case 2: m.tookMs = r.expect(tag, 0).uint32(); return;
+      case 3: m.isTemporary = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<TransferResponse>) {
     pb.writeUint32(w, 1, pb.clamp32(m.leader));
     pb.writeUint32(w, 2, pb.clamp32(m.tookMs));
+    pb.writeBool(w, 3, m.isTemporary);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { leader: pb.SCALAR_SCHEMAS.uint32, tookMs: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { leader: pb.SCALAR_SCHEMAS.uint32, tookMs: pb.SCALAR_SCHEMAS.uint32, isTemporary: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface PreferLeaderRequest {
+  readonly group: number;
+  readonly node: number;
+  readonly forwarded?: boolean | undefined;
+}
+export const PREFER_LEADER_REQUEST: pb.JsonMessageType<PreferLeaderRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): PreferLeaderRequest => ({ group: 0, node: 0, forwarded: undefined }),
+  readField(m: pb.Draft<PreferLeaderRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.group = r.expect(tag, 0).uint32(); return;
+      case 2: m.node = r.expect(tag, 0).uint32(); return;
+      case 3: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PreferLeaderRequest>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.group));
+    pb.writeUint32(w, 2, pb.clamp32(m.node));
+    pb.writeBool(w, 3, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, node: pb.SCALAR_SCHEMAS.uint32, forwarded: pb.SCALAR_SCHEMAS.bool }, [], ['forwarded']),
+});
+
+export interface PreferLeaderResponse {
+  readonly state: Uint8Array;
+}
+export const PREFER_LEADER_RESPONSE: pb.JsonMessageType<PreferLeaderResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): PreferLeaderResponse => ({ state: pb.EMPTY_BYTES }),
+  readField(m: pb.Draft<PreferLeaderResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.state = r.expect(tag, 2).view(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PreferLeaderResponse>) {
+    pb.writeBytes(w, 1, m.state);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { state: pb.SCALAR_SCHEMAS.bytes }, [], []),
 });
 
 const CONFIG_ACTION = { get: 1, list: 2, set: 3, reset: 4 } as const;
@@ -5267,6 +5311,8 @@ export const CONTROL_SERVICE = {
   report: { path: '/quorate.v1.Control/Report', request: REPORT_REQUEST, response: REPORT_RESPONSE },
   /** Transfers a shard's leadership. Returns once the new leader is known. */
   transfer: { path: '/quorate.v1.Control/Transfer', request: TRANSFER_REQUEST, response: TRANSFER_RESPONSE },
+  /** Nodes only. Makes a node a group's preferred leader after a transfer, if `balance.load` is off. */
+  preferLeader: { path: '/quorate.v1.Control/PreferLeader', request: PREFER_LEADER_REQUEST, response: PREFER_LEADER_RESPONSE },
   /** Reads or changes cluster-wide settings. Returns once the change is committed. */
   config: { path: '/quorate.v1.Control/Config', request: CONFIG_REQUEST, response: CONFIG_RESPONSE },
   /** Lists, adds or removes key placements (see docs/guides/placement.md). Returns once the change is in effect. */

@@ -105,6 +105,10 @@ it('gives the nodes an eviction policy only on request', async () => {
     (await helm(['template', 'quorate', CHART], { bootstrap: { evictionPolicy } })).out;
   expect(await render('lfu')).toMatch(/name: QUORATE_EVICTION_POLICY\s+value: "lfu"/);
   expect(await render('')).not.toContain('QUORATE_EVICTION_POLICY');
+  const bootstrap = { reads: 'lease', leaderZones: ['k8s:a', 'k8s:b'] };
+  const { out } = await helm(['template', 'quorate', CHART], { bootstrap });
+  expect(out).toMatch(/name: QUORATE_READS\s+value: "lease"/);
+  expect(out).toMatch(/name: QUORATE_LEADER_ZONES\s+value: "k8s:a,k8s:b"/);
 });
 
 it('opens a listener of each kind, and Sentinel without a login only on request', async () => {

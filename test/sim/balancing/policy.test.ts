@@ -36,20 +36,38 @@ test('a node that leads all hot shards transfers some leaderships, one at a time
   expect(model.plannerChanges).toBe(0);
 });
 
-test('leaders are spread by count again after an hour of light load, or when balancing is turned off', () => {
+test('leaders are spread by count again after an hour of light load, but not while balancing is off', () => {
   for (const isTurnedOff of [false, true]) {
     const model = hotNode(10_000);
     model.run(10);
     model.setLoad(() => 0);
     expect(model.run(55)).toEqual([]);
-    if (isTurnedOff) model.apply(encodeSetting('balance.load', 'off'));
-    expect(model.run(isTurnedOff ? 1 : 10)).toEqual([
+    if (isTurnedOff) {
+      model.apply(encodeSetting('balance.load', 'off'));
+      expect(model.run(120)).toEqual([]);
+      expect(model.plannerChanges).toBe(0);
+      model.apply(encodeSetting('balance.load', 'on'));
+    }
+    expect(model.run(isTurnedOff ? 70 : 10)).toEqual([
       expect.stringMatching(/^giving each node an equal number of leaders/),
     ]);
     expect(areLeadersByLoad(model.state)).toBe(false);
     model.setShardLoads(() => 1);
     expect(model.deviation()).toBeLessThan(0.01);
   }
+});
+
+test('load is balanced within the leader zones, and the idle nodes outside them attract nothing', () => {
+  const labelsOf = (node: number): string[] => [`zone=${node}`];
+  const model = new LoadModel({ nodes: 3, shards: 8, labelsOf, settings: { 'leader.zones': '1,2' } });
+  model.run(1);
+  const { plannerChanges } = model;
+  const hot = model.shards.filter((shard) => model.leaderOf(shard) === 1).map(({ id }) => id);
+  model.setShardLoads(({ id }) => (hot.includes(id) ? 10_000 : 0));
+  expect(model.run(60)).toHaveLength(2);
+  const leaders = model.shards.filter(({ id }) => hot.includes(id)).map((shard) => model.leaderOf(shard));
+  expect(leaders.sort((a, b) => a - b)).toEqual([1, 1, 2, 2]);
+  expect(model.plannerChanges).toBe(plannerChanges);
 });
 
 test('a light load, short bursts and a load that no move can even out cause no change', () => {

@@ -134,6 +134,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       lifetimeMs: 60_000,
     })),
     loadFunctions: [{ libraries: [state], removesOthers: true, writer: 0 }],
+    preferLeader: [{ group: 1, node: 2 }],
     storeFunctions: [{ version: 0, table: state, readOnly: '' }],
     storeUsers: [{ version: 0, table: state }],
     getState: [{ clusterId, mapVersion: 0 }],

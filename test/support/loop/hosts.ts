@@ -73,6 +73,7 @@ export class TestNode {
       machines: () => new Map(cluster.nodes.map((node) => [node.id, node.id])),
       isStopping: (node) => cluster.stopping.has(node),
       evictsLeaders: (node) => cluster.evictsLeaders.has(node),
+      isOutsideLeaderZones: () => false,
       onRoleChange: (replica, change) => this.roles.push({ group: replica.group, change }),
       onMapVersion: (_from, version) => this.newMaps.push(version),
       onUnknownReplica: (group, message) => this.unknown.push({ group, to: message.to }),

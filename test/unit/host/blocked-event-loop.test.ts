@@ -63,6 +63,7 @@ function follower(flush = (): void => undefined): Follower {
     snapshotBytesPerSecond: 1 << 30,
     hasRoomFor: () => true,
     usesLeases: () => false,
+    isOutsideLeaderZones: () => false,
     heartbeatTicks: 2,
     electionTicks: ELECTION_TICKS,
     clock: world.clock,

@@ -173,6 +173,9 @@ env:
   {{- with .Values.bootstrap.reads }}
   {{- $_ := set $defaults "reads" . }}
   {{- end }}
+  {{- with .Values.bootstrap.leaderZones }}
+  {{- $_ := set $defaults "leader.zones" (join "," .) }}
+  {{- end }}
   {{- range $setting, $value := mergeOverwrite $defaults .Values.settings }}
   - name: QUORATE_{{ regexReplaceAll "([A-Z])" $setting "_${1}" | replace "." "_" | upper }}
     value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}

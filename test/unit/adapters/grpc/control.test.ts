@@ -388,7 +388,11 @@ const SAMPLES: {
       pausedMs: 12,
     },
   },
-  transfer: { request: { group: 2, node: 3, forwarded: true }, response: { leader: 3, tookMs: 12 } },
+  transfer: {
+    request: { group: 2, node: 3, forwarded: true },
+    response: { leader: 3, tookMs: 12, isTemporary: true },
+  },
+  preferLeader: { request: { group: 2, node: 3, forwarded: true }, response: { state: STATE } },
   verify: {
     request: { group: 3, timeoutMs: 60_000 },
     response: {
