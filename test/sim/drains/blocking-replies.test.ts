@@ -71,6 +71,8 @@ test.each([
 test('E388 a node that shuts down requeues a pop that is unwritten when its listener closes', async () => {
   const world = new TinyWorld(1, 1);
   const via = world.leaderOf(1);
+  // The listener closes only at the timeout, and the requeue follows. By default, the node would count as hung by then.
+  Object.assign(via.settings.shutdown, { timeoutMs: 10_000 });
   sendRedis(world, via, [['RPUSH', 'q', 'a']])();
   await world.play(() => world.post(via, ['LPOP', 'q'], 0, 0));
   expect(world.number('LLEN', 'q')).toBe(0);
