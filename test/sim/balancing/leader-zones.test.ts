@@ -149,3 +149,13 @@ test("a manual transfer that the meta group can't record isn't reported as lasti
   expect(code).not.toBe(0);
   expect(err).toContain(`now leads shard ${shard}, but that may not last`);
 });
+
+test("the move of a leader's replica keeps the leadership in the zones, with an event", async () => {
+  const world = new ZoneWorld(1, 11, ['a', 'b', 'c', 'a'], 'a');
+  world.calm();
+  const from = world.leaderOf(1).nodeId;
+  await world.json(`shard migrate 1 --from ${from} --to ${5 - from}`);
+  world.calm();
+  expect(world.leaderOf(1).nodeId).toBe(5 - from);
+  expect(groupsIn(await world.transfers(), /^node [14] is giving up its replica/)).toEqual([1]);
+});
