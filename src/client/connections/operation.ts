@@ -124,7 +124,8 @@ export function hasUnknownKeys({ kind, listsAllKeys }: ClientOperation): boolean
 /** The keys on which the operation keeps its place in the call order. */
 export function orderedKeysOf(operation: ClientOperation): readonly Uint8Array[] {
   const { key, otherKeys = NO_KEYS } = operation;
-  return isOnAllKeys(operation) || isReplicaRead(operation) ? NO_KEYS : [key, ...otherKeys];
+  if (isOnAllKeys(operation) || isReplicaRead(operation)) return NO_KEYS;
+  return otherKeys.length === 0 ? [key] : [key, ...otherKeys];
 }
 
 /**

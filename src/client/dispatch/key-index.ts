@@ -9,6 +9,7 @@
 import { equalBytes } from '../../base/index.js';
 
 const NONE = -1;
+const BUCKETS_MIN = 1024;
 
 /** Accesses operations by their index in the table. */
 export interface IndexedOperations {
@@ -23,6 +24,10 @@ export type Relation = 'awaited' | 'ahead' | 'unrelated';
 /** One key of one operation. Keys with the same 32-bit hash share a list. */
 class KeyUse {
   after: KeyUse | null = null;
+  /** The operation's next key. */
+  sibling: KeyUse | null = null;
+  /** For the last use of a hash, that of another hash in the same bucket. */
+  neighbor: KeyUse | null = null;
   /** The closest write before this one, which may have been removed since. */
   private write: KeyUse | null;
   isRemoved = false;
@@ -48,18 +53,72 @@ class KeyUse {
     const { before, after } = this;
     if (before !== null) before.after = after;
     if (after !== null) after.before = before;
-    this.before = this.after = null;
+    this.before = this.after = this.sibling = this.neighbor = null;
     this.isRemoved = true;
     // Otherwise a busy key's removed writes would all stay reachable.
     this.earlierWrite();
   }
 }
 
+/** The last use of each hash. A `Map` would allocate a new table every few insertions and deletions. */
+class LastUses {
+  private buckets = emptyBuckets(BUCKETS_MIN);
+  private count = 0;
+
+  get(hash: number): KeyUse | null {
+    let use = this.buckets[hash & (this.buckets.length - 1)] as KeyUse | null;
+    while (use !== null && use.hash !== hash) use = use.neighbor;
+    return use;
+  }
+
+  add(use: KeyUse): void {
+    if (++this.count > this.buckets.length) this.grow();
+    this.link(use);
+  }
+
+  delete(use: KeyUse): void {
+    const { buckets } = this;
+    const at = use.hash & (buckets.length - 1);
+    let other = buckets[at] as KeyUse;
+    if (other === use) buckets[at] = use.neighbor;
+    else {
+      while (other.neighbor !== use) other = other.neighbor as KeyUse;
+      other.neighbor = use.neighbor;
+    }
+    use.neighbor = null;
+    if (--this.count === 0 && buckets.length > BUCKETS_MIN) this.buckets = emptyBuckets(BUCKETS_MIN);
+  }
+
+  private link(use: KeyUse): void {
+    const at = use.hash & (this.buckets.length - 1);
+    use.neighbor = this.buckets[at] as KeyUse | null;
+    this.buckets[at] = use;
+  }
+
+  private grow(): void {
+    const { buckets } = this;
+    this.buckets = emptyBuckets(2 * buckets.length);
+    for (let use of buckets) {
+      while (use !== null) {
+        const { neighbor } = use;
+        this.link(use);
+        use = neighbor;
+      }
+    }
+  }
+}
+
+function emptyBuckets(count: number): (KeyUse | null)[] {
+  return new Array<KeyUse | null>(count).fill(null);
+}
+
 export class KeyIndex {
-  /** By the key's hash. */
-  private readonly lastUses = new Map<number, KeyUse>();
-  /** By the operation's index. The other operations are in the list that ends with `lastNew`. */
-  private readonly uses = new Map<number, readonly KeyUse[]>();
+  private readonly lastUses = new LastUses();
+  /**
+   * By the operation's index: its first key, or null if it has none. Undefined until its keys are hashed. Such operations are
+   * in the list that ends with `lastNew`.
+   */
+  private readonly uses: (KeyUse | null | undefined)[];
   private lastNew = NONE;
   private before: Int32Array;
   private after: Int32Array;
@@ -68,6 +127,7 @@ export class KeyIndex {
     private readonly operations: IndexedOperations,
     capacity: number,
   ) {
+    this.uses = new Array<undefined>(capacity).fill(undefined);
     this.before = new Int32Array(capacity);
     this.after = new Int32Array(capacity);
   }
@@ -78,6 +138,7 @@ export class KeyIndex {
     this.before.set(before);
     this.after = new Int32Array(capacity);
     this.after.set(after);
+    while (this.uses.length < capacity) this.uses.push(undefined);
   }
 
   /** Adds an operation that was called after all operations already in the index. */
@@ -89,8 +150,8 @@ export class KeyIndex {
   }
 
   remove(pendingIndex: number): void {
-    const uses = this.uses.size === 0 ? undefined : this.uses.get(pendingIndex);
-    if (uses === undefined) {
+    let use = this.uses[pendingIndex];
+    if (use === undefined) {
       const before = this.before[pendingIndex] as number;
       const after = this.after[pendingIndex] as number;
       if (before !== NONE) this.after[before] = after;
@@ -98,11 +159,15 @@ export class KeyIndex {
       else this.lastNew = before;
       return;
     }
-    this.uses.delete(pendingIndex);
-    for (const use of uses) {
-      if (use.after === null && use.before === null) this.lastUses.delete(use.hash);
-      else if (use.after === null) this.lastUses.set(use.hash, use.before as KeyUse);
+    this.uses[pendingIndex] = undefined;
+    while (use !== null) {
+      const sibling: KeyUse | null = use.sibling;
+      if (use.after === null) {
+        if (use.before !== null) this.lastUses.add(use.before);
+        this.lastUses.delete(use);
+      }
       use.remove();
+      use = sibling;
     }
   }
 
@@ -111,7 +176,7 @@ export class KeyIndex {
    * key, it looks no further than the closest write.
    */
   findEarlier(pendingIndex: number, matches: (earlier: number) => boolean): number {
-    for (const use of this.usesOf(pendingIndex)) {
+    for (let use = this.firstUseOf(pendingIndex); use !== null; use = use.sibling) {
       let other = use.isWrite ? use.before : use.earlierWrite();
       for (; other !== null; other = other.isWrite ? null : other.before)
         if (other.pendingIndex !== pendingIndex && matches(other.pendingIndex)) return other.pendingIndex;
@@ -121,7 +186,8 @@ export class KeyIndex {
 
   /** Whether an earlier write shares a key with this operation. */
   followsWrite(pendingIndex: number): boolean {
-    for (const use of this.usesOf(pendingIndex)) if (use.earlierWrite() !== null) return true;
+    for (let use = this.firstUseOf(pendingIndex); use !== null; use = use.sibling)
+      if (use.earlierWrite() !== null) return true;
     return false;
   }
 
@@ -130,7 +196,7 @@ export class KeyIndex {
    * key, it looks only at the closest operation that isn't `unrelated`.
    */
   findClosest(pendingIndex: number, relationOf: (earlier: number, later: number) => Relation): number {
-    for (const use of this.usesOf(pendingIndex)) {
+    for (let use = this.firstUseOf(pendingIndex); use !== null; use = use.sibling) {
       for (let other = use.before; other !== null; other = other.before) {
         const relation =
           other.pendingIndex === pendingIndex ? 'unrelated' : relationOf(other.pendingIndex, pendingIndex);
@@ -143,7 +209,7 @@ export class KeyIndex {
 
   /** The operation completed or may have taken effect, so earlier writes to any of its keys are superseded. */
   markEarlier(pendingIndex: number): void {
-    for (const use of this.usesOf(pendingIndex)) {
+    for (let use = this.firstUseOf(pendingIndex); use !== null; use = use.sibling) {
       for (let write = use.earlierWrite(); write !== null; write = write.earlierWrite()) {
         if (!equalBytes(write.key, use.key)) continue;
         if (write.isSuperseded) break; // so are all earlier ones
@@ -153,27 +219,33 @@ export class KeyIndex {
   }
 
   isSuperseded(pendingIndex: number): boolean {
-    return this.uses.get(pendingIndex)?.some(({ isSuperseded }) => isSuperseded) === true;
+    for (let use = this.uses[pendingIndex] ?? null; use !== null; use = use.sibling)
+      if (use.isSuperseded) return true;
+    return false;
   }
 
-  private usesOf(pendingIndex: number): readonly KeyUse[] {
+  private firstUseOf(pendingIndex: number): KeyUse | null {
     let at = this.lastNew;
     this.lastNew = NONE;
     while (at !== NONE && this.before[at] !== NONE) at = this.before[at] as number;
     for (; at !== NONE; at = this.after[at] as number) this.hashKeysOf(at);
-    return this.uses.get(pendingIndex) as readonly KeyUse[];
+    return this.uses[pendingIndex] as KeyUse | null;
   }
 
   private hashKeysOf(pendingIndex: number): void {
     const { operations, lastUses } = this;
     const isWrite = operations.isWrite(pendingIndex);
-    const uses = operations.keysOf(pendingIndex).map((key) => {
+    let previous: KeyUse | null = null;
+    this.uses[pendingIndex] = null;
+    for (const key of operations.keysOf(pendingIndex)) {
       const hash = hashOfKey(key) | 0;
-      const use = new KeyUse(pendingIndex, key, hash, isWrite, lastUses.get(hash) ?? null);
-      lastUses.set(hash, use);
-      return use;
-    });
-    this.uses.set(pendingIndex, uses);
+      const use = new KeyUse(pendingIndex, key, hash, isWrite, lastUses.get(hash));
+      lastUses.add(use);
+      if (use.before !== null) lastUses.delete(use.before);
+      if (previous === null) this.uses[pendingIndex] = use;
+      else previous.sibling = use;
+      previous = use;
+    }
   }
 }
 

@@ -116,7 +116,18 @@ export class RequestDispatcher {
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
   private sessionTurn = 0;
   private isTurnScheduled = false;
-  private readonly runTurn = (): void => this.turn();
+  /** The last response has left other operations of its stream in flight. */
+  private expectsResponse = false;
+  /**
+   * The next response may have arrived while the callers handled the last one. So the sockets are polled once more, without
+   * waiting, and the calls that follow both responses share a message. Otherwise the callers whose writes have just been
+   * committed would travel apart from the readers from then on.
+   */
+  private readonly runTurn = (): void => {
+    if (this.expectsResponse) this.ports.timers.soon(this.runTurnNow);
+    else this.turn();
+  };
+  private readonly runTurnNow = (): void => this.turn();
   /** Set while no node accepts the login. Calls then fail immediately. */
   private loginRejection: QuorateError | null = null;
   private onReady: ((rejection: QuorateError | null) => void) | null = null;
@@ -350,7 +361,7 @@ export class RequestDispatcher {
   }
 
   private turn(): void {
-    this.isTurnScheduled = false;
+    this.isTurnScheduled = this.expectsResponse = false;
     if (this.isClosed) return;
     const { queues, routes } = this;
     const now = this.ports.clock.monoMs();
@@ -476,6 +487,7 @@ export class RequestDispatcher {
       return;
     }
     this.watch.onVersion(reader.mapVersion, link.address);
+    this.expectsResponse = link.sentCount > 0;
     this.scheduleTurn();
   }
 
