@@ -360,7 +360,7 @@ class ShardKv implements Kv, LocalState {
 
   private prefetchRequests(entry: RunningEntry): void {
     const { data } = entry;
-    const { prefetcher, table } = this.state;
+    const { prefetcher, table, evictor } = this.state;
     const count = Math.min(PREFETCHED_KEYS_MAX, entry.count - entry.position);
     entry.prefetchedTo += count;
     if (count < PREFETCHED_KEYS_MIN) return;
@@ -372,17 +372,17 @@ class ShardKv implements Kv, LocalState {
       if (entry.results !== null || isWriteOp(data[start] as number)) prefetcher.addRequest(start, end);
     }
     // The next requests most likely use the same database as the last one.
-    prefetcher.prefetchIn(table);
+    prefetcher.prefetchIn(table, evictor?.uses ?? null);
   }
 
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number {
-    const { prefetcher, table } = this.state;
+    const { prefetcher, table, evictor } = this.state;
     const last = Math.min(first + PREFETCHED_KEYS_MAX, ends.length);
     if (last - first < PREFETCHED_KEYS_MIN) return last;
     prefetcher.begin(bytes);
     for (let i = first; i < last; i++)
       prefetcher.addRequest(i === 0 ? 0 : (ends[i - 1] as number), ends[i] as number);
-    prefetcher.prefetchIn(table);
+    prefetcher.prefetchIn(table, evictor?.uses ?? null);
     return last;
   }
 

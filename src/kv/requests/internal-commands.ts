@@ -61,6 +61,7 @@ import {
   SESSION_LIFETIME_MS,
 } from '../../protocol/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
+import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from '../state/key-prefetcher.js';
 import { readReadOnlyMode } from '../state/read-only.js';
 import { readWorkLimits } from '../state/work-limits.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
@@ -150,6 +151,7 @@ export function runRemoveItems(
   let fieldStepsLeft = REAPED_FIELD_STEPS_MAX;
   let notedFieldsLeft = NOTED_FIELDS_MAX;
   for (let i = 0; i < count; i++) {
+    if (i % PREFETCHED_KEYS_MAX === 0) prefetchItemRefs(context, count - i);
     const hash = reader.u64();
     const version = reader.u64();
     if (!state.findVersion(hash, version, isWanted)) {
@@ -173,6 +175,21 @@ export function runRemoveItems(
     removed++;
   }
   putInt(context.out, removed);
+}
+
+const prefetchedHashes: number[] = [];
+
+/** Prefetches the next of the `count` items that are left to read, in the most recently used database. */
+function prefetchItemRefs({ reader, state }: CommandContext, count: number): void {
+  if (count < PREFETCHED_KEYS_MIN) return;
+  const start = reader.position;
+  const prefetchedCount = Math.min(count, PREFETCHED_KEYS_MAX);
+  for (let i = 0; i < prefetchedCount; i++) {
+    reader.position = start + i * ITEM_REF_BYTES;
+    prefetchedHashes[i] = reader.u64() | 0;
+  }
+  reader.position = start;
+  state.table.prefetch(prefetchedHashes, prefetchedCount);
 }
 
 /** Removes expired fields from the hash that was found, which also has a live one. Returns the steps that it used. */

@@ -7,7 +7,7 @@
  */
 import { EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { isCall, operandsAt } from '../../protocol/index.js';
-import type { KeyHasher, Table } from '../../store/index.js';
+import type { KeyHasher, Table, UseTable } from '../../store/index.js';
 
 /**
  * The maximum number of keys that are prefetched together, in one round. Their memory must stay in the cache until they
@@ -61,8 +61,9 @@ export class KeyPrefetcher {
     this.hashes[at] = this.hasher.hash32(this.bytes, start, end);
   }
 
-  prefetchIn(table: Table): void {
+  prefetchIn(table: Table, uses: UseTable | null): void {
     table.prefetch(this.hashes, this.count);
+    uses?.prefetch(this.hashes, this.count);
   }
 
   /** Like `KeyHasher.hash32`, but reuses the hashes of this round's keys. */

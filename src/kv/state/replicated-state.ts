@@ -114,7 +114,7 @@ export interface ReplicatedState extends Pick<
   readonly draft: StoredItem;
   readonly rules: ReplicatedRules;
   readonly sessions: { readonly pops: Pick<UnacknowledgedPops, 'bySession'> };
-  readonly table: Pick<Table, 'itemCount'>;
+  readonly table: Pick<Table, 'itemCount' | 'prefetch'>;
   readonly databases: {
     readonly itemsInMemory: number;
     coldItemsOf(database: number): { withHash(hash: number): readonly StoredItem[] } | null;

@@ -45,12 +45,17 @@ const USES_MAX = 16;
 const SCORE_PER_DOUBLING = 1.6;
 const SCORE_OF_ONE = 28;
 
+/** Scratch space of `predict`. By usage: the share of the keys that reach the next age without being used. */
+const unusedShares = new Float64Array(USAGE_MASK + 1);
+
 export class UseRates {
   /** By usage: the uses that were seen, and the passes that keys have waited for them. The table adds to both. */
   readonly uses = new Float64Array(USAGE_MASK + 1);
   readonly waits = new Float64Array(USAGE_MASK + 1);
   /** By usage: the uses that keeping the key is expected to serve, for each pass that it is kept. */
   readonly rates = new Float32Array(USAGE_MASK + 1);
+  /** The bits of `rates`. No rate is negative, so these integers have the same order. */
+  readonly rateBits = new Int32Array(this.rates.buffer);
   /** By usage: the same order as `rates`, in `[1, SCORE_LIMIT - 1]`. */
   readonly scores = new Float32Array(USAGE_MASK + 1);
 
@@ -72,6 +77,8 @@ export class UseRates {
   }
 
   private predict(): void {
+    for (let usage = ONE_USE; usage <= USAGE_MASK; usage++)
+      unusedShares[usage] = 1 / (1 + this.rateAt(usage) * (PASSES_AT_AGE[usage & AGE_MAX] as number));
     for (let usage = ONE_USE; usage <= USAGE_MASK; usage++) {
       const rate =
         this.order === 'lru'
@@ -88,10 +95,12 @@ export class UseRates {
    * the present age would evict the keys of a loop just before they are read again.
    */
   private bestRate(usage: number): number {
-    let [unusedShare, keptPasses, best] = [1, 0, 0];
+    let unusedShare = 1;
+    let keptPasses = 0;
+    let best = 0;
     for (let later = usage; later <= (usage | AGE_MAX); later++) {
       const passes = PASSES_AT_AGE[later & AGE_MAX] as number;
-      unusedShare /= 1 + this.rateAt(later) * passes;
+      unusedShare *= unusedShares[later] as number;
       keptPasses += unusedShare * passes;
       best = Math.max(best, (1 - unusedShare) / keptPasses);
     }
@@ -104,7 +113,10 @@ export class UseRates {
    */
   private leastRate(usage: number): number {
     if (usage < 2 * ONE_USE) return 0;
-    return REUSED_LEAD * Math.max(...this.rates.subarray(ONE_USE + (usage & AGE_MAX), 2 * ONE_USE));
+    let highest = 0;
+    for (let once = ONE_USE + (usage & AGE_MAX); once < 2 * ONE_USE; once++)
+      highest = Math.max(highest, this.rates[once] as number);
+    return REUSED_LEAD * highest;
   }
 
   /** The uses per pass of a key while it has this usage. */

@@ -103,6 +103,11 @@ export class UseTable implements Ranking {
 
   // ---- counting
 
+  /** Loads the cells of the first `count` hashes into the CPU cache. */
+  prefetch(hashes: readonly number[], count: number): void {
+    this.cells.prefetch(hashes, count);
+  }
+
   /** Counts a use by a command that every replica runs. */
   onWrite(hash: number): void {
     this.count(hash, 'write');
@@ -141,7 +146,7 @@ export class UseTable implements Ranking {
     let cell = cells.find(hash);
     const usage = cell < 0 ? this.formerUsageOf(hash) : (cells.usages[cell] as number);
     if (cell < 0) {
-      cell = cells.weakest(hash, this.rates.rates);
+      cell = cells.weakest(hash, this.rates.rateBits);
       cells.tags[cell] = hash;
       this.addedCount++;
     }
@@ -162,18 +167,17 @@ export class UseTable implements Ranking {
   private moveHand(): void {
     const { usages } = this.cells;
     const { waits } = this.rates;
-    let { hand, pass } = this;
+    let { hand } = this;
+    let aged = agedUsagesIn(this.pass);
     for (let i = 0; i < HAND_CELLS; i++) {
       const usage = usages[hand] as number;
-      const age = usage & AGE_MAX;
       waits[usage] = (waits[usage] as number) + 1;
-      if (usage !== 0 && age < AGE_MAX && endsAge(pass, age)) usages[hand] = usage + 1;
+      usages[hand] = aged[usage] as number;
       if (++hand < usages.length) continue;
       hand = 0;
-      pass++;
+      aged = agedUsagesIn(++this.pass);
     }
     this.hand = hand;
-    this.pass = pass;
     this.handDebt -= HAND_CELLS;
     if (++this.handMoves < LEARNING_MOVES_MIN) return;
     const passes = (this.handMoves * HAND_CELLS) / usages.length;
@@ -264,11 +268,11 @@ export class UseTable implements Ranking {
     const { cells } = this;
     const known = this.usageOf(hash) || usage;
     const merged = (Math.max(known, usage) & ~AGE_MAX) | Math.min(known & AGE_MAX, usage & AGE_MAX);
-    const { rates } = this.rates;
+    const { rates, rateBits } = this.rates;
     let cell = cells.find(hash);
     if (cell < 0) {
       this.addedCount++;
-      cell = cells.weakest(hash, rates);
+      cell = cells.weakest(hash, rateBits);
       if ((rates[cells.usages[cell] as number] as number) > (rates[merged] as number)) return;
     }
     cells.tags[cell] = hash;
@@ -317,6 +321,21 @@ function endsAge(pass: number, age: number): boolean {
   return (pass & ((PASSES_AT_AGE[age] as number) - 1)) === 0;
 }
 
+const PASSES_MAX = PASSES_AT_AGE[AGE_MAX] as number;
+/** By the number of zeros at the end of a pass's number, which decides the ages that end in it. */
+const AGED_USAGES = Array.from({ length: Math.log2(PASSES_MAX) + 1 }, (_, zeros) =>
+  new Uint8Array(USAGE_MASK + 1).map((__, usage) => {
+    const age = usage & AGE_MAX;
+    return usage !== 0 && age < AGE_MAX && endsAge(1 << zeros, age) ? usage + 1 : usage;
+  }),
+);
+
+/** What each usage becomes when the hand passes it. A lookup is faster than branches that the CPU can't predict. */
+function agedUsagesIn(pass: number): Uint8Array {
+  const bits = pass | PASSES_MAX;
+  return AGED_USAGES[31 - Math.clz32(bits & -bits)] as Uint8Array;
+}
+
 /**
  * A cell holds a key's usage (`use-rates.ts`), and the low 16 bits of its hash as a tag. The leading bits select a bucket
  * of cells. Shorter tags won't do: an unused key that shares a hot key's cell is never evicted, so a stream of new keys
@@ -327,6 +346,8 @@ class Cells {
   readonly tags: Uint16Array;
   /** 0 marks a free cell. */
   readonly usages: Uint8Array;
+  /** Keeps the compiler from removing the reads of `prefetch`. */
+  prefetchedSum = 0;
 
   constructor(itemCount: number) {
     this.length = BUCKET_CELLS * Math.ceil((Math.max(ITEMS_MIN, itemCount) * CELLS_PER_ITEM) / BUCKET_CELLS);
@@ -348,18 +369,30 @@ class Cells {
     return cell < 0 ? 0 : (this.usages[cell] as number);
   }
 
-  /** The cell in the hash's bucket whose usage has the lowest rate. */
-  weakest(hash: number, rates: Float32Array): number {
+  /**
+   * The cell in the hash's bucket whose usage has the lowest rate. A cell's place in the bucket replaces the last bits of its
+   * rate, so that the minimum needs no branches, which the CPU couldn't predict.
+   */
+  weakest(hash: number, rateBits: Int32Array): number {
+    const { usages } = this;
     const first = this.bucketOf(hash);
-    let weakest = first;
-    let lowest = Infinity;
-    for (let cell = first; cell < first + BUCKET_CELLS; cell++) {
-      const rate = rates[this.usages[cell] as number] as number;
-      if (rate >= lowest) continue;
-      weakest = cell;
-      lowest = rate;
+    let lowest = 0x7fffffff;
+    for (let i = 0; i < BUCKET_CELLS; i++) {
+      const ranked = ((rateBits[usages[first + i] as number] as number) & -BUCKET_CELLS) | i;
+      const difference = (ranked - lowest) | 0;
+      lowest = (lowest + (difference & (difference >> 31))) | 0;
     }
-    return weakest;
+    return first + (lowest & (BUCKET_CELLS - 1));
+  }
+
+  prefetch(hashes: readonly number[], count: number): void {
+    const { tags, usages } = this;
+    let sum = 0;
+    for (let i = 0; i < count; i++) {
+      const first = this.bucketOf(hashes[i] as number);
+      sum ^= (tags[first] as number) ^ (usages[first] as number);
+    }
+    this.prefetchedSum = sum;
   }
 
   private bucketOf(hash: number): number {

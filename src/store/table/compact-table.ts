@@ -62,6 +62,8 @@ const NO_LOOKUP = -2;
 
 /** How much of an item `prefetch` loads. The CPU's own prefetcher follows a longer value. */
 const PREFETCHED_ITEM_BYTES = 192;
+/** A sweep loads only the start of each item, which has its key. */
+const PREFETCHED_KEY_BYTES = 64;
 /** Scratch space for all tables. Positions that don't fit are not prefetched. */
 const prefetchedPositions = new Uint32Array(128);
 
@@ -426,6 +428,9 @@ export class CompactTable implements Table, UntidyTable {
   sweep(cursor: number, into: Item, visit: () => void): number {
     const { index, store, hasher } = this;
     index.open(cursor);
+    const count = Math.min(index.count, prefetchedPositions.length);
+    for (let slot = 0; slot < count; slot++) prefetchedPositions[slot] = index.positionAt(slot);
+    store.prefetch(prefetchedPositions, count, PREFETCHED_KEY_BYTES);
     for (let slot = 0; slot < index.count; slot++) {
       store.view(index.positionAt(slot), into);
       into.hash = hasher.hash32(into.keyBytes, into.keyStart, into.keyEnd) >>> 0;
