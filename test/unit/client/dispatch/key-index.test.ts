@@ -37,6 +37,40 @@ it('no key is read while operations are answered in order', () => {
   }
 });
 
+it('finds the earlier writes of operations with several keys, while the index grows and empties', () => {
+  const prng = new Prng(7);
+  const keys = Array.from({ length: 6000 }, (_, i) => encodeUtf8(`k${i}`));
+  const operations = Array.from({ length: 4000 }, () => ({
+    keys: Array.from({ length: prng.below(4) }, () => prng.pick(keys)),
+    isWrite: false,
+  }));
+  const at = (slot: number) => operations[slot] as (typeof operations)[number];
+  const index = new KeyIndex({ keysOf: (slot) => at(slot).keys, isWrite: (slot) => at(slot).isWrite }, 4000);
+  const writeCounts = new Map<Uint8Array, number>();
+  const countWrite = (slot: number, change: number): void => {
+    if (!at(slot).isWrite) return;
+    for (const key of at(slot).keys) writeCounts.set(key, (writeCounts.get(key) ?? 0) + change);
+  };
+  for (let round = 0; round < 2; round++) {
+    const pending: number[] = [];
+    const removeOne = (): void => {
+      const [slot = 0] = pending.splice(prng.below(pending.length), 1);
+      countWrite(slot, -1);
+      index.remove(slot);
+    };
+    for (const [slot, operation] of operations.entries()) {
+      operation.isWrite = prng.chance(0.5);
+      index.add(slot);
+      if (!operation.isWrite)
+        expect(index.followsWrite(slot)).toBe(operation.keys.some((key) => (writeCounts.get(key) ?? 0) > 0));
+      countWrite(slot, 1);
+      pending.push(slot);
+      if (prng.chance(0.4)) removeOne();
+    }
+    while (pending.length > 0) removeOne();
+  }
+});
+
 describe('an answered operation', () => {
   it('overtakes only the earlier writes on its key', () => {
     const index = indexOf([
