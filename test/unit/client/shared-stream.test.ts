@@ -158,3 +158,21 @@ describe('a shard that has filled its window', () => {
     expect(node.seen.length).toBeLessThanOrEqual(8192);
   });
 });
+
+it.each([
+  ['leaves an operation in flight, the client polls once more before it sends', ['a', STUCK], 1],
+  ['leaves nothing in flight, the client sends at once', ['a'], 2],
+])('after a response that %s', async (_, keys, messageCount) => {
+  const world = new ClientWorld(1, 1);
+  const client = await world.client();
+  const node = world.cluster.node(1);
+  node.ignores = ({ key }) => key === STUCK;
+  for (const key of keys) outcomeOf(client.get(key));
+  await world.run(20);
+  const { messages } = node;
+  outcomeOf(client.get('now'));
+  world.world.timers.soon(() => outcomeOf(client.get('after the poll')));
+  await world.run(5);
+  expect(node.keysSeen().slice(-2)).toEqual(['now', 'after the poll']);
+  expect(node.messages - messages).toBe(messageCount);
+});
