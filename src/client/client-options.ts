@@ -73,17 +73,12 @@ export interface ClientTlsOptions {
 /**
  * The consistency of a read.
  *
- * - `linearizable`, `quorum`, `lease` and `follower` all return the last acknowledged value.
- * - `quorum` never relies on clocks, even if the cluster's `reads` setting is `lease`.
- * - `linearizable` and `lease` behave the same. If the `reads` setting is `lease`, they use the leader's lease.
- *   Otherwise, they work like `quorum`.
- * - `follower` is served by any replica. The replica asks the leader for its commit index, and replies once it has
- *   applied the log up to there.
- * - `stale` is served by any replica, with data that is out of date by at most `maxStaleness`.
- *
- * `follower` and `stale` reads aren't ordered with this client's calls that are still in flight.
+ * - `linearizable` returns the last acknowledged value. It uses a lease if the cluster's `reads` setting is `lease`.
+ * - `quorum` does too, but never relies on clocks.
+ * - `stale` returns data that is out of date by at most `maxStaleness`. It isn't ordered with this client's calls that
+ *   are still in flight.
  */
-export type Consistency = 'linearizable' | 'quorum' | 'lease' | 'follower' | 'stale';
+export type Consistency = 'linearizable' | 'quorum' | 'stale';
 
 /** The options that every call accepts. */
 export interface CallOptions {
@@ -266,9 +261,7 @@ function readPathOrPem(name: string, given: unknown): string {
 
 const CONSISTENCIES: ReadonlyMap<unknown, ConsistencyNumber> = new Map([
   ['linearizable', ConsistencyNumber.linearizable],
-  ['lease', ConsistencyNumber.lease],
   ['stale', ConsistencyNumber.stale],
-  ['follower', ConsistencyNumber.follower],
   ['quorum', ConsistencyNumber.quorum],
 ]);
 
@@ -277,7 +270,7 @@ export function readConsistency(given: unknown): ConsistencyNumber {
   if (given === undefined) return ConsistencyNumber.linearizable;
   const consistency = CONSISTENCIES.get(given);
   if (consistency === undefined) {
-    throw invalidArgument('consistency', given, "'linearizable', 'quorum', 'lease', 'follower' or 'stale'");
+    throw invalidArgument('consistency', given, "'linearizable', 'quorum' or 'stale'");
   }
   return consistency;
 }

@@ -85,6 +85,8 @@ export class ClientQueue {
   /** The numbers of pending requests. `ordered` counts those that go through a log. */
   reads = 0;
   ordered = 0;
+  /** The number of pending writes. The table of pending commands maintains it. */
+  writes = 0;
   /** The highest `HeldRequest.sequence` of any request that has its result. */
   lastRepliedSequence = 0;
   /** The shard that ran the request whose result is being delivered. A transaction has `SEVERAL_SHARDS`. */
@@ -124,8 +126,8 @@ export class ClientQueue {
   progressFrom = 0;
   private isSorted = true;
   /**
-   * Pairs of counters: one for reads, and one for ordered requests. All shards share 32 pairs. If two shards use the
-   * same pair, a read may go through the log unnecessarily. Allocated with the first request, so that idle connections
+   * Sets of counters: for reads, for ordered requests, and for local reads. All shards share 32 sets. If two shards use the
+   * same set, a read may go through the log unnecessarily. Allocated with the first request, so that idle connections
    * are cheap.
    */
   private counters: Uint32Array | null = null;
@@ -147,6 +149,21 @@ export class ClientQueue {
     return this.counters === null ? 0 : (this.counters[counterOf(shard) + 1] as number);
   }
 
+  /** The number of reads that a follower on this node has, or will get (routing/local-reads.ts). */
+  localOf(shard: GroupId): number {
+    return this.counters === null ? 0 : (this.counters[counterOf(shard) + 2] as number);
+  }
+
+  /** The number of requests other than local reads. */
+  routedOf(shard: GroupId): number {
+    return this.readsOf(shard) + this.orderedOf(shard) - this.localOf(shard);
+  }
+
+  /** Counts a pending read as local, or with -1 no longer. */
+  countLocal(shard: GroupId, change: 1 | -1): void {
+    (this.counters as Uint32Array)[counterOf(shard) + 2] = this.localOf(shard) + change;
+  }
+
   /** Returns the flags for the next command on the shard, adding any ordering that the pending ones require. */
   withOrder(flags: number, shard: GroupId): number {
     const isWrite = hasFlag(flags, CommandFlag.write);
@@ -157,7 +174,7 @@ export class ClientQueue {
   }
 
   add(shard: GroupId, isOrdered: boolean): void {
-    this.counters ??= new Uint32Array(2 * BUCKETS);
+    this.counters ??= new Uint32Array(3 * BUCKETS);
     const at = counterOf(shard) + (isOrdered ? 1 : 0);
     this.counters[at] = (this.counters[at] as number) + 1;
     if (isOrdered) this.ordered++;
@@ -267,7 +284,7 @@ export class ClientQueue {
 }
 
 function counterOf(shard: GroupId): number {
-  return 2 * (shard & (BUCKETS - 1));
+  return 3 * (shard & (BUCKETS - 1));
 }
 
 /** A request in `ClientQueue.held`. It also has an entry in the table of pending commands, unless it has finished. */

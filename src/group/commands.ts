@@ -88,11 +88,14 @@ export function isInLog(flags: number): boolean {
 
 /** Where a read gets its read index. This depends on the read's consistency level (see reads.ts). */
 export const ReadIndexSource = {
-  /** This replica is the leader, and confirms its leadership with a quorum. */
+  /** This replica is the leader. It has a lease, or confirms its leadership with a quorum. */
   quorum: 0,
-  /** This replica is the leader, and its lease guarantees that there is no other leader. */
-  lease: 1,
-  /** This replica requests the index from the leader. */
+  /**
+   * This replica is a follower. It has a lease, or requests the index from the leader. A read waits only for the entries
+   * that may change its result, and is rejected if they are late, so that its client can forward it.
+   */
+  follower: 1,
+  /** This replica requests the index from the leader and applies it, for a read that has no client's queue. */
   leader: 2,
   /** Like `leader`, but for a bounded-staleness read. If the request fails, the read is rejected with `TOO_STALE`. */
   leaderForStale: 3,

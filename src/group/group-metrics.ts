@@ -5,11 +5,11 @@ import { ReadIndexSource } from './commands.js';
 
 /**
  * The metric label for each source of a read index. A stale read that had to query the leader is as fresh as a
- * `follower` read, so it gets that label.
+ * linearizable read at a follower, so it gets that label.
  */
 const KINDS: Readonly<Record<ReadIndexSource, string>> = {
   [ReadIndexSource.quorum]: 'quorum',
-  [ReadIndexSource.lease]: 'lease',
+  [ReadIndexSource.follower]: 'follower',
   [ReadIndexSource.leader]: 'follower',
   [ReadIndexSource.leaderForStale]: 'follower',
   [ReadIndexSource.learned]: 'stale',
@@ -24,11 +24,9 @@ export interface GroupMetrics {
   readonly overloaded: (reason: 'log' | 'reads') => Counter;
   readonly proposeLatency: Histogram;
   readonly readIndex: Counter;
-  readonly witnessedReads: Counter;
   readonly readsInLog: Counter;
   readonly reads: (source: ReadIndexSource) => Counter;
-  /** Read batches whose lease expired before they were answered. */
-  readonly leasesLost: Counter;
+  readonly leaseReads: Counter;
   readonly readIndexLatency: Histogram;
   readonly elections: (reason: string) => Counter;
   readonly leaderChanges: Counter;
@@ -48,17 +46,15 @@ export interface GroupMetrics {
 
 export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
   const reads: Partial<Record<ReadIndexSource, Counter>> = {};
+  const readsOfKind = (kind: string): Counter =>
+    registry.counter(
+      'raft_reads_total',
+      'Reads by the source of their read index: quorum, lease, follower (fetched from the leader) or stale (cached)',
+      { kind },
+    );
   return {
-    reads: (source) =>
-      (reads[source] ??= registry.counter(
-        'raft_reads_total',
-        'Reads by the source of their read index: quorum, lease, follower (fetched from the leader) or stale (cached)',
-        { kind: KINDS[source] },
-      )),
-    leasesLost: registry.counter(
-      'raft_leases_lost_total',
-      'Read batches that fell back to a quorum read because the lease expired before the reply was sent',
-    ),
+    reads: (source) => (reads[source] ??= readsOfKind(KINDS[source])),
+    leaseReads: readsOfKind('lease'),
     proposals: registry.counter('raft_proposals_total', 'Entries proposed by this node as leader'),
     proposalsFailed: (reason) =>
       registry.counter(
@@ -72,10 +68,6 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
       'Time from proposing an entry to applying it on the leader',
     ),
     readIndex: registry.counter('raft_read_index_total', 'Reads confirmed by a ReadIndex round'),
-    witnessedReads: registry.counter(
-      'raft_witnessed_reads_total',
-      'Forwarded reads that skipped the ReadIndex round because the forwarding follower confirmed the leader',
-    ),
     readsInLog: registry.counter(
       'raft_reads_in_log_total',
       'Reads that went through the log to stay ordered after writes on the same connection',

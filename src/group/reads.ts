@@ -1,6 +1,6 @@
 /**
- * A replica's read path (docs/decisions/0007-reads.md). `ReadQueue` batches reads, `ReadIndex` obtains a read index for
- * each batch, and `ReadExecutor` runs a batch once its index has been applied.
+ * A replica's read path (docs/decisions/0007-reads.md and 0187-local-reads.md). `ReadQueue` batches reads, `ReadIndex`
+ * obtains a read index for each batch, and `ReadExecutor` runs a batch once its index has been applied.
  */
 import {
   ANY_STALENESS_MS,
@@ -9,11 +9,11 @@ import {
   entryStampMs,
   InFlightMap,
   keepShape,
+  type Counter,
   type ErrorReason,
   type LogIndex,
   type MonoMs,
   type NodeId,
-  type Term,
   type WallMs,
 } from '../base/index.js';
 import { isLockedResult, releaseResult } from '../protocol/index.js';
@@ -26,12 +26,14 @@ import {
   isRejectionFor,
   consistencyOf,
   maxStalenessMsOf,
+  NO_QUEUE,
   ReadIndexSource,
   type CommandSink,
 } from './commands.js';
 import type { HostServices } from './host-services.js';
 import { MachineFailure } from './machine.js';
 import type { ReplicaContext } from './replica-context.js';
+import { UnappliedWrites } from './unapplied-writes.js';
 
 // ---- read queue -------------------------------------------------------------------------------------------------
 //
@@ -45,10 +47,14 @@ import type { ReplicaContext } from './replica-context.js';
 // A read may find an item that has expired by the clock, but not yet by log time (the timestamp of the last applied
 // entry). The leader then proposes a "time entry", which has no commands and only advances the log time, and the read
 // waits for that entry.
+//
+// A follower runs its clients' reads as soon as they have a read index. Those that an unapplied entry may change move to
+// a batch of their own, which waits for that index. Reads that the follower can't serve are *withdrawn*: they are
+// rejected in order, together with their clients' other reads, and the gateway sends them to the leader.
 
 const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.quorum,
-  ReadIndexSource.lease,
+  ReadIndexSource.follower,
   ReadIndexSource.leader,
   ReadIndexSource.leaderForStale,
   ReadIndexSource.learned,
@@ -83,7 +89,14 @@ export function lineOf(queueId: number, flags: number): number {
   return hasFlag(flags, CommandFlag.independent) ? -1 - queueId : queueId;
 }
 
-/** The connections and keys that a batch of time reads holds up. */
+function queueIdOf(line: number): number {
+  return line < 0 ? -1 - line : line;
+}
+
+/** Replaces the sink of a read that has been withdrawn. */
+const WITHDRAWN: CommandSink = { onResult: () => undefined, onRejected: () => undefined };
+
+/** The connections and keys that a batch of waiting reads holds up. */
 class HeldLines {
   /** Each line's keys, as locks (kv/lock-table.ts). Null stands for all keys. */
   private readonly bySink = new Map<CommandSink, Map<number, Set<number> | null>>();
@@ -112,22 +125,21 @@ export class ReadBatch {
   readonly sinks: CommandSink[] = [];
   readonly tokens: number[] = [];
   readonly lines: number[] = [];
-  /** The read index, once the batch is confirmed. */
+  /** Once the batch is confirmed, the index that must be applied before it runs. */
   index: LogIndex = 0;
+  /** For a follower's batch, the read index. It is above `index` until a read turns out to depend on those entries. */
+  readIndex: LogIndex = 0;
   requestedAtMs: MonoMs = -Infinity;
-  /** For lease reads, the term in which the leader holds the lease. */
-  term: Term = 0;
+  /** Whether one of the reads must not rely on a lease. */
+  needsQuorum = false;
   /**
    * For reads that reuse an index learned from the leader, the time as of which the state is known to be up to date.
    */
   asOfMs: MonoMs = -Infinity;
   /**
-   * Whether every read in the batch has a witness, which is a follower that forwarded the read while it still
-   * recognized this leader. A follower counts as a witness only if it and the leader together form a quorum. With a
-   * witness, the leader needs no round of messages to confirm that it still leads (`Raft.isConfirmedBy`).
+   * Set for reads that have to wait for an entry: a leader's "time reads" for a time entry, and a follower's for their
+   * read index. It says which later reads queue behind them.
    */
-  isWitnessed = false;
-  /** Set for "time reads", which are waiting for a time entry. It says which later reads queue behind them. */
   heldLines: HeldLines | null = null;
   /** For time reads, the log time that they are waiting for. */
   awaitedMs = 0;
@@ -143,7 +155,7 @@ export class ReadBatch {
 
   constructor(
     readonly id: number,
-    public source: ReadIndexSource = ReadIndexSource.quorum,
+    readonly source: ReadIndexSource = ReadIndexSource.quorum,
     expectedBytes = 0,
   ) {
     this.commands = new ByteWriter(
@@ -155,7 +167,7 @@ export class ReadBatch {
     return this.ends.length;
   }
 
-  get isTimeRead(): boolean {
+  get isWaiting(): boolean {
     return this.heldLines !== null;
   }
 
@@ -165,11 +177,6 @@ export class ReadBatch {
     this.ends.push(this.commands.length);
     this.sinks.push(sink);
     this.tokens.push(token);
-  }
-
-  /** Whether the batch has a pending read for this sink. A sink is the object that receives a read's result. */
-  hasSink(sink: CommandSink): boolean {
-    return this.sinks.indexOf(sink, this.replied) >= 0;
   }
 
   startOf(position: number): number {
@@ -237,11 +244,11 @@ export class ReadQueue {
     sink: CommandSink,
     token: number,
     source: ReadIndexSource = ReadIndexSource.quorum,
-    isWitnessed = false,
+    needsQuorum = false,
     line = 0,
   ): void {
     const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, 2 * this.lastBatchBytes));
-    batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
+    if (needsQuorum) batch.needsQuorum = true;
     batch.add(command, start, end, sink, token, line);
     this.openReadCount++;
   }
@@ -293,23 +300,70 @@ export class ReadQueue {
     this.confirmed.unshift(batch);
   }
 
-  /** Whether earlier reads for the same sinks are still waiting for a quorum. */
-  isAheadOfRequested(batch: ReadBatch): boolean {
-    if (this.requested.size === 0) return false;
-    for (const other of this.requested.values()) if (mustFollow(batch, other)) return true;
+  /**
+   * Removes and returns the oldest batch of this source that is waiting for its read index. Returns null if there is none,
+   * or if it needs a quorum.
+   */
+  takeRequestedForLease(source: ReadIndexSource): ReadBatch | null {
+    const batch = this.oldestRequested(source);
+    return batch === null || batch.needsQuorum ? null : this.takeRequested(batch.id);
+  }
+
+  oldestRequested(source: ReadIndexSource): ReadBatch | null {
+    if (this.requested.size === 0) return null;
+    for (const batch of this.requested.values()) if (batch.source === source) return batch;
+    return null;
+  }
+
+  /** Whether a batch that is waiting for an entry to be applied passes the test. */
+  hasWaiting(test: (batch: ReadBatch) => boolean): boolean {
+    for (const batch of this.confirmed) if (batch.isWaiting && test(batch)) return true;
     return false;
   }
 
-  /** Whether running the batch now would overtake earlier reads for the same sinks. */
-  wouldOvertake(batch: ReadBatch): boolean {
-    for (const other of this.confirmed) if (mustFollow(batch, other)) return true;
-    return this.isAheadOfRequested(batch);
+  /** The batches that have a read index, in the order in which they will run. */
+  get confirmedBatches(): readonly ReadBatch[] {
+    return this.confirmed;
   }
 
-  /** Whether a batch that is waiting for its time entry to be applied passes the test. */
-  hasTimeReads(test: (batch: ReadBatch) => boolean): boolean {
-    for (const batch of this.confirmed) if (batch.isTimeRead && test(batch)) return true;
-    return false;
+  /**
+   * Rejects a follower's reads whose queue ID passes the test, in the order in which they were submitted. `cancelPaused`
+   * is called if one of them has paused.
+   */
+  withdraw(test: (queueId: number) => boolean, leaderNode: NodeId, cancelPaused: () => void): void {
+    const open = this.open[ReadIndexSource.follower] ?? null;
+    // A waiting batch has the id of the batch that it was split from, and has that batch's earlier reads.
+    const batches = [...this.confirmed, ...this.requested.values(), ...(open === null ? [] : [open])]
+      .filter(({ source }) => source === ReadIndexSource.follower)
+      .sort((a, b) => a.id - b.id || Number(b.isWaiting) - Number(a.isWaiting));
+    // A sink may submit reads while it handles a rejection, so all batches are updated first.
+    const withdrawn = new ReadBatch(0);
+    for (const batch of batches) {
+      const { sinks, lines, tokens, ends, commands } = batch;
+      let hasOthers = false;
+      for (let i = batch.replied; i < batch.count; i++) {
+        const [sink, line] = [sinks[i] as CommandSink, lines[i] as number];
+        if (sink === WITHDRAWN) continue;
+        if (!test(queueIdOf(line))) {
+          hasOthers = true;
+          continue;
+        }
+        if (batch.isPaused && i === batch.replied) {
+          batch.isPaused = false;
+          cancelPaused();
+        }
+        withdrawn.add(commands.buffer, batch.startOf(i), ends[i] as number, sink, tokens[i] as number, line);
+        sinks[i] = WITHDRAWN;
+      }
+      if (!hasOthers) this.remove(batch);
+    }
+    withdrawn.reject('NOT_LEADER', leaderNode);
+  }
+
+  private remove(batch: ReadBatch): void {
+    if (batch === this.open[batch.source]) this.takeOpenFrom(batch.source);
+    else if (batch === this.requested.get(batch.id)) this.requested.delete(batch.id);
+    else this.confirmed.splice(this.confirmed.indexOf(batch), 1);
   }
 
   /** Whether a read has paused. */
@@ -374,7 +428,6 @@ export class ReadQueue {
   /** Rejects the reads in open batches that only a leader can serve. */
   rejectOpenForLeader(reason: ErrorReason, leaderNode: NodeId): void {
     this.takeOpenFrom(ReadIndexSource.quorum)?.reject(reason, leaderNode);
-    this.takeOpenFrom(ReadIndexSource.lease)?.reject(reason, leaderNode);
   }
 
   rejectConfirmed(reason: ErrorReason, leaderNode: NodeId): void {
@@ -384,14 +437,12 @@ export class ReadQueue {
   }
 }
 
-/** Whether `other` is an earlier quorum batch, confirmed or not, that shares a sink with `batch`. */
-function mustFollow(batch: ReadBatch, other: ReadBatch): boolean {
-  if (other.id >= batch.id || other.source !== ReadIndexSource.quorum || other.isTimeRead) return false;
-  return [...new Set(other.sinks)].some((sink) => batch.hasSink(sink));
-}
-
 function isAny(): boolean {
   return true;
+}
+
+export function isEqualTo(queueId: number): (other: number) => boolean {
+  return (other) => other === queueId;
 }
 
 function isBefore(a: ReadBatch, b: ReadBatch): boolean {
@@ -399,8 +450,10 @@ function isBefore(a: ReadBatch, b: ReadBatch): boolean {
   return a.index < b.index || (a.index === b.index && a.id < b.id);
 }
 
-/** How long a read waits for the entries up to its read index. This is well below the usual request timeout. */
+/** How long a stale read waits for the entries up to its read index. This is well below the usual request timeout. */
 export const APPLY_WAIT_MS_MAX = 1000;
+/** A linearizable read waits at a follower for two round trips to the leader, plus this much. */
+const FOLLOWER_WAIT_MS_MIN = 2;
 
 /**
  * Obtains a read index for each batch of reads. The replica must apply the log up to that index before it serves the
@@ -412,10 +465,10 @@ export const APPLY_WAIT_MS_MAX = 1000;
  * staleness needs no index, so it works without a leader.
  *
  * The entries up to a remote leader's index may not arrive in time, because the link is slow or a snapshot replaces
- * them. Reads that are waiting for those entries are rejected after `APPLY_WAIT_MS_MAX`.
+ * them. Reads that are waiting for those entries are rejected after `waitMsMax` or `APPLY_WAIT_MS_MAX`.
  *
- * The lease is checked again after the state has been read (`isLeaseValid`), because the process may have been paused
- * in between. A pause after that check is harmless, since the result was correct at the time of the check.
+ * A lease is checked once, after the reads have arrived. That gives a read index like any other, so it doesn't matter
+ * how long the process pauses before it runs the reads.
  */
 export class ReadIndex {
   private readonly learned = new FollowerReadIndex();
@@ -423,29 +476,36 @@ export class ReadIndex {
   /** The id (Raft read context) of the background request for a new index, or 0 if no such request is in flight. */
   private refreshId = 0;
   private refreshedAtMs: MonoMs = 0;
-  /** Whether the host is going to call `endWait`. */
+  /** Whether the host is going to call `endWait`, and `onLateCheck`. */
   private isWaiting = false;
+  private isCheckScheduled = false;
+  /** After reads were withdrawn because the replica was behind, it takes no more until it has applied this index. */
+  private resumeIndex: LogIndex = 0;
+  readonly unapplied: UnappliedWrites;
 
   constructor(
     private readonly replica: ReplicaContext,
     private readonly host: HostServices,
     private readonly reads: ReadQueue,
-    private readonly usesLeases: boolean,
-  ) {}
+  ) {
+    this.unapplied = new UnappliedWrites(replica);
+  }
+
+  /** Whether the replica has recently been too far behind its leader to serve reads. */
+  get isBehind(): boolean {
+    return this.replica.appliedIndex < this.resumeIndex;
+  }
+
+  /** How long a follower's linearizable read may take before it is withdrawn, unless it still lacks its read index. */
+  get waitMsMax(): number {
+    return 2 * this.replica.raft.roundTripMs + FOLLOWER_WAIT_MS_MIN;
+  }
 
   /** Chooses the read index source for a command's flags (see commands.ts). */
-  sourceOf(flags: number): ReadIndexSource {
-    switch (consistencyOf(flags)) {
-      case Consistency.quorum:
-        return ReadIndexSource.quorum;
-      case Consistency.linearizable:
-      case Consistency.lease:
-        return this.usesLeases ? ReadIndexSource.lease : ReadIndexSource.quorum;
-      case Consistency.follower:
-        return ReadIndexSource.leader;
-      case Consistency.stale:
-        return this.sourceOfStale(maxStalenessMsOf(flags));
-    }
+  sourceOf(flags: number, queueId: number): ReadIndexSource {
+    if (consistencyOf(flags) === Consistency.stale) return this.sourceOfStale(maxStalenessMsOf(flags));
+    if (this.replica.raft.role === 'leader') return ReadIndexSource.quorum;
+    return queueId === NO_QUEUE ? ReadIndexSource.leader : ReadIndexSource.follower;
   }
 
   private sourceOfStale(boundMs: number): ReadIndexSource {
@@ -469,7 +529,8 @@ export class ReadIndex {
     const { raft } = this.replica;
     const nowMs = this.host.clock.monoMs();
     batch.requestedAtMs = nowMs;
-    if (this.usesLeases) raft.noteTime(nowMs);
+    raft.noteTime(nowMs);
+    raft.allowLeases(this.host.usesLeases);
     if (batch.source === ReadIndexSource.applied) {
       batch.index = this.replica.appliedIndex;
       this.confirm(batch);
@@ -482,28 +543,43 @@ export class ReadIndex {
       batch.index = index;
       batch.asOfMs = asOfMs;
       this.confirm(batch);
-    } else if (batch.source === ReadIndexSource.lease && nowMs < raft.leaseUntilMs) {
-      batch.index = raft.commit;
-      batch.term = raft.term;
-      this.confirm(batch);
-    } else {
-      if (batch.source === ReadIndexSource.lease) batch.source = ReadIndexSource.quorum;
-      if (batch.isWitnessed && !this.reads.isAheadOfRequested(batch)) {
-        batch.index = raft.commit;
-        this.host.metrics.witnessedReads.inc(batch.count);
-        return this.confirm(batch);
-      }
+    } else if (!this.confirmByLease(batch)) {
       raft.setNearestNode(this.host.nearestNodeOf(this.replica.group));
       const mayWait = raft.role === 'leader' && this.reads.hasRequested;
       const result = raft.readIndex(batch.id, batch.source !== ReadIndexSource.quorum, mayWait);
       if (result.kind === 'accepted') {
         this.reads.addRequested(batch);
         if (mayWait) this.limitWait();
+      } else if (batch.source === ReadIndexSource.follower) {
+        this.reads.addRequested(batch);
+        this.withdrawAll();
       } else if (result.reason === 'overloaded') {
         this.host.metrics.overloaded('reads').inc(batch.count - batch.replied);
         batch.reject('OVERLOADED', this.nodeOf(result.leader));
       } else batch.reject(rejectionOf(batch), this.nodeOf(result.leader));
     }
+  }
+
+  /**
+   * If the replica holds a lease, confirms the batch and those that were requested before it, so that they keep their
+   * order. Returns false if the batch needs a quorum, or has to follow one that does.
+   */
+  private confirmByLease(batch: ReadBatch): boolean {
+    const { reads, host } = this;
+    const { source } = batch;
+    if (batch.needsQuorum || (source !== ReadIndexSource.quorum && source !== ReadIndexSource.follower))
+      return false;
+    const index = this.replica.raft.leaseIndex();
+    if (index === 0) return false;
+    for (
+      let next = reads.takeRequestedForLease(source);
+      next !== null;
+      next = reads.takeRequestedForLease(source)
+    )
+      this.confirmAt(next, index, host.metrics.leaseReads);
+    if (reads.oldestRequested(source) !== null) return false;
+    this.confirmAt(batch, index, host.metrics.leaseReads);
+    return true;
   }
 
   /**
@@ -534,30 +610,6 @@ export class ReadIndex {
     return replica.logClock.followerMs(this.host.clock.monoMs() - batch.asOfMs);
   }
 
-  /** Whether the lease that confirmed this batch is still valid. */
-  isLeaseValid(batch: ReadBatch, nowMs: MonoMs): boolean {
-    const { raft } = this.replica;
-    return batch.term === raft.term && nowMs < raft.leaseUntilMs;
-  }
-
-  /**
-   * Whether a confirmed batch must go through a quorum again to avoid overtaking earlier reads. This happens only with
-   * leases. When the lease expires, an earlier batch may have to request a new index while later batches already have
-   * theirs. Without this check, the later batches would run first.
-   */
-  isOutOfOrder(batch: ReadBatch): boolean {
-    if (!this.usesLeases || batch.isPaused || batch.isTimeRead || batch.stampMs !== 0) return false;
-    const isAtLeader = batch.source === ReadIndexSource.lease || batch.source === ReadIndexSource.quorum;
-    return isAtLeader && this.reads.wouldOvertake(batch);
-  }
-
-  /** Requests a quorum read index for the rest of a batch that has lost its lease or is out of order. */
-  requestFromQuorum(batch: ReadBatch): void {
-    batch.source = ReadIndexSource.quorum;
-    batch.isWitnessed = false;
-    this.request(batch);
-  }
-
   onOutcome(outcome: ReadOutcome): void {
     const { appliedIndex } = this.replica;
     if (outcome.context === this.refreshId) {
@@ -568,13 +620,14 @@ export class ReadIndex {
     const batch = this.reads.takeRequested(outcome.context);
     if (batch === null) return;
     if (outcome.kind === 'aborted') {
-      batch.reject(rejectionOf(batch), this.nodeOf(outcome.leader));
-      return;
+      if (batch.source !== ReadIndexSource.follower)
+        return batch.reject(rejectionOf(batch), this.nodeOf(outcome.leader));
+      this.reads.addRequested(batch);
+      return this.withdrawAll();
     }
-    batch.index = outcome.index;
-    this.learned.learn(outcome.index, batch.requestedAtMs, appliedIndex);
-    this.confirm(batch);
     const { metrics, clock } = this.host;
+    this.learned.learn(outcome.index, batch.requestedAtMs, appliedIndex);
+    this.confirmAt(batch, outcome.index, metrics.reads(batch.source));
     if (batch.source === ReadIndexSource.quorum) metrics.readIndex.inc(batch.count);
     metrics.readIndexLatency.observe((clock.monoMs() - batch.requestedAtMs) / 1000);
   }
@@ -590,9 +643,66 @@ export class ReadIndex {
     }
   }
 
-  private confirm(batch: ReadBatch): void {
+  /** Withdraws the follower's reads whose queue ID passes the test. See `ReadQueue.withdraw`. */
+  withdraw(test: (queueId: number) => boolean): void {
+    const { replica, reads } = this;
+    if (!reads.hasAny) return;
+    reads.withdraw(test, replica.leaderNode, this.cancelPaused);
+    replica.markDirty();
+  }
+
+  withdrawAll(): void {
+    this.withdraw(isAny);
+  }
+
+  /** The entries that the follower's reads are waiting for may never be committed now. */
+  onRoleChange(): void {
+    this.resumeIndex = 0;
+    this.withdrawAll();
+  }
+
+  private readonly cancelPaused = (): void => this.replica.machine.cancelRead?.();
+
+  /** Called after the reads that could run have run. Withdraws the follower's reads whose entries are late. */
+  withdrawLate(): void {
+    const { replica, host, unapplied } = this;
+    let late: Set<number> | null = null;
+    let nextDueMs = Infinity;
+    for (const batch of this.reads.confirmedBatches) {
+      const isBlocked = batch.index > replica.appliedIndex || replica.machine.isPaused === true;
+      if (batch.source !== ReadIndexSource.follower || !isBlocked) continue;
+      const leftMs = batch.requestedAtMs + this.waitMsMax - host.clock.monoMs();
+      if (leftMs > 0) {
+        nextDueMs = Math.min(nextDueMs, leftMs);
+        continue;
+      }
+      late ??= new Set();
+      for (let i = batch.replied; i < batch.count; i++)
+        if (batch.sinks[i] !== WITHDRAWN) late.add(queueIdOf(batch.lines[i] as number));
+      unapplied.examineUpTo(batch.readIndex);
+      if (unapplied.mayChangeAll) this.resumeIndex = Math.max(this.resumeIndex, batch.readIndex);
+    }
+    if (late !== null) this.withdraw(late.has.bind(late));
+    if (nextDueMs === Infinity || this.isCheckScheduled) return;
+    this.isCheckScheduled = true;
+    host.after(Math.ceil(nextDueMs), this.onLateCheck);
+  }
+
+  /** The check itself runs in a turn, after the messages that have arrived meanwhile. */
+  private readonly onLateCheck = (): void => {
+    this.isCheckScheduled = false;
+    if (this.reads.confirmedBatches.length > 0) this.replica.markDirty();
+  };
+
+  private confirmAt(batch: ReadBatch, index: LogIndex, counter: Counter): void {
+    batch.readIndex = index;
+    batch.index = batch.source === ReadIndexSource.follower ? this.replica.appliedIndex : index;
     this.reads.addConfirmed(batch);
-    this.host.metrics.reads(batch.source).inc(batch.count);
+    counter.inc(batch.count);
+  }
+
+  private confirm(batch: ReadBatch): void {
+    this.confirmAt(batch, batch.index, this.host.metrics.reads(batch.source));
   }
 
   private refresh(): void {
@@ -704,8 +814,8 @@ export interface TimeReadQueue {
  *
  * A long-running read pauses and continues in later turns. The state doesn't change in the meantime (entry-applier.ts).
  *
- * Invariants: a connection's reads are answered in order, so its later reads queue behind a time read and behind reads that
- * are waiting for a quorum. An independent read queues behind a time read only if they share a key. For lease reads, the clock is checked again after each read and before its reply is sent.
+ * Invariant: a connection's reads are answered in order, so its later reads queue behind one that waits for an entry. An
+ * independent read does so only if they share a key.
  */
 export class ReadExecutor {
   /** The buffer for each read's result, reused from one read to the next. */
@@ -743,38 +853,41 @@ export class ReadExecutor {
     const { replica, host, out, readIndex } = this;
     const batch = this.reads.takeRunnable(replica.appliedIndex);
     if (batch === null) return false;
-    const usesLease = batch.source === ReadIndexSource.lease && batch.stampMs === 0;
-    if (readIndex.isOutOfOrder(batch)) {
-      readIndex.requestFromQuorum(batch);
-      replica.markDirty();
-      return true;
-    }
     const leads = replica.raft.role === 'leader';
     let nowMs = readIndex.logTimeMsOf(batch);
     // Use the time that the reads waited for. With the current time, a multi-key read could be retried indefinitely
     // while its keys keep expiring.
-    if (leads && batch.isTimeRead) nowMs = batch.awaitedMs;
+    if (leads && batch.isWaiting) nowMs = batch.awaitedMs;
+    const isAtFollower = batch.source === ReadIndexSource.follower;
+    const isAhead = isAtFollower && batch.readIndex > replica.appliedIndex;
+    const { unapplied } = readIndex;
+    if (isAhead) {
+      unapplied.examineUpTo(batch.readIndex);
+      // An entry also changes the keys that its timestamp expires. A read of such a key now returns 'needs_time'.
+      nowMs = Math.max(nowMs, unapplied.stampMs);
+    }
     const { machine } = replica;
     host.stages?.onRunning();
     let isTimeOver = false;
-    let isLeaseLost = false;
-    let timeReads: ReadBatch | null = null;
-    const mayWait = !batch.isTimeRead && batch.stampMs === 0;
-    const hasEarlierTimeReads = mayWait && this.hasTimeReads(isAny);
+    let withdrawnQueueId = NO_QUEUE;
+    let waiting: ReadBatch | null = null;
+    const mayWait = !batch.isWaiting && batch.stampMs === 0;
+    const hasEarlierWaiting = mayWait && this.hasWaiting(isAny);
     let prefetchedTo = 0;
     let clockMs: MonoMs = -Infinity;
-    while (batch.replied < batch.count && !isTimeOver && !isLeaseLost) {
+    while (batch.replied < batch.count && !isTimeOver && withdrawnQueueId === NO_QUEUE) {
       const i = batch.replied++;
       const start = batch.startOf(i);
       const end = batch.ends[i] as number;
       const sink = batch.sinks[i] as CommandSink;
+      if (sink === WITHDRAWN) continue;
       const token = batch.tokens[i] as number;
       const wasPaused = batch.isPaused;
       const mustWait =
         !wasPaused &&
         mayWait &&
-        (hasEarlierTimeReads || timeReads !== null) &&
-        this.isHeldUp(batch, i, timeReads);
+        ((isAhead && unapplied.mayChange(batch.commands.buffer, start, end)) ||
+          ((hasEarlierWaiting || waiting !== null) && this.isHeldUp(batch, i, waiting)));
       let status: ReadStatus;
       try {
         if (i >= prefetchedTo && !wasPaused)
@@ -782,12 +895,12 @@ export class ReadExecutor {
         status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       } catch (error) {
         if (host.isExiting === true) throw error;
-        timeReads?.reject('UNAVAILABLE', 0);
+        waiting?.reject('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
       // One read can take milliseconds (a large value or a scan page), so check the clock after each read. After short
       // reads, check it less often, because reading the clock would add 10% to their cost.
-      const isTimed = usesLease || status !== 'done' || machine.wasReadShort !== true;
+      const isTimed = status !== 'done' || machine.wasReadShort !== true;
       if (isTimed || batch.replied % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
       // After a long-running read, stop so that entries can be applied.
       isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
@@ -798,36 +911,42 @@ export class ReadExecutor {
         sink.onRejected(token, 'OVERLOADED', 0, batch.commands.buffer, start, end);
       } else if (batch.isPaused) {
         batch.replied = i;
-      } else if (usesLease && !readIndex.isLeaseValid(batch, clockMs)) {
-        isLeaseLost = true;
-        batch.replied = i;
       } else if (status === 'done' && (leads || !isLockedResult(out.buffer, 0))) {
         if (!isRejectionFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
         else sink.onRejected(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
-      } else if (leads) {
-        timeReads ??= new ReadBatch(batch.id);
-        (timeReads.heldLines ??= new HeldLines()).add(sink, batch.lines[i] as number, this.keysOf(batch, i));
-        timeReads.awaitedMs = nowMs;
-        timeReads.requestedAtMs = clockMs;
-        timeReads.add(batch.commands.buffer, start, end, sink, token, batch.lines[i] as number);
+      } else if (isAtFollower ? status !== 'done' && (mustWait || isAhead) : leads) {
+        waiting ??= new ReadBatch(batch.id, isAtFollower ? batch.source : ReadIndexSource.quorum);
+        (waiting.heldLines ??= new HeldLines()).add(sink, batch.lines[i] as number, this.keysOf(batch, i));
+        waiting.awaitedMs = nowMs;
+        waiting.requestedAtMs = isAtFollower ? batch.requestedAtMs : clockMs;
+        waiting.add(batch.commands.buffer, start, end, sink, token, batch.lines[i] as number);
+      } else if (isAtFollower) {
+        withdrawnQueueId = queueIdOf(batch.lines[i] as number);
+        batch.replied = i;
       } else {
         sink.onRejected(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
       }
       if (!batch.isPaused) releaseResult(out);
     }
-    if (timeReads !== null) {
-      this.writes.addTimeReads(timeReads);
-      replica.markDirty();
-    }
-    if (isLeaseLost) {
-      host.metrics.leasesLost.inc();
-      readIndex.requestFromQuorum(batch);
-      replica.markDirty();
-      return true;
-    }
+    if (waiting !== null) this.addWaiting(waiting, batch.readIndex);
     if (batch.replied === batch.count) return true;
     this.reads.requeue(batch);
-    return false;
+    if (withdrawnQueueId === NO_QUEUE) return false;
+    readIndex.withdraw(isEqualTo(withdrawnQueueId));
+    return true;
+  }
+
+  private addWaiting(batch: ReadBatch, readIndex: LogIndex): void {
+    const { reads } = this;
+    if (batch.source !== ReadIndexSource.follower) {
+      this.writes.addTimeReads(batch);
+      return this.replica.markDirty();
+    }
+    // It must not run before the waiting reads that it follows.
+    batch.index = batch.readIndex = readIndex;
+    for (const other of reads.confirmedBatches)
+      if (other.isWaiting) batch.index = Math.max(batch.index, other.index);
+    reads.addConfirmed(batch);
   }
 
   /**
@@ -856,16 +975,16 @@ export class ReadExecutor {
     return status;
   }
 
-  private hasTimeReads(test: (batch: ReadBatch) => boolean): boolean {
-    return this.writes.hasTimeReads(test) || this.reads.hasTimeReads(test);
+  private hasWaiting(test: (batch: ReadBatch) => boolean): boolean {
+    return this.writes.hasTimeReads(test) || this.reads.hasWaiting(test);
   }
 
-  /** Whether the read at `position` has to follow a time read. `newest` has those of its own batch. */
+  /** Whether the read at `position` has to follow a waiting read. `newest` has those of its own batch. */
   private isHeldUp(batch: ReadBatch, position: number, newest: ReadBatch | null): boolean {
     const [sink, line] = [batch.sinks[position] as CommandSink, batch.lines[position] as number];
     const holdsUp = ({ heldLines }: ReadBatch): boolean =>
       heldLines?.holdsUp(sink, line, () => this.keysOf(batch, position)) === true;
-    return (newest !== null && holdsUp(newest)) || this.hasTimeReads(holdsUp);
+    return (newest !== null && holdsUp(newest)) || this.hasWaiting(holdsUp);
   }
 
   /** The keys on which a read keeps its order, or null for all keys. The result is valid until the next call. */

@@ -11,6 +11,7 @@
 import { maySetExpiry } from '../protocol/index.js';
 import {
   assert,
+  Consistency,
   isError,
   META_GROUP,
   Slab,
@@ -22,7 +23,6 @@ import {
   type NodeId,
   type ReadyNumber,
   type ReplicaId,
-  type Term,
   type WallMs,
 } from '../base/index.js';
 import type { Logger } from '../ports/index.js';
@@ -42,6 +42,7 @@ import { ApplyBatching } from './apply-batching.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
 import {
   CommandFlag,
+  consistencyOf,
   hasFlag,
   isInLog,
   NO_QUEUE,
@@ -55,7 +56,7 @@ import { LogClock } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
 import { MachineFailure, type Halt, type Machine } from './machine.js';
 import { ReplicaQuiescence } from './quiescence.js';
-import { lineOf, ReadExecutor, ReadIndex, ReadQueue } from './reads.js';
+import { isEqualTo, lineOf, ReadExecutor, ReadIndex, ReadQueue } from './reads.js';
 import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
 import { InMemoryCheckpoints } from './snapshots/in-memory-checkpoints.js';
@@ -152,7 +153,6 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly replicationLag = new ReplicationLag();
   private readonly host: ReplicaHost;
   private readonly logger: Logger;
-  private readonly usesLeases: boolean;
   readonly logClock: LogClock;
   private readonly reads = new ReadQueue();
   private readonly readIndex: ReadIndex;
@@ -204,14 +204,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.logger = logger;
     this.logClock = new LogClock(host, options.machine);
     // Clients don't read from the meta group.
-    this.usesLeases = host.usesLeases && options.group !== META_GROUP;
     this.lostCommitCheck = options.mayLoseCommitted === true ? new LostCommitCheck() : null;
     this.membership = new Membership(this, host, () => host.onConfiguration(this));
     const limits = options.checkpointLimits;
     const Checkpoints = limits.inMemoryLogBytes === undefined ? ReplicaCheckpoints : InMemoryCheckpoints;
     this.checkpoints = new Checkpoints(this, host, logger, limits);
     this.feed = new ChangeSubscriptions(this, host.metrics.feedResyncs, () => this.background?.pause());
-    this.readIndex = new ReadIndex(this, host, this.reads, this.usesLeases);
+    this.readIndex = new ReadIndex(this, host, this.reads);
     this.admission = new WriteAdmission(this, host);
     this.writes = new WriteQueue(this, host, this.proposals, this.reads, this.admission);
     this.applier = new EntryApplier(
@@ -229,7 +228,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     );
     this.locks = new LockQueue(this, host, (command, sink, token, flags, queueId) => {
       if (isInLog(flags)) this.addWrite(command, 0, command.length, sink, token, flags, queueId);
-      else this.addRead(command, 0, command.length, sink, token, flags, false, queueId);
+      else this.addRead(command, 0, command.length, sink, token, flags, queueId);
     });
     this.applyBatching = new ApplyBatching(this.raft);
     this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
@@ -296,12 +295,15 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.suspect === null && !this.isInstalling && !this.rejectsClients;
   }
 
-  /**
-   * The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. In a read round, a
-   * quorum confirms that the leader is still the leader.
-   */
-  get witnessTerm(): Term {
-    return this.stopped ? 0 : this.raft.witnessTerm;
+  /** Whether the replica is a follower that can probably serve a linearizable read sooner than its leader. */
+  get servesFollowerReads(): boolean {
+    const { raft } = this;
+    return raft.role === 'follower' && raft.leader !== 0 && this.servesAnyReads && !this.readIndex.isBehind;
+  }
+
+  /** How long a follower's linearizable read waits for entries before it is rejected. */
+  get readWaitMsMax(): number {
+    return this.readIndex.waitMsMax;
   }
 
   /** Whether the replica is the leader and has rejected a write in the last minute because memory is full. */
@@ -466,9 +468,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Submits a read that bypasses the log. Only the consistency level in `flags` (commands.ts) is used. `isWitnessed`
-   * means that the follower that forwarded the read has already confirmed this replica's leadership
-   * (`Raft.isConfirmedBy`).
+   * Submits a read that bypasses the log. For `flags`, see commands.ts. A follower may reject a linearizable read that has
+   * a `queueId` with `NOT_LEADER`, and then rejects the queue's other reads too, in order.
    */
   submitRead(
     command: Uint8Array,
@@ -477,7 +478,6 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags = 0,
-    isWitnessed = false,
     queueId = NO_QUEUE,
   ): void {
     const { locks } = this;
@@ -486,7 +486,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       locks.take(command, start, end, sink, token, flags, queueId)
     )
       return;
-    this.addRead(command, start, end, sink, token, flags, isWitnessed, queueId);
+    this.addRead(command, start, end, sink, token, flags, queueId);
   }
 
   private addRead(
@@ -496,12 +496,17 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags: number,
-    isWitnessed: boolean,
     queueId: number,
   ): void {
-    const source = this.readIndex.sourceOf(flags);
-    this.reads.add(command, start, end, sink, token, source, isWitnessed, lineOf(queueId, flags));
+    const source = this.readIndex.sourceOf(flags, queueId);
+    const needsQuorum = consistencyOf(flags) === Consistency.quorum;
+    this.reads.add(command, start, end, sink, token, source, needsQuorum, lineOf(queueId, flags));
     this.markDirty();
+  }
+
+  /** Rejects the linearizable reads with this queue ID that this follower hasn't answered, before it returns. */
+  withdrawReads(queueId: number): void {
+    this.readIndex.withdraw(isEqualTo(queueId));
   }
 
   /** While writes are paused, they are queued instead of proposed. This includes the leader's internal writes. */
@@ -532,10 +537,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     }
     // The leader treats this like a lost message, and sends the entries again after a heartbeat.
     if (message.type === 'append' && this.checkpoints.refusesEntries) return 'taken';
-    if (this.usesLeases) this.raft.noteTime(this.host.clock.monoMs());
+    this.raft.noteTime(this.host.clock.monoMs());
     const verdict = this.raft.step(message);
     this.applyBatching.onMessage(message);
-    if (message.type === 'append_response') this.markDirtyIfDue();
+    if (message.type === 'append_response' || message.type === 'append_receipt') this.markDirtyIfDue();
     else this.markDirty();
     if (message.type === 'heartbeat' && this.lostTailCheck.onHeartbeat(message, verdict, this.raft.lastIndex))
       this.markSuspect('the log is missing entries that this replica acknowledged to its leader');
@@ -550,7 +555,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   tick(decide: boolean): boolean {
     if (this.stopped || this.raft.quiesced) return false;
     const nowMs = this.host.clock.monoMs();
-    if (this.usesLeases) this.raft.noteTime(nowMs);
+    this.raft.noteTime(nowMs);
+    this.raft.allowLeases(this.host.usesLeases);
     this.raft.tick(decide);
     if (this.raft.role === 'leader') {
       this.replicationLag.note(this.raft.lastIndex, nowMs);
@@ -592,6 +598,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Requests a read index for the reads that were submitted since the last turn. */
   requestReadIndexes(): void {
     if (!this.hasOpenReads) return;
+    if (this.rejectsClients || this.isInstalling) this.readIndex.withdrawAll();
     if (this.rejectsClients) this.reads.rejectUnconfirmed('UNAVAILABLE', 0);
     else if (this.isInstalling) this.reads.rejectUnconfirmed('NOT_LEADER', this.leaderNode);
     else this.readIndex.requestAll();
@@ -626,6 +633,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     try {
       const knewLogTime = this.knowsLogTime;
       const hasMore = this.applier.run(untilMonoMs);
+      this.readIndex.withdrawLate();
       if (!knewLogTime && this.hasClientWork) this.markDirty();
       this.background?.poll();
       this.locks.poll();
@@ -699,6 +707,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       host.observer?.onAppend(host.nodeId, this.group, this.id, ready.entries);
       host.store.append(this.group, ready.entries);
     }
+    if (ready.promiseMs !== null) host.store.savePromise(this.group, ready.promiseMs);
     if (ready.hardState !== null) this.unsavedHardState = ready.hardState;
     if (ready.mustPersist && this.unsavedHardState !== null) {
       host.store.saveHardState(this.group, this.unsavedHardState);
@@ -745,6 +754,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     else if (change.role === 'candidate') host.metrics.elections('campaign').inc();
     if (this.wasLeader && !leads) this.endLeadership();
     this.wasLeader = leads;
+    this.readIndex.onRoleChange();
     if (change.leader !== 0 && change.leader !== this.knownLeader) {
       host.metrics.leaderChanges.inc();
       this.knownLeader = change.leader;
@@ -817,6 +827,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     assert(snapshot !== null, 'snapshot expected');
     this.isInstalling = true;
     // No reads can be served, because the old state is discarded now and the new state is loaded incrementally.
+    this.readIndex.withdrawAll();
     this.reads.rejectUnconfirmed('NOT_LEADER', this.leaderNode);
     this.reads.rejectConfirmed('NOT_LEADER', this.leaderNode);
     this.machine.cancelRead?.();
@@ -873,6 +884,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Stops the replica when the node shuts down or the replica is removed. Every pending command gets a reply. */
   stop(): void {
     this.rejectUnproposed('UNAVAILABLE');
+    this.readIndex.withdrawAll();
     this.reads.rejectUnconfirmed('UNAVAILABLE', 0);
     this.reads.rejectConfirmed('UNAVAILABLE', 0);
     this.proposals.replyToAll('the node is shutting down');

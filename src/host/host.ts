@@ -388,6 +388,7 @@ export class Host implements ReplicaHost {
       for (const home of replica.configuration.homes) {
         if (home.node === node) replica.raft.onUnreachable(home.replica);
       }
+      if (replica.hasReady) this.markDirty(replica);
     }
   }
 

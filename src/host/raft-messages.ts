@@ -71,8 +71,8 @@ export class MessageInbox implements RaftFrameVisitor {
   private readonly heldGroups = new Set<GroupId>();
   /** The size of the next log write, including the appends delivered in this turn. */
   private writeBytes = 0;
-  /** Whether `messages` contains anything other than appends. */
-  private hasOtherThanAppends = false;
+  /** Whether `messages` contains anything other than appends, or an append whose commit may wait for a receipt. */
+  private hasUrgent = false;
   /** The sender and the header of the frame that is being read. */
   private from: NodeId = 0;
   private header: RaftFrameHeader | null = null;
@@ -84,11 +84,7 @@ export class MessageInbox implements RaftFrameVisitor {
    * for that write anyway, and its completion starts a turn.
    */
   get needsTurn(): boolean {
-    return (
-      this.hasOtherThanAppends ||
-      this.mayDeliverHeld ||
-      (this.messages.length > 0 && !this.deps.store.writing)
-    );
+    return this.hasUrgent || this.mayDeliverHeld || (this.messages.length > 0 && !this.deps.store.writing);
   }
 
   private get mayDeliverHeld(): boolean {
@@ -120,7 +116,8 @@ export class MessageInbox implements RaftFrameVisitor {
     const { trace } = this.deps;
     if (trace.isOn)
       trace.write('message received', { from: this.from, group, message: summarizeMessage(message) });
-    if (message.type !== 'append') this.hasOtherThanAppends = true;
+    if (message.type !== 'append' || this.deps.replicas.get(group)?.raft.hasReaders === true)
+      this.hasUrgent = true;
     if (!this.messages.push({ from: this.from, header, group, message }))
       this.deps.droppedMessages.count('inbox_full');
   }
@@ -128,7 +125,7 @@ export class MessageInbox implements RaftFrameVisitor {
   /** Delivers the queued messages to their replicas. Messages that arrive during delivery wait for the next turn. */
   deliver(): void {
     const arrived = this.messages.length;
-    this.hasOtherThanAppends = false;
+    this.hasUrgent = false;
     this.writeBytes = this.deps.store.openBytes;
     if (this.mayDeliverHeld) {
       this.heldGroups.clear();

@@ -167,3 +167,4 @@ export { linkOfDeclaredKeys, withKnownUser } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt, isLikeScript } from './transactions/transaction.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
+export { visitChangedKeys } from './requests/changed-keys.js';

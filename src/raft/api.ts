@@ -32,17 +32,10 @@ export interface Raft {
   readonly leaderReady: boolean;
   /** True while the leader rejects proposals because a leadership transfer is nearly complete. See `transferLeader`. */
   readonly isTransferring: boolean;
-  /**
-   * When the leader lease expires, on the host's monotonic clock; 0 if there is no lease. Until then no other replica
-   * can become leader, so a read at the current commit index needs no read round. A read round is an exchange in which
-   * a quorum confirms that this replica is still the leader.
-   */
-  readonly leaseUntilMs: MonoMs;
-  /**
-   * The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't acknowledge one. A
-   * follower sends this term with the reads that it forwards to the leader. See `isConfirmedBy`.
-   */
-  readonly witnessTerm: Term;
+  /** Whether leases are allowed, and this replica has recently had reads. A follower then sends receipts for appends. */
+  readonly hasReaders: boolean;
+  /** How long the leader took to respond to this replica's last request for a read index or a lease. */
+  readonly roundTripMs: number;
   /** Returns null unless the entry is among the recent ones that are kept in memory. */
   recentEntry(index: LogIndex): Entry | null;
   /** Ticks since this replica last received a message from a leader or granted a vote. */
@@ -89,12 +82,14 @@ export interface Raft {
    */
   setNearestNode(node: NodeId): void;
   /**
-   * Whether a read that the follower `witness` forwarded may use the current commit index without a read round. `term`
-   * is the follower's `witnessTerm`, taken after the read arrived at the follower's node. Returns true if `leaderReady`
-   * is true, `term` is this leader's term, and the leader and the follower together form a quorum.
+   * If this replica holds a lease, returns a read index for the reads that arrived before the last `noteTime`. Otherwise
+   * returns 0, and the replica tries to get a lease. A follower's index is the end of its log, so it may include entries
+   * that will never be committed.
    */
-  isConfirmedBy(witness: ReplicaId, term: Term): boolean;
-  /** Sets the host's monotonic time, which only leases use. Call this before any other input. */
+  leaseIndex(): LogIndex;
+  /** Sets whether this replica uses leases, which it initially doesn't. The replicas of a group needn't agree. */
+  allowLeases(isAllowed: boolean): void;
+  /** Sets the host's monotonic time. Call this before `step`, `tick`, `readIndex` and `leaseIndex`. */
   noteTime(nowMs: MonoMs): void;
   /** Changes the option `tailBytesMax`, which limits the bytes of recent entries that are kept in memory. */
   limitTail(bytesMax: number): void;
@@ -142,7 +137,7 @@ export interface Raft {
   onCompacted(index: LogIndex): void;
   /** Reports that a snapshot stream has finished. `ok` means that the receiver has the whole file. */
   onSnapshotSent(to: ReplicaId, index: LogIndex, ok: boolean): void;
-  /** Reports that the connection to a replica was lost. The leader goes back to probing that replica. */
+  /** Reports that the connection to a replica was lost. The leader probes it again, and a follower aborts its reads. */
   onUnreachable(to: ReplicaId): void;
   /** Returns the term of a log entry or of the truncation point, or 0 if the term is unknown. */
   termAt(index: LogIndex): Term;

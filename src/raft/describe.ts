@@ -69,10 +69,20 @@ function describeBody(message: Message, textOf: typeof describeEntries): string 
     case 'vote_response':
       return `${message.pre ? ' pre' : ''} ${message.granted ? 'granted' : 'rejected'}`;
     case 'read_round':
-      return ` round=${message.round}`;
     case 'read_round_response':
-      return ` round=${message.round}${message.promised ? ' promised' : ''}`;
+      return ` round=${message.round}${message.promiseMs > 0 ? ` promise=${message.promiseMs}ms` : ''}`;
+    case 'append_receipt':
+    case 'commit':
+      return ` index=${message.index}`;
+    case 'lease_grant': {
+      const { context, grant, durationMs, index } = message;
+      return ` context=${context} ${durationMs > 0 ? `grant=${grant} for=${durationMs}ms index=${index}` : 'refused'}`;
+    }
+    case 'lease_revoke':
+    case 'lease_return':
+      return ` grant=${message.grant}`;
     case 'read_request':
+    case 'lease_request':
       return ` context=${message.context}`;
     case 'read_reply':
       return ` context=${message.context} ${message.ok ? `index=${message.index}` : 'rejected'}`;

@@ -12,6 +12,7 @@ import {
   isSticky,
   learnCommit,
 } from './election.js';
+import { handleLeaseGrant, handleLeaseRequest, handleLeaseRevoke } from './leases.js';
 import { wakeOnMessage } from './quiescence.js';
 import {
   handleReadReply,
@@ -21,9 +22,12 @@ import {
 } from './read-index.js';
 import {
   handleAppend,
+  handleAppendReceipt,
   handleAppendResponse,
+  handleCommit,
   handleHeartbeat,
   handleHeartbeatResponse,
+  handleLeaseReturn,
   handleSnapshot,
   handleSuspect,
 } from './replication.js';
@@ -36,40 +40,47 @@ function ignore(): void {
   // The message is stale or doesn't apply to this role.
 }
 
-/** Handlers for messages from a leader. A candidate becomes a follower before it processes such a message. */
-const FROM_LEADER: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_reply' | 'snapshot'> = {
+/** Handlers for messages from a leader. A candidate becomes a follower before it takes anything from such a message. */
+const FROM_LEADER = {
   append: handleAppend,
+  commit: handleCommit,
   heartbeat: handleHeartbeat,
   read_round: handleReadRound,
   read_reply: handleReadReply,
+  lease_grant: handleLeaseGrant,
+  lease_revoke: handleLeaseRevoke,
   snapshot: handleSnapshot,
-};
+} satisfies Partial<Handlers>;
 
-const CAMPAIGNING: Handlers = {
-  ...FROM_LEADER,
-  vote: handleVote,
-  vote_response: handleVoteResponse,
+/** Only a leader handles these messages. */
+const FOR_LEADER = {
   append_response: ignore,
+  append_receipt: ignore,
   heartbeat_response: ignore,
   read_round_response: ignore,
   read_request: ignore,
+  lease_request: ignore,
+  lease_return: ignore,
+  suspect: ignore,
+} satisfies Partial<Handlers>;
+
+const CAMPAIGNING: Handlers = {
+  ...FROM_LEADER,
+  ...FOR_LEADER,
+  vote: handleVote,
+  vote_response: handleVoteResponse,
   timeout_now: ignore,
   removed: handleRemoved,
-  suspect: ignore,
 };
 
 const TABLE: Readonly<Record<Role, Handlers>> = {
   follower: {
     ...FROM_LEADER,
+    ...FOR_LEADER,
     vote: handleVote,
     vote_response: ignore,
-    append_response: ignore,
-    heartbeat_response: ignore,
-    read_round_response: ignore,
-    read_request: ignore,
     timeout_now: handleTimeoutNow,
     removed: handleRemoved,
-    suspect: ignore,
   },
   precandidate: CAMPAIGNING,
   candidate: CAMPAIGNING,
@@ -83,6 +94,9 @@ const TABLE: Readonly<Record<Role, Handlers>> = {
     heartbeat_response: handleHeartbeatResponse,
     read_round_response: handleReadRoundResponse,
     read_request: handleReadRequest,
+    append_receipt: handleAppendReceipt,
+    lease_request: handleLeaseRequest,
+    lease_return: handleLeaseReturn,
     timeout_now: ignore,
     removed: handleRemoved,
     suspect: handleSuspect,
@@ -186,6 +200,12 @@ function rejectStaleTerm(state: RaftState, message: Message): void {
     case 'read_round_response':
     case 'read_request':
     case 'read_reply':
+    case 'append_receipt':
+    case 'commit':
+    case 'lease_request':
+    case 'lease_grant':
+    case 'lease_revoke':
+    case 'lease_return':
     case 'timeout_now':
     case 'removed':
     case 'suspect':
@@ -202,6 +222,9 @@ function isFromLeader(message: Message): boolean {
     case 'heartbeat':
     case 'read_round':
     case 'read_reply':
+    case 'commit':
+    case 'lease_grant':
+    case 'lease_revoke':
     case 'snapshot':
     case 'timeout_now':
       return true;
@@ -211,6 +234,9 @@ function isFromLeader(message: Message): boolean {
     case 'vote_response':
     case 'read_round_response':
     case 'read_request':
+    case 'append_receipt':
+    case 'lease_request':
+    case 'lease_return':
     case 'removed':
     case 'suspect':
       return false;
@@ -268,9 +294,18 @@ function findContradiction(state: RaftState, message: Message): string | null {
         return 'numbers out of range';
       if (message.reject)
         return message.hintIndex > message.index ? 'the hint is above the rejected index' : null;
-      return term === state.term && state.role === 'leader' && message.index > state.log.lastIndex
-        ? `index ${message.index} was acknowledged, but the log ends at ${state.log.lastIndex}`
-        : null;
+      return checkAcknowledged(state, term, message.index);
+    case 'append_receipt':
+      return isCount(message.index) ? checkAcknowledged(state, term, message.index) : 'numbers out of range';
+    case 'commit':
+      return isCount(message.index) ? null : 'numbers out of range';
+    case 'lease_grant':
+      return [message.context, message.grant, message.durationMs, message.index].every(isCount)
+        ? null
+        : 'numbers out of range';
+    case 'lease_revoke':
+    case 'lease_return':
+      return isCount(message.grant) ? null : 'numbers out of range';
     case 'heartbeat':
       if (!isCount(message.commit)) return 'numbers out of range';
       // The commit index in a heartbeat never exceeds what this replica has acknowledged. The check is skipped if this
@@ -284,8 +319,9 @@ function findContradiction(state: RaftState, message: Message): string | null {
         : 'the candidate has log entries from a later term than its own';
     case 'read_round':
     case 'read_round_response':
-      return isCount(message.round) ? null : 'numbers out of range';
+      return isCount(message.round) && isCount(message.promiseMs) ? null : 'numbers out of range';
     case 'read_request':
+    case 'lease_request':
       return isCount(message.context) ? null : 'numbers out of range';
     case 'read_reply':
       return isCount(message.context) && isCount(message.index) ? null : 'numbers out of range';
@@ -303,6 +339,16 @@ function findContradiction(state: RaftState, message: Message): string | null {
     case 'suspect':
       return null;
   }
+}
+
+function checkAcknowledged(
+  { term, role, log }: RaftState,
+  messageTerm: number,
+  index: number,
+): string | null {
+  return messageTerm === term && role === 'leader' && index > log.lastIndex
+    ? `index ${index} was acknowledged, but the log ends at ${log.lastIndex}`
+    : null;
 }
 
 /**

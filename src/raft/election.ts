@@ -1,6 +1,7 @@
 /** Leader election: role transitions, campaigns, voting and leadership transfer. */
 import { assert, EMPTY_BYTES, type ReplicaId, type Term } from '../base/index.js';
 import { isVoter, quorumVote } from './configuration.js';
+import { barLeaderLease, hasHolders, revokeLeases } from './leases.js';
 import { wake } from './quiescence.js';
 import { Progress, type MessageOf, type RaftState } from './state.js';
 import { EntryKind, type FollowerStatus, type RaftStatus } from './types.js';
@@ -17,7 +18,7 @@ import { EntryKind, type FollowerStatus, type RaftStatus } from './types.js';
 export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId): void {
   assert(term >= state.term, `term cannot decrease from ${state.term} to ${term}`);
   const wasFollower = state.role === 'follower';
-  if (term > state.term || leader !== state.leader) state.requests.abort(leader, state.outbox);
+  if (term > state.term || leader !== state.leader) state.forgetLeader(leader);
   const isTransition = term > state.term || (!wasFollower && state.role !== 'precandidate');
   if (term > state.term) {
     assert(Number.isSafeInteger(term), `invalid term ${term}`);
@@ -54,7 +55,7 @@ export function loseLeader(state: RaftState, timeoutTicks: number): void {
 function becomePrecandidate(state: RaftState): void {
   assert(state.role !== 'leader', 'a leader cannot campaign');
   state.role = 'precandidate';
-  state.requests.abort(0, state.outbox);
+  state.forgetLeader(0);
   state.leader = 0;
   state.votes.clear();
   state.restartElectionTimer();
@@ -64,7 +65,7 @@ function becomeCandidate(state: RaftState): void {
   assert(state.role !== 'leader', 'a leader cannot campaign');
   assert(Number.isSafeInteger(state.term + 1), `term ${state.term} is the last one`);
   state.role = 'candidate';
-  state.requests.abort(0, state.outbox);
+  state.forgetLeader(0);
   state.leader = 0;
   state.term++;
   state.campaignOrdered = false;
@@ -115,7 +116,7 @@ function leaveLeadership(state: RaftState): void {
   state.heartbeatDue = false;
   state.endTransfer();
   state.reads.abort(state.leader, state.outbox);
-  state.lease?.void();
+  state.leases.leader.void();
 }
 
 // Campaigns and voting. See the Raft paper, sections 5.2 and 5.4.1, and the thesis, sections 4.2.3 (leader stickiness)
@@ -138,8 +139,8 @@ export function canCampaign(state: RaftState): boolean {
 export function startElection(state: RaftState, transfer: boolean): void {
   if (state.role === 'leader' || !canCampaign(state)) return;
   // A replica that has promised not to elect another leader must not campaign, because the leader's lease may depend on
-  // that promise. A transfer is exempt, because the transferring leader has already given up its lease.
-  if (!transfer && state.lease?.isPromised === true) return;
+  // that promise. A transfer is exempt, because the transferring leader has already ended all leases.
+  if (!transfer && state.leases.isPromised) return;
   // A sole voter needs no other votes, so it skips the pre-vote.
   if (state.options.preVote && !transfer && !state.isSoleVoter) startPrevote(state);
   else startVote(state, transfer);
@@ -200,7 +201,7 @@ export function recordVote(state: RaftState, id: ReplicaId, granted: boolean): v
 /** Leader stickiness: whether to ignore vote and pre-vote requests for a higher term because the leader is alive. */
 export function isSticky(state: RaftState): boolean {
   if (!state.options.checkQuorum) return false;
-  if (state.role === 'leader' || state.lease?.isPromised === true) return true;
+  if (state.role === 'leader' || state.leases.isPromised) return true;
   return state.leader !== 0 && state.electionElapsed < state.options.electionTicks;
 }
 
@@ -213,7 +214,7 @@ export function handleVote(state: RaftState, message: MessageOf<'vote'>): void {
     // A pre-vote is for a future term, in which this replica hasn't voted yet.
     (pre && message.term > state.term);
   // A lease promise applies to every term, not just the term of the leader that holds the lease.
-  const isBound = !message.transfer && state.lease?.isPromised === true;
+  const isBound = !message.transfer && state.leases.isPromised;
   const granted = isFree && !isBound && state.log.isUpToDate(message.lastIndex, message.lastTerm);
   // A granted pre-vote echoes the request's term, so that the candidate can distinguish it from a stale response. Every
   // other response carries the voter's term, so that a candidate with an older term can catch up.
@@ -272,6 +273,8 @@ export function maybeStartOrderedCampaign(state: RaftState): void {
 
 /** A transferee that is at most this many entries behind catches up in one or two messages. */
 const NEAR_ENTRIES = 16;
+/** How many election timeouts a transferee has to campaign, before `renewBarredTerm` competes with it. */
+const BARRED_TIMEOUTS = 3;
 
 /** Starts a transfer, replacing any transfer in progress. */
 export function startTransfer(state: RaftState, to: ReplicaId): boolean {
@@ -284,16 +287,20 @@ export function startTransfer(state: RaftState, to: ReplicaId): boolean {
   state.transferElapsed = 0;
   state.isTransferring = false;
   state.replicationDue = true;
+  revokeLeases(state);
   maybeOrderCampaign(state, target);
   return true;
 }
 
-/** Sends TimeoutNow once the transferee has all entries. It is resent after every response, in case it was lost. */
+/**
+ * Sends TimeoutNow once the transferee has all entries, and no follower holds a lease. It is resent after every
+ * response, in case it was lost.
+ */
 export function maybeOrderCampaign(state: RaftState, follower: Progress): void {
-  if (follower.id !== state.transferTarget) return;
+  if (follower.id !== state.transferTarget || hasHolders(state)) return;
   if (!state.isTransferring) state.isTransferring = isNear(state, follower);
   if (follower.match !== state.log.lastIndex) return;
-  state.lease?.bar(state.term);
+  barLeaderLease(state);
   const { id: from, term, configuration } = state;
   const configurationVersion = configuration.version;
   state.outbox.send({ type: 'timeout_now', from, to: follower.id, term, configurationVersion });
@@ -304,9 +311,22 @@ function isNear(state: RaftState, follower: Progress): boolean {
   return follower.state === 'replicate' && state.log.lastIndex - follower.match <= NEAR_ENTRIES;
 }
 
-/** Aborts a transfer after one election timeout. */
+/**
+ * After an abandoned transfer, only a new term makes leases possible again. So the leader runs the election that it
+ * had asked the transferee for. Returns whether it has stepped down to do so.
+ */
+export function renewBarredTerm(state: RaftState): boolean {
+  const { leader, isAllowed } = state.leases;
+  if (!isAllowed || leader.barredTerm !== state.term || state.transferTarget !== 0) return false;
+  if (state.ticks - leader.barredAtTick < BARRED_TIMEOUTS * state.options.electionTicks) return false;
+  becomeFollower(state, state.term, 0);
+  handleTimeoutNow(state);
+  return true;
+}
+
+/** Aborts a transfer after one election timeout, not counting the wait for leases. */
 export function tickTransfer(state: RaftState): void {
-  if (state.transferTarget === 0) return;
+  if (state.transferTarget === 0 || hasHolders(state)) return;
   state.transferElapsed++;
   if (state.transferElapsed >= state.options.electionTicks) state.endTransfer();
 }

@@ -60,6 +60,7 @@ function isIdle(state: RaftState): boolean {
     log.applied === lastIndex &&
     state.applyFetch === null &&
     state.reads.waiting === 0 &&
+    !state.leases.hasReaders &&
     state.transferTarget === 0 &&
     state.configuration.outgoing.length === 0 &&
     state.isVoter
@@ -92,7 +93,7 @@ function becomeQuiesced(state: RaftState): void {
   state.quiescence.offering = false;
   // Revoke the lease. A quiesced leader neither renews it nor keeps track of time, so it wouldn't notice the lease
   // expiring.
-  state.lease?.void();
+  state.leases.leader.void();
   // Cancel this tick's messages, because they would wake the followers that just agreed.
   state.heartbeatDue = false;
   state.replicationDue = false;
@@ -135,6 +136,7 @@ export function wake(state: RaftState, isLeaderLost: boolean): void {
     state.heartbeatElapsed = 0;
     state.heartbeatDue = true;
     state.replicationDue = true;
+    if (state.wantsPromises) state.reads.requestRetry(true);
     for (const follower of state.followers) {
       follower.agreed = false;
       follower.recentlyActive = false;
@@ -186,6 +188,12 @@ function isWakingFollower(state: RaftState, message: Message): boolean {
     case 'suspect':
     case 'read_request':
     case 'read_reply':
+    case 'append_receipt':
+    case 'commit':
+    case 'lease_request':
+    case 'lease_grant':
+    case 'lease_revoke':
+    case 'lease_return':
       return false;
   }
 }

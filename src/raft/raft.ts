@@ -9,6 +9,7 @@
  *   election.ts           roles, voting and leadership transfer
  *   replication.ts        appends, commits and snapshots
  *   read-index.ts         linearizable reads; their state is in read-state.ts
+ *   leases.ts             reads without messages; their state is in lease-state.ts
  *   quiescence.ts         idle groups
  */
 import {
@@ -31,10 +32,11 @@ import {
   startElection,
   startTransfer,
 } from './election.js';
+import { allowLeases, leaseIndex } from './leases.js';
 import { SPARE_TAIL_BYTES_MAX } from './log.js';
 import { applyConfiguration, maybeLeaveJoint, proposeChange, targetOf } from './reconfiguration.js';
 import { tryQuiesce, wake, type IsGone } from './quiescence.js';
-import { isConfirmedBy, isRoundDue, requestRead, startRound, witnessTerm } from './read-index.js';
+import { isRoundDue, requestRead, startRound } from './read-index.js';
 import {
   broadcastHeartbeat,
   checkFetched,
@@ -106,13 +108,16 @@ class RaftReplica implements Raft {
     return this.state.isTransferring;
   }
 
-  get leaseUntilMs(): MonoMs {
-    const { lease } = this.state;
-    return lease !== null && this.state.leaderReady ? lease.untilMs : 0;
+  get hasReaders(): boolean {
+    return this.state.leases.hasReaders;
+  }
+
+  get roundTripMs(): number {
+    return this.state.requests.roundTripMs;
   }
 
   noteTime(nowMs: MonoMs): void {
-    this.state.lease?.noteTime(nowMs);
+    this.state.leases.noteTime(nowMs);
   }
 
   recentEntry(index: LogIndex): Entry | null {
@@ -168,12 +173,12 @@ class RaftReplica implements Raft {
     this.state.reads.nearestNode = node;
   }
 
-  get witnessTerm(): Term {
-    return witnessTerm(this.state);
+  leaseIndex(): LogIndex {
+    return leaseIndex(this.state);
   }
 
-  isConfirmedBy(witness: ReplicaId, term: Term): boolean {
-    return isConfirmedBy(this.state, witness, term);
+  allowLeases(isAllowed: boolean): void {
+    allowLeases(this.state, isAllowed);
   }
 
   limitTail(bytesMax: number): void {
@@ -253,8 +258,10 @@ class RaftReplica implements Raft {
   }
 
   onUnreachable(to: ReplicaId): void {
-    const follower = this.state.follower(to);
+    const { state } = this;
+    const follower = state.follower(to);
     if (follower !== null) handleUnreachable(follower);
+    else if (to === state.leader) state.requests.abort(to, state.outbox);
   }
 
   termAt(index: LogIndex): Term {
@@ -282,6 +289,7 @@ function hasReady(state: RaftState): boolean {
     isVoteChanged(state) ||
     isRoleChanged(state) ||
     isRoundDue(state) ||
+    state.leases.promise.isRecordDue ||
     state.pendingSnapshot !== null
   );
 }
@@ -302,9 +310,10 @@ function takeReady(state: RaftState): Ready {
   const snapshot = state.pendingSnapshot;
   state.pendingSnapshot = null;
   const entries = state.log.takeEntriesToPersist();
-  const mustPersist = entries.length > 0 || snapshot !== null || isVoteChanged(state);
-  const hardState = takeHardState(state);
   const number = ++state.readyNumber;
+  const promiseMs = state.leases.promise.takeRecord(number);
+  const mustPersist = entries.length > 0 || snapshot !== null || promiseMs !== null || isVoteChanged(state);
+  const hardState = takeHardState(state);
   if (mustPersist) state.log.ledger.add(number, state.log.handed, state.term, state.vote);
 
   const { outbox } = state;
@@ -318,6 +327,7 @@ function takeReady(state: RaftState): Ready {
     number,
     mustPersist,
     hardState,
+    promiseMs,
     entries,
     snapshot,
     messages,
@@ -371,6 +381,7 @@ function takeRoleChange(state: RaftState): RoleChange | null {
 function handlePersisted(state: RaftState, number: ReadyNumber): void {
   if (number > state.readyNumber)
     assert(false, `Ready ${number} was never handed out (last ${state.readyNumber})`);
+  state.leases.promise.onPersisted(number);
   const record = state.log.ledger.takeUpTo(number);
   if (record === null) return;
   state.tracing?.persisted(number);

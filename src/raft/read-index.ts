@@ -1,10 +1,11 @@
 /**
  * ReadIndex (Raft thesis, section 6.4). A read waits until a quorum confirms that the leader was still the leader when
- * the read arrived. One such exchange is called a read round. A follower requests a read index from its leader, which
- * treats the request like any other read.
+ * the read arrived. One such exchange is called a read round. A follower requests a read index from its leader. If the two
+ * form a quorum, the request itself confirms the leader, and no round is needed (docs/decisions/0187-local-reads.md).
  */
-import type { LogIndex, ReplicaId, Term } from '../base/index.js';
+import type { LogIndex, ReplicaId } from '../base/index.js';
 import { homeOf, isQuorumOfTwo, isVoter, quorumNumber } from './configuration.js';
+import { askForPromises, makePromise, renewLease, takePromise } from './leases.js';
 import { wake } from './quiescence.js';
 import type { RemoteRead } from './read-state.js';
 import { noteLeaderMessage } from './election.js';
@@ -17,20 +18,6 @@ const ACCEPTED: ReadResult = { kind: 'accepted' };
  * this many rounds isn't chosen for that.
  */
 const PENDING_ROUNDS_MAX = 3;
-
-/** Returns the term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. */
-export function witnessTerm(state: RaftState): Term {
-  return state.role === 'follower' && !state.options.suspect && state.isVoter ? state.term : 0;
-}
-
-/**
- * Whether a forwarded read can skip the read round. `witness` is the follower on the node that forwarded the read, and
- * `term` is that follower's term after the read reached its node. No round is needed if `term` is the leader's term,
- * and the witness and the leader form a quorum. See `Raft.isConfirmedBy`.
- */
-export function isConfirmedBy(state: RaftState, witness: ReplicaId, term: Term): boolean {
-  return state.leaderReady && term === state.term && isQuorumOfTwo(state.configuration, state.id, witness);
-}
 
 export function requestRead(
   state: RaftState,
@@ -65,7 +52,7 @@ function askLeader(state: RaftState, context: number): ReadResult {
     to: leader,
     term,
     configurationVersion: configuration.version,
-    context: requests.add(context, state.ticks),
+    context: requests.add(context, state.ticks, state.leases.nowMs),
   });
   return ACCEPTED;
 }
@@ -74,8 +61,12 @@ export function handleReadRequest(state: RaftState, message: MessageOf<'read_req
   const { from, context } = message;
   const follower = state.follower(from);
   if (follower === null) return;
-  follower.recentlyActive = true;
-  if (state.reads.waiting < state.options.pendingReadsMax) state.reads.addRemote({ from, context });
+  state.noteReadsAt(follower);
+  // The follower is its reads' *witness*: it was in this term after they had arrived. A later leader needs a vote from
+  // one of these two replicas, so there was none at that time.
+  const isWitnessed = state.leaderReady && isQuorumOfTwo(state.configuration, state.id, from);
+  if (isWitnessed) replyToRemote(state, { from, context }, state.log.commit, true);
+  else if (state.reads.waiting < state.options.pendingReadsMax) state.reads.addRemote({ from, context });
   else replyToRemote(state, { from, context }, 0, false);
 }
 
@@ -95,13 +86,12 @@ function replyToRemote(state: RaftState, read: RemoteRead, index: LogIndex, ok: 
 
 export function handleReadReply(state: RaftState, message: MessageOf<'read_reply'>): void {
   noteLeaderMessage(state, message.from);
-  const context = state.requests.take(message.context);
-  if (context === null) return;
-  state.outbox.addRead(
-    message.ok
-      ? { kind: 'confirmed', context, index: message.index }
-      : { kind: 'aborted', context, leader: state.leader },
-  );
+  const { requests, outbox } = state;
+  if (!requests.has(message.context)) return;
+  if (!message.ok) return requests.abort(state.leader, outbox);
+  // Otherwise the reads would wait for the next append or heartbeat to bring the commit index.
+  if (state.log.matches(message.index, message.term)) state.log.commitTo(message.index);
+  requests.confirmUpTo(message.context, message.index, state.leases.nowMs, outbox);
 }
 
 /**
@@ -117,7 +107,7 @@ export function startRound(state: RaftState): void {
   for (const follower of state.followers) follower.agreed = false;
   const only = soleRecipient(state);
   const round = state.reads.open(state.log.commit);
-  state.lease?.open(round, state.term);
+  const promiseMs = askForPromises(state, round);
   for (const follower of state.followers) {
     if (only === 0 ? !isVoter(state.configuration, follower.id) : follower.id !== only) continue;
     state.outbox.send({
@@ -127,6 +117,7 @@ export function startRound(state: RaftState): void {
       term: state.term,
       configurationVersion: state.configuration.version,
       round,
+      promiseMs,
     });
   }
   // A sole voter is a quorum by itself, so its round is confirmed immediately.
@@ -145,11 +136,10 @@ function soleRecipient({ id, configuration, followers, reads }: RaftState): Repl
 }
 
 function confirmRounds(state: RaftState): void {
-  const { configuration, reads, lease } = state;
+  const { configuration, reads } = state;
   reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox);
   for (const { read, index } of reads.replies) replyToRemote(state, read, index, true);
   if (reads.replies.length > 0) reads.replies.length = 0;
-  lease?.confirm(quorumNumber(configuration, state.promisedOf));
 }
 
 /**
@@ -158,7 +148,6 @@ function confirmRounds(state: RaftState): void {
 export function handleReadRound(state: RaftState, message: MessageOf<'read_round'>): void {
   noteLeaderMessage(state, message.from);
   if (state.options.suspect || !state.isMember) return;
-  state.lease?.promise();
   state.outbox.send({
     type: 'read_round_response',
     from: state.id,
@@ -166,16 +155,17 @@ export function handleReadRound(state: RaftState, message: MessageOf<'read_round
     term: state.term,
     configurationVersion: state.configuration.version,
     round: message.round,
-    promised: state.lease !== null,
+    promiseMs: makePromise(state, message.promiseMs),
   });
+  if (message.promiseMs > 0) renewLease(state);
 }
 
 export function handleReadRoundResponse(state: RaftState, message: MessageOf<'read_round_response'>): void {
   const follower = state.follower(message.from);
   if (follower === null || message.round > state.reads.lastRound) return;
   follower.recentlyActive = true;
-  if (message.promised && message.round > follower.roundPromised) follower.roundPromised = message.round;
   if (message.round <= follower.roundConfirmed) return;
   follower.roundConfirmed = message.round;
+  takePromise(state, follower, message);
   confirmRounds(state);
 }

@@ -1,9 +1,9 @@
 /**
- * State for linearizable reads: the leader's read rounds, a follower's requests to the leader, and leases. The protocol
- * is in read-index.ts.
+ * State for linearizable reads: the leader's read rounds, and a follower's requests to the leader. The protocol is in
+ * read-index.ts.
  */
-import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId, type Term } from '../base/index.js';
-import type { LeaseOptions, RaftOptions, ReadOutcome } from './types.js';
+import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../base/index.js';
+import type { RaftOptions, ReadOutcome } from './types.js';
 
 interface ReadOutbox {
   addRead(outcome: ReadOutcome): void;
@@ -195,6 +195,7 @@ interface IndexRequest {
   /** The context that the caller passed to `readIndex`. */
   readonly context: number;
   readonly atTick: number;
+  readonly atMs: MonoMs;
 }
 
 /**
@@ -215,6 +216,8 @@ export class IndexRequests {
   /** The pending requests by id, oldest first. */
   private readonly open = new Map<number, IndexRequest>();
   private lastId = 0;
+  /** How long the leader took to respond to the last request for an index or a lease. */
+  roundTripMs = 0;
 
   constructor(private readonly options: Pick<RaftOptions, 'random' | 'electionTicks'>) {}
 
@@ -222,19 +225,35 @@ export class IndexRequests {
     return this.open.size;
   }
 
-  /** Adds a request and returns its id. */
-  add(context: number, atTick: number): number {
+  nextId(): number {
     if (this.lastId === 0) this.lastId = this.options.random(START_IDS) * IDS_PER_START;
-    this.open.set(++this.lastId, { context, atTick });
-    return this.lastId;
+    return ++this.lastId;
   }
 
-  /** Removes a request and returns the caller's context, or null if the id is unknown. */
-  take(id: number): number | null {
-    const request = this.open.get(id);
-    if (request === undefined) return null;
-    this.open.delete(id);
-    return request.context;
+  /** Adds a request and returns its id. */
+  add(context: number, atTick: number, atMs: MonoMs): number {
+    const id = this.nextId();
+    this.open.set(id, { context, atTick, atMs });
+    return id;
+  }
+
+  /**
+   * Confirms the request with this id, and all earlier ones. Their reads had arrived when it was sent, so its index
+   * is valid for them too. Reads thus keep their order even if a message is lost.
+   */
+  confirmUpTo(lastId: number, index: LogIndex, nowMs: MonoMs, outbox: ReadOutbox): void {
+    const last = this.open.get(lastId);
+    if (last === undefined) return;
+    this.roundTripMs = nowMs - last.atMs;
+    for (const [id, { context }] of this.open) {
+      if (id > lastId) return;
+      this.open.delete(id);
+      outbox.addRead({ kind: 'confirmed', context, index });
+    }
+  }
+
+  has(id: number): boolean {
+    return this.open.has(id);
   }
 
   abort(leader: ReplicaId, outbox: ReadOutbox): void {
@@ -250,95 +269,5 @@ export class IndexRequests {
       this.open.delete(id);
       outbox.addRead({ kind: 'aborted', context, leader: 0 });
     }
-  }
-}
-
-interface OpenedRound {
-  readonly number: number;
-  readonly atMs: MonoMs;
-}
-
-/** The maximum number of unconfirmed rounds to track. The oldest is dropped first. */
-const ROUNDS_KEPT_MAX = 64;
-
-/**
- * Leader leases, which let a leader serve reads without contacting a quorum (docs/decisions/0007-reads.md).
- *
- * A voter that acknowledges a read round promises not to elect another leader for `promiseMs`, measured from when it
- * handled the round. Once a quorum has promised, the leader holds a lease for `holdMs`, measured from when it opened
- * the round, which is before any voter handled it. `holdMs` is shorter than `promiseMs` by the maximum drift between
- * two monotonic clocks. Every election needs a vote from at least one member of that quorum, so no other replica can
- * become leader before the lease expires.
- *
- * This class implements both the voter's and the leader's side, since a replica can be either. The host sets the time
- * (`noteTime`) before each input. If that time is outdated when a round is opened, the lease expires early, which is
- * safe. A voter's time is set after the round's message has arrived, so its promise is never too short.
- *
- * A leader loses its lease when it steps down or the configuration changes. After sending `timeout_now`, it can't hold
- * a lease for the rest of the term, because the resulting election ignores promises and may start at any time.
- */
-export class Lease {
-  /** Leader only: reads may be served until this time. 0 means that there is no lease. */
-  untilMs: MonoMs = 0;
-  private nowMs: MonoMs;
-  private promisedUntilMs: MonoMs = 0;
-  /** The rounds that don't have promises from a quorum yet, oldest first. */
-  private opened: OpenedRound[] = [];
-  /** The term in which this leader sent `timeout_now`. It can't hold a lease in that term. */
-  private disabledTerm: Term = 0;
-
-  /** `hasRunBefore` means that the replica has run before (its term is above 0), so an earlier promise may still apply. */
-  constructor(
-    private readonly options: LeaseOptions,
-    hasRunBefore: boolean,
-  ) {
-    const { promiseMs, holdMs, startedAtMs } = options;
-    assert(
-      holdMs > 0 && holdMs < promiseMs,
-      `lease of ${holdMs} ms must be positive and shorter than the promise of ${promiseMs} ms`,
-    );
-    this.nowMs = startedAtMs;
-    if (hasRunBefore) this.promise();
-  }
-
-  noteTime(nowMs: MonoMs): void {
-    if (nowMs > this.nowMs) this.nowMs = nowMs;
-  }
-
-  /** Starts a promise. Called when this voter acknowledges a read round. */
-  promise(): void {
-    this.promisedUntilMs = this.nowMs + this.options.promiseMs;
-  }
-
-  get isPromised(): boolean {
-    return this.nowMs < this.promisedUntilMs;
-  }
-
-  /** Records the time at which the leader sends a round. */
-  open(number: number, term: Term): void {
-    if (term === this.disabledTerm) return;
-    if (this.opened.length >= ROUNDS_KEPT_MAX) this.opened.shift();
-    this.opened.push({ number, atMs: this.nowMs });
-  }
-
-  /** Extends the lease after a quorum has promised in response to round `number` or a later one. */
-  confirm(number: number): void {
-    let count = 0;
-    while (count < this.opened.length && (this.opened[count] as OpenedRound).number <= number) count++;
-    if (count === 0) return;
-    const newest = this.opened[count - 1] as OpenedRound;
-    this.opened.splice(0, count);
-    this.untilMs = newest.atMs + this.options.holdMs;
-  }
-
-  /** Revokes the lease. Responses to rounds that are already in flight won't renew it. */
-  void(): void {
-    this.untilMs = 0;
-    this.opened = [];
-  }
-
-  bar(term: Term): void {
-    this.disabledTerm = term;
-    this.void();
   }
 }

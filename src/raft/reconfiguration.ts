@@ -6,6 +6,7 @@
  */
 import { assert } from '../base/index.js';
 import { isJoint, isMember, leaveJoint, planChange } from './configuration.js';
+import { revokeLeases } from './leases.js';
 import { maybeCommit, sendHeartbeat } from './replication.js';
 import { Progress, type RaftState } from './state.js';
 import { wake } from './quiescence.js';
@@ -75,6 +76,7 @@ function appendConfiguration(state: RaftState, configuration: Configuration): Ch
   const data = state.options.configurations.encode(configuration);
   log.append({ index, term, kind: EntryKind.configuration, data });
   state.changeIndex = index;
+  revokeLeases(state);
   state.tracing?.changed(configuration);
   state.replicationDue = true;
   return { kind: 'appended', index, term };

@@ -6,6 +6,7 @@
 import { assert, NO_ITEMS, type LogIndex, type ReplicaId } from '../base/index.js';
 import { quorumNumber } from './configuration.js';
 import { noteLeaderMessage, maybeOrderCampaign } from './election.js';
+import { hasHolders, isHolder, limitToHolders } from './leases.js';
 import { areLarge, ENTRY_OVERHEAD_BYTES, totalBytes } from './log.js';
 import { replyToOffer, isOffer, wake } from './quiescence.js';
 import type { MessageOf, Progress, RaftState } from './state.js';
@@ -128,7 +129,18 @@ function sendWindow(state: RaftState, follower: Progress): void {
   }
   const hasNewCommit = isCommitUpdateDue(state, follower) && !follower.inflights.full;
   if (!sent && (follower.nudged || hasNewCommit)) sendAppend(state, follower, NO_ITEMS);
+  else if (!sent && isHolder(state, follower)) sendCommit(state, follower);
   follower.nudged = false;
+}
+
+/** A lease holder's reads wait for the entries that may change their keys, so it learns of each commit immediately. */
+function sendCommit(state: RaftState, follower: Progress): void {
+  const index = commitFor(state, follower.next - 1);
+  if (index <= follower.commitSent) return;
+  follower.commitSent = index;
+  const { id: from, term, configuration } = state;
+  const configurationVersion = configuration.version;
+  state.outbox.send({ type: 'commit', from, to: follower.id, term, configurationVersion, index });
 }
 
 function nextEntries(state: RaftState, follower: Progress): readonly Entry[] {
@@ -263,7 +275,21 @@ export function handleAppend(state: RaftState, message: MessageOf<'append'>): vo
   }
   const agreed = Math.max(lastIndex, log.commit);
   log.commitTo(Math.min(message.commit, agreed));
+  if (entries.length > 0 && state.leases.hasReaders) sendReceipt(state, message.from, agreed);
   acknowledgeAppend(state, message.from, agreed);
+}
+
+/** Lets the leader commit without waiting for this lease holder's disk. A receipt never counts toward a quorum. */
+function sendReceipt(state: RaftState, to: ReplicaId, index: LogIndex): void {
+  const { id: from, term, configuration } = state;
+  const configurationVersion = configuration.version;
+  state.outbox.send({ type: 'append_receipt', from, to, term, configurationVersion, index });
+}
+
+export function handleCommit(state: RaftState, message: MessageOf<'commit'>): void {
+  noteLeaderMessage(state, message.from);
+  const { log } = state;
+  if (!state.options.suspect && log.matches(message.index, message.term)) log.commitTo(message.index);
 }
 
 /** Appends the entries from `entries[start]` onward, first truncating any conflicting suffix. */
@@ -360,6 +386,26 @@ export function handleAppendResponse(state: RaftState, message: MessageOf<'appen
   maybeOrderCampaign(state, follower);
 }
 
+export function handleAppendReceipt(state: RaftState, message: MessageOf<'append_receipt'>): void {
+  const follower = state.follower(message.from);
+  if (follower === null || message.index <= follower.lease.received) return;
+  follower.lease.received = message.index;
+  maybeCommit(state);
+}
+
+export function handleLeaseReturn(state: RaftState, message: MessageOf<'lease_return'>): void {
+  const follower = state.follower(message.from);
+  if (follower !== null && message.grant === follower.lease.lastGrant) endLease(state, follower);
+}
+
+/** Continues with what was waiting for a lease that has been returned or has run out. */
+export function endLease(state: RaftState, follower: Progress): void {
+  follower.lease.grantedUntilMs = -Infinity;
+  maybeCommit(state);
+  const target = state.follower(state.transferTarget);
+  if (target !== null) maybeOrderCampaign(state, target);
+}
+
 /** Handles a rejected append. The hint skips a whole conflicting term at a time (Raft paper, end of section 5.3). */
 function handleReject(state: RaftState, follower: Progress, message: MessageOf<'append_response'>): void {
   switch (follower.state) {
@@ -417,17 +463,17 @@ export function handleUnreachable(follower: Progress): void {
 }
 
 /**
- * Commits the entries that are durable on a quorum. The leader counts itself only after its own write completes. Only
+ * Commits the entries that are durable on a quorum, and that all lease holders have. The leader counts itself only after its own write completes. Only
  * entries from the current term are committed by counting replicas; earlier entries are committed indirectly (Raft
  * paper, figure 8).
  */
 export function maybeCommit(state: RaftState): boolean {
   const { log } = state;
-  const index = quorumNumber(state.configuration, state.matchOf);
+  const index = limitToHolders(state, quorumNumber(state.configuration, state.matchOf));
   if (index <= log.commit || log.termAt(index) !== state.term) return false;
   log.commitTo(index);
   state.tracing?.report({ name: 'Commit' });
-  if (state.options.sendCommitEagerly) state.replicationDue = true;
+  if (state.options.sendCommitEagerly || hasHolders(state)) state.replicationDue = true;
   return true;
 }
 

@@ -14,8 +14,9 @@ import {
   type Term,
 } from '../base/index.js';
 import { checkConfiguration, isMember, isSoleVoter, isVoter, peersOf } from './configuration.js';
+import { FollowerLease, LeaseState } from './lease-state.js';
 import { RaftLog } from './log.js';
-import { IndexRequests, Lease, ReadRounds } from './read-state.js';
+import { IndexRequests, ReadRounds } from './read-state.js';
 import { Tracing } from './tracer.js';
 import type {
   Configuration,
@@ -67,8 +68,7 @@ export class RaftState {
   readonly reads = new ReadRounds();
   /** Non-leaders only: pending requests to the leader for a read index. */
   readonly requests: IndexRequests;
-  /** The state of leader leases, or null if they are disabled. */
-  readonly lease: Lease | null;
+  readonly leases: LeaseState;
   /** Managed by quiescence.ts, except that election.ts wakes the replica when it loses its leader. */
   readonly quiescence: QuiescenceState = {
     quiesced: false,
@@ -176,8 +176,7 @@ export class RaftState {
       `log term ${this.log.lastTerm} is above the current term ${this.term}`,
     );
     this.requests = new IndexRequests(options);
-    const leaseOptions = options.lease ?? null;
-    this.lease = leaseOptions === null ? null : new Lease(leaseOptions, hardState.term > 0);
+    this.leases = new LeaseState(options.lease ?? null, initial.promiseMs ?? 0);
     this.configuration = initial.configuration;
     this.setConfiguration(initial.configuration);
     this.handedHardState = { term: this.term, vote: this.vote, commit };
@@ -196,7 +195,7 @@ export class RaftState {
     this.isVoter = isVoter(configuration, this.id);
     this.isSoleVoter = isSoleVoter(configuration, this.id);
     // The lease was granted by the old configuration's voters.
-    this.lease?.void();
+    this.leases.leader.void();
     // A new replica may replay configurations from before it joined. Those don't mean that it was removed, and can be
     // recognized because their `highestId` is below its id. A real removal is reported to the host (the code that
     // drives this replica). It is reported again after a restart, in case the host hadn't confirmed it yet.
@@ -210,6 +209,25 @@ export class RaftState {
 
   get leaderReady(): boolean {
     return this.role === 'leader' && this.log.commit >= this.termStart;
+  }
+
+  /** Whether this leader's read rounds ask for promises, which give it a lease (leases.ts). */
+  get wantsPromises(): boolean {
+    return this.leases.isAllowed && this.leases.leader.barredTerm !== this.term;
+  }
+
+  /** A follower that has reads is awake, even if it had agreed to quiesce. */
+  noteReadsAt(follower: Progress): void {
+    follower.recentlyActive = true;
+    follower.agreed = false;
+    this.quiescence.idleTicks = 0;
+    this.quiescence.offering = false;
+  }
+
+  /** Gives up the requests to the leader and the lease from it, because the leader or the term has changed. */
+  forgetLeader(newLeader: ReplicaId): void {
+    this.requests.abort(newLeader, this.outbox);
+    this.leases.held.drop();
   }
 
   endTransfer(): void {
@@ -251,8 +269,12 @@ export class RaftState {
   readonly roundOf = (id: ReplicaId): number =>
     id === this.id ? this.reads.lastRound : (this.follower(id)?.roundConfirmed ?? 0);
 
-  readonly promisedOf = (id: ReplicaId): number =>
-    id === this.id ? this.reads.lastRound : (this.follower(id)?.roundPromised ?? 0);
+  /** The whole milliseconds for which a replica's promise still holds. */
+  readonly promisedMsOf = (id: ReplicaId): number => {
+    const { nowMs, promiseMs } = this.leases;
+    if (id === this.id) return promiseMs;
+    return Math.max(0, (this.follower(id)?.lease.promisedUntilMs ?? nowMs) - nowMs) | 0;
+  };
 
   readonly activeOf = (id: ReplicaId): boolean =>
     id === this.id || (this.follower(id)?.recentlyActive ?? false);
@@ -313,6 +335,7 @@ export function statusOf(state: RaftState): RaftStatus {
       recentlyActive: follower.recentlyActive,
       suspect: follower.suspect,
       configurationVersion: follower.configurationVersion,
+      holdsLease: state.leases.nowMs < follower.lease.grantedUntilMs,
       inflightMessages: follower.inflights.count,
       inflightBytes: follower.inflights.bytes,
     })),
@@ -398,8 +421,7 @@ export class Progress {
   configurationVersion = 0;
   /** The newest read round that the peer acknowledged. A round confirms leadership for reads (read-index.ts). */
   roundConfirmed = 0;
-  /** The newest read round that the peer acknowledged with a promise to honor the leader's lease (`Lease`). */
-  roundPromised = 0;
+  readonly lease = new FollowerLease();
   /** The id of the pending fetch for entries that are no longer in memory, or 0. */
   fetchId = 0;
   fetchAtTick = 0;

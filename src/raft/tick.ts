@@ -2,9 +2,11 @@
  * Handles ticks of the logical clock. If `decide` is false, time advances, but the election timeout doesn't fire on
  * this tick. The host passes false when the replica must not campaign, for example while the disk is stalled.
  */
-import { becomeFollower, canCampaign, startElection, tickTransfer } from './election.js';
+import { becomeFollower, canCampaign, renewBarredTerm, startElection, tickTransfer } from './election.js';
 import { quorumVote } from './configuration.js';
+import { isHolder, tickHolders, tickPromise } from './leases.js';
 import { maybeLeaveJoint } from './reconfiguration.js';
+import { endLease } from './replication.js';
 import type { RaftState } from './state.js';
 
 export function handleTick(state: RaftState, decide: boolean): void {
@@ -15,6 +17,7 @@ export function handleTick(state: RaftState, decide: boolean): void {
   if (state.role === 'leader') tickLeader(state, decide);
   else if (decide) tickOther(state);
   tickApplyFetch(state);
+  tickPromise(state);
   state.requests.expire(state.ticks, state.outbox);
 }
 
@@ -73,7 +76,13 @@ function tickLeader(state: RaftState, decide: boolean): void {
       return;
     }
   }
+  if (renewBarredTerm(state)) return;
   state.reads.nearestNode = 0;
+  tickHolders(state);
+  for (const follower of state.followers) {
+    const { lease } = follower;
+    if (lease.grantedUntilMs !== -Infinity && !isHolder(state, follower)) endLease(state, follower);
+  }
   tickTransfer(state);
   maybeLeaveJoint(state);
   state.heartbeatElapsed++;
@@ -82,7 +91,7 @@ function tickLeader(state: RaftState, decide: boolean): void {
   state.heartbeatDue = true;
   // With leases, each heartbeat is accompanied by a read round that renews the lease. If the leader then offers to
   // quiesce the idle group, `tryQuiesce` cancels the round, which would wake the followers again.
-  state.reads.requestRetry(state.lease !== null && !state.quiescence.offering);
+  state.reads.requestRetry(state.wantsPromises && !state.quiescence.offering);
 }
 
 /** CheckQuorum (Raft thesis, section 6.2): whether a quorum has been active since the last check. */

@@ -162,6 +162,12 @@ function traceMessage(message: Message): TracedMessage | null {
     case 'read_round_response':
     case 'read_request':
     case 'read_reply':
+    case 'append_receipt':
+    case 'commit':
+    case 'lease_request':
+    case 'lease_grant':
+    case 'lease_revoke':
+    case 'lease_return':
     case 'timeout_now':
     case 'removed':
     case 'suspect':

@@ -169,18 +169,14 @@ export type Message =
       readonly commit: LogIndex;
       readonly commitTerm: Term;
     })
-  /** Confirms leadership for ReadIndex. Only a member whose term equals `term` acknowledges the round. */
-  | (Envelope & { readonly type: 'read_round'; readonly round: number })
   /**
-   * `promised` means that the sender won't vote for another candidate for `promiseMs`, so the leader can base a lease
-   * on this response (see read-state.ts).
+   * Confirms leadership for ReadIndex. Only a member whose term equals `term` acknowledges the round. The leader asks
+   * for a promise of `promiseMs` (leases.ts), or for none with 0.
    */
-  | (Envelope & {
-      readonly type: 'read_round_response';
-      readonly round: number;
-      readonly promised: boolean;
-    })
-  /** A follower's request for a read index. The leader responds once a read round has confirmed the index. */
+  | (Envelope & { readonly type: 'read_round'; readonly round: number; readonly promiseMs: number })
+  /** The sender won't elect another leader for `promiseMs`. */
+  | (Envelope & { readonly type: 'read_round_response'; readonly round: number; readonly promiseMs: number })
+  /** A follower's request for a read index. The leader responds once a quorum has confirmed the index. */
   | (Envelope & { readonly type: 'read_request'; readonly context: number })
   /** If `ok` is false, the request was rejected because too many reads are waiting, and `index` is 0. */
   | (Envelope & {
@@ -189,6 +185,27 @@ export type Message =
       readonly index: LogIndex;
       readonly ok: boolean;
     })
+  /** A follower that has readers asks for a lease. `context` identifies the request. */
+  | (Envelope & { readonly type: 'lease_request'; readonly context: number })
+  /**
+   * For `durationMs`, the leader commits no entry after `index` that the follower hasn't received. 0 is a refusal.
+   * `grant` numbers the follower's leases in this term.
+   */
+  | (Envelope & {
+      readonly type: 'lease_grant';
+      readonly context: number;
+      readonly grant: number;
+      readonly durationMs: number;
+      readonly index: LogIndex;
+    })
+  /** The leader asks the follower to return its leases up to `grant`. */
+  | (Envelope & { readonly type: 'lease_revoke'; readonly grant: number })
+  /** The follower no longer uses the leases up to `grant`. */
+  | (Envelope & { readonly type: 'lease_return'; readonly grant: number })
+  /** A follower that has readers has the entries up to `index`, though perhaps not on disk. */
+  | (Envelope & { readonly type: 'append_receipt'; readonly index: LogIndex })
+  /** Tells a lease holder the commit index. It gets no response. */
+  | (Envelope & { readonly type: 'commit'; readonly index: LogIndex })
   /** Sent by the leader to make the transferee campaign immediately. */
   | (Envelope & { readonly type: 'timeout_now' })
   /** The receiving host passes this to the core once the whole snapshot is on disk and verified. */
@@ -229,7 +246,7 @@ export type Role = 'follower' | 'precandidate' | 'candidate' | 'leader';
  * A batch of work for the host, which must do the following in order:
  *
  * 1. Send `messages`.
- * 2. Persist `hardState`, `snapshot` and `entries` in one atomic batch. The entries overwrite the log from the first
+ * 2. Persist `hardState`, `promiseMs`, `snapshot` and `entries` in one atomic batch. The entries overwrite the log from the first
  *    entry's index onward.
  * 3. Once the batch is durable, call `onPersisted(number)`.
  * 4. Send `messagesAfterPersist`.
@@ -242,6 +259,8 @@ export interface Ready {
   /** If false, there is nothing to persist, and `onPersisted` may be called as soon as earlier Readys are durable. */
   readonly mustPersist: boolean;
   readonly hardState: HardState | null;
+  /** A new value for `RaftInitial.promiseMs`, or null. */
+  readonly promiseMs: number | null;
   readonly entries: readonly Entry[];
   /** A snapshot to install. Its file is already on disk. It replaces the log and the applied state. */
   readonly snapshot: SnapshotMeta | null;
@@ -329,7 +348,7 @@ export interface RaftOptions {
   readonly quiesceTicks: number;
   /** Set if this replica may have lost acknowledged entries. It then never votes, campaigns or acknowledges entries. */
   readonly suspect: boolean;
-  /** Enables leader leases (see read-state.ts), which require `checkQuorum`. Without them, every read needs a round. */
+  /** Without this, the replica makes no promises and holds no leases (leases.ts). It requires `checkQuorum`. */
   readonly lease?: LeaseOptions | null;
   /** A learner can become a voter if it is at most this many entries behind. */
   readonly promotionLagMax: number;
@@ -340,25 +359,21 @@ export interface RaftOptions {
   readonly tracer?: RaftTracer | null;
 }
 
-/** The settings for leader leases. All times use the host's monotonic clock. */
+/** The settings for read leases. All times use the host's monotonic clock. */
 export interface LeaseOptions {
-  /** How long this replica refuses to vote for another candidate after acknowledging a leader's read round. */
+  /** The longest time for which this replica promises not to elect another leader, and asks others to. An integer. */
   readonly promiseMs: number;
-  /**
-   * How long a leader may use its lease after opening a read round. Must be shorter than `promiseMs` by the maximum
-   * clock drift.
-   */
-  readonly holdMs: number;
-  /**
-   * The time at which the replica starts. After a restart, the replica refuses to vote for `promiseMs` from this time,
-   * because it may have acknowledged a read round just before it stopped.
-   */
+  /** The largest relative difference between the rates of two clocks that leases are safe with. */
+  readonly driftRatio: number;
+  /** The time at which the replica starts. */
   readonly startedAtMs: MonoMs;
 }
 
 /** The state that recovery found on disk. */
 export interface RaftInitial {
   readonly hardState: HardState;
+  /** The promise record: the longest that a promise from before the restart may still last. The default is 0. */
+  readonly promiseMs?: number;
   readonly configuration: Configuration;
   /** The index of the committed entry that contains `configuration`, or 0 for the initial configuration. */
   readonly configurationIndex: LogIndex;
@@ -386,6 +401,7 @@ export interface FollowerStatus {
   readonly suspect: boolean;
   /** The configuration version in the follower's last message. */
   readonly configurationVersion: number;
+  readonly holdsLease: boolean;
   readonly inflightMessages: number;
   readonly inflightBytes: number;
 }

@@ -199,6 +199,7 @@ function buildReplica(
       // Without a state, keep the commit index at the applied index so that no entries are applied.
       commit: stateLost ? appliedIndex : Math.max(recovered.hardState.commit, appliedIndex),
     },
+    promiseMs: recovered.promiseMs ?? 0,
     configuration: recovered.configuration,
     configurationIndex: recovered.configurationIndex,
     truncatedIndex: recovered.truncatedIndex,
@@ -233,19 +234,10 @@ export function checkpointLimits(settings: NodeSettings, group: GroupId, groups:
   };
 }
 
-/** The meta group doesn't need leases, because clients don't read from it. */
-function usesLeases(deps: RecoveryDeps, group: GroupId): boolean {
-  return deps.host.usesLeases && group !== META_GROUP;
-}
-
-/** Allows for the rounding error of a clock with millisecond resolution. */
-const LEASE_MARGIN_MS = 2;
-
 function leaseOptions(deps: RecoveryDeps): LeaseOptions {
   const { electionTicks, tickMs } = deps.settings.raft;
-  const promiseMs = electionTicks * tickMs;
-  const holdMs = promiseMs * (1 - CLOCK_DRIFT_RATIO) - LEASE_MARGIN_MS;
-  return { promiseMs, holdMs, startedAtMs: deps.host.clock.monoMs() };
+  const startedAtMs = deps.host.clock.monoMs();
+  return { promiseMs: electionTicks * tickMs, driftRatio: CLOCK_DRIFT_RATIO, startedAtMs };
 }
 
 const MIB = 1024 * 1024;
@@ -274,7 +266,8 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
     checkQuorum: true,
     quiesceTicks: QUIESCE_TIMEOUTS * raft.electionTicks,
     suspect,
-    lease: usesLeases(deps, recovered.group) ? leaseOptions(deps) : null,
+    // The meta group doesn't need leases, because clients don't read from it.
+    lease: recovered.group === META_GROUP ? null : leaseOptions(deps),
     promotionLagMax: 1000,
     configurations: configurationEntries,
     random: (limit) => deps.entropy.below(limit),

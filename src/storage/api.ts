@@ -89,6 +89,8 @@ export interface LogStore {
    */
   append(group: GroupId, entries: readonly Entry[]): void;
   saveHardState(group: GroupId, hardState: HardState): void;
+  /** Saves `RaftInitial.promiseMs`. */
+  savePromise(group: GroupId, durationMs: number): void;
   /**
    * Marks a running replica as suspect, meaning that it may have lost or corrupted data. The mark survives restarts.
    */

@@ -34,8 +34,7 @@ export function catchUp(
     ...sinkFor(replica, (failure) => timers.soon(() => done(failure))),
     onResult: () => timers.soon(() => done(null)),
   };
-  const consistency = replica.accepts ? Consistency.quorum : Consistency.follower;
-  replica.submitRead(w.buffer, 0, w.length, sink, 0, readFlags(consistency));
+  replica.submitRead(w.buffer, 0, w.length, sink, 0, readFlags(Consistency.quorum));
 }
 
 export function write(replica: Replica, command: ByteWriter, done: Done): void {

@@ -143,9 +143,7 @@ export function rejectionOfHeader(
   if (header.order < 0 || header.order > Order.none) return BAD_ORDER;
   switch (header.consistency) {
     case Consistency.linearizable:
-    case Consistency.lease:
     case Consistency.stale:
-    case Consistency.follower:
     case Consistency.quorum:
       return null;
     default:

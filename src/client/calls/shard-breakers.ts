@@ -124,7 +124,6 @@ export class ShardBreakers implements CallWatcher {
     this.replying.delete(shard);
     call.isProbe = call.ttlOnly = true;
     call.watcher = { onReply: () => this.onReply(call), onLate: () => undefined };
-    call.consistency = Consistency.follower;
     call.settleWith(
       () => this.onReplied(shard),
       (error) => {

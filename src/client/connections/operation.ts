@@ -6,7 +6,6 @@
 import {
   assert,
   ERROR_REASONS,
-  isForAnyReplica,
   isLackOfMemory,
   QuorateError,
   reasonFromNumber,
@@ -18,7 +17,7 @@ import {
   OperationKind,
   type CacheExpiryKind,
   type CacheSetCondition,
-  type Consistency,
+  Consistency,
   type ErrorMessage,
   type PipelineRequestWriter,
 } from '../../codec/cache/index.js';
@@ -109,7 +108,7 @@ export function isRead(operation: ClientOperation): boolean {
  * key.
  */
 export function isReplicaRead(operation: ClientOperation): boolean {
-  return isRead(operation) && isForAnyReplica(operation.consistency);
+  return isRead(operation) && operation.consistency === Consistency.stale;
 }
 
 export function isOnAllKeys({ kind }: ClientOperation): boolean {

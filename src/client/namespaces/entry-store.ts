@@ -126,7 +126,7 @@ export class EntryStore {
     const copy = near.beginRead(key, fullKey);
     if (copy === null) return null;
     copy.prefetch = prefetch;
-    await this.readInto(copy, key, fullKey, { consistency: 'follower', signal });
+    await this.readInto(copy, key, fullKey, { signal });
     return copy;
   }
 

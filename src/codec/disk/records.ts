@@ -35,6 +35,7 @@ export const RecordKind = {
   checkpoint: 5,
   tombstone: 6,
   suspect: 7,
+  promise: 8,
   run: 17,
   nodeValue: 32,
   drainMark: 34,
@@ -153,6 +154,12 @@ export class RecordWriter {
     this.begin();
     this.w.string16(reason);
     this.end(group, RecordKind.suspect, 0);
+  }
+
+  promise(group: GroupId, durationMs: number): void {
+    this.begin();
+    this.w.u32(durationMs);
+    this.end(group, RecordKind.promise, 0);
   }
 
   nodeValue(name: string, bytes: Uint8Array): void {
@@ -292,6 +299,10 @@ export class RecordReader {
 
   suspect(key: Uint8Array, value: Uint8Array): string | null {
     return this.decode(key, value, (r) => r.string16());
+  }
+
+  promise(key: Uint8Array, value: Uint8Array): number | null {
+    return this.decode(key, value, (r) => r.u32());
   }
 
   drainMark(key: Uint8Array, value: Uint8Array): DrainMark | null {

@@ -11,9 +11,7 @@
  *   stream       a message about a long result (gateway/streams/result-streams.ts)
  *
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
- * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes directly
- * before the command. Reads use these two fields to identify the forwarding node's own replica, called the witness. The
- * leader can count the witness toward the quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
+ * string16 (docs/decisions/0066-traces.md).
  *
  * `queueId` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
@@ -81,7 +79,6 @@ const FIRST_LENGTH_AT = 29;
 const RESPONSE_BYTES_MIN = 8;
 const GOSSIP_BYTES = 24;
 const HAS_CONTEXT = 2 ** 31;
-const HAS_WITNESS = 2 ** 30;
 
 /** One request of a frame. Its command is `bytes[start, end)`. The requests of a frame share one object. */
 export class ForwardedRequest {
@@ -92,9 +89,6 @@ export class ForwardedRequest {
   remainingMs = 0;
   /** The trace context, or '' if there is none. */
   context = '';
-  /** Both are 0 if there is no witness. */
-  witness: ReplicaId = 0;
-  witnessTerm: Term = 0;
   start = 0;
   end = 0;
 
@@ -166,10 +160,7 @@ export class ForwardRequestWriter extends BatchWriter {
     this.beginItems();
   }
 
-  /**
-   * Copies `command[start, end)`. `remainingMs` is rounded down and capped at 2^32 - 1. A `witnessTerm` of 0 means that
-   * there is no witness.
-   */
+  /** Copies `command[start, end)`. `remainingMs` is rounded down and capped at 2^32 - 1. */
   add(
     id: number,
     shard: GroupId,
@@ -179,8 +170,6 @@ export class ForwardRequestWriter extends BatchWriter {
     start = 0,
     end = command.length,
     context = '',
-    witness: ReplicaId = 0,
-    witnessTerm: Term = 0,
     queueId = 0,
   ): void {
     this.addItem();
@@ -190,12 +179,8 @@ export class ForwardRequestWriter extends BatchWriter {
     this.w.u8(hops);
     this.w.u16(queueId);
     this.w.u32(Math.min(0xffffffff, Math.max(0, Math.floor(remainingMs))));
-    this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT) + (witnessTerm === 0 ? 0 : HAS_WITNESS));
+    this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT));
     if (context !== '') this.w.string16(context);
-    if (witnessTerm !== 0) {
-      putId(this.w, witness);
-      putSafe(this.w, witnessTerm);
-    }
     this.w.bytes(command, start, end);
   }
 
@@ -362,11 +347,8 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
     request.remainingMs = reader.u32();
     const flaggedLength = reader.u32();
     request.context = flaggedLength >= HAS_CONTEXT ? reader.string16() : '';
-    const hasWitness = (flaggedLength & HAS_WITNESS) !== 0;
-    request.witness = hasWitness ? reader.u32() : 0;
-    request.witnessTerm = hasWitness ? reader.u64() : 0;
     request.start = reader.position;
-    reader.skip(flaggedLength & (HAS_WITNESS - 1));
+    reader.skip(flaggedLength & (HAS_CONTEXT - 1));
     request.end = reader.position;
     visitor.onRequest(request);
   }

@@ -236,9 +236,11 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 //   heartbeat        u64 commit                                        flags: quiesce
 //   vote             u64 lastIndex | u64 lastTerm                      flags: pre, transfer
 //   vote_response    u64 commit | u64 commitTerm                       flags: pre, granted
-//   read_round       u64 round
-//   read_round_response   u64 round                                    flags: promised
-//   read_request     u64 context
+//   read_round, read_round_response    u64 round | u32 promiseMs
+//   read_request, lease_request        u64 context
+//   append_receipt, commit             u64 index
+//   lease_grant      u64 context | u64 grant | u32 durationMs | u64 index
+//   lease_revoke, lease_return         u64 grant
 //   read_reply       u64 context | u64 index                           flags: ok
 //   heartbeat_response   no fields                                     flags: quiesce (the follower agreed)
 //   timeout_now, removed, suspect                                      no fields
@@ -264,6 +266,12 @@ const TYPE_NUMBERS: Record<MessageType, number> = {
   suspect: 12,
   read_request: 13,
   read_reply: 14,
+  lease_request: 15,
+  lease_grant: 16,
+  lease_revoke: 17,
+  lease_return: 18,
+  append_receipt: 19,
+  commit: 20,
 };
 const TYPES: readonly (MessageType | undefined)[] = byNumber();
 
@@ -271,7 +279,6 @@ const FLAG_REJECT = 1;
 const FLAG_PRE = 2;
 const FLAG_TRANSFER = 4;
 const FLAG_GRANTED = 8;
-const FLAG_PROMISED = 16;
 const FLAG_OK = 32;
 const FLAG_QUIESCE = 64;
 
@@ -309,8 +316,24 @@ export function putMessage(w: ByteWriter, group: number, message: Message): void
     case 'read_round':
     case 'read_round_response':
       putSafe(w, message.round);
+      w.u32(message.promiseMs);
+      return;
+    case 'append_receipt':
+    case 'commit':
+      putSafe(w, message.index);
+      return;
+    case 'lease_grant':
+      putSafe(w, message.context);
+      putSafe(w, message.grant);
+      w.u32(message.durationMs);
+      putSafe(w, message.index);
+      return;
+    case 'lease_revoke':
+    case 'lease_return':
+      putSafe(w, message.grant);
       return;
     case 'read_request':
+    case 'lease_request':
       putSafe(w, message.context);
       return;
     case 'read_reply':
@@ -406,13 +429,22 @@ export function readMessage(reader: ByteReader, slab?: Slab): Message {
       };
     }
     case 'read_round':
-      return { type, from, to, term, configurationVersion, round: reader.u64() };
-    case 'read_round_response': {
-      const round = reader.u64();
-      const promised = (flags & FLAG_PROMISED) !== 0;
-      return { type, from, to, term, configurationVersion, round, promised };
+    case 'read_round_response':
+      return { type, from, to, term, configurationVersion, round: reader.u64(), promiseMs: reader.u32() };
+    case 'append_receipt':
+    case 'commit':
+      return { type, from, to, term, configurationVersion, index: reader.u64() };
+    case 'lease_grant': {
+      const context = reader.u64();
+      const grant = reader.u64();
+      const durationMs = reader.u32();
+      return { type, from, to, term, configurationVersion, context, grant, durationMs, index: reader.u64() };
     }
+    case 'lease_revoke':
+    case 'lease_return':
+      return { type, from, to, term, configurationVersion, grant: reader.u64() };
     case 'read_request':
+    case 'lease_request':
       return { type, from, to, term, configurationVersion, context: reader.u64() };
     case 'read_reply': {
       const context = reader.u64();
@@ -451,13 +483,19 @@ const KNOWN_FLAGS: Record<MessageType, number> = {
   vote: FLAG_PRE | FLAG_TRANSFER,
   vote_response: FLAG_PRE | FLAG_GRANTED,
   read_round: 0,
-  read_round_response: FLAG_PROMISED,
+  read_round_response: 0,
   timeout_now: 0,
   snapshot: 0,
   removed: 0,
   suspect: 0,
   read_request: 0,
   read_reply: FLAG_OK,
+  lease_request: 0,
+  lease_grant: 0,
+  lease_revoke: 0,
+  lease_return: 0,
+  append_receipt: 0,
+  commit: 0,
 };
 
 function flagsOf(message: Message): number {
@@ -472,8 +510,6 @@ function flagsOf(message: Message): number {
       return (message.pre ? FLAG_PRE : 0) | (message.transfer ? FLAG_TRANSFER : 0);
     case 'vote_response':
       return (message.pre ? FLAG_PRE : 0) | (message.granted ? FLAG_GRANTED : 0);
-    case 'read_round_response':
-      return message.promised ? FLAG_PROMISED : 0;
     case 'read_reply':
       return message.ok ? FLAG_OK : 0;
     default:

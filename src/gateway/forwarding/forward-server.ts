@@ -242,10 +242,7 @@ export class ForwardServer {
     }
     const queueId = from * QUEUE_ID_COUNT + request.queueId;
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, replies, token, flags, queueId);
-    else {
-      const isWitnessed = replica.raft.isConfirmedBy(request.witness, request.witnessTerm);
-      replica.submitRead(bytes, start, end, replies, token, flags, isWitnessed, queueId);
-    }
+    else replica.submitRead(bytes, start, end, replies, token, flags, queueId);
   }
 
   private rejectionOf(

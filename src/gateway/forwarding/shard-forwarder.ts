@@ -21,7 +21,7 @@ import {
 import { ForwardRequestWriter } from '../../codec/index.js';
 import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { isWriteOp, mayBeResent, readStreamHandle, Tag, type StreamHandle } from '../../protocol/index.js';
+import { mayBeResent, readStreamHandle, Tag, type StreamHandle } from '../../protocol/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { Mark, type PendingTable } from '../pending/pending-table.js';
 import type { ResultStreams } from '../streams/result-streams.js';
@@ -85,7 +85,7 @@ export interface ShardForwarderDeps {
   readonly relays: Relays;
   readonly streams: ResultStreams;
   readonly timers: Timers;
-  readonly host: Pick<Host, 'atTurnEnd' | 'replica'>;
+  readonly host: Pick<Host, 'atTurnEnd'>;
   readonly mapVersion: () => number;
   readonly now: () => MonoMs;
   /** See `Deadlines.onSlice`. */
@@ -153,7 +153,6 @@ export class ShardForwarder {
     const position = batch.handles.length;
     const id = batch.number * BATCH_COMMANDS_MAX + position;
     const context = this.deps.contextOf?.(handle, node, via) ?? '';
-    const witness = isWriteOp(command[start] as number) ? null : this.deps.host.replica(shard);
     const remainingMs = deadline - batch.openedAtMs;
     outbox.writer.add(
       id,
@@ -164,8 +163,6 @@ export class ShardForwarder {
       start,
       end,
       context,
-      witness?.id,
-      witness?.witnessTerm,
       table.queueOf(pendingIndex).id,
     );
     batch.handles.push(handle);

@@ -9,7 +9,7 @@ import {
   type NodeId,
   type Slot,
 } from '../../base/index.js';
-import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
+import { CommandFlag, consistencyOf, hasFlag, isInLog, withFlag } from '../../group/index.js';
 import type { ClientQueue, Home, QueueSession } from '../client-queue.js';
 import type { GatewayClient, Request } from '../request.js';
 import type { ShardView } from '../shard-view.js';
@@ -23,7 +23,7 @@ const SEARCHED_COMMANDS_MAX = 32;
 /**
  * - `held`: waiting in its shard's route to the leader (routing/shard-route.ts). A new command starts in this state.
  * - `sent`: in flight on that route.
- * - `local`: a read that bypassed the route, and was submitted to a follower on this node.
+ * - `local`: a read that bypassed the route, for a follower on this node (routing/local-reads.ts).
  * - `queued`: held by its client's queue, outside of any route.
  * - `transaction`: running as a cross-shard transaction.
  * - `detached`: a read that has run, and whose long result is being fetched. Its route no longer waits for it.
@@ -182,6 +182,7 @@ export class PendingTable {
     this.count++;
     this.bytes += bytes;
     client.queue.add(shard, isInLog(flags));
+    if (hasFlag(flags, CommandFlag.write)) client.queue.writes++;
     return pendingIndex;
   }
 
@@ -210,6 +211,8 @@ export class PendingTable {
     assert(this.states[pendingIndex] !== PendingState.free, 'a command was freed twice');
     const client = this.clients[pendingIndex] as GatewayClient;
     client.queue.remove(this.shardOf(pendingIndex), isInLog(this.flagsOf(pendingIndex)));
+    if (this.isWrite(pendingIndex)) client.queue.writes--;
+    else this.leaveLocal(pendingIndex);
     if (this.homes.size > 0) this.homes.delete(pendingIndex);
     this.count--;
     this.bytes -= this.sizes[pendingIndex] as number;
@@ -233,6 +236,9 @@ export class PendingTable {
     this.clients[pendingIndex] = client;
     this.link(pendingIndex, client);
     client.queue.add(this.shardOf(pendingIndex), true);
+    if (!this.isWrite(pendingIndex)) return;
+    former.queue.writes--;
+    client.queue.writes++;
   }
 
   /**
@@ -257,22 +263,32 @@ export class PendingTable {
     this.targets[pendingIndex] = target;
   }
 
+  /** Its client has a queue ID afterward. */
   setLocal(pendingIndex: number, target: NodeId): void {
     assert(
       this.states[pendingIndex] === PendingState.held && !this.isWrite(pendingIndex),
       'only a new read can bypass its route',
     );
+    const queue = this.queueOf(pendingIndex);
+    if (!queue.isUsingId) this.queueIds.take(queue);
+    queue.countLocal(this.shardOf(pendingIndex), 1);
     this.states[pendingIndex] = PendingState.local;
     this.targets[pendingIndex] = target;
+  }
+
+  private leaveLocal(pendingIndex: number): void {
+    if (this.states[pendingIndex] === PendingState.local)
+      this.queueOf(pendingIndex).countLocal(this.shardOf(pendingIndex), -1);
   }
 
   flagsOf(pendingIndex: number): number {
     return this.flags[pendingIndex] as number;
   }
 
-  /** From now on, only the leader may serve the read. */
+  /** From now on, a stale read must see all acknowledged writes. */
   setLinearizable(pendingIndex: number): void {
-    this.flags[pendingIndex] = Consistency.linearizable;
+    if (consistencyOf(this.flagsOf(pendingIndex)) === Consistency.stale)
+      this.flags[pendingIndex] = Consistency.linearizable;
   }
 
   setHeld(pendingIndex: number): void {
@@ -281,6 +297,7 @@ export class PendingTable {
       state === PendingState.sent || state === PendingState.local,
       'only a command in flight can return to its route',
     );
+    this.leaveLocal(pendingIndex);
     this.states[pendingIndex] = PendingState.held;
     this.unmark(pendingIndex, Mark.fetching);
   }
@@ -292,6 +309,7 @@ export class PendingTable {
   setQueued(pendingIndex: number): void {
     assert(this.stateOf(pendingIndex) < PendingState.queued, 'a command was queued twice');
     assert(!this.has(pendingIndex, Mark.inDoubt), 'a write that may have been applied must not be rerouted');
+    this.leaveLocal(pendingIndex);
     this.states[pendingIndex] = PendingState.queued;
   }
 

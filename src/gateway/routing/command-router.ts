@@ -12,7 +12,14 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../../group/index.js';
+import {
+  CommandFlag,
+  consistencyOf,
+  hasFlag,
+  isInLog,
+  type CommandSink,
+  type Replica,
+} from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { COMMAND_HEADER_BYTES } from '../../protocol/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
@@ -28,6 +35,7 @@ import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { Deadlines } from '../replies/deadline.js';
 import type { ConnectionWait } from '../sessions/connection-shard.js';
 import type { SessionWrites } from '../sessions/session-writes.js';
+import { LocalReads } from './local-reads.js';
 import { REROUTE_GRACE_MS, ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
 
 /** The room before a large command's copy, for its session fields and the header of its frame. */
@@ -65,7 +73,13 @@ export class CommandRouter {
   private isStepScheduled = false;
   private isStopped = false;
 
-  constructor(private readonly deps: CommandRouterDeps) {}
+  readonly localReads: LocalReads;
+
+  constructor(private readonly deps: CommandRouterDeps) {
+    this.localReads = new LocalReads(deps, (pendingIndex, bytes) =>
+      this.sendToLeader(pendingIndex, bytes, 0, bytes.length, true),
+    );
+  }
 
   routeOf(shard: GroupId): ShardRoute {
     if (this.lastRoute?.shard === shard) return this.lastRoute;
@@ -79,10 +93,12 @@ export class CommandRouter {
 
   // Sending.
 
-  /** Sends a new command to its shard's leader as soon as the route allows it. */
+  /** Gives a new command to this node's follower, or sends it to its shard's leader as soon as the route allows it. */
   submit(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): void {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
+    if (this.localReads.take(pendingIndex, bytes, start, end)) return;
+    this.localReads.recall(table.queueOf(pendingIndex), table.shardOf(pendingIndex));
     const route = this.routeOf(table.shardOf(pendingIndex));
     if (!route.isRerouting && this.mustDelay(route, pendingIndex, end - start))
       return this.delay(route, {
@@ -96,34 +112,29 @@ export class CommandRouter {
   }
 
   /**
-   * Submits a follower or stale read to the local replica. Returns false if there is no local replica, if it can't
-   * serve the read, or if it is the leader. Reads on the leader must stay in order with its other commands.
+   * Sends a read that the local follower didn't serve. `mayFollowLog` means that earlier commands of its client may be
+   * in the log. That can't be the case for a linearizable read that the follower had accepted.
    */
-  readHere(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): boolean {
-    const { table, host, nodeId, sink } = this.deps;
-    const pendingIndex = table.indexOf(handle);
-    const replica = host.replica(table.shardOf(pendingIndex));
-    if (replica === null || replica.accepts || !replica.servesAnyReads) return false;
-    table.setLocal(pendingIndex, nodeId);
-    this.deps.spans?.onSubmitted(handle, replica, flags);
-    replica.submitRead(bytes, start, end, sink, handle, flags);
-    return true;
-  }
-
-  /** Sends a read to the leader after the local replica failed to serve it (see `readHere`). */
-  sendToLeader(pendingIndex: number, command: Uint8Array, start: number, end: number): void {
+  sendToLeader(
+    pendingIndex: number,
+    command: Uint8Array,
+    start: number,
+    end: number,
+    mayFollowLog = false,
+  ): void {
     const { table } = this.deps;
     const handle = table.handleOf(pendingIndex);
     const route = this.routeOf(table.shardOf(pendingIndex));
+    const wasStale = consistencyOf(table.flagsOf(pendingIndex)) === Consistency.stale;
     table.setHeld(pendingIndex);
     table.setLinearizable(pendingIndex);
-    const flags = table.queueOf(pendingIndex).withOrder(Consistency.linearizable, route.shard);
-    if (
-      !this.mustDelay(route, pendingIndex, end - start) &&
-      this.trySend(route, handle, command, start, end, flags)
-    )
-      return;
-    route.holdRejected(handle, table.sequenceOf(pendingIndex), command, start, end);
+    let flags = table.flagsOf(pendingIndex);
+    if (mayFollowLog || wasStale) flags = table.queueOf(pendingIndex).withOrder(flags, route.shard);
+    const sequence = table.sequenceOf(pendingIndex);
+    if (!route.isRerouting && this.mustDelay(route, pendingIndex, end - start))
+      return this.delay(route, { handle, sequence, bytes: keepCommand(command, start, end) });
+    if (this.trySend(route, handle, command, start, end, flags)) return;
+    route.holdRejected(handle, sequence, command, start, end);
     this.reroute(route);
   }
 
@@ -252,7 +263,7 @@ export class CommandRouter {
     const replica = host.replica(shard) as Replica;
     this.deps.spans?.onSubmitted(handle, replica, flags);
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags, queueId);
-    else replica.submitRead(bytes, start, end, sink, handle, flags, false, queueId);
+    else replica.submitRead(bytes, start, end, sink, handle, flags, queueId);
   }
 
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
@@ -436,6 +447,7 @@ export class CommandRouter {
 
   /** Sends the commands that were waiting for a leader or for earlier responses, if they can now be sent. */
   poll(): void {
+    this.localReads.poll();
     for (const route of this.rerouting) this.step(route);
     for (const route of this.delaying) this.sendDelayed(route);
   }

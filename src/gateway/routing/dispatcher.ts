@@ -16,10 +16,10 @@
 import {
   ANY_STALENESS_MS,
   assert,
+  Consistency,
   copyBytes,
   ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
-  isForAnyReplica,
   isLarge,
   keepCommand,
   LargeBuffers,
@@ -500,13 +500,13 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (pendingIndex < 0 || !this.admit(pendingIndex, request)) return;
     const handle = table.handleOf(pendingIndex);
     // A read that follows its own client's writes always goes through the log, so that it sees them.
-    const mayReadLocally = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
+    const isStale = !isInLog(flags) && consistencyOf(flags) === Consistency.stale;
     if (view !== null) {
       table.setRouting(pendingIndex, view, request.slot);
       // Most commands carry the shard's routing epoch, which lets the shard detect an outdated shard map. They are held
-      // until the shard's leader has reported that epoch. A follower or stale read needs no epoch, so it is held only if
+      // until the shard's leader has reported that epoch. A stale read needs no epoch, so it is held only if
       // its client's earlier requests are.
-      const mayPass = mayReadLocally && (allowsAnyStaleness || !queue.isHolding);
+      const mayPass = isStale && (allowsAnyStaleness || !queue.isHolding);
       const mayNeedKeys = !view.hasAllSlots && scriptAt(bytes, start, end) >= 0;
       if (
         mayNeedKeys &&
@@ -519,14 +519,14 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       }
       if (view.openedAt >= queue.heldFrom && rerouted === null && !mayPass)
         return void this.sequencer.hold(pendingIndex, bytes, start, end);
-      assert(mayReadLocally || view.routingEpoch !== 0, 'a command was routed without a routing epoch');
-      putRoutingEpoch(bytes, start, mayReadLocally ? 0 : view.routingEpoch);
+      assert(isStale || view.routingEpoch !== 0, 'a command was routed without a routing epoch');
+      putRoutingEpoch(bytes, start, isStale ? 0 : view.routingEpoch);
       // A script is sent again if it turns out to need keys of another shard.
       if (mayNeedKeys) table.setCommand(pendingIndex, keepCommand(bytes, start, end, this.slab));
     }
     if (isLarge(end - start)) table.setCommand(pendingIndex, keepCommand(bytes, start, end));
     // Only the route can make a repeated read wait for room.
-    if (!mayReadLocally || request.isRepeat || !router.readHere(handle, bytes, start, end, flags))
+    if (!isStale || request.isRepeat || !router.localReads.takeStale(pendingIndex, bytes, start, end))
       router.submit(handle, bytes, start, end, flags);
   }
 
@@ -586,6 +586,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const queue = this.table.queueOf(pendingIndex);
     this.table.free(pendingIndex);
     if (queue.isHolding) this.sequencer.stepSoon(queue);
+    if (!this.isStopped) this.router.localReads.onFinished(queue);
   }
 
   // CommandSink: responses from replicas and peers.

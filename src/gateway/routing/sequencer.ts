@@ -131,8 +131,7 @@ export class Sequencer {
     const { table, views, rejections } = this.deps;
     const routingEpoch = routingEpochOf(bytes, start);
     rejections.inc();
-    // A read that any replica may serve carries no epoch. The replica that rejected it may be lagging, so send it to
-    // the leader next time.
+    // A stale read carries no epoch. The replica that rejected it may be lagging, so make it linearizable.
     if (routingEpoch !== 0) views.onRejected(table.viewOf(pendingIndex) as ShardView);
     else if (!isInLog(table.flagsOf(pendingIndex))) table.setLinearizable(pendingIndex);
     const held = this.hold(pendingIndex, bytes, start, end);

@@ -69,7 +69,7 @@ import { stepsForLookup } from '../../compute/index.js';
 import type { ShardState } from '../state/shard-state.js';
 
 /** u64 hash | u64 version */
-const ITEM_REF_BYTES = 16;
+export const ITEM_REF_BYTES = 16;
 /**
  * One `reap` command spends this many steps on hash fields, which removes about 650 short ones. This affects the state,
  * so changing it needs a new cluster version.

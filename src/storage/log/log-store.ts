@@ -48,6 +48,7 @@ const DESCRIBING_KINDS = [
   RecordKind.configuration,
   RecordKind.truncation,
   RecordKind.suspect,
+  RecordKind.promise,
 ] as const;
 
 export class NodeLogStore implements LogStore {
@@ -268,6 +269,13 @@ export class NodeLogStore implements LogStore {
 
   saveHardState(group: GroupId, hardState: HardState): void {
     this.writer.saveHardState(this.logOf(group), hardState);
+  }
+
+  savePromise(group: GroupId, durationMs: number): void {
+    this.logOf(group);
+    this.records.promise(group, durationMs);
+    this.writer.put();
+    this.writer.mustSync = true;
   }
 
   saveSuspect(group: GroupId, reason: string): void {

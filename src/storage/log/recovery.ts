@@ -249,6 +249,7 @@ class GroupRecovery {
   tombstone: ReplicaId | null = null;
   private replica: ReplicaId | null = null;
   private hardState: HardState | null = null;
+  private promiseMs: number | null = null;
   private configuration: { index: LogIndex; configuration: Configuration } | null = null;
   private truncation: { index: LogIndex; term: Term } | null = null;
   /** The suspect reason that was stored before this startup. */
@@ -338,6 +339,7 @@ class GroupRecovery {
         vote: term === state.term ? state.vote : 0,
         commit: Math.min(Math.max(isStateComplete ? state.commit : 0, truncatedIndex), lastIndex),
       },
+      ...(this.promiseMs !== null && { promiseMs: this.promiseMs }),
       configuration: this.configuration?.configuration ?? NO_CONFIGURATION,
       configurationIndex: this.configuration?.index ?? 0,
       truncatedIndex,
@@ -359,6 +361,10 @@ class GroupRecovery {
         return (this.replica = r.replica(key, value)) !== null;
       case RecordKind.hardState:
         return (this.hardState = r.hardState(key, value)) !== null;
+      case RecordKind.promise:
+        this.promiseMs = r.promise(key, value);
+        if (this.promiseMs === null) this.problem ??= 'the promise record is corrupt';
+        return this.promiseMs !== null;
       case RecordKind.configuration:
         return (this.configuration = r.configuration(key, value)) !== null;
       case RecordKind.truncation:

@@ -348,9 +348,6 @@ export class CommandRunner
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
-      // A tracking client always reads from the leader. A follower could still return a key's old value after the
-      // client has received the invalidation for that key.
-      if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
       if (redirect !== '') return this.reject(redirect);
     }
