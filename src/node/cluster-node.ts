@@ -441,7 +441,8 @@ export class ClusterNode {
       snapshotBytesPerSecond: clusterSettingsOf(view.state).movesBytesPerSecondMax,
       nodeOf: (group, replica) => view.nodeOf(group, replica),
       mapVersion: () => view.version,
-      usesLeases: () => clusterSettingsOf(view.state).usesLeases,
+      // A node that is shutting down returns its leases, so that no write has to wait for them to run out.
+      usesLeases: () => clusterSettingsOf(view.state).usesLeases && !this.shutdown.isInProgress,
       nodes: () => view.map.nodes,
       machines: () => view.machines(),
       metaNodes: () => view.metaNodes,
