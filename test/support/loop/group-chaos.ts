@@ -12,7 +12,7 @@
  *  lag         scripted: a follower with a slow disk is asked for a key while it can apply only an older write to it
  *  sleep       almost no load, and nodes that crash and restart while the group is quiesced
  */
-import { Consistency, encodeUtf8, must, Prng } from '../../../src/base/index.js';
+import { encodeUtf8, must, Prng } from '../../../src/base/index.js';
 import { CommandFlag } from '../../../src/group/index.js';
 import type { MembershipChange } from '../../../src/raft/index.js';
 import { checkHistory } from '../../../chaos/history/check-history.js';
@@ -87,7 +87,7 @@ class Connection {
     const command = getCommand(key);
     const token = this.begin(key, null, 0, false, 'none');
     const replica = this.node.replica(GROUP);
-    replica.submitRead(command, 0, command.length, this.sink, token, Consistency.follower);
+    replica.submitRead(command, 0, command.length, this.sink, token);
   }
 
   set(key: string, ttlMs: number): void {

@@ -27,6 +27,7 @@ interface GroupLog {
   truncatedIndex: number;
   truncatedTerm: number;
   hardState: HardState | null;
+  promiseMs?: number;
 }
 
 export class MemoryLogStore implements LogStore {
@@ -112,6 +113,11 @@ export class MemoryLogStore implements LogStore {
     log.entries.length = first.index - log.truncatedIndex - 1;
     log.entries.push(...entries);
     for (const { data } of entries) this.openBytes += data.length;
+    this.dirty = true;
+  }
+
+  savePromise(group: number, durationMs: number): void {
+    this.logOf(group).promiseMs = durationMs;
     this.dirty = true;
   }
 
