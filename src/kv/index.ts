@@ -81,6 +81,7 @@ export {
   type FeedCapacity,
   type FeedPosition,
 } from './feed/feed.js';
+export type { RealGrowth } from './requests/trial-run.js';
 export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';
 export { PendingEvictions } from './rules/rule-evictor.js';
 export { encodeSetRules, needsCommand } from './requests/rule-commands.js';

@@ -44,6 +44,7 @@ import {
   type Budget,
   type ColdTier,
   POLICY_PARTS,
+  typeNameOf,
   type EvictionPolicy,
   type Evictor,
   type UseTable,
@@ -62,6 +63,7 @@ import {
   type MessageListener,
 } from '../protocol/index.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
+import { realGrowthOf, type RealGrowth } from './requests/trial-run.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
 import { encodeEvict } from './requests/internal-commands.js';
@@ -637,6 +639,16 @@ class ShardKv implements Kv, LocalState {
     if (this.isPaused || database >= DATABASE_COUNT) return 0;
     const isStored = state.findStored(database, hash, key, 0, key.length);
     return isStored && !state.found.isCold ? chargeOfItem(state.found) : 0;
+  }
+
+  storedTypeOf(database: number, hash: number, key: Uint8Array): string {
+    const { state } = this;
+    return state.findStored(database, hash, key, 0, key.length) ? typeNameOf(state.found.type) : 'none';
+  }
+
+  realGrowthOf(bytes: Uint8Array, start: number, end: number, stampMs: number): RealGrowth | null {
+    this.assertBetweenEntries();
+    return realGrowthOf(this.state, this.writes.context, bytes, start, end, stampMs);
   }
 
   get coldTier(): ColdTier | null {

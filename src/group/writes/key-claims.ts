@@ -208,7 +208,8 @@ export class KeyClaims implements KeyWriteListener {
     claim.likelyBytes = Math.max(likely, charge);
 
     const maxBytes = Math.max(0, charge - covered) + write.addedBytes;
-    const least = likely === 0 ? write.leastIfAbsent : write.leastIfPresent;
+    let least = likely === 0 ? write.leastIfAbsent : write.leastIfPresent;
+    if (stored > 0 && maxBytes > 0 && (least ?? 0) > 0 && this.hasWrongType(claim)) least = null;
     const sureBytes =
       least === null
         ? 0
@@ -225,6 +226,10 @@ export class KeyClaims implements KeyWriteListener {
       bytes.reused += Math.min(charge, covered);
       items.reused++;
     }
+  }
+
+  private hasWrongType({ write, hash }: Claim): boolean {
+    return write.type !== null && this.memory().storedTypeOf(write.database, hash, write.key) !== write.type;
   }
 
   private storedBytesOf({ write, hash }: Claim): number {

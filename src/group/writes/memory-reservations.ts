@@ -32,6 +32,7 @@ export class MemoryReservations {
   readonly evicted = { bytes: 0, items: 0 };
   /** See `MemoryReservation.writesInTurn`. */
   writesInTurn = 0;
+  private passedWrites = 0;
   /** The writes behind this budget in the log must fit into it, although it may not be applied yet. */
   proposedBudget: Budget | null = null;
 
@@ -61,7 +62,7 @@ export class MemoryReservations {
     this.proposedBudget = null;
     this.claims.clear();
     this.unclaimed.reset();
-    this.freedBytes = this.freedItems = this.evictionsInFlight = this.writesInTurn = 0;
+    this.freedBytes = this.freedItems = this.evictionsInFlight = this.writesInTurn = this.passedWrites = 0;
   }
 
   create(): MemoryReservation {
@@ -74,6 +75,7 @@ export class MemoryReservations {
       freedBytes: 0,
       freedItems: 0,
       writesInTurn: 0,
+      passedWrites: 0,
     };
   }
 
@@ -108,6 +110,16 @@ export class MemoryReservations {
     this.writesInTurn += writes;
   }
 
+  addPassed(reservation: MemoryReservation): void {
+    reservation.passedWrites++;
+    this.passedWrites++;
+  }
+
+  /** Whether any write or eviction has been admitted, and isn't applied yet. */
+  get hasWrites(): boolean {
+    return this.writesInTurn + this.passedWrites + this.evictionsInFlight > 0;
+  }
+
   addFreed(reservation: MemoryReservation, bytes: number, items: number): void {
     if (reservation.freedItems === 0) this.evictionsInFlight++;
     reservation.freedBytes += bytes;
@@ -127,6 +139,7 @@ export class MemoryReservations {
     this.evicted.bytes += reservation.freedBytes;
     this.evicted.items += reservation.freedItems;
     this.writesInTurn -= reservation.writesInTurn;
+    this.passedWrites -= reservation.passedWrites;
     if (reservation.freedItems > 0) this.evictionsInFlight--;
     return true;
   }

@@ -18,7 +18,8 @@
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items. This wait lasts
  *   up to `LONG_WAIT_MS`, and ends with `OVERLOADED`, because the shard is slow and not full.
  * - The writes in flight may add much less than they have reserved (docs/decisions/0182-real-growth.md). This wait also
- *   lasts up to `LONG_WAIT_MS`, and ends with `OVERLOADED`.
+ *   lasts up to `LONG_WAIT_MS`, and ends with `OVERLOADED`. So does that of a large write which may itself add much less than
+ *   its bound, because a trial run is exact only while no other write is in flight.
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
  * - A long-running entry is only partly applied. Its writes so far are counted twice (as applied and as in flight) and
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
@@ -61,6 +62,7 @@ import {
   mayMoveValues,
   type KeyHasher,
   type Kv,
+  type RealGrowth,
 } from '../../kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../store/index.js';
 import { isWriteOp, Op, Tag } from '../../protocol/index.js';
@@ -121,14 +123,22 @@ interface WaitingBatch {
   /** The position of the first command that is still waiting, and its offset in the batch's data. */
   next: number;
   offset: number;
+  /** The result of that command's last trial run, if it has had one. It is 'bound' if the upper bound will do. */
+  trial: RealGrowth | 'bound' | null;
 }
 
 /**
  * Which commands may pass the first waiting write, apart from those that need no memory and move no values. Moves may
  * not if the write waits for the moves in flight. Overwrites may only if the write would lack memory even without the
- * writes in flight. A stream of either could otherwise keep it out forever.
+ * writes in flight. A stream of either could otherwise keep it out forever. No write may pass one that waits for a trial run.
  */
-type Passing = 'nothingElse' | 'moves' | 'movesAndOverwrites';
+type Passing = 'noWrites' | 'nothingElse' | 'moves' | 'movesAndOverwrites';
+
+/**
+ * Where a command's `need` comes from: its upper bound, a trial run that is exact if the command is the next write, or an
+ * earlier trial run. It is 'unknown' until the writes in flight are applied.
+ */
+type Basis = 'bound' | 'exact' | 'outdated' | 'unknown';
 
 /** An upper bound on how much a batch's commands add to the shard, whatever their keys contain. */
 interface BatchGrowth {
@@ -415,6 +425,7 @@ export class WriteAdmission implements CommandSink {
       sinceMs: this.host.clock.monoMs(),
       next: 0,
       offset: ENTRY_HEADER_BYTES,
+      trial: null,
     });
     this.waitingBytes += batch.data.length;
     this.waitingCount += batch.count;
@@ -459,7 +470,9 @@ export class WriteAdmission implements CommandSink {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
       const grows = this.estimate(batch.data, start, end, reservation);
-      if (grows && mayFindVictims && !this.isTooLarge((this.memory as Kv).budget) && !this.isTooUnsure) {
+      const basis = grows ? this.refineEstimate(item, start, end, stampMs) : 'bound';
+      const mayEvict = grows && basis !== 'unknown' && mayFindVictims;
+      if (mayEvict && !this.isTooLarge((this.memory as Kv).budget) && !this.isTooUnsure) {
         const eviction = this.reserveVictims(
           reservation,
           growth.isEstimate || this.mayEvictEnough ? this.need : NO_NEED,
@@ -467,7 +480,7 @@ export class WriteAdmission implements CommandSink {
         if (eviction === 'tookClaimed') continue;
         mayFindVictims = eviction !== 'foundNone';
       }
-      const verdict = grows ? this.decide(item) : 'admitted';
+      const verdict = grows ? this.decideOn(basis, item) : 'admitted';
       if (verdict === 'waits') break;
       // A script (whose growth is only an estimate) may free memory, so it must be able to run when memory is full.
       if (verdict === 'admitted' || growth.isEstimate) {
@@ -480,6 +493,9 @@ export class WriteAdmission implements CommandSink {
       }
       item.next++;
       item.offset = end;
+      item.trial = null;
+      // A later command's victims would be evicted first, and might include this one's keys.
+      if (basis === 'exact' && verdict === 'admitted') break;
     }
     reservations.claims.dropOpen();
 
@@ -559,6 +575,59 @@ export class WriteAdmission implements CommandSink {
     return grows;
   }
 
+  /** Lowers `need` to what a trial run adds, if evicting for the bound might free more than `UNSURE_SHARE` too much. */
+  private refineEstimate(item: WaitingBatch, start: number, end: number, stampMs: number): Basis {
+    const { need } = this;
+    const memory = this.memory as Kv;
+    const { trial } = item;
+    if (trial === 'bound' || growth.isEstimate || memory.evictor === null) return 'bound';
+    if (memory.rules.hasTier || this.ceiling.isCritical || this.isTooLarge(memory.budget)) return 'bound';
+    if (!this.lacksMemory || this.isWithinSlack(need.bytes.max, need.items.max)) return 'bound';
+    const [bytesMax, itemsMax] = [need.bytes.max, need.items.max];
+    const isNext = this.isNextWrite;
+    if (trial !== null) {
+      this.needReal(trial);
+      if (!isNext || this.lacksMemory) return 'outdated';
+    } else if (!isNext) {
+      // A write that looks sure doesn't wait, unless the applied state says that it is not.
+      if (memory.isPaused || !this.isWithinSlack(need.bytes.unsure, need.items.unsure)) return 'unknown';
+    }
+    const real = memory.realGrowthOf(item.batch.data, start, end, stampMs);
+    if (
+      real === null ||
+      (trial === null && this.isWithinSlack(bytesMax - real.bytes, itemsMax - real.items))
+    ) {
+      item.trial = 'bound';
+      if (trial !== null) this.needBound();
+      return 'bound';
+    }
+    item.trial = real;
+    this.needReal(real);
+    return isNext ? 'exact' : 'outdated';
+  }
+
+  /** Whether the shard's state is what the command will find. */
+  private get isNextWrite(): boolean {
+    return this.isSettled && !this.reservations.hasWrites && !(this.memory as Kv).isPaused;
+  }
+
+  private get lacksMemory(): boolean {
+    return this.bytesToFree(this.need.bytes.max) + this.reservations.excessItems(this.need.items.max) > 0;
+  }
+
+  private isWithinSlack(bytes: number, items: number): boolean {
+    const itemsMax = (this.memory as Kv).budget.itemsMax || Infinity;
+    return bytes <= UNSURE_SHARE * this.bytesMax && items <= Math.ceil(UNSURE_SHARE * itemsMax);
+  }
+
+  private needReal({ bytes, items }: RealGrowth): void {
+    const { need } = this;
+    this.reservations.claims.dropOpen();
+    need.setBound(bytes + growth.indexBytes, items, 0, 0);
+    // A checkpoint may pin what the write replaces.
+    need.bytes.reused = Math.max(0, growth.bytes - need.bytes.max);
+  }
+
   /** Sets `need` to the upper bound in `growth`. */
   private needBound(): void {
     this.need.setBound(growth.bytes, growth.items, growth.unsureBytes, growth.unsureItems);
@@ -625,13 +694,29 @@ export class WriteAdmission implements CommandSink {
     return mayFit || this.isTooUnsure;
   }
 
+  /** Like `decide`, but a command that has had a trial run is admitted only if that run is exact. */
+  private decideOn(basis: Basis, item: WaitingBatch): Verdict {
+    if (basis !== 'unknown') {
+      const verdict = this.decide(item);
+      if (verdict !== 'admitted' || basis === 'bound' || (basis === 'exact' && this.isNextWrite))
+        return verdict;
+    } else if (this.isHarmlessOverwrite()) return 'admitted';
+    if (this.hasWaitedForWrites(item)) return 'OVERLOADED';
+    this.waitsForEntry = (this.memory as Kv).isPaused;
+    this.passing = 'noWrites';
+    return 'waits';
+  }
+
+  /** The queue's length is no reason to fail, because the writes in flight are all that the command waits for. */
+  private hasWaitedForWrites({ sinceMs }: WaitingBatch): boolean {
+    return this.host.clock.monoMs() - sinceMs >= LONG_WAIT_MS || this.waitingBytes > WAITING_BYTES_MAX;
+  }
+
   /** Decides whether to admit the command last passed to `estimate`. */
   private decide(item: WaitingBatch): Verdict {
     if (this.awaitsRealGrowth) {
       if (this.isHarmlessOverwrite()) return 'admitted';
-      // The queue's length is no reason to fail, because the writes in flight are all that it waits for.
-      if (this.host.clock.monoMs() - item.sinceMs >= LONG_WAIT_MS || this.waitingBytes > WAITING_BYTES_MAX)
-        return 'OVERLOADED';
+      if (this.hasWaitedForWrites(item)) return 'OVERLOADED';
       this.passing = this.need.bytes.ifMoved > 0 ? 'nothingElse' : 'moves';
       return 'waits';
     }
@@ -837,6 +922,8 @@ export class WriteAdmission implements CommandSink {
         }
         reservations.add(reservation, this.need);
         reservations.noteCommand(reservation, batch.data, start, end);
+        if (isWriteOp(batch.data[start] as number)) reservations.addPassed(reservation);
+        if (i === next) item.trial = null;
         passing.push(i);
       }
       if (passing.length === 0) continue;
@@ -859,6 +946,7 @@ export class WriteAdmission implements CommandSink {
 
   /** Whether the command may pass other clients' commands. If so, `need` is what it has to reserve. */
   private mayPass(bytes: Uint8Array, start: number, end: number, line: WaitingLine): boolean {
+    if (this.passing === 'noWrites' && isWriteOp(bytes[start] as number)) return false;
     const grows = growthIn(this.memory as Kv, bytes, start, end);
     this.needBound();
     if (grows)

@@ -44,6 +44,8 @@ export interface MemoryReservation {
   freedItems: number;
   /** The number of writes that were admitted in their turn, and not by passing a write that waits. */
   writesInTurn: number;
+  /** The number of writes that did pass. */
+  passedWrites: number;
 }
 
 /**

@@ -238,6 +238,8 @@ export class CommandContext implements CollectionHost {
   outer: CommandContext | null = null;
   /** The reverse of `outer`, while a request runs on a scratch state. */
   inner: CommandContext | null = null;
+  /** In a trial run (requests/trial-run.ts), the shard's own watches. */
+  outerWatches: ReplicatedState['watches'] | null = null;
   /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
   needsNoMemory = false;
 
@@ -250,10 +252,11 @@ export class CommandContext implements CollectionHost {
   ownClock: RequestClock | null = null;
   /** Gives shards different random numbers for the same tick. */
   salt = 0;
+  /** Whether the running write has used `random`. */
+  isSeeded = false;
   /** Frees the resources of a paused request that is abandoned. */
   onAbandoned: (() => void) | null = null;
   private readonly prng = new Prng(0);
-  private isSeeded = false;
   private readonly opened: Collection[] = [];
   /** The collection whose key was looked up last, if the shard's hash table hasn't been used since. */
   private lookedUp: Collection | null = null;

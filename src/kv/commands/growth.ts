@@ -86,7 +86,19 @@ export interface KeyWrite {
   /** See `CommandDefinition.leastGrowth`. */
   readonly leastIfAbsent: number | null;
   readonly leastIfPresent: number | null;
+  /** The command fails if the key has another type. Null if it replaces the value. */
+  readonly type: string | null;
 }
+
+/** The type that each group of commands works on, unless that is a string. */
+const TYPE_OF_GROUP: Readonly<Record<string, string>> = {
+  list: 'list',
+  hash: 'hash',
+  set: 'set',
+  'sorted-set': 'zset',
+  geo: 'zset',
+  stream: 'stream',
+};
 
 /** Learns what a request does to each key, in the order in which it happens. */
 export interface KeyWriteListener {
@@ -164,7 +176,7 @@ export class GrowthEstimate implements Growth {
   }
 
   replace(keyAt: number, valueBytes: number): void {
-    this.extend(keyAt, valueBytes);
+    this.addWrite(this.database, keyAt, valueBytes, 0, true);
     this.replacingBytes = valueBytes;
   }
 
@@ -212,7 +224,13 @@ export class GrowthEstimate implements Growth {
     );
   }
 
-  private addWrite(database: number, keyAt: number, valueBytes: number, addedBytes: number): void {
+  private addWrite(
+    database: number,
+    keyAt: number,
+    valueBytes: number,
+    addedBytes: number,
+    replaces = false,
+  ): void {
     const { args } = this;
     this.bytes += chargeOf(lengthOf(args, keyAt), valueBytes + addedBytes);
     this.items++;
@@ -225,6 +243,7 @@ export class GrowthEstimate implements Growth {
       addedBytes,
       leastIfAbsent: this.leastIfAbsent,
       leastIfPresent: this.leastIfPresent,
+      type: replaces ? null : (TYPE_OF_GROUP[this.command.definition?.group ?? ''] ?? 'string'),
     });
     const rules = this.values?.rules;
     if (rules === undefined || rules.indexes.length === 0) return;

@@ -68,7 +68,8 @@ function runWatchMarker(c: CommandContext): void {
 
 /** Whether the key that was just looked up has changed since its stamp was taken. Null if the shard can't know. */
 export function hasChangedSince(c: CommandContext, exists: boolean, stamp: WatchStamp): boolean | null {
-  const { watches, database, found, timestampMs } = c.state;
+  const { database, found, timestampMs } = c.state;
+  const watches = c.outerWatches ?? c.state.watches;
   if (stamp.watchedMs < watches.rewoundMs) return null;
   if (exists === (stamp.kind === StampKind.missing)) return true;
   if (stamp.kind !== StampKind.version)

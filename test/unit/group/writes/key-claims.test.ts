@@ -6,6 +6,7 @@ import { afterEach, expect, test } from 'vitest';
 import { KeyClaims, type Amounts } from '../../../../src/group/writes/key-claims.js';
 import type { MemoryReservation } from '../../../../src/group/writes/write-batch.js';
 import { DATA_COMMAND_LIST, growth, growthOf } from '../../../../src/kv/index.js';
+import { mayMove } from '../../../../src/kv/commands/growth.js';
 import { DENSE_BYTES } from '../../../../src/store/index.js';
 import { freeAllTables } from '../../../support/table-memory.js';
 import {
@@ -71,6 +72,7 @@ test.each(GROWING.map((command) => [command.name, command] as const))(
         const { charge, itemCount, lastVersion } = shard.kv;
         const { bytes, items } = estimate(shard, request);
         const keyCount = growth.items;
+        const real = shard.kv.realGrowthOf(request, 0, request.length, NOW_MS);
         shard.run(request);
         const added = shard.kv.charge - charge;
         const hasWritten = shard.kv.lastVersion !== lastVersion;
@@ -86,6 +88,10 @@ test.each(GROWING.map((command) => [command.name, command] as const))(
         check(shard.kv.itemCount - itemCount <= items.max, 'too few items');
         check(!hasWritten || bytes.max - Math.max(0, added) <= excessMax, 'too high');
         check(!hasWritten || bytes.max - bytes.unsure <= Math.max(0, added), 'too sure');
+        check(real === null || real.bytes >= added, 'trial too low');
+        // A move holds its value twice for a moment.
+        check(real === null || mayMove(command) || real.bytes === Math.max(0, added), 'trial too high');
+        check(real !== null || checksMemoryItself(command), 'no trial');
         shard.kv.close();
       }
     }

@@ -836,6 +836,86 @@ describe('real growth', () => {
     expect(shard.t.kv.charge).toBeGreaterThan(BUDGET - SLACK - 1000);
   });
 
+  describe('EX1 a large write', () => {
+    const HUGE = 'h'.repeat(200_000);
+    const shardWithKeys = (): Shard =>
+      fullShard('volatile-lru', setCommand('s', 'v'), call('hset', 'hash', 'field', HUGE));
+
+    it.each([
+      ['gets WRONGTYPE', call('rpush', 's', HUGE)],
+      ['has a false NX', call('set', 's', HUGE, 'nx')],
+      ['has a false XX', call('set', 'absent', HUGE, 'xx')],
+      ['has a false IFEQ', call('set', 's', HUGE, 'ifeq', 'other')],
+      ['has an old version', call('compare-and-set', 's', HUGE, 999_999)],
+      ['has a syntax error', call('set', 'absent', HUGE, 'nonsense')],
+      ['finds its field', call('hsetnx', 'hash', 'field', HUGE)],
+      ['replaces a field', call('hset', 'hash', 'field', HUGE.toUpperCase())],
+      ['rebuilds a hash', cmd.transaction([delCommand('hash'), call('hset', 'hash', 'other', HUGE)])],
+    ])('that %s evicts nothing, also behind another write', (_, command) => {
+      const shard = shardWithKeys();
+      const name =
+        command[0] === Op.call ? describeCommand(command, 0, command.length).split(' ')[0] : command[0];
+      for (const ahead of [[], [call('persist', 's')]]) {
+        submit(shard, [...ahead, command]);
+        expect(drain(shard).filter((line) => line.includes('rejected'))).toEqual([]);
+        expect([shard.ops().at(-1)?.at(-1), evicted(shard)]).toEqual([name, 0]);
+      }
+    });
+
+    it('evicts only for the difference, and changes nothing before it is applied', () => {
+      const shard = shardWithKeys();
+      const hash = shard.t.kv.stateHash();
+      submit(shard, [call('hset', 'hash', 'field', HUGE + LARGE)]);
+      expect(shard.t.kv.stateHash()).toBe(hash);
+      expect(drain(shard)).toEqual([]);
+      expect(1000 * evicted(shard)).toBeGreaterThanOrEqual(LARGE.length - 1000);
+      expect(1000 * evicted(shard)).toBeLessThan(LARGE.length + SLACK);
+    });
+
+    it.each([
+      ['deleted', (shard: Shard) => submit(shard, [delCommand('s')])],
+      [
+        'expired',
+        (shard: Shard) => {
+          submit(shard, [call('pexpire', 's', 10)]);
+          drain(shard);
+          shard.t.world.run(20);
+        },
+      ],
+    ])('gets its memory if the key in its way has just been %s', (_, remove) => {
+      const shard = shardWithKeys();
+      remove(shard);
+      submit(shard, [call('set', 's', HUGE, 'nx')]);
+      expect(drain(shard)).toEqual([]);
+      expect(1000 * evicted(shard)).toBeGreaterThanOrEqual(HUGE.length - 1000);
+    });
+
+    it('is not kept waiting by a stream of other writes', () => {
+      const shard = shardWithKeys();
+      const other = (): void => shard.write(2, delCommand('absent'), 2);
+      other();
+      submit(shard, [call('hset', 'hash', 'field', HUGE)]);
+      for (let i = 0; i < 3; i++) {
+        const { lastIndex } = shard.t.replica.raft;
+        other();
+        shard.t.settle();
+        shard.t.acknowledge(lastIndex);
+        shard.t.settle();
+      }
+      expect([shard.told().includes('1: 0'), evicted(shard)]).toEqual([true, 0]);
+    });
+  });
+
+  it('E447 small writes to a key of another type are unsure', () => {
+    const shard = fullShard('volatile-lru', setCommand('s', 'v'));
+    submit(
+      shard,
+      times(100, () => call('rpush', 's', LARGE.slice(0, 2000))),
+    );
+    expect(drain(shard)).toHaveLength(100);
+    expect(1000 * evicted(shard)).toBeLessThan(SLACK + 1000);
+  });
+
   it('evicts once for many writes to one new key', () => {
     const shard = fullShard('volatile-lru');
     expect(submit(shard, SETBITS)).toBe(100);
