@@ -7,6 +7,7 @@ export {
   evenShareOf,
   partOfMachineLimit,
   hasSpareMemory,
+  minimumShareOf,
   hasUnassignedMemory,
   isShortOfMemory,
   isUnderPressure,

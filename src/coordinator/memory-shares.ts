@@ -181,6 +181,12 @@ export function hasUnassignedMemory(limits: NodeLimits, bytes: number, items: nu
   );
 }
 
+/** What each of a node's `shardCount` shards keeps, however little it holds. */
+export function minimumShareOf(limits: NodeLimits, shardCount: number): NodeLimits {
+  const minimumOf = (d: Dimension): number => floorOf(d.limitOf(limits), shardCount, d.floor);
+  return { bytesMax: minimumOf(BYTES), itemsMax: minimumOf(ITEMS) };
+}
+
 /** Whether one of a node's `shardCount` shards would evict keys for another shard, whose writes wait. */
 export function canYieldMemory(limits: NodeLimits, shardCount: number, use: ShardUse): boolean {
   return [BYTES, ITEMS].some((d) => {

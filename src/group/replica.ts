@@ -25,6 +25,7 @@ import {
   type ReplicaId,
   type WallMs,
 } from '../base/index.js';
+import type { LeaseAmount } from '../kv/index.js';
 import type { Logger } from '../ports/index.js';
 import type {
   ChangeResult,
@@ -346,6 +347,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Sets the limits that the shard's budget can grow to. Only a write beyond them is too large to be retried. */
   setPossibleBudget(limits: BudgetLimits): void {
     this.admission.possibleBudget = limits;
+  }
+
+  /** How many leases the shard accepts (kv/state/leases.ts). Null means any number. */
+  setLeaseLimit(limit: LeaseAmount | null): void {
+    this.admission.leaseLimit = limit;
   }
 
   /**

@@ -33,6 +33,7 @@ import type { ScriptRunner } from './scripts/script-runner.js';
 import type { RuleCommand } from './requests/rule-commands.js';
 import type { PendingEvictions } from './rules/rule-evictor.js';
 import type { Rule } from './rules/rule.js';
+import type { LeaseAmount } from './state/leases.js';
 import type { RealGrowth } from './requests/trial-run.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
@@ -253,6 +254,8 @@ export interface Kv extends StateMachine, ValueLengths {
    * and while an entry is paused, because the entry's changes may be rolled back.
    */
   storedChargeOf(database: number, hash: number, key: Uint8Array): number;
+  /** See state/leases.ts. */
+  readonly leases: LeaseAmount;
   /** What TYPE would reply for a key that has such a charge. */
   storedTypeOf(database: number, hash: number, key: Uint8Array): string;
   /** See requests/trial-run.ts. No entry may be paused. */

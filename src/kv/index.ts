@@ -11,6 +11,7 @@ export {
   encodeReap,
   encodeRecovered,
   encodeSetBudget,
+  encodeLimitLeases,
   encodeSetCeiling,
   encodeSkipVersions,
   REAPED_FIELD_STEPS_MAX,
@@ -81,6 +82,7 @@ export {
   type FeedCapacity,
   type FeedPosition,
 } from './feed/feed.js';
+export type { LeaseAmount } from './state/leases.js';
 export type { RealGrowth } from './requests/trial-run.js';
 export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';
 export { PendingEvictions } from './rules/rule-evictor.js';

@@ -86,6 +86,7 @@ import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 import { SLICE_STEPS, stepsForBytes, WorkDebt } from '../compute/index.js';
+import type { LeaseAmount } from './state/leases.js';
 import { NO_LINKS } from './state/key-links.js';
 import { RequestClock } from './state/request-clock.js';
 import { watchRetainedValues, type RetentionCheck } from './state/retained-values.js';
@@ -242,6 +243,7 @@ class ShardKv implements Kv, LocalState {
     this.cancelRead();
     writes.context.index = index;
     writes.context.ceilingBytes = Infinity;
+    writes.context.leaseLimit = null;
     if (term !== this.feed.term) state.idleTimes.restart();
     this.feed.advance(index, term);
     const isReadable = data.length > 0 && this.readFrame(data);
@@ -511,6 +513,10 @@ class ShardKv implements Kv, LocalState {
   get charge(): number {
     const { state } = this;
     return state.charge + state.keptCharge + state.transactions.reservedBytes;
+  }
+
+  get leases(): LeaseAmount {
+    return this.state.leases;
   }
 
   get keptCharge(): number {

@@ -23,6 +23,7 @@
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
  *   setWorkLimits: state/work-limits.ts          setCeiling: u64 bytes
+ *   limitLeases: u64 bytes | u64 items
  *   setOwnership, seal, receive, dropOrphans, and the reads readBatch, compareCopy, listCopy: slot-migration-encoding.ts
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, scanForRules: nothing
@@ -116,6 +117,8 @@ export const Op = {
   setWorkLimits: 221,
   /** Limits the shard's growth through the scripts in the rest of the entry. Returns OK. */
   setCeiling: 222,
+  /** Limits the shard's leases for the rest of the entry. Returns OK. */
+  limitLeases: 223,
   /** Returns the number of items removed, not counting those that moved to disk. */
   demote: 230,
   /** Returns the number of items moved back into memory. */

@@ -118,6 +118,8 @@ export const KvError = {
   shareExceeded: 33,
   /** The request would grow the shard beyond its entry's ceiling (`Op.setCeiling`). Not applied. */
   lowMemory: 34,
+  /** The write would store a lease beyond its entry's limit (`Op.limitLeases`). Not applied. */
+  leasesFull: 35,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
   /** Applying the request threw an exception, and an operator skipped it (`quorate shard skip`). Not applied. */
@@ -163,6 +165,7 @@ export class Rejection {
 
 export const WRONG_TYPE = new Rejection(KvError.wrongType);
 export const PREFIX_FULL = new Rejection(KvError.prefixFull);
+export const LEASES_FULL = new Rejection(KvError.leasesFull);
 export const LOW_MEMORY = new Rejection(KvError.lowMemory);
 export const REPLY_TOO_LARGE = new Rejection(KvError.tooLarge);
 

@@ -25,6 +25,7 @@ import {
   isShortOfMemory,
   isUnderPressure,
   MemoryAllocator,
+  minimumShareOf,
   needsMemory,
   partOfMachineLimit,
   PRESSURE_MS,
@@ -33,7 +34,7 @@ import {
 } from '../coordinator/index.js';
 import { NO_REPLY, type Replica, type Machine } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { encodeSetBudget, type Kv } from '../kv/index.js';
+import { encodeSetBudget, type Kv, type LeaseAmount } from '../kv/index.js';
 import { chargeLimit, itemsLimit, SHARED_ARENAS, type EvictionPolicy } from '../store/index.js';
 import {
   isRetired,
@@ -52,6 +53,8 @@ const REPORT_MS = 5000;
 /** Time between the reports of a shard that keeps running short of memory. */
 const PRESSURE_REPORT_MS = 1000;
 const RETRY_MS = 2000;
+/** In a cache, leases may take this part of an even share. Budgets follow what the shards hold, so they wouldn't bound it. */
+const LEASE_RATIO = 1 / 2;
 /** An index that has stopped building for lack of memory asks for this multiple of its shard's data. */
 const INDEX_GROWTH_RATIO = 1.25;
 
@@ -102,6 +105,7 @@ export class Memory {
   private isMigratingSlots = false;
   /** See `Replica.setPossibleBudget`. */
   private possibleShare = NO_LIMITS;
+  private leaseLimit: LeaseAmount | null = null;
   /**
    * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
    * steps.
@@ -217,12 +221,23 @@ export class Memory {
     this.allocator.onMap(state);
     const { nodeId, host } = this.deps;
     host.nodeMemory.limitBytes = this.ownLimits.bytesMax;
-    this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShareOf(state, nodeId, this.ownLimits);
-    for (const replica of host.all()) replica.setPossibleBudget(this.possibleShare);
+    const evenShare = evenShareOf(state, nodeId, this.ownLimits);
+    this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShare;
+    const partOf = (limit: number): number => Math.ceil(LEASE_RATIO * limit) || Number.MAX_SAFE_INTEGER;
+    const isCache = this.settings.evictionPolicy !== 'none' && evenShare.bytesMax + evenShare.itemsMax > 0;
+    this.leaseLimit = isCache
+      ? { bytes: partOf(evenShare.bytesMax), items: partOf(evenShare.itemsMax) }
+      : null;
+    for (const replica of host.all()) this.setLimits(replica);
+  }
+
+  private setLimits(replica: Replica): void {
+    replica.setPossibleBudget(this.possibleShare);
+    replica.setLeaseLimit(this.leaseLimit);
   }
 
   onRole(replica: Replica): void {
-    replica.setPossibleBudget(this.possibleShare);
+    this.setLimits(replica);
     if (replica.group === META_GROUP) this.reportedAtMs = -REPORT_MS;
     else if (replica.raft.role === 'leader' && this.shareOf.has(replica.group))
       this.pending.set(replica.group, 0);
@@ -288,7 +303,9 @@ export class Memory {
   /** Tells each shard whether its budget could grow into memory that the node's other shards don't use, or can free. */
   private findSpareMemory(nowMs: MonoMs): void {
     const { ownLimits } = this;
-    let [bytes, items, takenBytes, takenItems] = [0, 0, 0, 0];
+    const shardCount = [...this.deps.host.all()].filter(({ machine }) => machine.memory !== undefined).length;
+    const minimum = minimumShareOf(ownLimits, shardCount);
+    let [bytes, items, takenBytes, takenItems, keptBytes, keptItems] = [0, 0, 0, 0, 0, 0];
     for (const { machine } of this.deps.host.all()) {
       if (machine.memory === undefined) continue;
       const { budget, charge, itemCount } = machine.memory;
@@ -297,6 +314,8 @@ export class Memory {
       // A shard may hold more than its budget. Shares are rounded down, and the remainder never goes to any shard.
       takenBytes += Math.max(budget.bytesMax, charge);
       takenItems += Math.max(budget.itemsMax, itemCount) + 1;
+      keptBytes += Math.max(minimum.bytesMax, charge);
+      keptItems += Math.max(minimum.itemsMax, itemCount) + 1;
     }
     // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
     const hasUnassigned = hasUnassignedMemory(ownLimits, takenBytes, takenItems);
@@ -313,7 +332,15 @@ export class Memory {
       );
       const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
       const donor = cheapest.find((other) => other !== replica);
-      const hasSpare = hasUnused || hasUnassigned || donor !== undefined;
+      // In a cache, the other shards also give up the last of their free memory.
+      const hasRoomElsewhere =
+        this.settings.evictionPolicy !== 'none' &&
+        hasUnassignedMemory(
+          ownLimits,
+          keptBytes - Math.max(minimum.bytesMax, charge) + Math.max(budget.bytesMax, charge),
+          keptItems - Math.max(minimum.itemsMax, itemCount) + Math.max(budget.itemsMax, itemCount),
+        );
+      const hasSpare = hasUnused || hasUnassigned || hasRoomElsewhere || donor !== undefined;
       const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
       replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue, hasUnused);
       if (replica.keepsLoadedKeys) this.postponedAtMs.set(replica, nowMs);

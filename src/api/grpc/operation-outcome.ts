@@ -61,6 +61,11 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     reason: 'LOW_MEMORY',
     message: "one of the shard's nodes is near its memory limit (see quorate doctor)",
   },
+  [KvError.leasesFull]: {
+    reason: 'OUT_OF_MEMORY',
+    message:
+      "locks and other leases take half of the shard's part of the cache; give their prefix a rule with --max-memory",
+  },
   [KvError.prefixFull]: {
     reason: 'PREFIX_FULL',
     message: "the key's prefix has reached its memory limit (see quorate rules list)",

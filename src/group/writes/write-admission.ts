@@ -53,6 +53,7 @@ import {
   type MonoMs,
 } from '../../base/index.js';
 import {
+  encodeLimitLeases,
   encodeSetCeiling,
   Footprint,
   growth,
@@ -62,6 +63,7 @@ import {
   mayMoveValues,
   type KeyHasher,
   type Kv,
+  type LeaseAmount,
   type RealGrowth,
 } from '../../kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../store/index.js';
@@ -193,6 +195,8 @@ export class WriteAdmission implements CommandSink {
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** See `Replica.setPossibleBudget`. */
   possibleBudget: BudgetLimits | null = null;
+  /** See `Replica.setLeaseLimit`. */
+  leaseLimit: LeaseAmount | null = null;
   /** Whether the node has memory beyond this shard's budget that is unused, or that other shards can free. */
   hasNodeSpareMemory = false;
   /** That memory would go to keys that are worth more than this. See `Evictor.marginalValue`. */
@@ -933,7 +937,7 @@ export class WriteAdmission implements CommandSink {
       item.offset = ENTRY_HEADER_BYTES;
       this.waitingCount -= taken.count;
       this.waitingBytes -= taken.data.length - ENTRY_HEADER_BYTES;
-      const ready = withReservation(this.withCeiling(taken, stampMs, reservation), stampMs, reservation);
+      const ready = withReservation(this.withLimits(taken, stampMs, reservation), stampMs, reservation);
       admitted = appended(admitted, ready);
       if (staying.length > 0) continue;
       // The next write may be one that doesn't have to wait.
@@ -1040,11 +1044,26 @@ export class WriteAdmission implements CommandSink {
 
   /** Returns the final batch to propose, including its `evict` command if there is one. */
   private complete(admitted: WriteBatch, reservation: MemoryReservation, stampMs: number): WriteBatch {
-    const batch = this.withCeiling(admitted, stampMs, reservation);
+    const batch = this.withLimits(admitted, stampMs, reservation);
     if (this.victims.length === 0) return withReservation(batch, stampMs, reservation);
     this.out.reset();
     (this.memory as Kv).encodeEviction(this.victims, this.out);
     return withLeadingCommand(batch, this.out, this, stampMs, reservation);
+  }
+
+  private withLimits(admitted: WriteBatch, stampMs: number, reservation: MemoryReservation): WriteBatch {
+    const batch = this.withCeiling(admitted, stampMs, reservation);
+    const { leaseLimit, reservations, out } = this;
+    if (leaseLimit === null || reservation.writesInTurn + reservation.passedWrites === 0) return batch;
+    // Most entries can't reach the limit, and don't have to carry it. There is no telling what a script stores.
+    const { bytes, items } = (this.memory as Kv).leases;
+    const isNear =
+      2 * (bytes + reservations.bytes) > leaseLimit.bytes ||
+      2 * (items + reservations.items) > leaseLimit.items;
+    if (!isNear && !reservations.claims.hasMoves) return batch;
+    out.reset();
+    encodeLimitLeases(out, leaseLimit);
+    return withLeadingCommand(batch, out, NO_REPLY, stampMs, reservation);
   }
 
   /** Tells the replicas the ceiling, if there is one, so that they all fail the same scripts. */

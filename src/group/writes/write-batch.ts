@@ -59,7 +59,7 @@ export const ENTRY_COMMANDS_MAX = 256;
  * loop for too long.
  */
 const NOT_COPIED_BYTES_MIN = 1024 * 1024;
-/** The unused bytes before a large command's entry, for `evict` and `setCeiling`. */
+/** The unused bytes before a large command's entry, for `evict`, `setCeiling` and `limitLeases`. */
 const HEADROOM_BYTES = 16 * 1024;
 
 /**

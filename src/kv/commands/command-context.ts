@@ -12,16 +12,18 @@ import {
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
+  isLeaseValue,
   Prng,
+  type LinkedKeys,
   type LogIndex,
   type PlacementHint,
-  type LinkedKeys,
 } from '../../base/index.js';
 import {
   EncodedArguments,
   GROWN_VALUE_BYTES_MAX,
   KEY_BYTES_MAX,
   KvError,
+  LEASES_FULL,
   lengthOf,
   PREFIX_FULL,
   putBytes,
@@ -35,8 +37,10 @@ import {
 import {
   baseTypeOf,
   chargeLimit,
+  chargeOfItem,
   EXPIRING_HASH_TYPE,
   isLargestBudget,
+  lifetimeOf,
   PACKED_COUNT_MAX,
   STRING_TYPE,
   takeCollection,
@@ -49,6 +53,7 @@ import {
 import { EventKind, EventName, keepsEntries } from '../feed/feed-events.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
+import { hasMemoryLimit, type LeaseAmount } from '../state/leases.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import { seedOf, type RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
@@ -190,6 +195,8 @@ export class CommandContext implements CollectionHost {
   index: LogIndex = 0;
   /** Set by a `setCeiling` command for the rest of the entry. See `isAboveCeiling`. */
   ceilingBytes = Infinity;
+  /** Set by a `limitLeases` command for the rest of the entry. */
+  leaseLimit: LeaseAmount | null = null;
   /** The shard's last version when the request began. */
   versionBefore = 0;
   /** Set by a `mark` command: the state's hash after this entry has to be recorded. */
@@ -510,6 +517,7 @@ export class CommandContext implements CollectionHost {
       draft.isValueRetainable = true;
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
+    if (this.leaseLimit !== null) this.checkLease(draft, draft.expiryMs, exists);
     state.putDraft(null, event);
     this.storedVersion = state.lastVersion;
     return true;
@@ -845,6 +853,49 @@ export class CommandContext implements CollectionHost {
   isAboveCeiling(count: number): boolean {
     const { ceilingBytes, ignoresLimits, state } = this;
     return ceilingBytes !== Infinity && !ignoresLimits && state.charge + count > ceilingBytes;
+  }
+
+  /**
+   * Call it before `item` is stored with this expiry. If it `replaces` an item, that must be `state.found`.
+   * @throws LEASES_FULL
+   */
+  checkLease(item: StoredItem, expiryMs: number, replaces: boolean): void {
+    const { found } = this.state;
+    if (this.leaseLimit === null || item.type !== STRING_TYPE || !this.countsAsLease(item, expiryMs)) return;
+    const oldBytes = replaces && lifetimeOf(found) === 'lease' ? chargeOfItem(found) : 0;
+    if (chargeOfItem(item) > oldBytes)
+      this.checkLeases(chargeOfItem(item) - oldBytes, oldBytes === 0 ? 1 : 0);
+  }
+
+  /**
+   * Like `checkLease`, for all keys and values in the arguments `[first, end)`, so that none is stored unless all fit.
+   * @throws LEASES_FULL
+   */
+  checkLeasePairs(first: number, end: number, expiryMs: number): void {
+    if (this.leaseLimit === null) return;
+    const { args } = this;
+    const { draft } = this.state;
+    let [bytes, items] = [0, 0];
+    for (let at = first; at < end; at += 2) {
+      draft.setKey(args.bytes, args.start(at), args.end(at));
+      draft.setValue(args.bytes, args.start(at + 1), args.end(at + 1));
+      if (!this.countsAsLease(draft, expiryMs === NO_EXPIRY ? 0 : 1)) continue;
+      bytes += chargeOfItem(draft);
+      items++;
+    }
+    if (items > 0) this.checkLeases(bytes, items);
+  }
+
+  private countsAsLease(item: StoredItem, expiryMs: number): boolean {
+    if (this.ignoresLimits || !isLeaseValue(item.valueBytes, item.valueStart, item.valueEnd)) return false;
+    const rule = this.state.rules.ruleOf(item);
+    return (expiryMs !== 0 || (rule?.ttlMs ?? Infinity) !== Infinity) && !hasMemoryLimit(rule);
+  }
+
+  private checkLeases(moreBytes: number, moreItems: number): void {
+    const limit = this.leaseLimit as LeaseAmount;
+    const { bytes, items } = this.state.leases;
+    if (bytes + moreBytes > limit.bytes || items + moreItems > limit.items) throw LEASES_FULL;
   }
 
   /**

@@ -178,8 +178,10 @@ function* runImportKey(c: CommandContext): Pausable<void> {
     const addedBytes = image.remaining - (exists && !state.found.isCold ? c.foundLength : 0);
     if (addedBytes > 0 && !state.rules.hasTier && !c.hasMemoryFor(addedBytes)) throw c.lackOfMemory();
     c.store(exists, expiryMs || NO_EXPIRY, args.bytes, image.position, image.end, event);
-  } else if (exists && form === Form.expiry) state.putFoundWithExpiry(expiryMs);
-  else if (exists) state.removeFound(EventKind.deleted, event);
+  } else if (exists && form === Form.expiry) {
+    c.checkLease(state.found, expiryMs, true);
+    state.putFoundWithExpiry(expiryMs);
+  } else if (exists) state.removeFound(EventKind.deleted, event);
   else state.removeMissing(args.bytes, args.start(1), args.end(1));
   putOk(c.out);
 }

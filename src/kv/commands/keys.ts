@@ -70,7 +70,9 @@ export function persistFound(c: CommandContext): boolean {
 }
 
 /** Stores the item that was found again, with a new expiry. The cost grows with the size of its value. */
-function rewriteFound({ state }: CommandContext, expiryMs: number): void {
+function rewriteFound(c: CommandContext, expiryMs: number): void {
+  const { state } = c;
+  c.checkLease(state.found, expiryMs, true);
   state.work.ensure(stepsForWrite(state.found));
   state.putFoundWithExpiry(expiryMs);
 }
@@ -201,6 +203,7 @@ function copyFound(
     }
     if (draft.forest === null) c.chargeBytes(length);
     draft.setKey(args.bytes, args.start(targetAt), args.end(targetAt));
+    c.checkLease(draft, draft.expiryMs, exists);
     moved.setKey(args.bytes, args.start(1), args.end(1));
     moved.setValue(EMPTY_BYTES, 0, length);
     if (!isMove) state.putDraft(null, EventName.copy_to);

@@ -368,6 +368,7 @@ const MEMORY_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.shardFull
 const SHARD_ERRORS: readonly number[] = [
   ...MEMORY_ERRORS,
   KvError.lowMemory,
+  KvError.leasesFull,
   KvError.prefixFull,
   KvError.notServedYet,
 ];

@@ -312,6 +312,7 @@ function doNothing(): void {
 
 function runMset(c: CommandContext): RemainingWork {
   for (let at = 2; at < c.args.count; at += 2) c.checkValue(at);
+  c.checkLeasePairs(1, c.args.count, NO_EXPIRY);
   putOk(c.out);
   return c.forEachKey(2, storePair, doNothing);
 }
@@ -333,6 +334,7 @@ function* setAll(
     if (!holds(c, c.find(at), condition, 0)) return putInt(c.out, 0);
     if (c.shouldPause()) yield;
   }
+  c.checkLeasePairs(first, end, expiryMs);
   for (let at = first; at < end; at += 2) {
     c.storeArgument(c.find(at), expiryMs, at + 1, EventName['expire set']);
     if (c.shouldPause()) yield;

@@ -15,7 +15,7 @@
  * - `setBudget` sets the shard's memory budget. The budget's version never decreases, so a late or repeated command
  *   changes nothing.
  * - `setCeiling` begins an entry while a node is near its memory limit (docs/decisions/0165-memory-limit.md). It applies
- *   only to that entry.
+ *   only to that entry. So does `limitLeases` (state/leases.ts).
  * - `mark` changes nothing. It gives replicas a log index at which to compare their states.
  * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build
  *   that doesn't support that version stops before it applies the entry, and so never applies later entries.
@@ -62,6 +62,7 @@ import {
 } from '../../protocol/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from '../state/key-prefetcher.js';
+import type { LeaseAmount } from '../state/leases.js';
 import { readReadOnlyMode } from '../state/read-only.js';
 import { readWorkLimits } from '../state/work-limits.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
@@ -103,6 +104,12 @@ export function encodeSetBudget(w: ByteWriter, budget: Budget): void {
 export function encodeSetCeiling(w: ByteWriter, bytes: number): void {
   beginCommand(w, Op.setCeiling);
   w.u64(bytes);
+}
+
+export function encodeLimitLeases(w: ByteWriter, { bytes, items }: LeaseAmount): void {
+  beginCommand(w, Op.limitLeases);
+  w.u64(bytes);
+  w.u64(items);
 }
 
 export function encodeMark(w: ByteWriter): void {
@@ -252,6 +259,13 @@ export function runSetCeiling(context: CommandContext): void {
   const bytes = context.reader.u64();
   expectEnd(context.reader);
   context.ceilingBytes = bytes;
+  putOk(context.out);
+}
+
+export function runLimitLeases(context: CommandContext): void {
+  const limit = { bytes: context.reader.u64(), items: context.reader.u64() };
+  expectEnd(context.reader);
+  context.leaseLimit = limit;
   putOk(context.out);
 }
 

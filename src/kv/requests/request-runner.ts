@@ -71,6 +71,7 @@ import {
 } from './slot-migration-commands.js';
 import {
   runAddLinks,
+  runLimitLeases,
   runMark,
   runPromote,
   runRaiseVersion,
@@ -322,6 +323,8 @@ export class RequestRunner {
         return runSetBudget(context);
       case Op.setCeiling:
         return runSetCeiling(context);
+      case Op.limitLeases:
+        return runLimitLeases(context);
       case Op.mark:
         return runMark(context);
       case Op.raiseVersion:

@@ -73,7 +73,7 @@ type Reads =
   | 'isLive'
   | 'scan'
   | 'earnForScans';
-type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
+type Sizes = 'charge' | 'leases' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
 type ItemWrites =
   | 'putDraft'
   | 'canEditFound'

@@ -94,6 +94,7 @@ import type { KeySender } from './key-sender.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
 import { RequestClock } from './request-clock.js';
+import { leasesOf, type LeaseAmount } from './leases.js';
 import { NO_LINKS } from './key-links.js';
 import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
@@ -295,6 +296,10 @@ export class ShardState {
     return (
       charge - databases.coldBytes - (ITEM_CHARGE_BYTES - COLD_ITEM_CHARGE_BYTES) * databases.coldItemCount
     );
+  }
+
+  get leases(): LeaseAmount {
+    return leasesOf(this);
   }
 
   /** What the shard keeps for its clients: sessions, stored replies, unacknowledged pops and markers. */

@@ -319,6 +319,7 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
   const existed = c.findKey(name, 0, name.length);
   if (!exists)
     return existed ? state.removeFound(EventKind.deleted, event) : state.removeMissing(name, 0, name.length);
+  c.checkLease(inner.state.found, inner.state.found.expiryMs, existed);
   if (existed && key.change === 'expiry') return state.putFoundWithExpiry(inner.state.found.expiryMs);
   state.isDraining = inner.state.isDraining;
   const addedBytes = inner.foundLength - (existed && !state.found.isCold ? c.foundLength : 0);

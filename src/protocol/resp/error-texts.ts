@@ -123,6 +123,8 @@ export const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
   [KvError.shardFull]: FAILURE_TEXTS.SHARD_FULL,
   [KvError.shareExceeded]: FAILURE_TEXTS.MEMORY_SHARE_EXCEEDED,
+  [KvError.leasesFull]:
+    "OOM locks and other leases take half of the shard's part of the cache; nothing was applied. Give their prefix a rule with --max-memory",
   [KvError.lowMemory]: FAILURE_TEXTS.LOW_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,

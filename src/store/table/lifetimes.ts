@@ -27,14 +27,19 @@ export class LifetimeCharges {
   lasting = 0;
   expiring = 0;
   lease = 0;
+  leaseCount = 0;
 
   get total(): number {
     return this.lasting + this.expiring + this.lease;
   }
 
+  /** A lease is added or subtracted as a whole. */
   add(lifetime: Lifetime, charge: number): void {
     if (lifetime === 'lasting') this.lasting += charge;
     else if (lifetime === 'expiring') this.expiring += charge;
-    else this.lease += charge;
+    else {
+      this.lease += charge;
+      this.leaseCount += Math.sign(charge);
+    }
   }
 }

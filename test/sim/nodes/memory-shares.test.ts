@@ -113,6 +113,52 @@ test('E440 a list that can’t be evicted gets OOM only when the other shards ha
   expect(world.number('DBSIZE')).toBeLessThan(ITEMS / 16);
 });
 
+test('E440 a write gets the last of the other shards’ free memory, instead of OOM', () => {
+  const world = new ReshardingWorld(4, 1, undefined, { nodes: 1, requestTimeoutMs: 5000 });
+  world.set('eviction.policy', 'volatile-lru');
+  world.set('memory.max', LIMITS['memory.max']);
+  world.run(7000);
+  for (let i = 0; i < 92; i++)
+    world.ask(...Array.from({ length: 10 }, (_, j) => ['SET', `kept:${i}:${j}`, VALUE]));
+  world.run(40_000);
+  expect(world.number('DBSIZE')).toBe(920);
+  expect(world.ask(['SET', 'large', VALUE.repeat(60)]).join()).toContain('OK');
+});
+
+test.each(['memory.max', 'memory.maxItems'] as const)(
+  'EX2 leases take at most half of %s, however they are made, and those that are held stay',
+  (setting) => {
+    const world = fullWorld('lru', setting, 1);
+    world.set('rule:tenant:*', 'max-memory=100kb');
+    world.run(1000);
+    const lease = `held by ${'a'.repeat(32)} `.padEnd(VALUE.length, 'v');
+    const take = (key: string): string[] => ['SET', key, lease, 'NX', 'EX', '9999'];
+    const taken: string[] = [];
+    for (let i = 0; i < 12; i++) {
+      const keys = Array.from({ length: 100 }, (_, j) => `lock:${i}:${j}`);
+      const replies = world.ask(...keys.map(take));
+      taken.push(...keys.filter((_, j) => replies[j]?.includes('OK')));
+    }
+    expect(taken.length).toBeGreaterThan(0.45 * ITEMS);
+    expect(taken.length).toBeLessThanOrEqual(0.51 * ITEMS);
+    const held = taken[0] as string;
+    world.ask(['SET', 'plain:key', lease]);
+    for (const command of [
+      take('another:lock'),
+      ['EXPIRE', 'plain:key', '9999'],
+      ['COPY', held, `{${held}}copy`],
+      ['MSETEX', '2', '{a}1', 'v', '{a}2', lease, 'EX', '9999'],
+      ['EVAL', "return redis.call('SETEX', KEYS[1], 9999, ARGV[1])", '1', 'from:script', lease],
+    ])
+      expect(world.ask(command).join()).toContain('OOM locks and other leases');
+    expect(world.number('EXISTS', '{a}1')).toBe(0);
+    expect(world.number('EXPIRE', held, '99999')).toBe(1);
+    expect(world.ask(take('tenant:lock')).join()).toContain('OK');
+    useKeys(world, 'key:', 2000, 10);
+    expect(world.number('EXISTS', ...taken)).toBe(taken.length);
+  },
+);
+
 test('E444 a busy key that outgrows its shard’s share isn’t evicted while other shards hold unused keys', () => {
   const world = fullWorld('lru', 'memory.max', 1);
   for (let i = 0; i < 50; i++) {
