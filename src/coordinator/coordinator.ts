@@ -18,6 +18,7 @@ import { createMigrationMetrics, type MigrationMetrics } from './moves/migration
 import { openMoves, type NodeFacts } from './planning/placement-view.js';
 import { SlotMigrationDriver } from './slot-migrations/slot-migration-driver.js';
 import { SlotMigrationMetrics } from './slot-migrations/slot-migration-metrics.js';
+import { WithheldLimits } from './slot-migrations/withheld-limits.js';
 import { PlanDriver } from './moves/plan-driver.js';
 import type { CoordinatorPorts, Rejection } from './ports.js';
 
@@ -34,6 +35,7 @@ export class Coordinator {
   readonly driver: PlanDriver;
   readonly slotMigrations: SlotMigrationDriver;
   readonly slotMigrationMetrics: SlotMigrationMetrics;
+  private readonly withheldLimits: WithheldLimits;
   private readonly janitor: Janitor;
   private readonly metrics: MigrationMetrics;
   /** When this node became the coordinator, or null if it isn't. */
@@ -61,6 +63,7 @@ export class Coordinator {
     this.driver = new PlanDriver(ports, this.metrics);
     this.slotMigrations = new SlotMigrationDriver(ports);
     this.slotMigrationMetrics = new SlotMigrationMetrics(registry);
+    this.withheldLimits = new WithheldLimits(ports);
     this.janitor = new Janitor(ports, this.metrics);
     this.deadNodes = new DeadNodes(ports);
     this.forgetting = new NodeForgetter(ports, this.deadNodes);
@@ -104,6 +107,7 @@ export class Coordinator {
     this.driver.poll(state, nowMs);
     this.slotMigrationMetrics.poll(state, this.slotMigrations.progress, nowMs);
     this.slotMigrations.poll(state, nowMs);
+    this.withheldLimits.poll(state, nowMs);
     this.janitor.poll(state, nowMs);
     this.forgetting.poll(state, nowMs);
     if (nowMs < this.sweepAtMs || nowMs - this.sinceMs < SETTLE_MS) return;
@@ -126,6 +130,7 @@ export class Coordinator {
     this.driver.forget();
     this.slotMigrations.forget();
     this.slotMigrationMetrics.forget();
+    this.withheldLimits.forget();
     this.janitor.forget();
   }
 

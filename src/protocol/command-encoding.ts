@@ -23,7 +23,7 @@
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
  *   setWorkLimits: state/work-limits.ts          setCeiling: u64 bytes
- *   limitLeases: u64 bytes | u64 items
+ *   limitLeases: u64 bytes | u64 items           lowerWithheld, and the read readWithheld: withheld-encoding.ts
  *   setOwnership, seal, receive, dropOrphans, and the reads readBatch, compareCopy, listCopy: slot-migration-encoding.ts
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, scanForRules: nothing
@@ -78,6 +78,8 @@ export const Op = {
   /** For the next two ops, see slot-migration-encoding.ts. Never written to the log. */
   compareCopy: 33,
   listCopy: 34,
+  /** See withheld-encoding.ts. */
+  readWithheld: 35,
   /** A command from the registry that may write. */
   call: 64,
   /** Returns nil if a watched key has changed, and otherwise an array with the result of each command. */
@@ -119,6 +121,8 @@ export const Op = {
   setCeiling: 222,
   /** Limits the shard's leases for the rest of the entry. Returns OK. */
   limitLeases: 223,
+  /** See withheld-encoding.ts. */
+  lowerWithheld: 224,
   /** Returns the number of items removed, not counting those that moved to disk. */
   demote: 230,
   /** Returns the number of items moved back into memory. */
@@ -817,6 +821,8 @@ export function isSubjectToWorkSettings(op: number): boolean {
 
 const COORDINATOR_OPS: readonly number[] = [
   Op.setOwnership,
+  Op.readWithheld,
+  Op.lowerWithheld,
   Op.readBatch,
   Op.compareCopy,
   Op.listCopy,

@@ -10,3 +10,14 @@ export * from './result.js';
 export * from './slot-migration-encoding.js';
 export * from './transaction-encoding.js';
 export * from './watch-encoding.js';
+export {
+  amountOf,
+  combineAmounts,
+  encodeLowerWithheld,
+  encodeReadWithheld,
+  putWithheldStatus,
+  readAmounts,
+  readWithheldStatus,
+  type RuleAmounts,
+  type WithheldStatus,
+} from './withheld-encoding.js';

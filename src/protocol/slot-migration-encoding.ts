@@ -23,7 +23,7 @@
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio
  *             | [i64 aheadOfWallMs | summary] | record…
  *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
- *             | fences (connection-encoding.ts) | epochs (watch-encoding.ts)
+ *             | fences (connection-encoding.ts) | epochs (watch-encoding.ts) | amounts (withheld-encoding.ts)
  *   counts:   u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key
  *             | [u64 version | u64 expiryMs | u8 type | u8 usage (store/eviction/use-rates.ts) | value, or edit…]
@@ -46,6 +46,7 @@ import { beginCommand, DATABASE_COUNT, malformed, Op, putKey, readKey } from './
 import { Tag } from './result.js';
 import { putFences, readFences, type Fence } from './connection-encoding.js';
 import { putWatchEpochs, readWatchEpochs, type WatchEpochs } from './watch-encoding.js';
+import { putAmounts, readAmounts, type RuleAmounts } from './withheld-encoding.js';
 
 /** Counts the keys that move to another shard. */
 export class KeyCounts {
@@ -107,11 +108,13 @@ export interface Summary {
   /** The fences of resumable connections, which the target must enforce too. */
   readonly fences: readonly Fence[];
   readonly watchEpochs: WatchEpochs;
+  /** See `Rule.fullness`. */
+  readonly fullness: RuleAmounts;
 }
 
 export function putSummary(
   w: ByteWriter,
-  { lastVersion, timestampMs, clockUs, keyCounts, links, fences, watchEpochs }: Summary,
+  { lastVersion, timestampMs, clockUs, keyCounts, links, fences, watchEpochs, fullness }: Summary,
 ): void {
   w.u64(lastVersion);
   w.u64(timestampMs);
@@ -120,6 +123,7 @@ export function putSummary(
   putLinks(w, links);
   putFences(w, fences);
   putWatchEpochs(w, watchEpochs);
+  putAmounts(w, fullness);
 }
 
 /** @throws ShortBytesError */
@@ -135,6 +139,7 @@ export function readSummary(r: ByteReader): Summary {
     links: readLinks(r),
     fences: readFences(r),
     watchEpochs: readWatchEpochs(r),
+    fullness: readAmounts(r),
   };
 }
 

@@ -39,6 +39,7 @@ import {
   BatchState,
   beginCompareCopy,
   beginReceive,
+  combineAmounts,
   encodeListCopy,
   encodeReadBatch,
   encodeSeal,
@@ -47,16 +48,16 @@ import {
   KeyCounts,
   latestEpochsOf,
   LIST_COPY_END,
-  readBatch,
-  readOwnershipStatus,
-  readMigrationOutcome,
   MigrationOutcome,
+  readBatch,
+  readMigrationOutcome,
+  readOwnershipStatus,
   RECORD_LENGTH_BYTES,
   RecordKind,
   Tag,
   type Batch,
-  type Summary,
   type PreparedCopy,
+  type Summary,
 } from '../../protocol/index.js';
 import { NO_LINKS, shiftRecords } from '../../kv/index.js';
 import {
@@ -407,6 +408,10 @@ export class Attempt {
     const floor = {
       lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
       clockUs: Math.max(0, ...summaries.map(({ clockUs }) => clockUs)),
+      fullness: combineAmounts(
+        summaries.map(({ fullness }) => fullness),
+        Math.max,
+      ),
     };
     // Most sources have the same fences, so keep only the highest of each session.
     const ascending = summaries
@@ -427,6 +432,7 @@ export class Attempt {
             links: [],
             fences: [],
             watchEpochs: latestEpochsOf([]),
+            fullness: [],
           };
       this.receive(shard, shard.records.splice(0), last, (result) => {
         const copy = must(result, 'the copy of a prepared shard');

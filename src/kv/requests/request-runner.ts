@@ -93,7 +93,7 @@ import {
   takingOf,
   UndoPieces,
 } from './pops.js';
-import { runScanForRules, runSetRules } from './rule-commands.js';
+import { runLowerWithheld, runReadWithheld, runScanForRules, runSetRules } from './rule-commands.js';
 import { runRouteStatus } from './route-status.js';
 import { runTransaction } from '../transactions/transaction.js';
 import { NO_LINKS } from '../state/key-links.js';
@@ -354,6 +354,10 @@ export class RequestRunner {
         return runDropOrphans(context, state);
       case Op.scanForRules:
         return runScanForRules(context);
+      case Op.readWithheld:
+        return runReadWithheld(context, state);
+      case Op.lowerWithheld:
+        return runLowerWithheld(context);
       case Op.addLinks:
         return runAddLinks(context, state);
       case Op.prepare:

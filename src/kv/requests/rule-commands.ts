@@ -7,11 +7,24 @@
  *   expiries. After that, it adds existing keys to new indexes.
  * - `evictForRules` (kv/requests/internal-commands.ts) removes items from prefixes that exceed their limits, or
  *   moves them to disk.
+ *
+ * The coordinator sends `readWithheld` and `lowerWithheld` (protocol/withheld-encoding.ts).
  */
 import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { encodeEvictForRules } from './internal-commands.js';
-import { beginCommand, DATABASE_COUNT, expectEnd, Op, putInt, putOk } from '../../protocol/index.js';
+import {
+  amountOf,
+  beginCommand,
+  DATABASE_COUNT,
+  expectEnd,
+  Op,
+  putInt,
+  putNil,
+  putOk,
+  putWithheldStatus,
+  readAmounts,
+} from '../../protocol/index.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
 import {
   chargeOfItem,
@@ -90,6 +103,27 @@ export function runScanForRules(context: CommandContext): void {
   expectEnd(context.reader);
   scanStep(context.state);
   putOk(context.out);
+}
+
+export function runReadWithheld({ reader, out }: CommandContext, state: ShardState): void {
+  const { ownership, rules } = state;
+  expectEnd(reader);
+  if (ownership.next !== null || state.slotMigration.mayHaveOrphans) return putNil(out);
+  putWithheldStatus(out, {
+    epoch: ownership.epoch,
+    withheld: rules.amountsOf(({ usage }) => usage.withheldBytes),
+    excess: rules.amountsOf(({ overshootBytes }) => overshootBytes),
+  });
+}
+
+export function runLowerWithheld({ reader, out, state }: CommandContext): void {
+  const [epoch, amounts] = [reader.u64(), readAmounts(reader)];
+  expectEnd(reader);
+  if (epoch === state.ownership.epoch) {
+    for (const { usage, options } of state.rules.list)
+      usage.withheldBytes = Math.min(usage.withheldBytes, amountOf(amounts, options.prefix));
+  }
+  putOk(out);
 }
 
 /** Whether the leader has a command to propose for this rule. */

@@ -212,7 +212,7 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
  */
 function prepare(
   state: ShardState,
-  { lastVersion, timestampMs, clockUs, keyCounts, links, fences, watchEpochs }: Summary,
+  { lastVersion, timestampMs, clockUs, keyCounts, links, fences, watchEpochs, fullness }: Summary,
 ): void {
   const { slotMigration } = state;
   assert(
@@ -226,6 +226,7 @@ function prepare(
   state.addLinks(links);
   state.connections.inherit(fences);
   state.watches.setEpochs(latestEpochsOf([state.watches, watchEpochs]));
+  state.rules.onPrepared(fullness);
   slotMigration.isPrepared = true;
   slotMigration.versionFloor = lastVersion;
   slotMigration.outgoing = keyCounts;

@@ -4,6 +4,7 @@
  * tracked per database, so that a database can be flushed or swapped in constant time.
  *
  *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo | u64 orphanedBytes
+ *   then:              u64 withheldBytes | u64 nextWithheldBytes
  *
  * Invariant: `bytes` and `items` count the prefix's items, expired or not, whose hashes are below `countedTo`.
  * `coldBytes` and `coldItems` count the subset that is on disk, and `charges` the rest. Those are recomputed from a
@@ -42,6 +43,10 @@ export class RuleUsage {
    * are counted, and the latter estimated (`disown`).
    */
   orphanedBytes = 0;
+  /** How much of its part of the limit the shard leaves unused, because a slot migration may have put another above its part. */
+  withheldBytes = 0;
+  /** What is added to that if the prepared slot migration commits. */
+  nextWithheldBytes = 0;
   /** Whether some existing keys have not been scanned yet. */
   isScanning = true;
   private readonly databases = Array.from({ length: DATABASE_COUNT }, () => new DatabaseUsage());
@@ -146,6 +151,8 @@ export class RuleUsage {
     for (const { bytes, items, countedTo, scannedTo, orphanedBytes } of this.databases) {
       for (const number of [bytes, items, countedTo, scannedTo, orphanedBytes]) w.u64(number);
     }
+    w.u64(this.withheldBytes);
+    w.u64(this.nextWithheldBytes);
   }
 
   /** Fills a new object from a snapshot. */
@@ -156,6 +163,8 @@ export class RuleUsage {
       this.advance(database, reader.u64());
       this.addOrphaned(database, reader.u64());
     }
+    this.withheldBytes = reader.u64();
+    this.nextWithheldBytes = reader.u64();
   }
 
   private of(database: number): DatabaseUsage {

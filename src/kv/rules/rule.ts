@@ -18,6 +18,8 @@ import { RuleUsage } from './rule-usage.js';
  */
 const OVERDRAFT_SHARE = 1 / 8;
 const OVERDRAFT_BYTES = 1024 * 1024;
+/** The `fullness` of a rule that has no room left. */
+const FULL = 2 ** 24;
 
 export class Rule {
   readonly usage: RuleUsage;
@@ -46,6 +48,8 @@ export class Rule {
   readonly hasTier: boolean;
   /** `ceilingBytes` without orphaned keys. */
   private readonly ownCeilingBytes: number;
+  /** How much the running slot migration would raise that, if the rule `hasHardLimit`. */
+  private readonly gainedBytes: number;
   /**
    * The memory from which on keys move to disk. While a slot migration copies keys here, it includes their share, or
    * they would all arrive on disk.
@@ -88,6 +92,8 @@ export class Rule {
     this.diskBytesMax = diskBytesMax;
     this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
     this.ownCeilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);
+    this.gainedBytes =
+      partOfLimit(options.bytesMax + (options.diskBytesMax ?? 0), nextShare) - this.ownCeilingBytes;
     if (this.evicts) this.coldEvictor = new RuleEvictor('oldest', this.usage, options.prefix);
     if (bytesMax === 0 || (!this.evicts && diskBytesMax === 0)) return;
     const policy = this.evicts && this.eviction !== 'lfu' ? 'lru' : 'lfu';
@@ -103,7 +109,43 @@ export class Rule {
    * Orphaned keys count against their owner's share, so they raise it.
    */
   get ceilingBytes(): number {
-    return this.ownCeilingBytes + this.usage.orphanedBytes;
+    return this.ownCeilingBytes + this.usage.orphanedBytes - this.withheldBytes;
+  }
+
+  /** Whether the rule has a limit, and nothing would remove an excess. */
+  private get hasHardLimit(): boolean {
+    return this.bytesMax > 0 && !this.evicts;
+  }
+
+  get withheldBytes(): number {
+    return this.hasHardLimit ? this.usage.withheldBytes : 0;
+  }
+
+  /** What the shard holds beyond its part of a hard limit. */
+  get overshootBytes(): number {
+    return this.hasHardLimit ? Math.max(0, this.usage.bytes - this.ownCeilingBytes) : 0;
+  }
+
+  /** How much of the shard's part of a hard limit is used or withheld, from 0 to `FULL`. */
+  get fullness(): number {
+    if (!this.hasHardLimit) return 0;
+    const takenBytes = this.usage.bytes - this.usage.orphanedBytes + this.withheldBytes;
+    return Math.ceil(FULL * Math.min(1, takenBytes / this.ownCeilingBytes));
+  }
+
+  /** The part that a target gains must be as full as the source's was, however few of the prefix's keys came with it. */
+  onPrepared(sourceFullness: number): void {
+    if (!this.hasHardLimit) return;
+    const takenBytes = Math.floor(this.gainedBytes * Math.min(1, sourceFullness / FULL));
+    this.usage.nextWithheldBytes = Math.max(0, takenBytes - this.usage.orphanedBytes);
+  }
+
+  /** Likewise, a source gains no room by dropping more orphaned keys than it has estimated. */
+  addOrphaned(database: number, bytes: number): void {
+    const { usage } = this;
+    const expectedBytes = usage.orphanedBytes + bytes;
+    usage.addOrphaned(database, bytes);
+    if (this.hasHardLimit && this.share < 1) usage.withheldBytes += usage.orphanedBytes - expectedBytes;
   }
 
   /** How many bytes of items in memory the rule has to evict or move to disk. */

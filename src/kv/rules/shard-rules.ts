@@ -13,7 +13,7 @@ import {
   type ByteReader,
   type Ownership,
 } from '../../base/index.js';
-import { PREFIX_FULL } from '../../protocol/index.js';
+import { amountOf, PREFIX_FULL, type RuleAmounts } from '../../protocol/index.js';
 import {
   chargeOfItem,
   Digest,
@@ -123,8 +123,27 @@ export class ShardRules {
     this.list.forEach(({ usage, share }, i) => {
       const formerShare = (former.list[i] as Rule).share;
       if (gainsKeys) usage.clearOrphaned();
-      if (share < formerShare) usage.disown(1 - share / formerShare);
+      if (share < formerShare) {
+        usage.disown(1 - share / formerShare);
+        usage.withheldBytes = Math.ceil((usage.withheldBytes * share) / formerShare);
+      }
+      if (share > formerShare) usage.withheldBytes += usage.nextWithheldBytes;
+      // No other shard has any of the prefix's keys.
+      if (share === 1) usage.withheldBytes = 0;
+      usage.nextWithheldBytes = 0;
     });
+  }
+
+  /** Call when the shard has received all keys of a slot migration. */
+  onPrepared(sourceFullness: RuleAmounts): void {
+    for (const rule of this.list) rule.onPrepared(amountOf(sourceFullness, rule.options.prefix));
+  }
+
+  /** The amounts that aren't 0. */
+  amountsOf(amountOfRule: (rule: Rule) => number): RuleAmounts {
+    return this.list
+      .map((rule) => ({ prefix: rule.options.prefix, amount: amountOfRule(rule) }))
+      .filter(({ amount }) => amount > 0);
   }
 
   /** Call when the shard has no orphaned keys. */
@@ -135,7 +154,7 @@ export class ShardRules {
   /** Records that an orphaned key grows or shrinks by this many bytes. */
   addOrphaned(database: number, item: StoredItem, bytes: number): void {
     for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent)
-      if (rule.usage.isCounted(database, item.hash)) rule.usage.addOrphaned(database, bytes);
+      if (rule.usage.isCounted(database, item.hash)) rule.addOrphaned(database, bytes);
   }
 
   encode(w: ByteWriter): void {
@@ -152,6 +171,7 @@ export class ShardRules {
       digest.integer(usage.bytes);
       if (usage.coldBytes !== 0) digest.integer(usage.coldBytes);
       if (usage.orphanedBytes !== 0) digest.integer(usage.orphanedBytes);
+      if (usage.withheldBytes !== 0) digest.integer(usage.withheldBytes);
     }
     for (const { charge } of this.indexes) digest.integer(charge);
   }

@@ -312,6 +312,7 @@ export class KeySender {
         links: shard.links.list,
         fences: shard.connections.raisedFences,
         watchEpochs: shard.watches,
+        fullness: shard.rules.amountsOf((rule) => rule.fullness),
       });
     }
     for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);

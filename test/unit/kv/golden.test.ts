@@ -26,6 +26,7 @@ import {
   encodeRedeliver,
   encodeSetReadOnly,
   encodeSetCeiling,
+  encodeLimitLeases,
   encodeSetWorkLimits,
   encodeEvict,
   encodeSkipVersions,
@@ -50,6 +51,7 @@ import {
   SHAPE_UNDO,
   StampKind,
   Tag,
+  encodeLowerWithheld,
 } from '../../../src/protocol/index.js';
 import { KeyHasher } from '../../../src/store/table/hashing.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
@@ -344,6 +346,15 @@ function ceiling(): Uint8Array[] {
   ];
 }
 
+function limits(): Uint8Array[] {
+  const lock = cmd.set('a', `held by ${'0'.repeat(32)}`, { px: 1000 });
+  const withheld = [{ prefix: Uint8Array.of(97), amount: 5 }];
+  return [
+    encodeEntry(NOW_MS, [encoded((w) => encodeLimitLeases(w, { bytes: 10, items: 1 })), lock]),
+    encodeEntry(NOW_MS, [lock, encoded((w) => encodeLowerWithheld(w, 3, withheld))]),
+  ];
+}
+
 /** A tag of the session 7, unless `fields` has another. */
 function tagOf(sequence: number, fields: Partial<ConnectionTag> = {}): ConnectionTag {
   const defaults = { session: 7, grantedMs: NOW_MS, owner: 9, attempt: 1, lowestPending: 1, shape: 5 };
@@ -412,6 +423,7 @@ const LOGS = {
   versions,
   'work-limits': workLimits,
   ceiling,
+  limits,
   connections,
   'expiring-evictions': expiringEvictions,
 };
@@ -476,10 +488,9 @@ test('the golden files have a request of every op', () => {
   );
   const own = Object.keys(LOGS).flatMap((name) => golden[name as keyof typeof LOGS].entries);
   // These reads are never in an entry.
-  const { readBatch, compareCopy, listCopy, routeStatus } = readGolden('slot-migration-v1.json') as Record<
-    'readBatch' | 'compareCopy' | 'listCopy' | 'routeStatus',
-    string
-  >;
+  const { readBatch, compareCopy, listCopy, routeStatus, readWithheld } = readGolden(
+    'slot-migration-v1.json',
+  ) as Record<'readBatch' | 'compareCopy' | 'listCopy' | 'routeStatus' | 'readWithheld', string>;
   const changes = fromHex((readGolden('kv-changes-v1.json') as { command: string }).command);
   const ops = [
     ...[...own, ...others].flatMap(requestsOf),
@@ -488,6 +499,7 @@ test('the golden files have a request of every op', () => {
     fromHex(compareCopy),
     fromHex(listCopy),
     fromHex(routeStatus),
+    fromHex(readWithheld),
   ].map(([op]) => op);
   expect(new Set(ops)).toEqual(new Set(Object.values(Op)));
 });

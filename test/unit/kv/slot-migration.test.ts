@@ -21,6 +21,7 @@ import {
   encodeDropOrphans,
   encodeListCopy,
   encodeReadBatch,
+  encodeReadWithheld,
   encodeSeal,
   encodeSetOwnership,
   forEachRecord,
@@ -679,9 +680,26 @@ test.each([
     pair.checkReplicas();
   }
   pair.clean();
-  // A split doesn't divide the keys evenly, and the emptier shard may fill its half.
-  expect(added + fillBoth()).toBeLessThanOrEqual(isMerge ? 0 : 60);
+  expect(added + fillBoth()).toBe(0);
   expect(pair.both.map((d) => d.kv.rules.list[0]?.usage.orphanedBytes)).toEqual([0, 0]);
+});
+
+test.each(['{a}', '{b}'])('E456 a split adds no room for a prefix whose keys all have the tag %s', (tag) => {
+  const pair = new Pair();
+  for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
+  pair.source.apply(...numbers(1000, 2800).map((name) => cmd.set(`t${tag}${name}`, 'v'.repeat(68))));
+  let added = 0;
+  for (const step of [
+    () => pair.begin().catchUp().seal().prepare().commit(),
+    () => pair.source.run(encode(encodeDropOrphans)),
+    () => pair.clean(),
+  ]) {
+    step();
+    added += fillPrefix(pair.source) + fillPrefix(pair.target);
+    pair.checkReplicas();
+  }
+  expect(added).toBeGreaterThanOrEqual(99);
+  expect(added).toBeLessThanOrEqual(200);
 });
 
 test.each([
@@ -809,6 +827,7 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
     listCopy: toHex(encode((w) => encodeListCopy(w, 1, 2 ** 32 + 2))),
     batch: firstBatch,
     routeStatus: toHex(encode((w) => beginCommand(w, Op.routeStatus))),
+    readWithheld: toHex(encode(encodeReadWithheld)),
     'snapshot chunk': toHex(chunksOf(target.kv)[1] as Uint8Array),
   };
   expect(actual).toEqual(

@@ -38,6 +38,7 @@ test('a part whose script met a key of another shard is not prepared, so a slot 
     links: [],
     fences: [],
     watchEpochs: latestEpochsOf([]),
+    fullness: [],
   };
   shard.apply(
     encoded((w) => encodeSetOwnership(w, { ...own, epoch: 1, next: { ...own, lastSlot: 16_383 } })),

@@ -1,0 +1,36 @@
+/** A prefix's limit holds through slot migrations (docs/decisions/0183-what-is-evictable.md#prefix-limits). */
+import { expect, test } from 'vitest';
+import { ReshardingWorld } from '../worlds/resharding-world.js';
+
+const KEYS_MAX = 200;
+/** A key and its value take 1 KiB. */
+const set = (key: string): string[] => ['SET', key, 'v'.repeat(1024 - 16 - key.length)];
+
+test.each(['{a}', '{b}'])(
+  'E456 splits add no room for a prefix that is full of keys with the tag %s, and deletes free all of it',
+  (tag) => {
+    const world = new ReshardingWorld(1, 1);
+    world.set('rule:t:*', `max-memory=${KEYS_MAX}kb`);
+    world.run(2000);
+    let next = 0;
+    const fill = (prefix: string): string[] => {
+      const keys = Array.from({ length: 2 * KEYS_MAX }, () => `${prefix}${next++}`);
+      const replies = world.ask(...keys.map(set));
+      return keys.filter((_, i) => replies[i]?.includes('OK'));
+    };
+    const tagged = fill(`t:${tag}`);
+    expect(tagged).toHaveLength(KEYS_MAX);
+    for (const shard of [1, 1, 2]) {
+      world.split(shard);
+      expect(fill('t:')).toEqual([]);
+      world.run(5000);
+      expect(fill('t:')).toEqual([]);
+    }
+    world.cluster.crash(world.leaderOf(0), 'kill');
+    world.run(10_000);
+    expect(fill('t:')).toEqual([]);
+    expect(world.number('DEL', ...tagged)).toBe(KEYS_MAX);
+    world.run(5000);
+    expect(fill('t:')).toHaveLength(KEYS_MAX);
+  },
+);
