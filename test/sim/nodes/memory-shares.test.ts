@@ -126,7 +126,7 @@ test('E440 a write gets the last of the other shards’ free memory, instead of 
 });
 
 test.each(['memory.max', 'memory.maxItems'] as const)(
-  'EX2 leases take at most half of %s, however they are made, and those that are held stay',
+  'E466 leases take at most half of %s, however they are made, and those that are held stay',
   (setting) => {
     const world = fullWorld('lru', setting, 1);
     world.set('rule:tenant:*', 'max-memory=100kb');

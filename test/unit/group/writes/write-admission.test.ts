@@ -836,7 +836,7 @@ describe('real growth', () => {
     expect(shard.t.kv.charge).toBeGreaterThan(BUDGET - SLACK - 1000);
   });
 
-  describe('EX1 a large write', () => {
+  describe('E465 a large write', () => {
     const HUGE = 'h'.repeat(200_000);
     const shardWithKeys = (): Shard =>
       fullShard('volatile-lru', setCommand('s', 'v'), call('hset', 'hash', 'field', HUGE));
