@@ -108,14 +108,16 @@ const COLORS = { quorate: '#d55e00', redis: '#0072b2', memcached: '#009e73', ref
 /** An SVG with one group of bars for each comparison. */
 export function hitRatioChart(figures: Figures): string {
   const traces = tracesIn(figures);
-  const title = `Hit ratio, mean of ${traces.length} traces`;
+  const tunedCount = traces.filter((trace) => TUNING_TRACES.has(trace)).length;
+  const title = `Hit ratio, mean of ${traces.length} traces, ${tunedCount} of them used for tuning`;
   const shapes = [text(16, 28, title, 'font-size="16"')];
   let y = 28;
   for (const comparison of traces.length === 0 ? [] : (['items', ...NODE_SIZES] as const)) {
     const equal =
       comparison === 'items' ? 'Equal numbers of items' : `Equal resident memory, ${comparison} node`;
     y += 1.5 * ROW_HEIGHT;
-    shapes.push(text(16, y, `${equal}: ${titleOf(figures, comparison)}`, 'font-weight="bold"'));
+    const scale = comparison === 'items' ? '' : `, scaled down to ${whole(ITEMS)} items for Redis`;
+    shapes.push(text(16, y, `${equal}: ${titleOf(figures, comparison)}${scale}`, 'font-weight="bold"'));
     for (const setup of setupsOf(comparison)) {
       const { label, server } = SETUPS[setup];
       const percent = hitRatio(figures, comparison, setup, traces);

@@ -30,7 +30,7 @@ const OPTIONS = {
   traces: { type: 'string' },
   requests: { type: 'string', default: '100000' },
   'small-mib': { type: 'string', default: '128' },
-  'large-mib': { type: 'string', default: '2048' },
+  'large-mib': { type: 'string', default: '1024' },
   docs: { type: 'boolean', default: false },
 } as const;
 

@@ -299,7 +299,7 @@ export class ShardState {
   }
 
   get leases(): LeaseAmount {
-    return leasesOf(this);
+    return leasesOf(this.databases, this.rules);
   }
 
   /** What the shard keeps for its clients: sessions, stored replies, unacknowledged pops and markers. */

@@ -97,6 +97,7 @@ test('E114 an eviction and the wall clock are added to the entry in place', () =
     unsureBytes: 0,
     unsureItems: 0,
     writesInTurn: 0,
+    passedWrites: 0,
   };
   const picked = pickBatch(batch, 0, ENTRY_HEADER_BYTES);
   const data = dataWithWallOffset(withLeadingCommand(picked, evict, sink, 2000, reservation), {
