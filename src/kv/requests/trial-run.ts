@@ -14,11 +14,12 @@ import {
   Rejection,
   REPLY_TOO_LARGE,
 } from '../../protocol/index.js';
-import { Item } from '../../store/index.js';
+import { Item, reclaimAfterWork } from '../../store/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { readCall, runCommand } from '../commands/registry.js';
 import { ShardState } from '../state/shard-state.js';
 import { firstScriptAt, isLikeScript, runTransaction } from '../transactions/transaction.js';
+import { STORED_BYTES_PER_STEP } from './request-runner.js';
 
 /** A trial can't pause. This is enough to write about 12 MB. */
 const TRIAL_STEPS_MAX = 8 * SLICE_STEPS;
@@ -128,6 +129,9 @@ export function realGrowthOf(
     c.closeCollections();
     scratch.dropJournal();
     scratch.databases.close();
+    // What trials drop would otherwise pile up, because a write that fails frees little.
+    for (let steps = TRIAL_STEPS_MAX - scratch.work.sliceStepsLeft; steps > 0; steps -= SLICE_STEPS)
+      reclaimAfterWork(STORED_BYTES_PER_STEP * Math.min(steps, SLICE_STEPS));
   }
 }
 
