@@ -270,7 +270,11 @@ export function readConsistency(given: unknown): ConsistencyNumber {
   if (given === undefined) return ConsistencyNumber.linearizable;
   const consistency = CONSISTENCIES.get(given);
   if (consistency === undefined) {
-    throw invalidArgument('consistency', given, "'linearizable', 'quorum' or 'stale'");
+    const isRemoved = given === 'lease' || given === 'follower';
+    const accepted = isRemoved
+      ? `'linearizable', which replaces '${given}'`
+      : "'linearizable', 'quorum' or 'stale'";
+    throw invalidArgument('consistency', given, accepted);
   }
   return consistency;
 }

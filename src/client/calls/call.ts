@@ -42,6 +42,7 @@ export class Call<T> implements ClientOperation {
   ttlOnly = false;
   envelopeOnly = false;
   consistency: Consistency = Consistency.linearizable;
+  isForAnyReplica = false;
   maxStalenessMs = 0;
   traceParent = '';
   isOptional = false;

@@ -122,7 +122,7 @@ export class ShardBreakers implements CallWatcher {
     const { dispatcher, deadlineMs } = this.deps;
     const call = new Call(OperationKind.get, key, () => undefined);
     this.replying.delete(shard);
-    call.isProbe = call.ttlOnly = true;
+    call.isProbe = call.isForAnyReplica = call.ttlOnly = true;
     call.watcher = { onReply: () => this.onReply(call), onLate: () => undefined };
     call.settleWith(
       () => this.onReplied(shard),

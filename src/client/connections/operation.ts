@@ -71,6 +71,8 @@ export interface ClientOperation {
   /** True for one of a script's first runs. Later operations on `key` aren't sent until it has a response. */
   readonly isScriptTrial?: boolean;
   readonly consistency: Consistency;
+  /** True for one of the SDK's own linearizable reads that is routed like a `stale` read (see `isReplicaRead`). */
+  readonly isForAnyReplica?: boolean;
   /** Applies to `stale` reads. Undefined or 0 selects the server's default. */
   readonly maxStalenessMs?: number;
   /** The W3C `traceparent` of the call's span. Undefined or empty if there is no sampled span. */
@@ -104,11 +106,13 @@ export function isRead(operation: ClientOperation): boolean {
 }
 
 /**
- * Whether the operation is a read that any replica can serve. Such a read isn't ordered with other operations on its
+ * Whether the operation is a read that is sent to any replica. Such a read isn't ordered with other operations on its
  * key.
  */
 export function isReplicaRead(operation: ClientOperation): boolean {
-  return isRead(operation) && operation.consistency === Consistency.stale;
+  return (
+    isRead(operation) && (operation.consistency === Consistency.stale || operation.isForAnyReplica === true)
+  );
 }
 
 export function isOnAllKeys({ kind }: ClientOperation): boolean {

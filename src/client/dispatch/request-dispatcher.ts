@@ -441,7 +441,7 @@ export class RequestDispatcher {
       table.sessionOf(pendingIndex)?.grant ?? null,
       table.sequenceOf(pendingIndex),
       queues.lowestPendingOf(pendingIndex),
-      // A read that any replica can serve needn't stay in order with other operations. So it is sent with shard 0,
+      // A read that is sent to any replica needn't stay in order with other operations. So it is sent with shard 0,
       // which lets the node forward it to whichever shard owns the key.
       queue.lane !== Lane.replica && shard !== NO_SHARD ? shard : 0,
       table.isInDoubt(pendingIndex),

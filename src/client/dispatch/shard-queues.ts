@@ -78,7 +78,7 @@ const RETRY_MS_MIN = 20;
 /**
  * A shard's queues. `main` has the writes, and the reads that depend on them.
  * - `reads` has the independent reads, in order.
- * - `replica` has the reads that any replica can serve.
+ * - `replica` has the reads that keep no order, and are sent to any replica.
  * - `aside` has the operations that have stepped aside.
  * - `across` has the operations with keys in several shards whose first key is in this one, which stores their replies.
  */

@@ -41,16 +41,23 @@ export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
-export function readCall<T>(key: Key, options: ReadOptions | undefined, read: ReplyReader<T>): Call<T> {
+/** The options of the SDK's own reads. */
+export interface OwnReadOptions extends ReadOptions {
+  /** See `ClientOperation.isForAnyReplica`. */
+  readonly isForAnyReplica?: boolean;
+}
+
+export function readCall<T>(key: Key, options: OwnReadOptions | undefined, read: ReplyReader<T>): Call<T> {
   const call = new Call(OperationKind.get, encodeCallKey(key), read);
   call.consistency = readConsistency(options?.consistency);
   call.maxStalenessMs = readMaxStaleness(options?.maxStaleness, call.consistency);
+  call.isForAnyReplica = options?.isForAnyReplica === true;
   return call;
 }
 
 export function readWithMetaCall<T>(
   key: Key,
-  options: ReadOptions | undefined,
+  options: OwnReadOptions | undefined,
   readValue: ReplyReader<T | null>,
 ): Call<ValueWithMeta<T> | null> {
   const call = readCall(key, options, (reply) => {

@@ -10,7 +10,7 @@ import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from 
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { CallOptions, ExpiryOptions, ReadOptions } from '../client-options.js';
+import type { CallOptions, ExpiryOptions } from '../client-options.js';
 import { encodeKey } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
@@ -26,6 +26,7 @@ import {
   setCall,
   transactionCall,
   ttlCall,
+  type OwnReadOptions,
 } from '../keys/operations.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Applied, Entry, Written } from '../keys/key-client.js';
@@ -126,7 +127,7 @@ export class EntryStore {
     const copy = near.beginRead(key, fullKey);
     if (copy === null) return null;
     copy.prefetch = prefetch;
-    await this.readInto(copy, key, fullKey, { signal });
+    await this.readInto(copy, key, fullKey, { isForAnyReplica: true, signal });
     return copy;
   }
 
@@ -373,7 +374,7 @@ export class EntryStore {
     copy: Copy | null,
     key: string,
     fullKey: Uint8Array,
-    options: ReadOptions,
+    options: OwnReadOptions,
   ): Promise<Lookup> {
     const { near } = this;
     let lookup: Lookup | null = null;
@@ -460,7 +461,7 @@ export class EntryStore {
   private async lookUp(
     key: string,
     fullKey: Uint8Array,
-    options: ReadOptions,
+    options: OwnReadOptions,
     copy: Copy | null,
   ): Promise<Lookup> {
     const { deps, namespace } = this;

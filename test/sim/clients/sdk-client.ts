@@ -242,7 +242,6 @@ export class SimSdkClient {
     const request = drawn.op === 'get' ? { ...drawn, freshness: drawFreshness(this.freshness) } : drawn;
     const { consistency, maxStalenessMs } = request.freshness ?? STRICT;
     const isStale = consistency === Consistency.stale;
-    const isForAnyReplica = isStale || consistency === Consistency.follower;
     const { loop, history } = this.world;
     const { engine } = this;
     const timeoutMs = this.prng.pick(TIMEOUTS_MS);
@@ -257,7 +256,7 @@ export class SimSdkClient {
       // SDK connections are numbered above the RESP connections.
       connection: 1_000_000 + 1_000 * this.number + this.lives,
       position: this.position++,
-      order: isForAnyReplica ? 'none' : 'writes',
+      order: isStale ? 'none' : 'writes',
       expectedVersion: request.expectedVersion,
       staleMs: isStale ? maxStalenessMs : undefined,
     };

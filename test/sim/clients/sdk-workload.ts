@@ -43,21 +43,13 @@ export interface ReadFreshness {
   readonly maxStalenessMs: number;
 }
 
-/** Half of the reads use the default. The smallest bound can rarely be met without contacting the leader. */
+/** Most reads use the default. The smallest bound can rarely be met without contacting the leader. */
 const STALENESS_MS = [60, 400, 3_000] as const;
 
 export function drawFreshness(prng: Prng): ReadFreshness {
   const draw = prng.below(100);
   const consistency =
-    draw < 50
-      ? Consistency.linearizable
-      : draw < 60
-        ? Consistency.quorum
-        : draw < 70
-          ? Consistency.lease
-          : draw < 85
-            ? Consistency.follower
-            : Consistency.stale;
+    draw < 70 ? Consistency.linearizable : draw < 85 ? Consistency.quorum : Consistency.stale;
   const isStale = consistency === Consistency.stale;
   return { consistency, maxStalenessMs: isStale ? prng.pick(STALENESS_MS) : 0 };
 }

@@ -65,10 +65,10 @@ export function readsPassHungWrites(seed: number, via: 'leader' | 'follower' = '
       get: cache.get('other'),
       missing: cache.has('missing'),
       field: cache.call('HGET', 'hash', 'f'),
-      follower: cache.get('hash:none', { consistency: 'follower' }),
+      stale: cache.get('hash:none', { consistency: 'stale' }),
       later: world.sleep(HANG_MS / 2).then(() => cache.has('hash')),
     }));
-    assert.deepEqual(early, ['before', 'field', 'follower', 'get', 'later', 'missing']);
+    assert.deepEqual(early, ['before', 'field', 'get', 'later', 'missing', 'stale']);
     const { before, after, members, both, get } = results;
     assert.deepEqual([before, after, members, both, get], [1, 2, 1, [null, '2'], 1]);
   });

@@ -296,10 +296,7 @@ async function readsAfterCommit(seed: number): Promise<void> {
     ['EVAL_RO', "return redis.call('GET', ARGV[1])", '1', NEAR_A, A],
   ];
   const replies = others.flatMap((via) => reads.map((read) => sendRedis(world, via, [read])));
-  const fromFollowers = await world.play(() =>
-    Promise.all(Array.from({ length: 8 }, () => cache.get(A, { consistency: 'follower' }))),
-  );
-  assert.deepEqual(new Set(fromFollowers), new Set([undefined]));
+  assert.equal(await world.play(() => cache.get(A)), undefined);
   assert.deepEqual(new Set(replies.flatMap((each) => each())), new Set(['(nil)', '[(nil) (nil)]']));
 }
 

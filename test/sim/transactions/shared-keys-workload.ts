@@ -1,6 +1,6 @@
 /**
  * Wraps the ordinary clients' operations in transactions, on the same keys and in the same history. Locks therefore
- * interact with the SDK's follower reads and versions, and with expiry and eviction. The linearizability check verifies
+ * interact with the SDK's reads and versions, and with expiry and eviction. The linearizability check verifies
  * the result.
  */
 import type { Prng } from '../../../src/base/index.js';

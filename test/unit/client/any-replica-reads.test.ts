@@ -17,7 +17,7 @@ describe('any-replica reads', () => {
     const world = new ClientWorld();
     const client = await world.client();
     for (let i = 0; i < 5; i++) {
-      outcomeOf(client.get(KEY, { consistency: 'follower' }));
+      outcomeOf(client.get(KEY, { consistency: 'stale' }));
       await world.run(20);
     }
     const counts = world.cluster.nodes.map(({ seen }) => seen.length);
@@ -47,7 +47,7 @@ describe('any-replica reads', () => {
     const client = await world.client();
     world.cluster.node(1).holds = true;
     const write = outcomeOf(client.set(KEY, 'v'));
-    const read = outcomeOf(client.get(KEY, { consistency: 'follower' }));
+    const read = outcomeOf(client.get(KEY, { consistency: 'stale' }));
     await world.run(20);
     expect([write.state, read.state]).toEqual(['pending', 'ok']);
     world.cluster.node(1).release();
@@ -68,7 +68,7 @@ describe('any-replica reads', () => {
   it('go to another replica when theirs is gone, and to the leader when there is no other', async () => {
     const world = new ClientWorld();
     const client = await world.client();
-    outcomeOf(client.get(KEY, { consistency: 'follower' }));
+    outcomeOf(client.get(KEY, { consistency: 'stale' }));
     await world.run(20);
     for (const id of [2, 3]) {
       const last = world.cluster.nodes.find(
@@ -76,7 +76,7 @@ describe('any-replica reads', () => {
       );
       last?.crash();
       await world.run(50);
-      const read = outcomeOf(client.get(KEY, { consistency: 'follower', deadline: 3000 }));
+      const read = outcomeOf(client.get(KEY, { consistency: 'stale', deadline: 3000 }));
       await world.run(2500);
       expect([id, read.state]).toEqual([id, 'ok']);
     }
@@ -86,15 +86,22 @@ describe('any-replica reads', () => {
   it('follow their keys when the map assigns them to other shards', async () => {
     const world = new ClientWorld();
     const client = await world.client();
-    outcomeOf(client.get(KEY, { consistency: 'follower' }));
+    outcomeOf(client.get(KEY, { consistency: 'stale' }));
     await world.run(20);
     world.cluster.publish(world.cluster.mapOf(2, 2, [2]));
     await world.run(20);
-    const reads = [1, 2, 3].map(() => outcomeOf(client.get(KEY, { consistency: 'follower' })));
+    const reads = [1, 2, 3].map(() => outcomeOf(client.get(KEY, { consistency: 'stale' })));
     const write = outcomeOf(client.set(KEY, 'v'));
     await world.run(50);
     expect([...reads, write].map(({ state }) => state)).toEqual(['ok', 'ok', 'ok', 'ok']);
     expect(world.cluster.node(2).keysSeen()).toContain(KEY);
+  });
+
+  it.each(['lease', 'follower'])('name the replacement of the level %s', async (removed) => {
+    const client = await new ClientWorld().client();
+    await expect(client.get(KEY, { consistency: removed as 'quorum' })).rejects.toThrow(
+      `expected 'linearizable', which replaces '${removed}'`,
+    );
   });
 
   it('accept maxStaleness only with stale consistency, and only as a duration', async () => {
@@ -102,7 +109,7 @@ describe('any-replica reads', () => {
     const client = await world.client();
     const wrong = [
       outcomeOf(client.get(KEY, { maxStaleness: '5s' })),
-      outcomeOf(client.get(KEY, { consistency: 'follower', maxStaleness: '5s' })),
+      outcomeOf(client.get(KEY, { consistency: 'quorum', maxStaleness: '5s' })),
       outcomeOf(client.get(KEY, { consistency: 'stale', maxStaleness: 0 })),
     ];
     await world.run(5);

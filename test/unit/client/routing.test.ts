@@ -66,13 +66,13 @@ describe('routing', () => {
     const world = new ClientWorld();
     const client = await world.client();
     outcomeOf(client.get(keyOf(1)));
-    outcomeOf(client.get(keyOf(1), { consistency: 'lease' }));
+    outcomeOf(client.get(keyOf(1), { consistency: 'quorum' }));
     outcomeOf(client.get(keyOf(1), { deadline: 100 }));
     await world.run(20);
     const seen = world.cluster.node(1).seen;
     expect(seen.map(({ message, consistency }) => [message, consistency])).toEqual([
       [0, 0],
-      [1, 1],
+      [1, 4],
       [2, 0],
     ]);
     expect(seen[0]?.deadlineMs).toBeGreaterThan(4800);
@@ -261,7 +261,7 @@ describe('when the advertised addresses are unreachable', () => {
     world.cluster.outsideAddresses.set(ENDPOINT, world.cluster.node(1));
     world.cluster.advertised = 'lost';
     const client = await world.client({ endpoints: [ENDPOINT] });
-    const outcome = outcomeOf(client.get(keyOf(1), { consistency: 'follower' }));
+    const outcome = outcomeOf(client.get(keyOf(1), { consistency: 'stale' }));
     await world.run(400);
     expect(outcome.state).toBe('ok');
   });

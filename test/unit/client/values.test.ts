@@ -141,7 +141,7 @@ describe('arguments', () => {
     ['an unknown format', (c: CacheClient) => c.get('k', { as: 'xml' as 'json' }), 'as'],
     [
       'an unknown consistency',
-      (c: CacheClient) => c.get('k', { consistency: 'strong' as 'lease' }),
+      (c: CacheClient) => c.get('k', { consistency: 'strong' as 'quorum' }),
       'consistency',
     ],
     ['a deadline of zero', (c: CacheClient) => c.get('k', { deadline: 0 }), 'deadline'],

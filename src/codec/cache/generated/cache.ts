@@ -3,7 +3,7 @@ import * as pb from '../../../base/protobuf/index.js';
 import { EXPIRY, type Expiry } from '../expiry.js';
 
 /** How up to date a read must be. */
-export const Consistency = { linearizable: 0, lease: 1, stale: 2, follower: 3, quorum: 4 } as const;
+export const Consistency = { linearizable: 0, stale: 2, quorum: 4 } as const;
 export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
 /** How the operations on a Pipeline are ordered. */
@@ -1402,7 +1402,7 @@ export const CACHE_SERVICE = {
   watchShardMap: { path: '/quorate.v1.Cache/WatchShardMap', request: GET_SHARD_MAP_REQUEST, response: MAP_MESSAGE },
   /** Opens a session. A write in a session can be retried without being applied twice. */
   openSession: { path: '/quorate.v1.Cache/OpenSession', request: OPEN_SESSION_REQUEST, response: SESSION_MESSAGE },
-  /** Streams operations to the node and returns each result as soon as it is ready. Match results to operations by `id`. Operations on the same shard are applied in the order they were sent, except for FOLLOWER and STALE reads (see Consistency). An operation with keys in multiple shards isn't ordered with other operations. A blocking call starts after all earlier operations, and doesn't hold back later ones. */
+  /** Streams operations to the node and returns each result as soon as it is ready. Match results to operations by `id`. Operations on the same shard are applied in the order they were sent, except for STALE reads (see Consistency). An operation with keys in multiple shards isn't ordered with other operations. A blocking call starts after all earlier operations, and doesn't hold back later ones. */
   pipeline: { path: '/quorate.v1.Cache/Pipeline' },
   /** Streams key changes from all shards until the call ends. The first request selects the keys and the starting positions. Each shard's changes arrive in order, without gaps or duplicates, unless `resync` is set. */
   watch: { path: '/quorate.v1.Cache/Watch', request: WATCH_REQUEST, response: WATCH_RESPONSE },

@@ -261,18 +261,14 @@ describe('single calls', () => {
       return harness.gateway.flags.at(-1);
     };
     expect(get({})).toBe(Consistency.linearizable);
-    expect(get({ consistency: 1 })).toBe(Consistency.lease);
     expect(get({ consistency: 2, maxStalenessMs: 250 })).toBe(readFlags(Consistency.stale, 250));
     expect(get({ consistency: 2 })).toBe(readFlags(Consistency.stale, 10_000));
-    expect(get({ consistency: 3 })).toBe(Consistency.follower);
     expect(get({ consistency: 4 })).toBe(Consistency.quorum);
   });
 
   it.each([
     [0, undefined],
-    [1, undefined],
     [2, undefined],
-    [3, undefined],
     [4, undefined],
     [5, 'INVALID_ARGUMENT'],
     [77, 'INVALID_ARGUMENT'],
@@ -282,6 +278,13 @@ describe('single calls', () => {
     const { failure } = harness.call('Get', UNARY_REQUESTS.Get.encode({ header, key: utf8('k') }));
     expect(failure?.code).toBe(code);
     expect(harness.gateway.submitted).toBe(code === undefined ? 1 : 0);
+  });
+
+  it.each([1, 3])('of the removed consistency %i are told its replacement', (consistency) => {
+    const header = { consistency } as RequestHeader;
+    const { failure } = new GrpcHarness().call('Get', UNARY_REQUESTS.Get.encode({ header, key: utf8('k') }));
+    expect(failure?.code).toBe('INVALID_ARGUMENT');
+    expect(failure?.message).toContain('use LINEARIZABLE');
   });
 
   it('answer a malformed request once, and run none of it', () => {

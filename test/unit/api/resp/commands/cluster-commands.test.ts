@@ -407,7 +407,7 @@ describe('READONLY', () => {
     expect(ask(moved, 'READONLY')).toBe('+OK\r\n');
     expect(ask(moved, 'GET', key)).toBe('$-1\r\n');
     expect(ask(moved, 'MGET', `{${key}}a`, `{${key}}b`)).toBe('*2\r\n$-1\r\n$-1\r\n');
-    expect(new Set(flags())).toEqual(new Set([Consistency.follower]));
+    expect(new Set(flags())).toEqual(new Set([Consistency.linearizable]));
     expect(ask(moved, 'SET', key, 'v')).toContain('-MOVED');
     // This node has no replica of shard 2.
     expect(ask(moved, 'GET', keyOf(2))).toContain('-MOVED');
