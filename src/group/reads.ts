@@ -219,9 +219,16 @@ export class ReadQueue {
   private confirmed: ReadBatch[] = [];
   /** The number of reads in open batches. */
   openReadCount = 0;
+  /**
+   * The follower's batch that is running, and the batch for those of its reads that have to wait. A client may respond to a
+   * result with a write, and its other reads are then withdrawn from these.
+   */
+  running: ReadBatch | null = null;
+  splitOff: ReadBatch | null = null;
 
   get hasAny(): boolean {
-    return this.openReadCount > 0 || this.requested.size > 0 || this.confirmed.length > 0;
+    const { openReadCount, requested, confirmed, running } = this;
+    return openReadCount > 0 || requested.size > 0 || confirmed.length > 0 || running !== null;
   }
 
   /** Whether a batch is waiting for its read index. */
@@ -333,8 +340,8 @@ export class ReadQueue {
   withdraw(test: (queueId: number) => boolean, leaderNode: NodeId, cancelPaused: () => void): void {
     const open = this.open[ReadIndexSource.follower] ?? null;
     // A waiting batch has the id of the batch that it was split from, and has that batch's earlier reads.
-    const batches = [...this.confirmed, ...this.requested.values(), ...(open === null ? [] : [open])]
-      .filter(({ source }) => source === ReadIndexSource.follower)
+    const batches = [this.running, ...this.confirmed, this.splitOff, ...this.requested.values(), open]
+      .filter((batch): batch is ReadBatch => batch?.source === ReadIndexSource.follower)
       .sort((a, b) => a.id - b.id || Number(b.isWaiting) - Number(a.isWaiting));
     // A sink may submit reads while it handles a rejection, so all batches are updated first.
     const withdrawn = new ReadBatch(0);
@@ -342,8 +349,9 @@ export class ReadQueue {
       const { sinks, lines, tokens, ends, commands } = batch;
       let hasOthers = false;
       for (let i = batch.replied; i < batch.count; i++) {
-        const [sink, line] = [sinks[i] as CommandSink, lines[i] as number];
+        const sink = sinks[i] as CommandSink;
         if (sink === WITHDRAWN) continue;
+        const line = lines[i] as number;
         if (!test(queueIdOf(line))) {
           hasOthers = true;
           continue;
@@ -355,7 +363,7 @@ export class ReadQueue {
         withdrawn.add(commands.buffer, batch.startOf(i), ends[i] as number, sink, tokens[i] as number, line);
         sinks[i] = WITHDRAWN;
       }
-      if (!hasOthers) this.remove(batch);
+      if (!hasOthers && batch !== this.running && batch !== this.splitOff) this.remove(batch);
     }
     withdrawn.reject('NOT_LEADER', leaderNode);
   }
@@ -850,8 +858,8 @@ export class ReadExecutor {
 
   /** Runs the next batch. Returns false if no batch can run, or if the batch has to continue in the next turn. */
   run(untilMonoMs: MonoMs): boolean {
-    const { replica, host, out, readIndex } = this;
-    const batch = this.reads.takeRunnable(replica.appliedIndex);
+    const { replica, host, out, readIndex, reads } = this;
+    const batch = reads.takeRunnable(replica.appliedIndex);
     if (batch === null) return false;
     const leads = replica.raft.role === 'leader';
     let nowMs = readIndex.logTimeMsOf(batch);
@@ -866,6 +874,7 @@ export class ReadExecutor {
       // An entry also changes the keys that its timestamp expires. A read of such a key now returns 'needs_time'.
       nowMs = Math.max(nowMs, unapplied.stampMs);
     }
+    if (isAtFollower) reads.running = batch;
     const { machine } = replica;
     host.stages?.onRunning();
     let isTimeOver = false;
@@ -895,6 +904,8 @@ export class ReadExecutor {
         status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       } catch (error) {
         if (host.isExiting === true) throw error;
+        readIndex.withdrawAll();
+        reads.running = reads.splitOff = null;
         waiting?.reject('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
@@ -915,7 +926,10 @@ export class ReadExecutor {
         if (!isRejectionFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
         else sink.onRejected(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
       } else if (isAtFollower ? status !== 'done' && (mustWait || isAhead) : leads) {
-        waiting ??= new ReadBatch(batch.id, isAtFollower ? batch.source : ReadIndexSource.quorum);
+        reads.splitOff = waiting ??= new ReadBatch(
+          batch.id,
+          isAtFollower ? batch.source : ReadIndexSource.quorum,
+        );
         (waiting.heldLines ??= new HeldLines()).add(sink, batch.lines[i] as number, this.keysOf(batch, i));
         waiting.awaitedMs = nowMs;
         waiting.requestedAtMs = isAtFollower ? batch.requestedAtMs : clockMs;
@@ -928,9 +942,10 @@ export class ReadExecutor {
       }
       if (!batch.isPaused) releaseResult(out);
     }
+    reads.running = reads.splitOff = null;
     if (waiting !== null) this.addWaiting(waiting, batch.readIndex);
     if (batch.replied === batch.count) return true;
-    this.reads.requeue(batch);
+    reads.requeue(batch);
     if (withdrawnQueueId === NO_QUEUE) return false;
     readIndex.withdraw(isEqualTo(withdrawnQueueId));
     return true;

@@ -25,7 +25,7 @@ export class UnappliedWrites {
   private keysMax = ADDED_KEYS_MAX;
   /** The last entry that may change any key, or that couldn't be examined. */
   private unknownIndex: LogIndex = 0;
-  /** The last examined entry. Its term shows whether the examined entries are still in the log. */
+  /** The last examined entry. Its term shows whether the examined entries are still in the log, and is 0 if not. */
   private index: LogIndex = 0;
   private term: Term = 0;
 
@@ -34,6 +34,12 @@ export class UnappliedWrites {
   /** Examines the entries up to `lastIndex`. Call this before the other methods, and again after the log has changed. */
   examineUpTo(lastIndex: LogIndex): void {
     const { raft, machine, appliedIndex } = this.replica;
+    // Above the commit index, the log may still have a former leader's entries in place of those that were committed.
+    if (lastIndex > raft.commit && raft.termAt(lastIndex) !== raft.term) {
+      this.unknownIndex = lastIndex;
+      this.term = 0;
+      return;
+    }
     const isReplaced = this.term === 0 || raft.termAt(this.index) !== this.term;
     const isRestarted = this.index <= appliedIndex || isReplaced || this.lastWrites.size > this.keysMax;
     if (isRestarted) this.restart();

@@ -1,8 +1,9 @@
 /**
  * Goal: whatever happens to leaders and links, every command gets one reply, rejected commands never ran, successful
  * ones did, and no write runs twice. A connection's commands on one shard take effect in order. Method: three nodes'
- * gateways and forward servers run on fake replicas that follow the real rules: writes run in log order, reads run at
- * any time (but before a write that depends on them), and pending commands are rejected when leadership is lost.
+ * gateways and forward servers run on fake replicas that follow the real rules: writes run in log order, reads run in
+ * arrival order at any time (but before a write that depends on them), followers answer or withdraw reads, and pending
+ * commands are rejected when leadership is lost.
  * Leaders move, hints lag and links break, all determined by the seed.
  */
 import { expect, test } from 'vitest';
@@ -26,6 +27,7 @@ class Shard {
   readonly effects: Effect[] = [];
   /** Writes that were resolved after they ran. */
   repeated = 0;
+  followerReads = 0;
   private readonly ranInSession = new Set<string>();
   private readonly ruledOut = new Set<string>();
   private readonly reads = new Map<FakeReplica, Handed[]>();
@@ -37,9 +39,10 @@ class Shard {
     for (const id of NODES) {
       const replica = w.node(id).replica(SHARD);
       this.reads.set(replica, []);
+      replica.hasFollowerReads = true;
       // Writes enter the log in arrival order. Reads bypass the log.
       replica.onHanded = (command) => {
-        if (command.kind !== 'read') return;
+        if (command.kind !== 'read' || command.followerQueueId !== 0) return;
         replica.handed.pop();
         this.readsOf(replica).push(command);
       };
@@ -63,6 +66,7 @@ class Shard {
       const node = this.w.node(id);
       const replica = node.replica(SHARD);
       replica.serves = id === leader;
+      this.withdrawAll(replica);
       // The other nodes learn about the new leader after a delay, or only from the next hint.
       const late = id === leader ? 0 : this.prng.below(200);
       this.w.world.loop.schedule(0, late, () => {
@@ -77,7 +81,7 @@ class Shard {
     for (const id of NODES) {
       const replica = this.w.node(id).replica(SHARD);
       if (id !== this.leader) {
-        this.rejectAll(replica);
+        this.follow(replica);
         continue;
       }
       for (let left = this.prng.below(6); left > 0; left--) {
@@ -85,6 +89,27 @@ class Shard {
         else this.runWrite(replica);
       }
     }
+  }
+
+  /** A follower answers its oldest read, or withdraws the reads of that read's connection, or falls behind. */
+  private follow(replica: FakeReplica): void {
+    const { prng } = this;
+    if (prng.chance(0.05)) replica.hasFollowerReads = prng.chance(0.8);
+    for (let left = prng.below(3); left > 0; left--) {
+      const command = replica.handed[0];
+      if (command === undefined) return;
+      if (prng.chance(0.2)) replica.withdrawReads(command.followerQueueId);
+      else {
+        this.followerReads++;
+        this.effects.push({ key: keyOf(command), isWrite: false });
+        replica.ok();
+      }
+    }
+  }
+
+  private withdrawAll(replica: FakeReplica): void {
+    for (const queueId of new Set(replica.handed.map(({ followerQueueId }) => followerQueueId)))
+      if (queueId !== 0) replica.withdrawReads(queueId);
   }
 
   private runWrite(replica: FakeReplica): void {
@@ -104,7 +129,7 @@ class Shard {
 
   private runRead(replica: FakeReplica): void {
     const reads = this.readsOf(replica);
-    const [command] = reads.splice(this.prng.below(Math.max(1, reads.length)), 1);
+    const command = reads.shift();
     if (command === undefined) return;
     this.effects.push({ key: keyOf(command), isWrite: false });
     replica.handed.unshift(command);
@@ -162,7 +187,7 @@ function runSchedule(seed: number, cuts: Cuts, steps = 400): Run {
     const i = prng.below(sinks.length);
     const own = writes[i] as boolean[];
     for (let left = prng.below(4); left > 0; left--) {
-      const isWrite = prng.chance(0.6);
+      const isWrite = prng.chance(i < 2 ? 0.6 : 0.15);
       const key = `${i}.${own.length}`;
       const command = isWrite ? setCommand(key, 'v') : getCommand(key);
       // A connection belongs to one node.
@@ -186,7 +211,9 @@ function runSchedule(seed: number, cuts: Cuts, steps = 400): Run {
     w.run(5);
     shard.work();
   }
-  const gatewaysAreEmpty = sinks.every((sink) => sink.queue.total === 0);
+  const gatewaysAreEmpty = sinks.every(
+    (sink) => sink.queue.total + sink.queue.writes + sink.queue.localOf(SHARD) === 0,
+  );
   const passedOn = w.nodes.reduce((sum, node) => sum + node.passedOn, 0);
   return { sinks, writes, shard, gatewaysAreEmpty, passedOn };
 }
@@ -220,8 +247,7 @@ function check({ sinks, writes, shard, gatewaysAreEmpty }: Run): void {
 }
 
 /**
- * A write never takes effect before its connection's earlier commands, nor a read after later ones. A command with an
- * unknown outcome may run at any later time.
+ * A connection's commands take effect in order. A command with an unknown outcome may run at any later time.
  */
 function checkOrder(
   connection: number,
@@ -237,16 +263,13 @@ function checkOrder(
       // Only a read's last execution counts, and only if the read succeeded.
       return isWrite || (last.get(key) === at && replies.get(String(numberOf(key))) === 'ok');
     });
-  let newestWrite = -1;
   let newest = -1;
-  for (const { isWrite, key } of own) {
+  for (const { key } of own) {
     const number = numberOf(key);
-    const late = number < newestWrite || (isWrite && number < newest);
-    if (late && replies.get(String(number)) !== 'OUTCOME_UNKNOWN') {
-      throw new Error(`${key} took effect behind ${connection}.${Math.max(newestWrite, newest)}`);
+    if (number < newest && replies.get(String(number)) !== 'OUTCOME_UNKNOWN') {
+      throw new Error(`${key} took effect behind ${connection}.${newest}`);
     }
     newest = Math.max(newest, number);
-    if (isWrite) newestWrite = Math.max(newestWrite, number);
   }
 }
 
@@ -291,7 +314,8 @@ test('C3 C4 the order is preserved when commands are relayed through a third nod
 });
 
 test('most commands in a run succeed, so the schedule is meaningful', () => {
-  const { sinks } = runSchedule(7, SHORT_CUTS);
+  const { sinks, shard } = runSchedule(7, SHORT_CUTS);
+  expect(shard.followerReads).toBeGreaterThan(10);
   const lines = sinks.flatMap((sink) => sink.lines);
   expect(lines.length).toBeGreaterThan(300);
   expect(lines.filter((line) => line.endsWith(': ok')).length).toBeGreaterThan(lines.length / 2);

@@ -134,7 +134,7 @@ export class CommandRouter {
     if (!route.isRerouting && this.mustDelay(route, pendingIndex, end - start))
       return this.delay(route, { handle, sequence, bytes: keepCommand(command, start, end) });
     if (this.trySend(route, handle, command, start, end, flags)) return;
-    route.holdRejected(handle, sequence, command, start, end);
+    route.hold(handle, sequence, command, start, end);
     this.reroute(route);
   }
 

@@ -684,17 +684,19 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const mayRepeat = isBusy
       ? this.deadlines.waitsForBusyShard(pendingIndex) && this.replies.hasRoom
       : reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
+    const isLocal = table.stateOf(pendingIndex) === PendingState.local;
+    // Even an overdue read is sent on. It may be recalled inside `submit`, and a reply could make its client submit a write.
+    const isWithdrawn = isLocal && reason === 'NOT_LEADER';
     if (table.has(pendingIndex, Mark.inDoubt)) {
       const isStillResolving = mayRepeat
         ? sessionWrites.onLost(pendingIndex, leaderNode)
         : sessionWrites.onResolveRejected(pendingIndex);
       if (!isStillResolving) this.replies.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
-    } else if (!mayRepeat || !sessionWrites.mayRepeat(pendingIndex)) {
+    } else if (!isWithdrawn && (!mayRepeat || !sessionWrites.mayRepeat(pendingIndex))) {
       const message = isBusy ? SHARD_IS_BUSY : cause;
       this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, message, leaderNode);
-    } else if (table.stateOf(pendingIndex) === PendingState.local) {
-      this.router.sendToLeader(pendingIndex, command, start, end);
-    } else this.router.sendAgain(pendingIndex, leaderNode, command, start, end);
+    } else if (isLocal) this.router.sendToLeader(pendingIndex, command, start, end);
+    else this.router.sendAgain(pendingIndex, leaderNode, command, start, end);
   }
 
   /** Reroutes a command whose shard doesn't serve its keys or has changed since the command was routed. */

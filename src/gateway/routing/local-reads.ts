@@ -14,6 +14,7 @@ import {
   consistencyOf,
   hasFlag,
   isInLog,
+  NO_QUEUE,
   type CommandSink,
   type Replica,
 } from '../../group/index.js';
@@ -163,7 +164,8 @@ export class LocalReads {
     const handle = table.handleOf(pendingIndex);
     const flags = table.flagsOf(pendingIndex);
     spans?.onSubmitted(handle, replica, flags);
-    replica.submitRead(bytes, start, end, sink, handle, flags, table.queueOf(pendingIndex).id);
+    const queueId = consistencyOf(flags) === Consistency.stale ? NO_QUEUE : table.queueOf(pendingIndex).id;
+    replica.submitRead(bytes, start, end, sink, handle, flags, queueId);
   }
 }
 

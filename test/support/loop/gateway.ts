@@ -45,6 +45,8 @@ export interface Handed {
   readonly isRead: boolean;
   readonly sink: CommandSink;
   readonly token: number;
+  /** The queue ID of a linearizable read at a follower, or 0 for any other command. */
+  readonly followerQueueId: number;
   /** The flags of a read that bypasses the log, or 0 for any other command. */
   readonly readFlags: number;
 }
@@ -57,11 +59,12 @@ export class FakeReplica {
     return this.serves;
   }
   leaderNode: NodeId = 0;
-  id = 0;
-  witnessTerm = 0;
-  readonly raft = { isConfirmedBy: (_witness: number, _term: number): boolean => false };
-  /** For each read, whether it was submitted as witnessed. */
-  readonly witnessed: boolean[] = [];
+  /** Whether the replica takes linearizable reads while it doesn't lead. */
+  hasFollowerReads = false;
+  get servesFollowerReads(): boolean {
+    return this.hasFollowerReads && !this.serves && this.servesAnyReads && this.leaderNode !== 0;
+  }
+  readonly readWaitMsMax = 20;
   readonly handed: Handed[] = [];
   onHanded: (command: Handed) => void = () => undefined;
 
@@ -83,10 +86,17 @@ export class FakeReplica {
     sink: CommandSink,
     token: number,
     flags: number,
-    isWitnessed = false,
+    queueId = 0,
   ): void {
-    this.witnessed.push(isWitnessed);
-    this.take('read', bytes, start, end, sink, token, flags);
+    this.take('read', bytes, start, end, sink, token, flags, this.serves ? 0 : queueId);
+  }
+
+  withdrawReads(queueId: number): void {
+    const { handed } = this;
+    const withdrawn = handed.filter(({ followerQueueId }) => followerQueueId === queueId);
+    for (const command of withdrawn) handed.splice(handed.indexOf(command), 1);
+    for (const { sink, token, bytes } of withdrawn)
+      sink.onRejected(token, 'NOT_LEADER', this.leaderNode, bytes, 0, bytes.length);
   }
 
   private take(
@@ -97,6 +107,7 @@ export class FakeReplica {
     sink: CommandSink,
     token: number,
     flags: number,
+    followerQueueId = 0,
   ): void {
     const copy = bytes.slice(start, end);
     const command: Handed = {
@@ -107,6 +118,7 @@ export class FakeReplica {
       isRead: !hasFlag(flags, CommandFlag.write),
       sink,
       token,
+      followerQueueId,
       readFlags: kind === 'read' ? readFlags(consistencyOf(flags), maxStalenessMsOf(flags)) : 0,
     };
     this.handed.push(command);

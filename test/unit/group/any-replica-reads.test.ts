@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 import { readFlags } from '../../../src/group/index.js';
 import { APPLY_WAIT_MS_MAX } from '../../../src/group/reads.js';
-import { createKv, type Kv } from '../../../src/kv/index.js';
 import type { Message } from '../../../src/raft/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
@@ -25,14 +24,20 @@ function entryOf(index: number, command: Uint8Array, stampMs = 1) {
   return { ...makeEntry(index, 1, 'x'), data: w.take() };
 }
 
-/** A follower of replica 3, which has set a to 1 and b to 2. The follower's commit index is `commit`. */
+const ENTRIES = [makeEntry(1, 1), entryOf(2, setCommand('a', '1')), entryOf(3, setCommand('a', '2'))];
+
+/** A follower of replica 3, which has set a to 1 and then to 2. The follower has the entries up to `commit`. */
 function follower(commit: number): ReplicaUnderTest {
   const t = new ReplicaUnderTest(VOTERS);
-  const entries = [makeEntry(1, 1), entryOf(2, setCommand('a', '1')), entryOf(3, setCommand('a', '2'))];
-  t.step('append', { from: 3, term: 1, commit, entries });
+  t.step('append', { from: 3, term: 1, commit, entries: ENTRIES.slice(0, commit) });
   t.settle();
   t.host.sent.length = 0;
   return t;
+}
+
+function catchUp(t: ReplicaUnderTest): void {
+  t.step('append', { from: 3, term: 1, prevIndex: 2, prevTerm: 1, commit: 3, entries: ENTRIES.slice(2) });
+  t.settle();
 }
 
 function requests(t: ReplicaUnderTest): Extract<Message, { type: 'read_request' }>[] {
@@ -44,24 +49,23 @@ function reply(t: ReplicaUnderTest, index: number, context = requests(t).at(-1)?
   t.settle();
 }
 
-test('E8 a follower read waits until the leader’s read index is applied locally', () => {
+test('E8 a follower read without a queue waits until the leader’s read index is applied locally', () => {
   const t = follower(2);
   const sink = new RecordingSink();
-  read(t, sink, 1, 'a', Consistency.follower);
-  read(t, sink, 2, 'b', Consistency.follower);
+  read(t, sink, 1, 'a', Consistency.linearizable);
+  read(t, sink, 2, 'b', Consistency.linearizable);
   t.settle();
   expect(requests(t)).toMatchObject([{ to: 3, term: 1 }]); // all reads of a turn share one request
   reply(t, 3);
   expect(sink.take()).toEqual([]);
-  t.step('heartbeat', { from: 3, term: 1, commit: 3 });
-  t.settle();
+  catchUp(t);
   expect(sink.take()).toEqual(['1: "2"', '2: nil']);
 });
 
 test('E8 a follower read is rejected when the leader is gone, so that it can be retried elsewhere', () => {
   const t = follower(3);
   const sink = new RecordingSink();
-  read(t, sink, 1, 'a', Consistency.follower);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   t.step('heartbeat', { from: 2, term: 2, commit: 3 });
   t.settle();
@@ -75,7 +79,7 @@ test('E105 a follower passes a read on if it finds an item that has expired only
   t.step('append', { from: 3, term: 1, prevIndex: 3, prevTerm: 1, commit: 4, entries: [entry] });
   t.settle();
   t.world.run(100);
-  read(t, sink, 1, 'e', Consistency.follower);
+  read(t, sink, 1, 'e', Consistency.linearizable);
   t.settle();
   reply(t, 4);
   expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get e']);
@@ -107,36 +111,34 @@ test('the first stale read requests a read index, which later reads reuse until 
   t.settle();
   expect(sink.take()).toEqual([]);
   reply(t, 3);
-  t.step('heartbeat', { from: 3, term: 1, commit: 3 });
-  t.settle();
+  catchUp(t);
   expect(sink.take()).toEqual(['4: "2"']);
 });
 
 test('a stale read waits until the known index is applied here', () => {
   const t = follower(2);
   const sink = new RecordingSink();
-  read(t, sink, 1, 'a', Consistency.follower);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   reply(t, 3);
   read(t, sink, 2, 'a', readFlags(Consistency.stale, 1000));
   t.settle();
   expect(sink.take()).toEqual([]);
-  t.step('heartbeat', { from: 3, term: 1, commit: 3 });
-  t.settle();
+  catchUp(t);
   expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
 });
 
 test('E8 a stale read uses the newest applied index instead of waiting for a newer one whose entries don’t arrive', () => {
   const t = follower(2);
   const sink = new RecordingSink();
-  read(t, sink, 1, 'a', Consistency.follower);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   reply(t, 2);
   expect(sink.take()).toEqual(['1: "1"']);
   t.world.run(20);
-  read(t, sink, 2, 'a', Consistency.follower);
+  read(t, sink, 2, 'a', Consistency.linearizable);
   t.settle();
-  reply(t, 3); // these entries aren't committed locally
+  reply(t, 3); // the follower lacks this entry
   read(t, sink, 3, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(sink.take()).toEqual(['3: "1"']);
@@ -146,8 +148,7 @@ test('E8 a stale read uses the newest applied index instead of waiting for a new
   read(t, sink, 4, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(sink.take()).toEqual([]);
-  t.step('heartbeat', { from: 3, term: 1, commit: 3 });
-  t.settle();
+  catchUp(t);
   expect(sink.take()).toEqual(['2: "2"', '4: "2"']);
 });
 
@@ -159,7 +160,7 @@ test('E8 reads that wait for entries that never arrive are rejected, so that the
     t.replica.tick(true);
     t.settle();
   };
-  read(t, sink, 1, 'a', Consistency.follower);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   reply(t, 3);
   read(t, sink, 2, 'a', readFlags(Consistency.stale, 5000));
@@ -200,13 +201,13 @@ test('a stale read evaluates TTLs as of when the replica was up to date: they ke
   const entry = entryOf(4, setCommand('e', '1', 50), t.host.clock.wallMs());
   t.step('append', { from: 3, term: 1, prevIndex: 3, prevTerm: 1, commit: 4, entries: [entry] });
   t.settle();
-  read(t, sink, 1, 'e', Consistency.follower);
+  read(t, sink, 1, 'e', Consistency.linearizable);
   t.settle();
   reply(t, 4);
   t.world.run(100);
   // The item existed 100 ms ago and has expired since, but only a leader can confirm that.
   read(t, sink, 2, 'e', readFlags(Consistency.stale, 1000));
-  read(t, sink, 3, 'e', Consistency.follower);
+  read(t, sink, 3, 'e', Consistency.linearizable);
   t.settle();
   reply(t, 4);
   expect(sink.take()).toEqual(['1: "1"', '2: "1"', '3 rejected NOT_LEADER 3: get e']);
@@ -214,10 +215,10 @@ test('a stale read evaluates TTLs as of when the replica was up to date: they ke
 
 // ---- leases ----------------------------------------------------------------------------------------------------------
 
-const LEASE = { promiseMs: 1000, holdMs: 900, startedAtMs: 0 };
+const LEASE = { promiseMs: 1000, driftRatio: 0.1, startedAtMs: 0 };
 
-function lessor(machine: Kv | null = null): ReplicaUnderTest {
-  const t = new ReplicaUnderTest(VOTERS, { checkQuorum: true, lease: LEASE }, machine).lead();
+function lessor(): ReplicaUnderTest {
+  const t = new ReplicaUnderTest(VOTERS, { checkQuorum: true, lease: LEASE }).lead();
   renew(t);
   return t;
 }
@@ -229,7 +230,8 @@ function renew(t: ReplicaUnderTest): void {
   t.settle();
   const round = t.host.sent.find((message) => message.type === 'read_round');
   if (round?.type !== 'read_round') throw new Error('no round');
-  for (const from of [2, 3]) t.step('read_round_response', { from, round: round.round, promised: true });
+  for (const from of [2, 3])
+    t.step('read_round_response', { from, round: round.round, promiseMs: LEASE.promiseMs });
   t.settle();
   t.host.sent.length = 0;
 }
@@ -237,7 +239,7 @@ function renew(t: ReplicaUnderTest): void {
 test('E7 a lease read is served immediately without messages, but a QUORUM read still needs a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
-  read(t, sink, 1, 'a', Consistency.lease);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   read(t, sink, 2, 'a', Consistency.linearizable);
   t.settle();
   expect(sink.take()).toEqual(['1: nil', '2: nil']);
@@ -255,7 +257,7 @@ test('E7 a leader that was paused until its lease expired confirms reads with a 
   const t = lessor();
   const sink = new RecordingSink();
   t.world.run(900);
-  read(t, sink, 1, 'a', Consistency.lease);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   expect(sink.take()).toEqual([]);
   t.confirmReads();
@@ -263,29 +265,36 @@ test('E7 a leader that was paused until its lease expired confirms reads with a 
   expect(sink.take()).toEqual(['1: nil']);
 });
 
-test('a read under a renewed lease does not overtake an earlier read that is waiting for a quorum', () => {
+test('a read under a renewed lease also confirms the earlier reads that are waiting for a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
-  const other = new RecordingSink();
   t.world.run(900);
   for (let tick = 0; tick < 2; tick++) t.replica.tick(true);
   t.settle();
   const heartbeat = t.host.sent.findLast((message) => message.type === 'read_round');
-  read(t, sink, 1, 'a', Consistency.lease);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   // The late heartbeat responses grant a lease. The responses to the read's own round are still in flight.
   const round = heartbeat?.type === 'read_round' ? heartbeat.round : 0;
-  for (const from of [2, 3]) t.step('read_round_response', { from, round, promised: true });
-  t.settle();
-  read(t, sink, 2, 'a', Consistency.lease);
-  read(t, other, 3, 'a', Consistency.lease);
+  for (const from of [2, 3]) t.step('read_round_response', { from, round, promiseMs: LEASE.promiseMs });
   t.settle();
   expect(sink.take()).toEqual([]);
-  read(t, other, 4, 'a', Consistency.lease);
+  read(t, sink, 2, 'a', Consistency.linearizable);
+  t.settle();
+  expect(sink.take()).toEqual(['1: nil', '2: nil']);
+});
+
+test('a read under a lease does not overtake an earlier QUORUM read', () => {
+  const t = lessor();
+  const sink = new RecordingSink();
+  read(t, sink, 1, 'a', Consistency.quorum);
+  t.settle();
+  read(t, sink, 2, 'a', Consistency.linearizable);
+  t.settle();
+  expect(sink.take()).toEqual([]);
   t.confirmReads();
   t.settle();
   expect(sink.take()).toEqual(['1: nil', '2: nil']);
-  expect(other.take()).toEqual(['3: nil', '4: nil']);
 });
 
 /** The followers commit a write, but the leader can't apply it before its own log write ends. */
@@ -296,101 +305,28 @@ function commitUnapplied(t: ReplicaUnderTest, value: string): void {
   t.acknowledge();
 }
 
-test.each([
-  ['a witness confirms the second', false, true],
-  ['a witness confirms both', true, true],
-  ['an earlier round confirms the second', false, false],
-])(
-  'two reads stay in order if the lease of the first expires before it runs, and %s',
-  (_name, first, second) => {
-    const t = lessor();
-    const sink = new RecordingSink();
-    const get = getCommand('a');
-    commitUnapplied(t, '1');
-    t.replica.submitRead(get, 0, get.length, sink, 1, Consistency.linearizable, first);
-    t.turn();
-    t.world.run(900);
-    t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.linearizable, second);
-    t.turn();
-    t.confirmReads();
-    commitUnapplied(t, '2');
-    t.turn();
-    expect(sink.take()).toEqual([]);
-
-    t.settle();
-    t.confirmReads();
-    t.settle();
-    expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
-  },
-);
-
-test('a read whose lease has expired stays first, although its new index is higher than that of the next read', () => {
+test('two reads stay in order if the lease of the first expires before it runs', () => {
   const t = lessor();
   const sink = new RecordingSink();
-  const get = getCommand('a');
   commitUnapplied(t, '1');
-  t.replica.submitRead(get, 0, get.length, sink, 1);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.turn();
   t.world.run(900);
+  read(t, sink, 2, 'a', Consistency.linearizable);
+  t.turn();
+  t.confirmReads();
   commitUnapplied(t, '2');
-  t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.linearizable, true);
-  commitUnapplied(t, '3');
-  const laterWrites = t.host.unsaved.splice(1);
-  t.host.persist();
   t.turn();
-  expect(t.host.sent.map((message) => message.type)).toContain('read_round');
-  t.confirmReads();
-  t.turn();
-
-  t.host.unsaved.unshift(...laterWrites);
-  t.host.persist();
-  t.settle();
-  t.confirmReads();
-  t.settle();
-  expect(sink.take()).toEqual(['1: "3"', '2: "3"']);
-});
-
-test('a witnessed QUORUM read does not overtake a read of the same turn that finds no lease', () => {
-  const t = lessor();
-  const sink = new RecordingSink();
-  const get = getCommand('a');
-  t.world.run(900);
-  t.replica.submitRead(get, 0, get.length, sink, 1, Consistency.linearizable, false);
-  t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.quorum, true);
-  t.settle();
-  t.confirmReads();
-  t.settle();
-  expect(sink.take()).toEqual(['1: nil', '2: nil']);
-});
-
-test('E7 a pause between a read and its reply is detected, and the read is repeated with a quorum', () => {
-  const kv = createKv({ hashSeed: 7, valueBytesMax: 1 << 20, firstSlot: 0, lastSlot: 16383 });
-  let pauseMs = 0;
-  const t = lessor(kv);
-  const inner = kv.read.bind(kv);
-  kv.read = (...call) => {
-    const done = inner(...call);
-    t.world.run(pauseMs); // paused after the state has been read
-    return done;
-  };
-  const sink = new RecordingSink();
-  pauseMs = 900;
-  read(t, sink, 1, 'a', Consistency.lease);
-  read(t, sink, 2, 'b', Consistency.lease);
-  t.settle();
   expect(sink.take()).toEqual([]);
-  pauseMs = 0;
-  expect(t.host.sent.map((message) => message.type)).toEqual(['read_round', 'read_round']);
-  t.confirmReads();
+
   t.settle();
-  expect(sink.take()).toEqual(['1: nil', '2: nil']);
+  expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
 });
 
 test('E7 a leader that was replaced while it was paused serves no reads under its old lease', () => {
   const t = lessor();
   const sink = new RecordingSink();
-  read(t, sink, 1, 'a', Consistency.lease);
-  t.replica.requestReadIndexes(); // the read has its index, but hasn't run yet
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.step('heartbeat', { from: 3, term: t.replica.raft.term + 1, commit: 0 });
   t.settle();
   expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get a']);
@@ -401,7 +337,7 @@ test('E7 reads need a quorum during a leadership transfer', () => {
   const sink = new RecordingSink();
   t.acknowledge();
   expect(t.replica.raft.transferLeader(3)).toBe(true);
-  read(t, sink, 1, 'a', Consistency.lease);
+  read(t, sink, 1, 'a', Consistency.linearizable);
   t.settle();
   expect(sink.take()).toEqual([]);
   expect(t.host.sent.map((message) => message.type)).toContain('read_round');

@@ -1,7 +1,7 @@
 /** Goal: while a snapshot is being installed, follower reads see the old state, see the new state, or are rejected. */
 import { Consistency } from '../../../src/base/index.js';
 import { expect, test } from 'vitest';
-import { readFlags } from '../../../src/group/index.js';
+import { NO_QUEUE, readFlags } from '../../../src/group/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 
@@ -25,7 +25,7 @@ function lagging(): { hosts: TestHosts; away: TestNode } {
   world.until(() => hosts.agree(1), 'all agree');
   const first = new RecordingSink();
   const get = getCommand('k');
-  away.replica(1).submitRead(get, 0, get.length, first, 0, Consistency.follower);
+  away.replica(1).submitRead(get, 0, get.length, first, 0);
   world.until(() => first.lines.length > 0, 'the follower knows an index');
   peers.isolate(away.id);
   for (let i = 0; i < 80; i++) set(`other${i}`, 'x'.repeat(2000));
@@ -34,16 +34,17 @@ function lagging(): { hosts: TestHosts; away: TestNode } {
 }
 
 test.each([
-  ['stale', STALE],
-  ['follower', Consistency.follower],
-])('E147 %s reads never miss a key while a snapshot is installed', (_name, flags) => {
+  ['stale', STALE, NO_QUEUE],
+  ['internal', Consistency.linearizable, NO_QUEUE],
+  ['linearizable', Consistency.linearizable, 2],
+])('E147 %s reads never miss a key while a snapshot is installed', (_name, flags, queueId) => {
   const { hosts, away } = lagging();
   const replica = away.replica(1);
   const sink = new RecordingSink();
   const get = getCommand('k');
   let token = 0;
   const read = (): void => {
-    if (replica.servesAnyReads) replica.submitRead(get, 0, get.length, sink, ++token, flags);
+    if (replica.servesAnyReads) replica.submitRead(get, 0, get.length, sink, ++token, flags, queueId);
   };
   // Also read during the turn in which the Raft core learns that the file has arrived.
   const step = replica.step.bind(replica);

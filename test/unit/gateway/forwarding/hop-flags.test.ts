@@ -19,9 +19,6 @@ test.each([
   expect(decodeHops(hops, (flags & CommandFlag.write) !== 0)).toBe(flags);
 });
 
-test.each([Consistency.lease, Consistency.follower, readFlags(Consistency.stale, 10_000)])(
-  'a read with flags %d is linearizable at the leader, which is no weaker',
-  (flags) => {
-    expect(decodeHops(encodeHops(flags), false)).toBe(Consistency.linearizable);
-  },
-);
+test('a stale read is linearizable at the leader, which is no weaker', () => {
+  expect(decodeHops(encodeHops(readFlags(Consistency.stale, 10_000)), false)).toBe(Consistency.linearizable);
+});

@@ -279,7 +279,7 @@ test('a node that was stalled sends its leaders’ heartbeats before the other n
   expect(led.map((group) => stalled.replica(group).raft.term)).toEqual(terms);
 });
 
-test.each([null, { promiseMs: 100, holdMs: 88, startedAtMs: 0 }])(
+test.each([null, { promiseMs: 100, driftRatio: 0.1, startedAtMs: 0 }])(
   'E111 an idle group quiesces with lease %o, and a read just before that starts no election',
   (lease) => {
     for (let afterMs = 150; afterMs < 350; afterMs += lease === null ? 5 : 40) {
