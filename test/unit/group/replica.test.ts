@@ -251,6 +251,9 @@ test('a rejection names the leader’s node', () => {
   write(t, sink, 1, setCommand('a', '1'));
   read(t, sink, 2, 'a');
   t.settle();
+  const { context } = t.host.sent.find((message) => message.type === 'read_request') ?? {};
+  t.step('read_reply', { from: 3, context, ok: false });
+  t.settle();
   expect(sink.lines.sort()).toEqual(['1 rejected NOT_LEADER 3: set a=1', '2 rejected NOT_LEADER 3: get a']);
 });
 
