@@ -65,6 +65,16 @@ const PANELS: readonly Panel[] = [
     },
   },
   { title: 'Commands forwarded to another node', unit: 'ops', queries: { '{{node}}': rate('forward_total', 'node') } },
+  {
+    title: 'Reads answered locally',
+    unit: 'percentunit',
+    queries: { '{{node}}': `${rate('client_reads_total{path="local"}', 'node')} / ${rate('client_reads_total', 'node')}` },
+  },
+  {
+    title: 'Read leases of followers',
+    unit: 'short',
+    queries: { held: 'sum(quorate_follower_holds_lease)', 'too slow for one': 'sum(quorate_follower_too_slow_for_lease)' },
+  },
   { title: 'Cross-shard transaction attempts', unit: 'ops', queries: { '{{outcome}}': rate('cross_shard_attempts_total', 'outcome') } },
   { title: 'Lock conflicts', unit: 'ops', queries: { '{{node}}': rate('lock_conflicts_total', 'node') } },
   { title: 'Stuck transactions', unit: 'short', queries: { '{{node}}': 'quorate_cross_shard_stuck' } },

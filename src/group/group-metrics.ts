@@ -27,6 +27,8 @@ export interface GroupMetrics {
   readonly readsInLog: Counter;
   readonly reads: (source: ReadIndexSource) => Counter;
   readonly leaseReads: Counter;
+  /** Unlike `reads`, these leave out the reads that were sent to the leader after all. */
+  readonly followerReads: { readonly byReadIndex: Counter; readonly byLease: Counter };
   readonly readIndexLatency: Histogram;
   readonly elections: (reason: string) => Counter;
   readonly leaderChanges: Counter;
@@ -52,7 +54,14 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
       'Reads by the source of their read index: quorum, lease, follower (fetched from the leader) or stale (cached)',
       { kind },
     );
+  const followerReads = (kind: string): Counter =>
+    registry.counter(
+      'follower_reads_total',
+      "Linearizable reads that this node's followers answered, after asking the leader (read_index) or alone (lease)",
+      { kind },
+    );
   return {
+    followerReads: { byReadIndex: followerReads('read_index'), byLease: followerReads('lease') },
     reads: (source) => (reads[source] ??= readsOfKind(KINDS[source])),
     leaseReads: readsOfKind('lease'),
     proposals: registry.counter('raft_proposals_total', 'Entries proposed by this node as leader'),

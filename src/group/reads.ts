@@ -130,6 +130,8 @@ export class ReadBatch {
   /** For a follower's batch, the read index. It is above `index` until a read turns out to depend on those entries. */
   readIndex: LogIndex = 0;
   requestedAtMs: MonoMs = -Infinity;
+  /** For a follower's batch, counts the reads that it answers. */
+  answered: Counter | null = null;
   /** Whether one of the reads must not rely on a lease. */
   needsQuorum = false;
   /**
@@ -703,6 +705,9 @@ export class ReadIndex {
   };
 
   private confirmAt(batch: ReadBatch, index: LogIndex, counter: Counter): void {
+    const { leaseReads, followerReads } = this.host.metrics;
+    if (batch.source === ReadIndexSource.follower)
+      batch.answered = counter === leaseReads ? followerReads.byLease : followerReads.byReadIndex;
     batch.readIndex = index;
     batch.index = batch.source === ReadIndexSource.follower ? this.replica.appliedIndex : index;
     this.reads.addConfirmed(batch);
@@ -923,8 +928,10 @@ export class ReadExecutor {
       } else if (batch.isPaused) {
         batch.replied = i;
       } else if (status === 'done' && (leads || !isLockedResult(out.buffer, 0))) {
-        if (!isRejectionFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
-        else sink.onRejected(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
+        if (!isRejectionFor(sink, out.buffer, 0)) {
+          batch.answered?.inc();
+          sink.onResult(token, out.buffer, 0, out.length);
+        } else sink.onRejected(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
       } else if (isAtFollower ? status !== 'done' && (mustWait || isAhead) : leads) {
         reads.splitOff = waiting ??= new ReadBatch(
           batch.id,
@@ -932,6 +939,7 @@ export class ReadExecutor {
         );
         (waiting.heldLines ??= new HeldLines()).add(sink, batch.lines[i] as number, this.keysOf(batch, i));
         waiting.awaitedMs = nowMs;
+        waiting.answered = batch.answered;
         waiting.requestedAtMs = isAtFollower ? batch.requestedAtMs : clockMs;
         waiting.add(batch.commands.buffer, start, end, sink, token, batch.lines[i] as number);
       } else if (isAtFollower) {

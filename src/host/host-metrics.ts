@@ -3,6 +3,7 @@ import { FENCED_HELP, type Counter, type GroupId, type MetricsRegistry } from '.
 import type { Replica } from '../group/index.js';
 import type { ChangeFeed, KvStats } from '../kv/index.js';
 import type { Clock } from '../ports/index.js';
+import type { FollowerStatus } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
 import type { ClockWatch } from './clock-watch.js';
 import type { ClusterClock } from './cluster-clock.js';
@@ -54,7 +55,7 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   const perFollower = (
     name: string,
     help: string,
-    value: (replica: Replica, lastIndex: number, match: number) => number,
+    value: (replica: Replica, lastIndex: number, follower: FollowerStatus) => number,
   ): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()]
@@ -63,7 +64,7 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
           const { followers, lastIndex } = r.raft.status();
           return followers.map((follower) => ({
             labels: { shard: String(r.group), replica: String(follower.id) },
-            value: value(r, lastIndex, follower.match),
+            value: value(r, lastIndex, follower),
           }));
         }),
     );
@@ -71,12 +72,22 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   perFollower(
     'raft_replication_lag_entries',
     'Number of entries that a follower is behind, reported by the leader',
-    (_r, last, match) => Math.max(0, last - match),
+    (_r, last, { match }) => Math.max(0, last - match),
   );
   perFollower(
     'replication_lag_seconds',
     'How far a follower is behind in time, reported by the leader',
-    (r, _last, match) => r.replicationLag.of(match, clock.monoMs()),
+    (r, _last, { match }) => r.replicationLag.of(match, clock.monoMs()),
+  );
+  perFollower(
+    'follower_holds_lease',
+    '1 while a follower holds a read lease, otherwise 0, reported by the leader',
+    (_r, _last, { holdsLease }) => Number(holdsLease),
+  );
+  perFollower(
+    'follower_too_slow_for_lease',
+    '1 while a follower gets no read lease because it would slow writes down, otherwise 0, reported by the leader',
+    (_r, _last, { isTooSlowForLease }) => Number(isTooSlowForLease),
   );
   registry.gaugeValue(
     'suspect_replicas',

@@ -336,6 +336,7 @@ export function statusOf(state: RaftState): RaftStatus {
       suspect: follower.suspect,
       configurationVersion: follower.configurationVersion,
       holdsLease: state.leases.nowMs < follower.lease.grantedUntilMs,
+      isTooSlowForLease: state.leases.isAllowed && follower.lease.isSlow,
       inflightMessages: follower.inflights.count,
       inflightBytes: follower.inflights.bytes,
     })),

@@ -402,6 +402,8 @@ export interface FollowerStatus {
   /** The configuration version in the follower's last message. */
   readonly configurationVersion: number;
   readonly holdsLease: boolean;
+  /** Leases are on, but the follower gets none, because it would slow writes down. */
+  readonly isTooSlowForLease: boolean;
   readonly inflightMessages: number;
   readonly inflightBytes: number;
 }

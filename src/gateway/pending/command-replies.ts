@@ -18,6 +18,7 @@ import { isLockedResult, putFailed, Tag } from '../../protocol/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import { SEVERAL_SHARDS } from '../client-queue.js';
+import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { GatewayClient } from '../request.js';
 import type { CommandSpans } from './command-spans.js';
 import { Mark, PendingState, type PendingTable } from './pending-table.js';
@@ -41,6 +42,8 @@ export interface CommandRepliesDeps {
   readonly spans: CommandSpans | null;
   readonly timers: Timers;
   readonly busy: BusyShards;
+  readonly nodeId: NodeId;
+  readonly clientReads: GatewayMetrics['clientReads'];
   /** See `DispatcherDeps`. */
   readonly whyLoading: (shard: GroupId) => string | null;
   /** Counts the commands that were rejected because the table was full. */
@@ -94,9 +97,21 @@ export class CommandReplies {
     this.deps.spans?.onReply(table.handleOf(pendingIndex), bytes, start);
     if (queue.total > 1 && bytes[start] !== Tag.failed && !isLockedResult(bytes, start))
       this.deps.onSuccess(pendingIndex);
+    // The node's own requests, such as the steps of a transaction, never cross shards.
+    if (!table.isWrite(pendingIndex) && client.mayCrossShards === true && bytes[start] !== Tag.failed)
+      this.countRead(pendingIndex);
     release(pendingIndex);
     client.onResult(token, bytes, start, end);
     this.announceRoom();
+  }
+
+  private countRead(pendingIndex: number): void {
+    const { table, nodeId, clientReads } = this.deps;
+    const state = table.stateOf(pendingIndex);
+    // A read that is still held or queued was answered without any replica.
+    if (table.queueOf(pendingIndex).transactionShards !== null) clientReads.crossShard.inc();
+    else if (state !== PendingState.held && state !== PendingState.queued)
+      (table.targetOf(pendingIndex) === nodeId ? clientReads.local : clientReads.forwarded).inc();
   }
 
   /** Does nothing if the command has already finished. `leaderNode` is the shard's leader, if known. */

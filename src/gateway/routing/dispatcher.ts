@@ -219,6 +219,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       spans,
       timers,
       busy,
+      nodeId: deps.nodeId,
+      clientReads: metrics.clientReads,
       whyLoading: deps.whyLoading,
       overloaded: () => metrics.overloaded('pending'),
       pendingBytesMax: deps.inflightBytesMax,

@@ -5,6 +5,7 @@
 import { expect, test } from 'vitest';
 
 import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
+import { slotOfKey } from '../../../src/base/index.js';
 import { CountingWorld, type Figures } from '../worlds/counting-world.js';
 
 /** The number of replicas per shard. Each writes an entry once. */
@@ -24,7 +25,7 @@ test('a known workload is counted exactly, and nothing else is', () => {
   for (let i = 0; i < 20; i++) world.call('GET', `k${i}`);
   for (let i = 0; i < 7; i++) world.call('GET', `absent${i}`);
   world.call('MGET', 'k1', '{k1}a', '{k1}b');
-  const forwardedReads = world.forwarded - forwardedWrites;
+  const followerReads = world.forwarded - forwardedWrites;
   world.call('DEL', 'k0');
   world.call('DEL', 'k0');
   world.call('INCR', 'k1'); // isn't a number
@@ -56,17 +57,79 @@ test('a known workload is counted exactly, and nothing else is', () => {
     cache_delete_total: 2,
     raft_proposals_total: writes,
     raft_propose_latency_seconds: writes,
-    raft_witnessed_reads_total: forwardedReads,
-    raft_read_index_total: reads - forwardedReads,
-    raft_read_index_latency_seconds: reads - forwardedReads,
-    'raft_reads_total{quorum}': reads,
+    'client_reads_total{local}': reads,
+    'follower_reads_total{read_index}': followerReads,
+    raft_read_index_total: reads - followerReads,
+    raft_read_index_latency_seconds: reads,
+    'raft_reads_total{quorum}': reads - followerReads,
+    'raft_reads_total{follower}': followerReads,
     log_fsync_seconds: writes * REPLICAS,
     log_batch_entries: writes * REPLICAS,
     log_batch_bytes: writes * REPLICAS,
-    forward_total: world.forwarded,
-    forward_success_total: world.forwarded,
-    forward_latency_seconds: world.forwarded,
+    forward_total: world.forwarded - followerReads,
+    forward_success_total: world.forwarded - followerReads,
+    forward_latency_seconds: world.forwarded - followerReads,
   });
+});
+
+test('each read is counted once, by what answered it', () => {
+  const world = new CountingWorld(8, 12, { nodes: 5 });
+  const { shards } = world.settle(() => true);
+  const pathOf = (key: string): string => {
+    const slot = slotOfKey(Buffer.from(key));
+    const shard = shards.find(
+      ({ id, firstSlot, lastSlot }) => id > 0 && firstSlot <= slot && slot <= lastSlot,
+    );
+    const isHere = shard?.replicas.some(({ node }) => world.machineOf(node) === world.cluster.machines[0]);
+    return isHere === true ? 'client_reads_total{local}' : 'client_reads_total{forwarded}';
+  };
+  const readsOf = (work: () => void): Figures => {
+    const before = world.figures();
+    work();
+    const risen = Object.entries(world.risenSince(before));
+    return Object.fromEntries(risen.filter(([name]) => name.startsWith('client_reads')));
+  };
+  const keys = Array.from({ length: 30 }, (_, i) => `k${i}`);
+  expect(new Set(keys.map(pathOf)).size).toBe(2);
+  for (const key of keys) {
+    expect(readsOf(() => world.call('SET', key, 'x'))).toEqual({});
+    expect(readsOf(() => world.call('GET', key))).toEqual({ [pathOf(key)]: 1 });
+  }
+  expect(readsOf(() => world.call('MGET', ...keys))).toEqual({ 'client_reads_total{cross_shard}': 1 });
+});
+
+test('a read through the log counts as forwarded, and leases are reported by the leader', () => {
+  const world = new CountingWorld(1, 13);
+  world.settle(() => true);
+  world.set('balance.load', 'off');
+  world.set('reads', 'lease');
+  const [first, second] = world.cluster.machines;
+  if (first === undefined || second === undefined) throw new Error('too few machines');
+  world.cluster.transfer(first, 1, second.nodeId);
+  world.until('handed over', 5000, () => (world.leaderOf(1) === second ? null : 'not yet'));
+  const sumOf = (gauge: string): number =>
+    Object.entries(world.gaugesOf(world.leaderOf(1)))
+      .filter(([name]) => name.startsWith(`${gauge} 1 `))
+      .reduce((sum, [, value]) => sum + value, 0);
+  for (let i = 0; i < 10; i++) {
+    world.call('GET', 'k');
+    world.run(100);
+  }
+  expect([sumOf('follower_holds_lease'), sumOf('follower_too_slow_for_lease')]).toEqual([1, 0]);
+  const before = world.figures();
+  world.call('GET', 'k');
+  world.callAll(['SET', 'k', 'x'], ['GET', 'k']);
+  expect(world.risenSince(before)).toMatchObject({
+    'follower_reads_total{lease}': 1,
+    'client_reads_total{local}': 1,
+    'client_reads_total{forwarded}': 1,
+    raft_reads_in_log_total: 1,
+  });
+
+  for (const machine of world.cluster.machines.slice(2)) world.cluster.crash(machine, 'kill');
+  world.call('SET', 'k', 'y');
+  world.run(200);
+  expect([sumOf('follower_holds_lease'), sumOf('follower_too_slow_for_lease')]).toEqual([1, 1]);
 });
 
 test('expired items, checkpoints and a leadership transfer are counted exactly', () => {

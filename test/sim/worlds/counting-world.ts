@@ -26,10 +26,15 @@ export class CountingWorld extends PlainWorld {
 
   /** Sends a command to the first node, and waits for the reply. */
   call(...words: string[]): void {
-    const wanted = this.responses + 1;
-    const bytes = encodeRequest(words);
+    this.callAll(words);
+  }
+
+  /** Like `call`, for a pipeline. */
+  callAll(...commands: string[][]): void {
+    const wanted = this.responses + commands.length;
+    const bytes = Buffer.concat(commands.map((words) => encodeRequest(words)));
     this.bytesIn += bytes.length;
-    if (!this.isLedByFirst(words[1] ?? '')) this.forwarded++;
+    for (const words of commands) if (!this.isLedByFirst(words[1] ?? '')) this.forwarded++;
     this.stream.write(bytes);
     this.until('answered', 5000, () => (this.responses === wanted ? null : 'no answer'));
   }
