@@ -10,6 +10,7 @@ import type { NearFindings } from './clients/near-clients.js';
 import type { WorkloadName } from './clients/workloads.js';
 import type { FaultName } from './faults.js';
 import type { FeedFindings } from './feeds/feed-readers.js';
+import type { FollowerReadCounts } from './follower-reads.js';
 import type { CpuRecord } from './processes/cpu-meter.js';
 import type { ReportedFault } from './report/reported-outages.js';
 import type { AppendFindings } from './verdict/check-appends.js';
@@ -19,6 +20,10 @@ import type { DiskContents } from './verdict/check-disks.js';
 import type { QueueFindings } from './verdict/check-queues.js';
 import type { Delay } from './verdict/verdict.js';
 import type { CallCounts } from './workloads/numbered-calls.js';
+
+/** The values of the cluster setting `reads`. */
+export const READS_MODES = ['quorum', 'lease'] as const;
+export type ReadsMode = (typeof READS_MODES)[number];
 
 export interface ChaosOptions {
   readonly nodes: number;
@@ -45,6 +50,8 @@ export interface ChaosOptions {
   readonly hasTier?: true;
   /** The cluster uses TLS, authentication and encryption at rest. */
   readonly isSecure?: true;
+  /** For the default, see `readsOf` in cluster/servers.ts. */
+  readonly reads?: ReadsMode;
   /** The planted bug in the nodes' build, if any. */
   readonly bug: BugName | null;
   readonly note: (line: string) => void;
@@ -78,6 +85,8 @@ export interface Evidence {
   readonly proxyCalls: CallCounts | null;
   /** The nodes' metrics after the final reads. Only collected if the run uses a cold tier. */
   readonly metrics?: readonly string[] | null;
+  /** For each node, in position order. Not collected from an existing cluster. */
+  readonly followerReads?: readonly FollowerReadCounts[];
   /** The restored backups, or null if the run doesn't create backups. */
   readonly backups: BackupFindings | null;
   /** The settled cluster's state, before the nodes were stopped. */

@@ -35,6 +35,7 @@ export const FAULTS = [
   'restart',
   'rolling',
   'coordinator',
+  'transfer',
   'migrate',
   'membership',
   'exchange',
@@ -172,6 +173,8 @@ export class Nemesis {
   private async play(kind: FaultName): Promise<void> {
     const { cluster, prng } = this;
     switch (kind) {
+      case 'transfer':
+        return this.during(kind, 0, () => cluster.transferAnything(prng));
       case 'migrate':
         return this.during(kind, 0, () => cluster.moveAnything(prng));
       case 'membership':

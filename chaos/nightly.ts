@@ -1,8 +1,8 @@
 /**
  * `npm run chaos -- long --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
  * `secure` uses TLS, users and encryption at rest, `evict` fills the nodes' memory, and `feed` also reads the change feeds,
- * which requires an edited build. The command passes only if the run passes and every kind of fault occurred often enough
- * to be meaningful.
+ * which requires an edited build. `feed` always uses read leases, and `evict` never does. The command passes only if the run
+ * passes and every kind of fault occurred often enough to be meaningful.
  */
 import { parseArgs } from 'node:util';
 
@@ -15,8 +15,8 @@ import { exitCodeOf } from './verdict/verdict.js';
 const RUNS = new Map([
   ['tier', ['--tier']],
   ['secure', ['--secure']],
-  ['evict', ['--evict']],
-  ['feed', ['--workload', WORKLOADS.join(',')]],
+  ['evict', ['--evict', '--reads', 'quorum']],
+  ['feed', ['--workload', WORKLOADS.join(','), '--reads', 'lease']],
 ]);
 const MINUTES = 20;
 /** In a run of the usual length. Together, the runs inject each kind of fault more than 20 times. */

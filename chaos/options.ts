@@ -7,7 +7,7 @@ import { BUGS, PLANTED_BUGS, type BugName } from './bugs/planted-bugs.js';
 import { ATOMIC_WORKLOADS, WORKLOADS, type WorkloadName } from './clients/workloads.js';
 import { FAULTS, type FaultName } from './faults.js';
 import { whyNoPacketLoss } from './cluster/packet-loss.js';
-import type { ChaosOptions } from './evidence.js';
+import { READS_MODES, type ChaosOptions } from './evidence.js';
 import { VERDICT_EXIT_HELP } from './verdict/verdict.js';
 
 export const HELP = `npm run chaos -- [options]
@@ -17,11 +17,12 @@ export const HELP = `npm run chaos -- [options]
   --seed N         random seed (default: random, and printed); timing still varies between runs
   --faults LIST    ${FAULTS.join(',')} (default: all; loss requires root and nft), or none
   --workload LIST  ${WORKLOADS.join(',')} (default: all except feed, which needs a patched build)
+  --reads MODE     the cluster setting reads: ${READS_MODES.join(' or ')} (default: lease if the seed is odd)
   --evict          limit memory so that nodes evict keys (uses a patched build that records evictions)
   --tier           keep only a few keys in memory and the rest in the cold tier; can't be used with --evict
   --secure         use TLS, require clients to log in, and turn on encryption at rest and rotate its keys
   --break BUG      plant this bug in the nodes, to verify that the run detects it: ${BUGS.join(',')}
-                   (--faults, --workload and --evict then default to values that expose the bug)
+                   (--faults, --workload, --reads and --evict then default to values that expose the bug)
   --report DIR     directory for the summary, timeline, history and logs (default data/chaos)
   --help
 ${VERDICT_EXIT_HELP}`;
@@ -77,6 +78,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
       workloads,
       evicts,
       bug,
+      ...(values.reads === undefined ? {} : { reads: nameOf(values.reads, READS_MODES, 'reads') }),
       ...(values.tier ? { hasTier: true } : {}),
       ...(values.secure ? { isSecure: true } : {}),
     },
@@ -95,6 +97,7 @@ function parse(args: readonly string[]) {
         seed: { type: 'string' },
         faults: { type: 'string' },
         workload: { type: 'string' },
+        reads: { type: 'string' },
         evict: { type: 'boolean', default: false },
         tier: { type: 'boolean', default: false },
         secure: { type: 'boolean', default: false },
@@ -113,6 +116,7 @@ export function repeatLine(options: CommandLine['options'], command = 'npm run c
   return (
     `${command} --nodes ${nodes} --shards ${shards} --minutes ${seconds / 60} --seed ${seed} ` +
     `--faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}` +
+    (options.reads === undefined ? '' : ` --reads ${options.reads}`) +
     (evicts ? ' --evict' : '') +
     (options.hasTier === true ? ' --tier' : '') +
     (options.isSecure === true ? ' --secure' : '') +

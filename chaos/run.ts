@@ -42,6 +42,7 @@ import type { ChaosOptions, Evidence } from './evidence.js';
 import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis, rareKinds, type PlayedFault } from './faults.js';
+import { FollowerReads } from './follower-reads.js';
 import { isEnded } from './report/run-events.js';
 import { isSlotMigrationFault } from './cluster/slot-migrations.js';
 import { DEFAULT_SHARDS } from './options.js';
@@ -168,6 +169,11 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const shardIds = (): number[] => shardsWithSlots(watch.latest?.shards ?? shards).map(({ id }) => id);
   const feeds = readsFeeds ? new FeedReaders(shardIds, () => cluster.dataDirectories(), prng) : null;
   const watching = attempts.run('watching', watch.run());
+  const followerReads = new FollowerReads({
+    pids: () => cluster.pids(),
+    pageOf: (place) => cluster.metricsOf(place),
+  });
+  const counting = followerReads.run(() => context.isOver);
   const near = new NearClients(context, nearReaders, prng.stream('near'));
   const watcher = new KeyWatcher(context, watched, prng.stream('watcher'));
   const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
@@ -209,7 +215,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   await Promise.all([...clients, pulsing]);
   const durationMs = nowMs();
   watch.end();
-  await watching;
+  await Promise.all([watching, counting]);
   await backingUp;
 
   // If healing failed, don't wait the full timeout at every step.
@@ -266,6 +272,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       appends,
       proxyCalls,
       metrics,
+      followerReads: followerReads.counts,
       feeds: found,
       backups: restored,
       cluster: last,

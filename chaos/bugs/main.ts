@@ -33,7 +33,7 @@ const { values } = parseArgs({
 });
 
 async function failedChecks(
-  chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts' | 'atLeast'>,
+  chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts' | 'reads' | 'atLeast'>,
   seed: number,
 ): Promise<Check[]> {
   const sandbox = new Sandbox();
@@ -69,18 +69,20 @@ async function hunt(name: BugName): Promise<boolean> {
   return witnesses.length > 0;
 }
 
-/** Runs once with the default configuration and once with eviction. */
+/** Runs with each configuration that a planted bug uses. */
 async function unmodifiedBuildPasses(): Promise<boolean> {
   const faults = [...new Set(BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
   let hasPassed = true;
-  for (const evicts of [false, true]) {
+  for (const [name, evicts, reads] of [
+    ['unmodified', false, 'quorum'],
+    ['unmodified (--evict)', true, 'quorum'],
+    ['unmodified (leases)', false, 'lease'],
+  ] as const) {
     // As with --evict, the keys of a transaction would otherwise be evicted one at a time.
     const workloads = CLIENT_WORKLOADS.filter((name) => !(evicts && ATOMIC_WORKLOADS.includes(name)));
     // Two blackouts can fill a short run, which then has few operations and misses most kinds of faults.
-    const chosen = { bug: null, faults, workloads, evicts, atLeast: { faultsOfEachKind: 2 } };
-    // An even seed selects quorum reads, which the builds with a bug use too.
+    const chosen = { bug: null, faults, workloads, evicts, reads, atLeast: { faultsOfEachKind: 2 } };
     const failed = await failedChecks(chosen, 2 * Number(values.seed));
-    const name = evicts ? 'unmodified (--evict)' : 'unmodified';
     process.stdout.write(`${name.padEnd(21)} ${failed.length === 0 ? 'passed' : 'FAILED'}\n`);
     for (const check of failed) process.stdout.write(`  ${check.name}: ${check.problems[0]}\n`);
     hasPassed &&= failed.length === 0;

@@ -10,6 +10,7 @@ import type { FaultName } from '../faults.js';
 export const BUGS = [
   'no-fsync',
   'read-without-quorum',
+  'holder-skipped',
   'sessions-off',
   'fence-ignored',
   'local-expiry',
@@ -32,6 +33,8 @@ export interface PlantedBug {
   readonly workloads: readonly WorkloadName[];
   /** The bug only appears if the cluster evicts keys. */
   readonly evicts?: true;
+  /** The bug only appears with `reads: lease`. */
+  readonly needsLeases?: true;
   /** At least one of these checkers must detect the bug. Failures of other checkers don't count. */
   readonly seenBy: readonly string[];
 }
@@ -58,6 +61,14 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     ],
     faults: ['partition', 'pause'],
     workloads: ['register'],
+    seenBy: ['linearizable'],
+  },
+  'holder-skipped': {
+    rule: 'a write takes effect only once every lease holder has it, or that lease has run out',
+    edits: [{ file: 'raft/leases.js', from: 'index = Math.min(index, receivedBy(follower));', to: '' }],
+    faults: ['partition', 'one-way', 'flap'],
+    workloads: ['register', 'counter'],
+    needsLeases: true,
     seenBy: ['linearizable'],
   },
   'sessions-off': {

@@ -47,7 +47,7 @@ export class CallOrder {
   ): Promise<WorkloadResult> {
     operation.connection = SDK_CONNECTION;
     operation.position = this.position++;
-    operation.order = consistency === 'follower' || consistency === 'stale' ? 'none' : 'writes';
+    operation.order = consistency === 'stale' ? 'none' : 'writes';
     if (operation.op !== 'get') return call();
     const reads = this.reads.get(operation.key) ?? { inFlight: 0, sent: 0, answered: [] };
     this.reads.set(operation.key, reads);

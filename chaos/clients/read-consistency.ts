@@ -10,8 +10,8 @@ export interface ReadConsistency {
 
 /** Levels are repeated to weight the random choice. */
 const LEVELS: readonly Consistency[] = [
-  ...(['linearizable', 'linearizable', 'linearizable', 'quorum', 'lease'] as const),
-  ...(['follower', 'follower', 'stale', 'stale', 'stale'] as const),
+  ...(['linearizable', 'linearizable', 'linearizable', 'linearizable', 'linearizable'] as const),
+  ...(['quorum', 'quorum', 'stale', 'stale', 'stale'] as const),
 ];
 /**
  * The staleness bounds. The first can rarely be met without contacting the leader. The last is longer than most faults.

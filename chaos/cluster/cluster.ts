@@ -157,6 +157,14 @@ export class ChaosCluster {
     return Promise.all(this.nodes.map(({ ports }) => pageAt(ports.http)));
   }
 
+  /** One node's metrics page, or null if the node is down or doesn't respond in time. */
+  metricsOf(place: number): Promise<string | null> {
+    const init = { headers: this.server.access.httpHeaders, signal: AbortSignal.timeout(CALL_MS) };
+    return fetch(`http://127.0.0.1:${this.node(place).ports.http}/metrics`, init)
+      .then((response) => (response.ok ? response.text() : null))
+      .catch(() => null);
+  }
+
   peerPort(place: number): number {
     return this.node(place).ports.peer;
   }
@@ -323,6 +331,18 @@ export class ChaosCluster {
   /** Returns the coordinator's view of the cluster, or null if no node responds. */
   async fetchStatus(): Promise<ClusterResponse | null> {
     return this.ask('cluster', { forwarded: false, noWait: true });
+  }
+
+  /** Transfers some shard's leadership to another of its replicas. Returns false if the transfer failed. */
+  async transferAnything(prng: Prng): Promise<boolean> {
+    const cluster = await this.fetchStatus();
+    if (cluster === null) return false;
+    const { id, leader, replicas } = prng.pick(shardsWithSlots(cluster.shards));
+    const others = replicas.filter(({ node }) => node !== leader);
+    const asked = this.nodes[this.ids.indexOf(leader)];
+    if (asked === undefined || others.length === 0) return false;
+    const request = { group: id, node: prng.pick(others).node, forwarded: false };
+    return (await this.askNode(asked, 'transfer', request, CALL_MS)) !== null;
   }
 
   /** Moves a replica of some shard to a node that doesn't have that shard. Returns false if no move started. */

@@ -6,9 +6,9 @@ import type { ClusterAccess } from './access.js';
 import type { ServerKind } from './cluster.js';
 import { RECORD_EVICTIONS } from './evictions.js';
 import { makeFeedBuild } from '../feeds/feed-build.js';
-import type { ChaosOptions } from '../evidence.js';
+import type { ChaosOptions, ReadsMode } from '../evidence.js';
 
-type Chosen = Pick<ChaosOptions, 'workloads' | 'bug' | 'evicts' | 'seed'>;
+type Chosen = Pick<ChaosOptions, 'workloads' | 'bug' | 'evicts' | 'seed' | 'reads'>;
 
 /** Per-node memory limits. Runs without eviction get far more memory than the clients fill. */
 const MEMORY_MAX_BYTES = 256 * 1024 * 1024;
@@ -32,11 +32,13 @@ export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAcce
 }
 
 /**
- * Odd seeds use `lease` reads. Even seeds use `quorum` reads, and so do runs with a planted bug, because the rules that
- * those bugs break apply to that mode.
+ * Unless the run chooses a mode, a planted bug gets the one whose rule it breaks, and otherwise odd seeds use leases. No
+ * fault breaks the assumption of leases, because monotonic clocks aren't changed, and keep running during a pause.
  */
-function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
-  return bug === null && seed % 2 === 1 ? 'lease' : 'quorum';
+export function readsOf({ reads, seed, bug }: Pick<Chosen, 'reads' | 'seed' | 'bug'>): ReadsMode {
+  if (reads !== undefined) return reads;
+  const usesLeases = bug === null ? seed % 2 === 1 : PLANTED_BUGS[bug].needsLeases === true;
+  return usesLeases ? 'lease' : 'quorum';
 }
 
 /** Uses the normal build, unless the run needs instrumentation or a planted bug. */

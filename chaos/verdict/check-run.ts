@@ -8,7 +8,7 @@ import { groupsServing, isEnded, plansOf } from '../report/run-events.js';
 import { rangeFinder, slotOf } from '../slot-ranges.js';
 import type { WatchFindings } from '../clients/key-watcher.js';
 import { isSlotMigrationFault } from '../cluster/slot-migrations.js';
-import { memoryMaxBytes } from '../cluster/servers.js';
+import { memoryMaxBytes, readsOf } from '../cluster/servers.js';
 import { firstFew, type Check } from './check.js';
 import { clientWorkloads } from '../clients/workloads.js';
 import { checkAppends } from './check-appends.js';
@@ -18,6 +18,7 @@ import { checkCalls, checkTimeouts } from './check-calls.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
+import { checkFollowerReads } from './check-follower-reads.js';
 import { checkSlotMigrations } from './check-slot-migrations.js';
 import { checkKeys } from './check-keys.js';
 import { checkLocks } from './check-locks.js';
@@ -38,6 +39,7 @@ export function checkRun(run: Evidence): Check[] {
   const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options, cpu } =
     run;
   const checks = [checkKeys(withEvictions(run), expiryBounds(run.faults)), checkNear(run.near)];
+  if (run.followerReads) checks.push(checkFollowerReads(run.followerReads, readsOf(options), durationMs));
   if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
@@ -82,6 +84,7 @@ export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
   "disks, memory, handles: they need the nodes' data directories and processes",
   "near: tags of near caches are kept outside the run's key prefix",
   "bank, serializable, proxy: their keys are outside the run's key prefix",
+  "followers: the nodes' metrics also count other clients' reads",
   'locks: other clients may have transactions in progress',
   'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
   "starvation: the nodes' machines can't be measured, so the speed checks assume that they have enough CPU",

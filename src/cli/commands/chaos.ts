@@ -16,8 +16,8 @@ const HELP = `
 Clients read and write while faults are injected. Their history is then checked, and a report with a timeline is written.
 
 By default, the command starts a temporary cluster (Linux only). The faults are kill, power, blackout, pause, partition,
-one-way, partial, flap, slow-net, slow-disk, disk-full, clock, corrupt, restart, rolling, coordinator, migrate,
-membership, exchange, split, merge and move-slots. The loss fault runs only if you ask for it, and needs root and nft.
+one-way, partial, flap, slow-net, slow-disk, disk-full, clock, corrupt, restart, rolling, coordinator, transfer,
+migrate, membership, exchange, split, merge and move-slots. The loss fault runs only on request, and needs root and nft.
 
 With --running, --endpoint or --context, it tests a running cluster. An administrator must allow that first:
   quorate config set ${MARK} on

@@ -92,11 +92,11 @@ test('writes take effect in the order of their calls', async () => {
   expect(await problemOf([put('a'), put('b')], [get('a')])).toContain(OUT_OF_ORDER);
 });
 
-test('a read that any replica may serve is only held to linearizability', async () => {
-  const follower = { consistency: 'follower' } as const;
-  expect(await problemOf([put('a'), get(null, follower)])).toBeUndefined();
-  expect(await problemOf([get('a', follower), put('a')])).toBeUndefined();
-  const problem = await problemOf([put('a')], [get(null, follower)]);
+test('a stale read is held only to its bound', async () => {
+  const stale = { consistency: 'stale' } as const;
+  expect(await problemOf([put('a'), get(null, stale)])).toBeUndefined();
+  expect(await problemOf([get('a', stale), put('a')])).toBeUndefined();
+  const problem = await problemOf([put('a')], [get(null, stale)]);
   expect(problem).toContain('no order explains');
   expect(problem).not.toContain(OUT_OF_ORDER);
 });

@@ -1,6 +1,7 @@
 /** The chaos harness's command line: what it accepts, what it rejects, and its error messages. */
 import { expect, test } from 'vitest';
 
+import { readsOf } from '../../../chaos/cluster/servers.js';
 import { readCommandLine, repeatLine, UsageError, type CommandLine } from '../../../chaos/options.js';
 
 const read = (line: string): CommandLine | null =>
@@ -29,7 +30,7 @@ test('without options, everything is enabled and the seed is random', () => {
 
 test('the command line that repeats a run parses to the original options', () => {
   const options = read(
-    '--nodes 3 --shards 5 --minutes 0.5 --seed 9 --faults kill --workload set,feed --evict',
+    '--nodes 3 --shards 5 --minutes 0.5 --seed 9 --faults kill --workload set,feed --evict --reads quorum',
   )?.options;
   expect(options).toMatchObject({
     nodes: 3,
@@ -38,6 +39,7 @@ test('the command line that repeats a run parses to the original options', () =>
     faults: ['kill'],
     workloads: ['set', 'feed'],
     evicts: true,
+    reads: 'quorum',
   });
   const line = repeatLine(options as CommandLine['options']);
   expect(read(line.replace('npm run chaos -- ', ''))?.options).toEqual(options);
@@ -45,6 +47,17 @@ test('the command line that repeats a run parses to the original options', () =>
 
 test('the command line that repeats a run has the default number of shards, which depends on the machine', () => {
   expect(repeatLine(read('')?.options as CommandLine['options'])).toMatch(/ --shards \d+ /);
+});
+
+test.each([
+  ['--seed 1', 'lease'],
+  ['--seed 2', 'quorum'],
+  ['--seed 1 --reads quorum', 'quorum'],
+  ['--seed 2 --reads lease', 'lease'],
+  ['--seed 1 --break read-without-quorum', 'quorum'],
+  ['--seed 2 --break holder-skipped', 'lease'],
+])('%s uses %s reads', (line, mode) => {
+  expect(readsOf(read(line)?.options as CommandLine['options'])).toBe(mode);
 });
 
 test('a run without faults can be requested', () => {

@@ -10,7 +10,7 @@ test('every consistency level is requested, and stale reads use several bounds',
   const prng = new Prng(1);
   const drawn = Array.from({ length: 500 }, () => drawConsistency(prng));
   const levels = new Set(drawn.map(({ consistency }) => consistency));
-  expect([...levels].sort()).toEqual(['follower', 'lease', 'linearizable', 'quorum', 'stale']);
+  expect([...levels].sort()).toEqual(['linearizable', 'quorum', 'stale']);
   for (const { consistency, maxStalenessMs } of drawn)
     expect(maxStalenessMs !== undefined).toBe(consistency === 'stale');
   expect(new Set(drawn.map(({ maxStalenessMs }) => maxStalenessMs)).size).toBeGreaterThan(2);
