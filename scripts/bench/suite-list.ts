@@ -71,6 +71,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/sizing.js'),
   },
   {
+    name: 'zones',
+    summary: 'latency, round trips and bytes between zones for a read and a write, with and without leases',
+    load: () => import('./suites/zones.js'),
+  },
+  {
     name: 'large',
     summary: 'values of 1, 4 and 8 MiB: stalls, elections, and the latency of small commands',
     load: () => import('./suites/large.js'),

@@ -2,18 +2,16 @@
  * Uses the nodes' counters from before and after a run to check that its reads were linearizable. A server that served
  * reads from memory without contacting its peers would be fast, but incorrect.
  *
- * Two kinds of reads need no ReadIndex round. A read that follows pending writes on its connection goes through the
- * log, and is served when it is applied. A read forwarded by a follower in the leader's term is confirmed by that
- * follower. Given R reads, of which L are of these two kinds, and at most W in flight at a time, two conditions must
- * hold:
+ * A ReadIndex round is a leader's round trip to a quorum, or a follower's to its leader. A read that follows pending
+ * writes on its connection needs none, because it goes through the log. Given R reads, of which L went through the log,
+ * and at most W in flight at a time, two conditions must hold:
  * 1. At least R - L reads were confirmed by a round.
  * 2. There were at least (R - L) / W rounds, because a round covers only the reads that were already waiting.
  */
-import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
+import { sumOfMetric, valuesOf } from '../../../chaos/processes/parse-metrics.js';
 
-const READS_CONFIRMED = 'quorate_raft_read_index_total';
+const CONFIRMED_KINDS = ['quorum', 'follower'];
 const IN_LOG = 'quorate_raft_reads_in_log_total';
-const WITNESSED = 'quorate_raft_witnessed_reads_total';
 const ROUNDS = 'quorate_raft_read_index_latency_seconds_count';
 
 export interface ReadCounters {
@@ -21,8 +19,6 @@ export interface ReadCounters {
   readonly rounds: number;
   /** Reads that were served through the log. */
   readonly inLog: number;
-  /** Reads confirmed by the follower that forwarded them. */
-  readonly witnessed: number;
 }
 
 /** Parses every node's /metrics page. Throws if a page lacks the counters, because the proof needs them. */
@@ -33,9 +29,8 @@ export function readCountersOf(pages: readonly string[]): ReadCounters {
       if (value === null) throw new Error(`not linearizable: a node shows no ${name}`);
       return total + value;
     }, 0);
-  // An older build, such as the base of a comparison, has no such reads.
-  const witnessed = pages.reduce((total, page) => total + (sumOfMetric(page, WITNESSED) ?? 0), 0);
-  return { confirmed: sum(READS_CONFIRMED), rounds: sum(ROUNDS), inLog: sum(IN_LOG), witnessed };
+  const confirmed = CONFIRMED_KINDS.flatMap((kind) => valuesOf(pages, `raft_reads_total{kind="${kind}"}`));
+  return { confirmed: confirmed.reduce((a, b) => a + b, 0), rounds: sum(ROUNDS), inLog: sum(IN_LOG) };
 }
 
 /** Returns null if the reads were covered, or else why the row is invalid. `inFlightMax` is Infinity if unknown. */
@@ -47,7 +42,7 @@ export function findReadProblem(
 ): string | null {
   const confirmed = after.confirmed - before.confirmed;
   const rounds = after.rounds - before.rounds;
-  const needRound = Math.max(0, reads - (after.inLog - before.inLog) - (after.witnessed - before.witnessed));
+  const needRound = Math.max(0, reads - (after.inLog - before.inLog));
   const roundsMin = needRound === 0 ? 0 : Math.max(1, Math.ceil(needRound / inFlightMax));
   if (confirmed < needRound) {
     return `not linearizable: ${confirmed} of ${needRound} reads were confirmed by a ReadIndex round`;

@@ -25,6 +25,7 @@ import { SIZING_PARTS, sizingTable, type SizingPart } from './sizing-tables.js';
 import { median } from './statistics.js';
 import type { Figures } from './targets.js';
 import { ycsbTables } from './ycsb-figures.js';
+import { zonesTable } from './zone-figures.js';
 
 const PAGE = 'docs/reference/benchmarks.md';
 const COMPARISON_PAGE = 'docs/get-started/comparison.md';
@@ -33,6 +34,7 @@ const RESULTS_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const SIZING_PAGE = 'docs/operations/sizing.md';
 const SIZING_FILE = 'docs/benchmarks/sizing.json';
+const ZONES_PAGE = 'docs/guides/zones.md';
 const HIT_RATIO_CHART = 'docs/benchmarks/hit-ratio.svg';
 const NOT_MEASURED = 'Not measured yet.\n';
 const END = '<!-- end -->\n';
@@ -75,6 +77,8 @@ export const MEASURED_PAGES: Readonly<Record<string, (root: string) => string>> 
   [COMPARISON_PAGE]: comparisonPage,
   [TARGETS_PAGE]: targetsPage,
   [SIZING_PAGE]: sizingPage,
+  [ZONES_PAGE]: (root) =>
+    withBlocks(root, ZONES_PAGE, { 'npm run bench -- zones --docs': tablesOf(root, 'zones', zonesTable) }),
   [HIT_RATIO_CHART]: (root) =>
     hitRatioChart(load<SavedFigures>(root, FIGURES_FILE)['hit-ratio']?.figures ?? {}),
 };
@@ -196,7 +200,9 @@ function comparisonPage(root: string): string {
 }
 
 function targetsPage(root: string): string {
-  const tables = ['programs', 'targets', 'ycsb', 'fill'].map((suite) => tablesOf(root, suite, targetTable));
+  const tables = ['programs', 'targets', 'ycsb', 'zones', 'fill'].map((suite) =>
+    tablesOf(root, suite, targetTable),
+  );
   return withBlocks(root, TARGETS_PAGE, { 'npm run docs': tables.join('\n') });
 }
 

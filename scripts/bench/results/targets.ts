@@ -79,6 +79,8 @@ export const TARGETS: readonly Target[] = [
     1.5,
     1,
   ),
+  atMost('leases: latency of a lone read at a follower / Redis', 'lease.lone-read/redis', 2.5, 1.2),
+  atMost('leases: latency of a write / without leases', 'lease.lone-write/quorum', 1.2, 1),
   atMost('fill: bytes written per byte of log', 'fill.written', 3.5, 2),
   atMost('fill: bytes rewritten by compactions per byte of log', 'fill.compacted', 0.1),
   atLeast('fill: rate / rate on a small cluster', 'fill.rate/small', 0.7, 0.9),

@@ -1,18 +1,17 @@
 /** The parts of the `sizing` suite that need no data: idle CPU time, and latency by the distance between nodes. */
-import net from 'node:net';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { ProxyPipe } from '../../../chaos/cluster/proxy-pipe.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import type { BenchContext } from '../bench-context.js';
 import { until } from '../processes/children.js';
 import { ROUND_TRIPS_MS } from '../results/sizing-tables.js';
 import { median } from '../results/statistics.js';
 import type { Figures } from '../results/targets.js';
+import { latencyOf, leaderOf, withDistantCluster, type Distance } from '../systems/distant-cluster.js';
 import { isListening } from '../systems/listening.js';
 import { withCluster, type RunningQuorate } from '../systems/quorate.js';
-import { Client, type Words } from './client.js';
+import { Client } from './client.js';
 import { threadSecondsOf, withNode, withRedis } from './servers.js';
 
 /** By then, groups have quiesced, garbage is collected, and the proxy has stopped ticking its connections. */
@@ -22,7 +21,6 @@ const IDLE_SAMPLE_MS = 5000;
 const IDLE_SAMPLES = 3;
 /** For each of four systems, so the limit on open files must be above 16,000. */
 const CONNECTIONS = 4000;
-const RELAY_HOST = '127.0.0.2';
 const LATENCY_SAMPLES = 15;
 
 /** The percentage of a core that each system uses. They run at the same time, since they hardly compete. */
@@ -87,33 +85,9 @@ async function withProxy(
   await use(port, proxy.pid).finally(() => proxy.stop());
 }
 
-/** Median latencies in milliseconds. The nodes reach each other through a relay, which delays each direction. */
+/** Median latencies in milliseconds. */
 export async function measureDistance(context: BenchContext): Promise<Figures> {
-  const conditions = { delayMs: 0, bytesPerSecond: Infinity };
-  const relays: net.Server[] = [];
-  const relay = (port: number): net.Server =>
-    net
-      .createServer({ noDelay: true }, (near) => {
-        const far = net.connect({ host: '127.0.0.1', port, noDelay: true });
-        for (const [from, to] of [
-          [near, far],
-          [far, near],
-        ] as const) {
-          from.on('error', () => undefined); // `close` follows
-          void new ProxyPipe(
-            from,
-            to,
-            () => conditions,
-            () => undefined,
-          );
-        }
-      })
-      .listen(port, RELAY_HOST);
-  const flagsOf = (_: number, ports: readonly number[]): string[] => {
-    relays.push(...ports.map(relay));
-    return ['--advertise-host', RELAY_HOST];
-  };
-  const measure = async (cluster: RunningQuorate): Promise<Figures> => {
+  const measure = async (cluster: RunningQuorate, distance: Distance): Promise<Figures> => {
     const figures: Record<string, number> = {};
     const leader = await leaderOf(cluster);
     for (const [role, node] of [
@@ -121,41 +95,17 @@ export async function measureDistance(context: BenchContext): Promise<Figures> {
       ['follower', (leader + 1) % 3],
     ] as const) {
       const client = await Client.connect(cluster.forwardPorts[node] as number);
-      conditions.delayMs = 0;
+      distance.roundTripMs = 0;
       for (let i = 0; i < 500; i++) await client.call(...(i % 2 === 0 ? ['SET', 'k', i] : ['GET', 'k']));
       for (const roundTripMs of ROUND_TRIPS_MS) {
-        conditions.delayMs = roundTripMs / 2;
-        figures[`${roundTripMs}.${role}.write`] = await latencyOf(client, ['SET', 'k', 'v']);
-        figures[`${roundTripMs}.${role}.read`] = await latencyOf(client, ['GET', 'k']);
+        distance.roundTripMs = roundTripMs;
+        figures[`${roundTripMs}.${role}.write`] = await latencyOf(client, ['SET', 'k', 'v'], LATENCY_SAMPLES);
+        figures[`${roundTripMs}.${role}.read`] = await latencyOf(client, ['GET', 'k'], LATENCY_SAMPLES);
       }
       client.close();
     }
     if ((await leaderOf(cluster)) !== leader) throw new Error('the leader changed during the measurement');
     return figures;
   };
-  return withCluster(context, measure, 1, flagsOf).finally(() => relays.forEach((each) => each.close()));
-}
-
-/** The index of the only node that serves a key without redirecting. */
-async function leaderOf({ movedPorts }: RunningQuorate): Promise<number> {
-  for (const [node, port] of movedPorts.entries()) {
-    const client = await Client.connect(port);
-    const isLeader = await client.call('SET', 'k', 'v').then(
-      () => true,
-      () => false,
-    );
-    client.close();
-    if (isLeader) return node;
-  }
-  throw new Error('the shard has no leader');
-}
-
-async function latencyOf(client: Client, words: Words): Promise<number> {
-  const samples: number[] = [];
-  while (samples.length < LATENCY_SAMPLES) {
-    const startMs = performance.now();
-    await client.call(...words);
-    samples.push(performance.now() - startMs);
-  }
-  return median(samples);
+  return withDistantCluster(context, measure);
 }

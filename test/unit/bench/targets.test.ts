@@ -72,7 +72,7 @@ describe('a target', () => {
     expect(verdict(results, 'node.writes.64x1/floor')?.state).toBe('not measured');
   });
 
-  it('gets its figure from the suite targets or programs, or else from the suite fill', () => {
+  it('gets its figure from the suite targets or programs, or else from the suite zones or fill', () => {
     const results = new Results();
     for (const { id } of TARGET_ROW_SETS.flat()) results.add(id, 0, sample(1000));
     for (const setup of SETUPS)
@@ -82,6 +82,8 @@ describe('a target', () => {
     const figures = { ...figuresOf(results), ...programFiguresOf(results), ...ycsbFiguresOf(results) };
     const missing = TARGETS.filter(({ figure }) => !(figure in figures)).map(({ figure }) => figure);
     expect(missing).toEqual([
+      'lease.lone-read/redis',
+      'lease.lone-write/quorum',
       'fill.written',
       'fill.compacted',
       'fill.rate/small',
