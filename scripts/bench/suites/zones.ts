@@ -166,7 +166,7 @@ async function measureTargets(
   // The percentiles of redis-benchmark are too coarse for a read.
   const readMsAt = async (port: number): Promise<number> =>
     1000 / (await lone(port, 'GET', SAMPLES.loneReads)).perSecond;
-  await lone(redisPort, 'SET', 1);
+  await lone(redisPort, 'SET', SAMPLES.loneWrites);
   const rounds: Figures[] = [];
   for (let round = 0; round <= count; round++) {
     const writeMs = { quorum: 0, lease: 0 };
