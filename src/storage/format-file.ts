@@ -2,7 +2,7 @@
  * The data directory's FORMAT file. It is read before anything else is opened, so that a build never touches a
  * directory whose format it doesn't know. The file is written atomically with a rename.
  *
- *   quorate format 24
+ *   quorate format 25
  *   cluster version 7
  *
  * The first line identifies the directory layout. Only its number differs between formats, so any build can recognize a
@@ -22,7 +22,7 @@ import type { Done, Files } from '../ports/index.js';
 import { StorageError } from './errors.js';
 import { writeAtomically } from './atomic-file.js';
 
-export const FORMAT_NUMBER = 24;
+export const FORMAT_NUMBER = 25;
 const FIRST_LINE = /^quorate format (\d{1,9})(?:\n|$)/;
 const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n(?:encrypted\n)?$/;
 const ENCRYPTED_LINE = 'encrypted\n';

@@ -15,17 +15,15 @@ import { seedsToPlay } from '../support/runner/run-length.js';
 
 const GROUP = 1;
 /** Ten ticks of 10 ms; clocks may differ by a tenth. */
-const LEASE: LeaseOptions = { promiseMs: 100, holdMs: 89, startedAtMs: 0 };
+const LEASE: LeaseOptions = { promiseMs: 100, driftRatio: 0.1, startedAtMs: 0 };
 const STEP_MS = 2;
 const CYCLE_STEPS = 250;
 const STEPS = 4 * CYCLE_STEPS;
 const STALE_MS = 120;
+/** A read in queue 0 belongs to no client's connection. */
+const QUEUES = 8;
 
-const WAYS = [
-  Consistency.linearizable,
-  Consistency.follower,
-  readFlags(Consistency.stale, STALE_MS),
-] as const;
+const WAYS = [Consistency.linearizable, Consistency.quorum, readFlags(Consistency.stale, STALE_MS)] as const;
 type Way = (typeof WAYS)[number];
 
 interface Counts {
@@ -68,7 +66,6 @@ class Load {
 
   read(node: number, way: Way): void {
     const replica = this.hosts.node(node).replica(GROUP);
-    if (way === Consistency.linearizable && !replica.serves) return;
     const askedMs = this.now;
     // The node enforces the bound with its own clock.
     const boundMs =
@@ -84,7 +81,7 @@ class Load {
         throw new Error(`way ${way} at node ${node} showed ${seen}, ${least} was acknowledged`);
     };
     const command = getCommand('n');
-    replica.submitRead(command, 0, command.length, sink, ++this.tokens, way);
+    replica.submitRead(command, 0, command.length, sink, ++this.tokens, way, this.tokens % QUEUES);
   }
 }
 
@@ -107,9 +104,11 @@ function play(
     // A replica with a slow clock never wins an election, so leadership must be transferred to it.
     if (at === 20) transferLeadership(hosts, favoured ?? prng.between(1, 3));
     if (at === 80) disturb(hosts, prng);
+    // A read that waits for a quorum holds up the later reads at its replica, which could have used a lease.
+    const ways = step < CYCLE_STEPS ? WAYS : WAYS.filter((way) => way !== Consistency.quorum);
     for (const node of [1, 2, 3]) {
       if (prng.chance(0.4)) load.write(node);
-      if (prng.chance(0.5)) load.read(node, prng.pick(WAYS));
+      if (prng.chance(0.5)) load.read(node, prng.pick(ways));
     }
     world.run(STEP_MS);
   }

@@ -21,7 +21,7 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
  * the connection. The digits are the format number (docs/internals/formats.md), so builds with different formats can't
  * connect to each other.
  */
-export const OFFER_MAGIC = encodeUtf8('QN24');
+export const OFFER_MAGIC = encodeUtf8('QN25');
 export const NAME_DIGEST_BYTES = 16;
 export const CHALLENGE_BYTES = 32;
 export const OFFER_BYTES = 114;

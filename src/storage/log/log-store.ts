@@ -275,7 +275,6 @@ export class NodeLogStore implements LogStore {
     this.logOf(group);
     this.records.promise(group, durationMs);
     this.writer.put();
-    this.writer.mustSync = true;
   }
 
   saveSuspect(group: GroupId, reason: string): void {

@@ -187,7 +187,7 @@ it(
     );
     await restartWith(second, newer);
     const isNamed = (): boolean =>
-      readFileSync(format, 'utf8') === `quorate format 24\ncluster version ${NEXT_VERSION}\n`;
+      readFileSync(format, 'utf8') === `quorate format 25\ncluster version ${NEXT_VERSION}\n`;
     await until(isNamed, 'FORMAT names the version again');
   },
 );

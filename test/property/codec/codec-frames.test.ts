@@ -76,7 +76,22 @@ function drawMessage(prng: Prng): Message {
         commitTerm: safe(prng),
       };
     case 5:
-      return { ...envelope, type: 'read_round', round: safe(prng) };
+      return prng.pick<Message>([
+        { ...envelope, type: 'read_round', round: safe(prng), promiseMs: prng.u32() },
+        { ...envelope, type: 'read_round_response', round: safe(prng), promiseMs: prng.u32() },
+        { ...envelope, type: prng.pick(['read_request', 'lease_request'] as const), context: safe(prng) },
+        { ...envelope, type: 'read_reply', context: safe(prng), index: safe(prng), ok: flag() },
+        {
+          ...envelope,
+          type: 'lease_grant',
+          context: safe(prng),
+          grant: safe(prng),
+          durationMs: prng.u32(),
+          index: safe(prng),
+        },
+        { ...envelope, type: prng.pick(['lease_revoke', 'lease_return'] as const), grant: safe(prng) },
+        { ...envelope, type: prng.pick(['append_receipt', 'commit'] as const), index: safe(prng) },
+      ]);
     case 6:
       if (flag()) return { ...envelope, type: 'heartbeat_response', quiesced: flag() };
       return { ...envelope, type: prng.pick(['timeout_now', 'removed', 'suspect'] as const) };

@@ -67,6 +67,26 @@ test('E7 E9 E40 a leader with a lease has every committed entry, through crashes
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
+test('E7 E8 a follower with a lease has every committed entry, under drift, restarts and changing settings', () => {
+  const total = { held: 0, crashes: 0, elections: 0, installs: 0, changes: 0 };
+  const first = ONLY === undefined ? 1 : Number(ONLY);
+  const last = ONLY === undefined ? Math.ceil(SEEDS / 4) : first;
+  for (let seed = first; seed <= last; seed++) {
+    const chaos = new RaftChaos(seed, 'holders');
+    try {
+      chaos.run(8 * STEPS);
+      chaos.heal();
+    } catch (error) {
+      throw new Error(`RAFT_SEED=${seed} (holders): ${String(error)}`, { cause: error });
+    }
+    const counts = { ...chaos.counts, ...chaos.members.counts };
+    for (const key of Object.keys(total) as (keyof typeof total)[]) total[key] += counts[key];
+  }
+  if (ONLY !== undefined) return;
+  for (const count of Object.values(total)) expect(count).toBeGreaterThan(last / 10);
+  expect(total.held).toBeGreaterThan(last * 1000);
+});
+
 test('the guarantees hold under schedules with many faults of one kind', () => {
   const profiles: ChaosProfile[] = [
     'votes',

@@ -83,8 +83,11 @@ class WrappedRaft implements Raft {
   get isTransferring(): boolean {
     return this.inner.isTransferring;
   }
-  get leaseUntilMs(): MonoMs {
-    return this.inner.leaseUntilMs;
+  get hasReaders(): boolean {
+    return this.inner.hasReaders;
+  }
+  get roundTripMs(): number {
+    return this.inner.roundTripMs;
   }
   recentEntry(index: number): ReturnType<Raft['recentEntry']> {
     return this.inner.recentEntry(index);
@@ -132,11 +135,11 @@ class WrappedRaft implements Raft {
   hurryReads(): void {
     this.inner.hurryReads();
   }
-  get witnessTerm(): Term {
-    return this.inner.witnessTerm;
+  leaseIndex(): LogIndex {
+    return this.inner.leaseIndex();
   }
-  isConfirmedBy(witness: ReplicaId, term: Term): boolean {
-    return this.inner.isConfirmedBy(witness, term);
+  allowLeases(isAllowed: boolean): void {
+    this.inner.allowLeases(isAllowed);
   }
   setNearestNode(node: NodeId): void {
     this.inner.setNearestNode(node);
@@ -220,8 +223,8 @@ class UnconfirmedReader extends WrappedRaft {
     return this.inner.role === 'leader';
   }
 
-  override readIndex(context: number): ReadResult {
-    if (this.inner.role !== 'leader') return this.inner.readIndex(context);
+  override readIndex(context: number, viaLeader?: boolean): ReadResult {
+    if (this.inner.role !== 'leader') return this.inner.readIndex(context, viaLeader);
     this.replies.push({ kind: 'confirmed', context, index: this.inner.commit });
     return { kind: 'accepted' };
   }
@@ -252,6 +255,7 @@ function readsOnly(number: ReadyNumber, reads: readonly ReadOutcome[]): Ready {
     number,
     mustPersist: false,
     hardState: null,
+    promiseMs: null,
     entries: [],
     snapshot: null,
     messages: [],

@@ -13,7 +13,7 @@ interface PendingRead {
 
 export class ChaosChecks {
   committedMax = 0;
-  readonly counts = { elections: 0, confirmed: 0, aborted: 0, installs: 0, applied: 0, leased: 0 };
+  readonly counts = { elections: 0, confirmed: 0, aborted: 0, installs: 0, applied: 0, leased: 0, held: 0 };
   /** By index: the term of each committed entry, and the committing replica's term. */
   readonly committedTerms: ({ readonly term: number; readonly at: number } | undefined)[] = [];
   /** The leader instance of each term. A restarted replica counts as a different leader. */
@@ -38,7 +38,7 @@ export class ChaosChecks {
     if (!ask()) this.reads.delete(context);
   }
 
-  checkAll(nowMs: number): void {
+  checkAll(): void {
     for (const replica of this.cluster.replicas.values()) {
       const { raft } = replica;
       if (raft === null) continue;
@@ -63,15 +63,22 @@ export class ChaosChecks {
         this.inForce.set(replica, [raft.configuration]);
       this.committedMax = Math.max(this.committedMax, raft.commit);
     }
-    for (const { raft } of this.cluster.replicas.values()) {
-      if (raft === null || raft.leaseUntilMs <= nowMs) continue;
-      this.counts.leased++;
-      if (raft.commit !== this.committedMax)
-        this.fail(
-          'a lessor knows all that is committed',
-          `replica ${raft.id} holds a lease at ${raft.commit}, ${this.committedMax} is committed`,
-        );
-    }
+  }
+
+  /** Serves a read from the replica's lease, and returns whether it has one. Call `checkAll` first. */
+  checkLease(raft: Raft): boolean {
+    const index = raft.leaseIndex();
+    if (index === 0) return false;
+    this.counts[raft.role === 'leader' ? 'leased' : 'held']++;
+    const { committedMax } = this;
+    const hasAll =
+      committedMax <= raft.commit || raft.termAt(committedMax) === this.committedTerms[committedMax]?.term;
+    if (index < committedMax || !hasAll)
+      this.fail(
+        'a lease covers all that is committed',
+        `${raft.role} ${raft.id} reads at ${index}@${raft.termAt(index)}, but ${committedMax} is committed`,
+      );
+    return true;
   }
 
   /** A quiesced replica doesn't tick, so it neither retransmits nor detects failures. */

@@ -16,6 +16,7 @@ import type { Prng } from '../../../src/base/index.js';
  *  snapshots   reads with truncated logs, and duplicate or late snapshots
  *  prevotes    reads with prevotes, which replicas consider even while they have a leader
  *  leases      slow-paced reads under long leases, with paused processes
+ *  holders     a mostly healthy group whose followers hold leases, with every kind of fault now and then
  *  pairs       members under long leases, in groups of two or three whose logs are slow to read
  *  suspects    reads where a minority of disks lose data, and their replicas are marked suspect
  */
@@ -24,6 +25,7 @@ export type ChaosProfile =
   | 'elections'
   | 'members'
   | 'leases'
+  | 'holders'
   | 'pairs'
   | 'votes'
   | 'majorities'
@@ -47,6 +49,8 @@ type ReplicaAction =
   | 'loseLink'
   | 'losePower'
   | 'persist'
+  | 'readAt'
+  | 'redrawReads'
   | 'releaseFetches'
   | 'remember'
   | 'start'
@@ -70,6 +74,7 @@ type GroupAction =
   | 'read'
   | 'readOld'
   | 'regroup'
+  | 'replay'
   | 'transfer';
 
 export interface ChaosActions
@@ -87,6 +92,8 @@ export function scheduleOf(profile: ChaosProfile, chaos: ChaosActions, options: 
     case 'members':
     case 'pairs':
       return mixed(chaos, options, profile);
+    case 'holders':
+      return holders(chaos, options);
     case 'votes':
       return votes(chaos);
     case 'majorities':
@@ -101,6 +108,7 @@ export function scheduleOf(profile: ChaosProfile, chaos: ChaosActions, options: 
         { weight: 25, act: (id) => chaos.lateVotes(id) },
         { weight: 1, act: (id) => chaos.fallAsleep(id) },
         { weight: 20, act: () => chaos.oversleep() },
+        { weight: 5, act: (id) => chaos.readAt(id) },
       ];
     case 'slow':
       return [
@@ -173,9 +181,41 @@ function mixed(chaos: ChaosActions, options: Prng, profile: ChaosProfile): Sched
     { weight: isPairs ? 1 : 3, act: (id) => chaos.releaseFetches(id) },
     { weight: weigh(1), act: (id) => chaos.loseLink(id) },
     { weight: chaos.withLeases ? 1 : 0, act: (id) => chaos.fallAsleep(id) },
+    { weight: chaos.withLeases ? 1 : 0, act: (id) => chaos.redrawReads(id) },
+    { weight: chaos.withLeases ? 4 : 0, act: (id) => chaos.readAt(id) },
     { weight: weigh(1), act: (id) => chaos.wake(id) },
     { weight: changes * 4, act: () => chaos.members.change() },
     { weight: changes * 8, act: () => chaos.members.destroyRemoved() },
+  ];
+}
+
+/** A follower gets a lease only while it keeps up, so faults are rare, and each run has only some kinds. */
+function holders(chaos: ChaosActions, options: Prng): Schedule {
+  const weigh = (weight: number): number => weight * options.pick([0, 1, 3]);
+  return [
+    { weight: 80, act: (id) => chaos.tick(id) },
+    { weight: 900, act: (id) => chaos.takeReady(id) },
+    { weight: 700, act: () => chaos.deliver() },
+    { weight: 60, act: (id) => chaos.persist(id) },
+    { weight: 25, act: () => chaos.propose() },
+    { weight: 10, act: (id) => chaos.readAt(id) },
+    { weight: 30, act: (id) => chaos.start(id) },
+    { weight: 10, act: (id) => chaos.stream(id) },
+    { weight: 5, act: () => chaos.members.destroyRemoved() },
+    { weight: weigh(5), act: () => chaos.loseOne() },
+    { weight: weigh(20), act: () => chaos.replay() },
+    { weight: weigh(2), act: (id) => chaos.toggleSlow(id) },
+    { weight: weigh(1), act: (id) => chaos.losePower(id) },
+    { weight: weigh(1), act: (id) => chaos.crash(id) },
+    { weight: weigh(1), act: () => chaos.cutOrHeal() },
+    { weight: weigh(1), act: (id) => chaos.fallAsleep(id) },
+    { weight: weigh(1), act: (id) => chaos.compact(id) },
+    { weight: weigh(1), act: () => chaos.transfer() },
+    { weight: weigh(2), act: (id) => chaos.campaign(id) },
+    { weight: weigh(1), act: (id) => chaos.loseLeader(id) },
+    { weight: weigh(1), act: (id) => chaos.loseLink(id) },
+    { weight: weigh(2), act: (id) => chaos.redrawReads(id) },
+    { weight: weigh(1), act: () => chaos.members.change() },
   ];
 }
 

@@ -7,6 +7,7 @@ import { Prng, encodeUtf8 } from '../../../src/base/index.js';
 import { isJoint, membersOf, type Message, type Raft, type RaftOptions } from '../../../src/raft/index.js';
 import { makeConfiguration } from './builders.js';
 import { ChaosChecks } from './chaos-checks.js';
+import { ChaosLeases } from './chaos-leases.js';
 import { ChaosMembers } from './chaos-members.js';
 import { scheduleOf, type ChaosProfile, type Schedule } from './chaos-schedules.js';
 import { ChaosTalk } from './chaos-messages.js';
@@ -26,6 +27,7 @@ const READY_TICKS_MAX = 60;
  */
 const NETWORK_MAX = [12, 25, 60, 300];
 const NETWORK_MAX_VOTES = 12;
+const KEPT_MESSAGES_MAX = 16;
 
 export class RaftChaos {
   readonly cluster: RaftCluster;
@@ -44,6 +46,7 @@ export class RaftChaos {
   private asleepUntilMs = 0;
   /** Each candidate's most recent vote requests. */
   private readonly lastVotes = new Map<number, readonly Message[]>();
+  private readonly keptMessages: Message[] = [];
   private heldForSleeper: Message[] = [];
   /** Replicas whose disks lost data, and earlier states of the disks. */
   private readonly suspects = new Set<number>();
@@ -51,18 +54,19 @@ export class RaftChaos {
   private crashes = 0;
   private sleeps = 0;
   private readonly checks: ChaosChecks;
+  private readonly leases: ChaosLeases | null;
   private readonly talk: ChaosTalk;
   readonly members: ChaosMembers;
 
   constructor(
     readonly seed: number,
     profile: ChaosProfile = 'all',
-    /** Time advances by one millisecond per step, equally for all replicas. */
-    readonly withLeases = profile === 'leases' || profile === 'pairs',
+    /** Real time advances by one millisecond per step. */
+    readonly withLeases = profile === 'leases' || profile === 'pairs' || profile === 'holders',
   ) {
     this.prng = new Prng(seed);
     const options = this.prng.stream('options');
-    const isNarrow = !['all', 'elections', 'members', 'pairs'].includes(profile);
+    const isNarrow = !['all', 'elections', 'members', 'pairs', 'holders'].includes(profile);
     this.networkMax = profile === 'votes' ? NETWORK_MAX_VOTES : this.prng.stream('network').pick(NETWORK_MAX);
     const size = options.pick([1, 2, 3, 3, 4, 5]);
     const voters = [1, 2, 3, 4, 5].slice(0, votersOf(profile, size));
@@ -84,21 +88,12 @@ export class RaftChaos {
       promotionLagMax: options.pick([0, 2, 100]),
       catchUpBytesMax: options.pick([1, 200, 100_000]),
     };
-    if (withLeases) {
-      const startedAtMs = (): number => this.nowMs;
-      const promiseMs = profile === 'all' || profile === 'members' ? PROMISE_STEPS : PROMISE_STEPS_LONG;
-      const lease = {
-        promiseMs,
-        holdMs: promiseMs - 1,
-        get startedAtMs() {
-          return startedAtMs();
-        },
-      };
-      Object.assign(drawn, { lease, checkQuorum: true });
-    }
+    const promiseMs = profile === 'leases' || profile === 'pairs' ? PROMISE_STEPS_LONG : PROMISE_STEPS;
+    this.leases = withLeases ? new ChaosLeases(this.prng.stream('leases'), promiseMs) : null;
     const optionsOf = (id: number): Partial<RaftOptions> => {
       const random = this.prng.stream(`timeouts ${id}`);
-      return { ...drawn, random: (limit) => random.below(limit) };
+      const leases = this.leases && { lease: this.leases.optionsOf(id), checkQuorum: true };
+      return { ...drawn, ...leases, random: (limit) => random.below(limit) };
     };
     this.cluster = new RaftCluster(makeConfiguration(voters, { learners }), optionsOf, new Map(), {
       onReady: (replica, ready) => {
@@ -114,7 +109,7 @@ export class RaftChaos {
       },
     });
     this.checks = new ChaosChecks(seed, this.cluster, this.suspects);
-    const membersChange = profile === 'members' || profile === 'pairs';
+    const membersChange = profile === 'members' || profile === 'pairs' || profile === 'holders';
     this.talk = new ChaosTalk(this.cluster, this.checks, this.suspects, membersChange);
     this.members = new ChaosMembers(this.cluster, this.prng.stream('members'), this.checks);
     const isSlow = profile === 'elections' || profile === 'votes' || profile === 'power';
@@ -129,7 +124,8 @@ export class RaftChaos {
   }
 
   private checkAll(): void {
-    this.checks.checkAll(this.nowMs);
+    this.checks.checkAll();
+    this.leases?.read(this.cluster, this.checks);
     this.talk.noteRoles();
   }
 
@@ -137,7 +133,7 @@ export class RaftChaos {
     for (let i = 0; i < steps; i++) {
       this.nowMs++;
       if (this.nowMs === this.asleepUntilMs) this.wakeUp();
-      for (const { raft } of this.cluster.replicas.values()) raft?.noteTime(this.nowMs);
+      this.leases?.advanceTo(this.nowMs, this.cluster);
       let at = this.prng.below(this.weightTotal);
       for (const one of this.weights) {
         at -= one.weight;
@@ -169,7 +165,7 @@ export class RaftChaos {
     let unready = 0;
     for (let round = 0; round < 400; round++) {
       this.nowMs += HEALING_TICK_STEPS;
-      for (const { raft } of cluster.replicas.values()) raft?.noteTime(this.nowMs);
+      this.leases?.advanceTo(this.nowMs, cluster);
       cluster.run(1);
       for (const id of cluster.ids()) this.stream(id);
       this.checkAll();
@@ -216,7 +212,7 @@ export class RaftChaos {
   /** Pauses a leader that holds a lease while another replica campaigns, with all links up. */
   oversleep(): void {
     const live = [...this.cluster.replicas.values()].flatMap(({ raft }) => raft ?? []);
-    const lessor = live.find((raft) => raft.leaseUntilMs > this.nowMs);
+    const lessor = live.find((raft) => raft.role === 'leader' && this.checks.checkLease(raft));
     if (lessor === undefined || !live.some(({ role }) => role === 'candidate')) return;
     this.fallAsleep(lessor.id);
     this.cluster.heal();
@@ -308,9 +304,30 @@ export class RaftChaos {
     for (const { raft } of this.cluster.replicas.values()) if (raft?.role === 'leader') this.ask(raft);
   }
 
+  /** The replica asks its leader for a read index, unless it leads. */
+  readAt(id: number): void {
+    const { raft } = this.cluster.at(id);
+    if (raft !== null) this.ask(raft);
+  }
+
+  /** The node's `reads` setting changes, or its readers come or go. */
+  redrawReads(id: number): void {
+    this.leases?.redraw(id);
+  }
+
+  /** Keeps a copy of a message in flight, and sends one that was kept earlier. */
+  replay(): void {
+    const { network } = this.cluster;
+    if (network.length === 0) return;
+    const at = this.prng.below(KEPT_MESSAGES_MAX);
+    const old = this.keptMessages[at];
+    this.keptMessages[at] = this.prng.pick(network);
+    if (old !== undefined) network.push(old);
+  }
+
   private ask(raft: Raft): void {
     const context = this.nextContext++;
-    this.checks.onRead(context, () => raft.readIndex(context).kind === 'accepted');
+    this.checks.onRead(context, () => raft.readIndex(context, true).kind === 'accepted');
   }
 
   toggleSlow(id: number): void {
@@ -463,6 +480,7 @@ function votersOf(profile: ChaosProfile, drawn: number): number {
       return drawn > 3 ? 5 : 3;
     case 'leases':
       return 3;
+    case 'holders':
     case 'snapshots':
       return Math.max(3, drawn);
     case 'all':

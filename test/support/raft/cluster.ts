@@ -19,6 +19,7 @@ import { makeOptions, runsOf } from './builders.js';
 /** What survives a crash. */
 export interface ReplicaDisk {
   hardState: HardState;
+  promiseMs: number;
   configuration: Configuration;
   configurationIndex: number;
   truncatedIndex: number;
@@ -75,6 +76,7 @@ export class TestReplica {
       this.disk;
     return createRaft(this.options, {
       hardState,
+      promiseMs: this.disk.promiseMs,
       configuration,
       configurationIndex,
       truncatedIndex,
@@ -116,6 +118,7 @@ export class RaftCluster {
   create(id: number, disk: Partial<ReplicaDisk> = {}): TestReplica {
     const whole: ReplicaDisk = {
       hardState: { term: 0, vote: 0, commit: 0 },
+      promiseMs: 0,
       configuration: NO_CONFIGURATION,
       configurationIndex: 0,
       truncatedIndex: 0,
@@ -329,6 +332,7 @@ function save(
     disk.checkpoint = [...snapshotAt(index)];
   }
   if (ready.hardState !== null) disk.hardState = ready.hardState;
+  if (ready.promiseMs !== null) disk.promiseMs = ready.promiseMs;
   const first = ready.entries[0];
   if (!first) return;
   const kept = disk.entries.filter((entry) => entry.index < first.index);

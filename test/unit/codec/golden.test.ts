@@ -123,9 +123,6 @@ function encodeAll(): Record<string, string> {
   const withContext = new ForwardRequestWriter();
   withContext.begin(9);
   withContext.add(7, 16, 1, 4999, Uint8Array.of(1, 2), 0, 2, 'abc');
-  const withWitness = new ForwardRequestWriter();
-  withWitness.begin(9);
-  withWitness.add(7, 16, 1, 4999, Uint8Array.of(1, 2), 0, 2, '', 3, 5);
   const responses = new ForwardResponseWriter();
   responses.begin(10);
   responses.add(5, Uint8Array.of(9, 8));
@@ -142,7 +139,6 @@ function encodeAll(): Record<string, string> {
     raftQuiet: hex(quiet.finish()),
     requests: hex(requests.finish()),
     requestWithContext: hex(withContext.finish()),
-    requestWithWitness: hex(withWitness.finish()),
     responses: hex(responses.finish()),
     gossip: hex(gossip.finish()),
     mapRequest: hex(encodeMapRequest(w, 3)),
@@ -206,30 +202,8 @@ describe('version 1 on the wire', () => {
         void heard.push([name, ...fields]);
     const visitor: ForwardVisitor = {
       onRequests: note('requests'),
-      onRequest: ({
-        id,
-        shard,
-        hops,
-        remainingMs,
-        bytes,
-        start,
-        end,
-        context,
-        witness,
-        witnessTerm,
-        queueId,
-      }) =>
-        void heard.push([
-          id,
-          shard,
-          hops,
-          remainingMs,
-          copyBytes(bytes, start, end),
-          context,
-          witness,
-          witnessTerm,
-          queueId,
-        ]),
+      onRequest: ({ id, shard, hops, remainingMs, bytes, start, end, context, queueId }) =>
+        void heard.push([id, shard, hops, remainingMs, copyBytes(bytes, start, end), context, queueId]),
       onResponses: note('responses'),
       onResponse: (id, bytes, start, end) => void heard.push([id, copyBytes(bytes, start, end)]),
       onGossip: note('gossip'),
@@ -251,7 +225,6 @@ describe('version 1 on the wire', () => {
     const names = [
       'requests',
       'requestWithContext',
-      'requestWithWitness',
       'responses',
       'gossip',
       'mapRequest',
@@ -268,11 +241,9 @@ describe('version 1 on the wire', () => {
     for (const name of names) decodeForwardFrame(fromGolden(name), visitor);
     expect(heard).toEqual([
       ['requests', 9, 1],
-      [0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3), '', 0, 0, 0],
+      [0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3), '', 0],
       ['requests', 9, 1],
-      [7, 16, 1, 4999, Uint8Array.of(1, 2), 'abc', 0, 0, 0],
-      ['requests', 9, 1],
-      [7, 16, 1, 4999, Uint8Array.of(1, 2), '', 3, 5, 0],
+      [7, 16, 1, 4999, Uint8Array.of(1, 2), 'abc', 0],
       ['responses', 10, 1],
       [5, Uint8Array.of(9, 8)],
       ['gossip', 2, 11],

@@ -53,8 +53,8 @@ export const MESSAGES: readonly Message[] = [
   { ...envelope, type: 'vote', lastIndex: 9, lastTerm: 2, pre: false, transfer: true },
   { ...envelope, type: 'vote_response', pre: true, granted: false, commit: 7, commitTerm: 2 },
   { ...envelope, type: 'vote_response', pre: false, granted: true, commit: 0, commitTerm: 0 },
-  { ...envelope, type: 'read_round', round: 2 ** 33 },
-  { ...envelope, type: 'read_round_response', round: 2 ** 33, promised: false },
+  { ...envelope, type: 'read_round', round: 2 ** 33, promiseMs: 1000 },
+  { ...envelope, type: 'read_round_response', round: 2 ** 33, promiseMs: 0 },
   { ...envelope, type: 'timeout_now' },
   { ...envelope, type: 'removed' },
   { ...envelope, type: 'suspect' },
@@ -63,10 +63,16 @@ export const MESSAGES: readonly Message[] = [
 
 /** Messages for leases and follower reads. */
 export const READ_MESSAGES: readonly Message[] = [
-  { ...envelope, type: 'read_round_response', round: 2 ** 33, promised: true },
+  { ...envelope, type: 'read_round_response', round: 2 ** 33, promiseMs: 2 ** 32 - 1 },
   { ...envelope, type: 'read_request', context: 2 ** 51 },
   { ...envelope, type: 'read_reply', context: 2 ** 51, index: 17, ok: true },
   { ...envelope, type: 'read_reply', context: 2 ** 51, index: 0, ok: false },
+  { ...envelope, type: 'lease_request', context: 2 ** 51 },
+  { ...envelope, type: 'lease_grant', context: 2 ** 51, grant: 2 ** 34, durationMs: 898, index: 17 },
+  { ...envelope, type: 'lease_revoke', grant: 2 ** 34 },
+  { ...envelope, type: 'lease_return', grant: 2 ** 34 },
+  { ...envelope, type: 'append_receipt', index: 2 ** 40 },
+  { ...envelope, type: 'commit', index: 2 ** 40 },
 ];
 
 /** The fields added for quiescence: a frame's leadership endings, and heartbeat flags. */

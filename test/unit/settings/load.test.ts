@@ -135,7 +135,7 @@ describe('storing', () => {
 
   it('stores and reads the bytes that are pinned', () => {
     const golden = JSON.parse(
-      readFileSync(new URL('../../golden/folder-v24.json', import.meta.url), 'utf8'),
+      readFileSync(new URL('../../golden/folder-v25.json', import.meta.url), 'utf8'),
     ) as Record<string, string>;
     const flags = { shards: '2', 'raft.tickMs': '20', resp: '127.0.0.1:7379' } as const;
     const pinned = golden['settings.json'] ?? '';

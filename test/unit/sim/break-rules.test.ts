@@ -30,6 +30,7 @@ const READY: Ready = {
   number: 7,
   mustPersist: true,
   hardState: { term: 3, vote: 2, commit: 0 },
+  promiseMs: null,
   entries: [],
   snapshot: null,
   messages: [],

@@ -8,7 +8,7 @@ import { checkFormat, raiseFormat, writeFormat } from '../../../src/storage/form
 import { DIRECTORY, StorageWorld } from './harness.js';
 
 const golden = JSON.parse(
-  readFileSync(new URL('../../golden/folder-v24.json', import.meta.url), 'utf8'),
+  readFileSync(new URL('../../golden/folder-v25.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
 const BOTH: VersionRange = { min: 1, max: 2 };
@@ -104,6 +104,7 @@ it('a directory in an older format is rejected, and the error mentions export an
     'quorate format 21\ncluster version 7\n',
     'quorate format 22\ncluster version 7\n',
     'quorate format 23\ncluster version 7\n',
+    'quorate format 24\ncluster version 7\n',
     'quorate format 2\ncluster version 6\n',
     'quorate format 1\n',
     'quorate format 0',
@@ -115,11 +116,11 @@ it('a directory in an older format is rejected, and the error mentions export an
 
 it('a directory in a newer format is rejected with an error code, whatever else its file contains', () => {
   const directory = new Directory();
-  for (const text of ['quorate format 25\n', 'quorate format 77\nsomething\nnew']) {
+  for (const text of ['quorate format 26\n', 'quorate format 77\nsomething\nnew']) {
     directory.write(text);
-    expect(directory.check()).toMatch(/^NEWER_FORMAT: .*format 24; use a newer version/);
+    expect(directory.check()).toMatch(/^NEWER_FORMAT: .*format 25; use a newer version/);
   }
-  for (const text of ['quorate format\n', 'quorate format 24\n']) {
+  for (const text of ['quorate format\n', 'quorate format 25\n']) {
     directory.write(text);
     expect(directory.check()).toMatch(/^UNKNOWN_FORMAT/);
   }
@@ -148,7 +149,7 @@ it('E125 after a power loss at any step of a raise the file is complete, with th
         directory.world.disk.files(directory.world.owner).readAll(`${DIRECTORY}/FORMAT`, done),
       ) as Uint8Array,
     );
-    expect(['1', '2'].map((v) => `quorate format 24\ncluster version ${v}\n`)).toContain(text);
+    expect(['1', '2'].map((v) => `quorate format 25\ncluster version ${v}\n`)).toContain(text);
     if (isDone) expect(text).toBe(golden['FORMAT']);
   }
 });

@@ -54,6 +54,8 @@ function samples(): Record<string, string> {
   take('tombstone');
   w.suspect(1, 'the reason');
   take('suspect');
+  w.promise(1, 1000);
+  take('promise');
   w.run(1, 2 ** 40 + 5, RUN);
   take('run');
   w.nodeValue('identity', Uint8Array.of(9, 8));
@@ -97,6 +99,7 @@ describe('records on disk, version 1', () => {
     expect(at.index).toBe(1);
     expect(read('tombstone', (k, v) => r.tombstone(k, v))).toBe(10);
     expect(read('suspect', (k, v) => r.suspect(k, v))).toBe('the reason');
+    expect(read('promise', (k, v) => r.promise(k, v))).toBe(1000);
     expect(read('run', (k, v) => r.run(k, v))).toEqual(RUN);
     expect(at.index).toBe(2 ** 40 + 5);
     expect(read('node value', (k, v) => r.nodeValue(k, v))?.name).toBe('identity');

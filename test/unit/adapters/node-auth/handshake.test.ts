@@ -136,7 +136,7 @@ test('the handshake, a token and the file match their pinned bytes, and any corr
   const file = decodeUtf8(encodeSecretFile(MEMBER.secret, crc32));
   const handshake = shakeHands(...sides({ token: TOKEN }, MEMBER)).messages.map(toHex);
   const made = { file, token: formatJoinToken(TOKEN), handshake };
-  expect(made).toEqual(JSON.parse(readFileSync('test/golden/cluster-secret-v24.json', 'utf8')));
+  expect(made).toEqual(JSON.parse(readFileSync('test/golden/cluster-secret-v25.json', 'utf8')));
   expect(decodeSecretFile(encodeUtf8(file), crc32)).toEqual(MEMBER.secret);
   for (let at = 0; at < file.length; at++)
     expect(decodeSecretFile(flipped(encodeUtf8(file), at), crc32)).toBeNull();

@@ -3,9 +3,7 @@ import { expect, test } from 'vitest';
 import type { Raft, ReadOutcome } from '../../../../src/raft/index.js';
 import {
   acknowledge,
-  makeCandidate,
   makeConfiguration,
-  makeFollower,
   makeLeader,
   makeMessage,
   sent,
@@ -30,33 +28,31 @@ function recipientsOfRead(raft: Raft): number[] {
   return recipients(raft);
 }
 
-test('only a healthy voter that follows is a witness', () => {
-  const hardState = { term: 4, vote: 0, commit: 0 };
-  expect(makeFollower([1, 2, 3], [], {}, { hardState }).witnessTerm).toBe(4);
-  expect(makeFollower([1, 2, 3], [], { suspect: true }, { hardState }).witnessTerm).toBe(0);
-  const configuration = makeConfiguration([2, 3], { learners: [1] });
-  expect(makeFollower([2, 3], [], {}, { hardState, configuration }).witnessTerm).toBe(0);
-  expect(makeCandidate().witnessTerm).toBe(0);
-});
+/** Whether the leader answers this replica's request without a round. */
+function isWitnessed(raft: Raft, from: number, term = 1): boolean {
+  raft.step(makeMessage('read_request', { from, term, context: ++lastContext }));
+  return sent(raft).some(({ type }) => type === 'read_reply');
+}
 
 test('a witness confirms a read only if it is another voter in the term of the leader', () => {
+  expect([0, 1, 2].map((term) => isWitnessed(makeReadyLeader(), 2, term))).toEqual([false, true, false]);
   const raft = makeReadyLeader();
-  expect([0, 1, 2].map((term) => raft.isConfirmedBy(2, term))).toEqual([false, true, false]);
-  expect([0, 1, 2, 3, 4].map((id) => raft.isConfirmedBy(id, 1))).toEqual([false, false, true, true, false]);
+  raft.applyConfiguration(makeConfiguration([1, 2, 3], { version: 2, learners: [4] }));
+  expect([1, 2, 3, 4, 5].map((id) => isWitnessed(raft, id))).toEqual([false, true, true, false, false]);
 });
 
 test('a witness confirms nothing at a new leader, or at a former one', () => {
-  expect(makeLeader().isConfirmedBy(2, 1)).toBe(false);
+  expect(isWitnessed(makeLeader(), 2)).toBe(false);
   const raft = makeReadyLeader();
   raft.stepDown();
-  expect(raft.isConfirmedBy(2, 1)).toBe(false);
+  expect(isWitnessed(raft, 2)).toBe(false);
 });
 
 test('two replicas are not a quorum of four voters, or of a joint configuration', () => {
   const joint = makeReadyLeader();
   joint.applyConfiguration(makeConfiguration([1, 2, 3], { version: 2, outgoing: [1, 4, 5] }));
   for (const raft of [makeReadyLeader([1, 2, 3, 4]), joint]) {
-    expect(raft.isConfirmedBy(2, 1)).toBe(false);
+    expect(isWitnessed(raft, 2)).toBe(false);
     raft.setNearestNode(2);
     expect(recipientsOfRead(raft).length).toBeGreaterThan(2);
   }

@@ -178,8 +178,10 @@ test('E9 reads at a leader that leaves the group are aborted, also those of foll
   raft.readIndex(1);
   settle(raft);
   raft.readIndex(2);
+  // A learner is not a witness, so its read waits for a round.
+  raft.applyConfiguration(makeConfiguration([1, 2], { version: 2, learners: [3] }));
   raft.step(makeMessage('read_request', { from: 3, context: 77 }));
-  raft.applyConfiguration(makeConfiguration([2, 3], { version: 2, highestId: 3 }));
+  raft.applyConfiguration(makeConfiguration([2, 3], { version: 3, highestId: 3 }));
   expect(raft.role).toBe('follower');
   const readys = settle(raft);
   expect(readys.flatMap((ready) => ready.reads)).toEqual([
@@ -192,14 +194,15 @@ test('E9 reads at a leader that leaves the group are aborted, also those of foll
 test('E9 E7 a lease is invalidated when the configuration changes', () => {
   const raft = makeReadyLeader({
     checkQuorum: true,
-    lease: { promiseMs: 1000, holdMs: 900, startedAtMs: 0 },
+    lease: { promiseMs: 1000, driftRatio: 0.1, startedAtMs: 0 },
   });
+  raft.allowLeases(true);
   for (let i = 0; i < 2; i++) raft.tick(true);
   settle(raft);
-  raft.step(makeMessage('read_round_response', { round: 1, promised: true }));
-  expect(raft.leaseUntilMs).toBe(900);
+  raft.step(makeMessage('read_round_response', { round: 1, promiseMs: 1000 }));
+  expect(raft.leaseIndex()).toBe(1);
   raft.applyConfiguration(JOINT);
-  expect(raft.leaseUntilMs).toBe(0);
-  raft.step(makeMessage('read_round_response', { from: 3, round: 1, promised: true }));
-  expect(raft.leaseUntilMs).toBe(0);
+  expect(raft.leaseIndex()).toBe(0);
+  raft.step(makeMessage('read_round_response', { from: 3, round: 1, promiseMs: 1000 }));
+  expect(raft.leaseIndex()).toBe(0);
 });

@@ -500,11 +500,11 @@ describe('recovery outcomes', () => {
         }),
       );
     };
-    write('quorate format 25\n');
+    write('quorate format 26\n');
     const writes = world.disk.storeWrites;
     const { error } = world.openOutcome();
     expect(error?.code).toBe('NEWER_FORMAT');
-    expect(error?.message).toContain('format 24');
+    expect(error?.message).toContain('format 25');
     expect(world.disk.storeWrites).toBe(writes);
     write('something else\n');
     expect(world.openOutcome().error?.code).toBe('UNKNOWN_FORMAT');
