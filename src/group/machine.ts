@@ -31,6 +31,7 @@ type OptionalMember =
   | 'runningPosition'
   | 'prefetchReads'
   | 'wasReadShort'
+  | 'isFollower'
   | 'continueRead'
   | 'cancelRead'
   | 'requestMemoryBytes'

@@ -881,6 +881,7 @@ export class ReadExecutor {
     }
     if (isAtFollower) reads.running = batch;
     const { machine } = replica;
+    if (machine.isFollower !== undefined) machine.isFollower = !leads;
     host.stages?.onRunning();
     let isTimeOver = false;
     let withdrawnQueueId = NO_QUEUE;

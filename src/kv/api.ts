@@ -1,5 +1,6 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
 import type { StreamOpener } from './result-source.js';
+import type { FollowerReads, ReadReport } from './state/follower-reads.js';
 import type {
   ByteWriter,
   LinkedKeys,
@@ -154,6 +155,11 @@ export interface Kv extends StateMachine, ValueLengths {
    * steps since its last pause count.
    */
   readonly wasReadShort: boolean;
+  /** Set it before reads. A follower's read returns `needs_time` if it depends on something that only the leader has. */
+  isFollower: boolean;
+  readonly followerReads: FollowerReads;
+  /** Called at the leader with what a follower has sent. */
+  countFollowerReads(report: ReadReport, nowMs: number): void;
   /** Continues the paused read. Another read, or `apply`, cancels it. */
   continueRead(): ReadStatus;
   /** Drops the paused read, if there is one. */

@@ -171,3 +171,4 @@ export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/pa
 export { firstScriptAt, isLikeScript } from './transactions/transaction.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
 export { visitChangedKeys } from './requests/changed-keys.js';
+export type { FollowerReads } from './state/follower-reads.js';

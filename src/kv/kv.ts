@@ -80,6 +80,7 @@ import { RequestRunner, STORED_BYTES_PER_STEP } from './requests/request-runner.
 import { ResultStreamer } from './result-streamer.js';
 import { encodeRuleCommand, type RuleCommand } from './requests/rule-commands.js';
 import { EvictableItems } from './state/evictable.js';
+import type { FollowerReads, ReadReport } from './state/follower-reads.js';
 import { countUse, fitUseTables, useTablesOf } from './state/key-uses.js';
 import { PendingEvictions } from './rules/rule-evictor.js';
 import type { Rule } from './rules/rule.js';
@@ -127,6 +128,7 @@ interface RunningEntry {
 class ShardKv implements Kv, LocalState {
   state: ShardState;
   aheadOfWallMs = 0;
+  isFollower = false;
   readonly readClock = new RequestClock();
   readonly readSalt: number;
   readonly streams: ResultStreamer | null;
@@ -433,6 +435,7 @@ class ShardKv implements Kv, LocalState {
     this.readAtMs = readAtMs;
     if (readAtMs !== 0) state.timestampMs = readAtMs;
     state.needsTime = false;
+    state.isFollowerRead = this.isFollower;
     reads.context.ownClock = null;
     state.isReading = state.hasCaller = true;
     reads.sliceSteps = this.sliceSteps;
@@ -448,6 +451,7 @@ class ShardKv implements Kv, LocalState {
     const { state, reads } = this;
     const appliedMs = state.timestampMs;
     if (this.readAtMs !== 0) state.timestampMs = this.readAtMs;
+    state.isFollowerRead = this.isFollower;
     reads.sliceSteps = this.sliceSteps;
     return this.endReadSlice(reads.resume(), appliedMs);
   }
@@ -456,6 +460,7 @@ class ShardKv implements Kv, LocalState {
     const { state, reads } = this;
     while (!isDone && !this.mayPause) isDone = reads.resume();
     state.timestampMs = appliedMs;
+    state.isFollowerRead = false;
     if (!isDone) return 'paused';
     if (!state.needsTime) return 'done';
     this.readOut.length = this.readMark;
@@ -465,6 +470,7 @@ class ShardKv implements Kv, LocalState {
 
   cancelRead(): void {
     if (this.entry !== null) return;
+    this.state.isFollowerRead = false;
     this.reads.reset(this.state);
     this.state.databases.holds.end();
   }
@@ -621,6 +627,19 @@ class ShardKv implements Kv, LocalState {
 
   useTables(): ReadonlyMap<number, UseTable> {
     return useTablesOf(this.state);
+  }
+
+  get followerReads(): FollowerReads {
+    return this.state.followerReads;
+  }
+
+  countFollowerReads({ touched, cold }: ReadReport, nowMs: number): void {
+    const key = { lookupHash: 0, nowMs };
+    for (const hash of touched) {
+      key.lookupHash = hash >>> 0;
+      this.state.idleTimes.touch(key, key);
+    }
+    for (const hash of cold) this.coldTier?.onUse(hash >>> 0);
   }
 
   countRead(key: Uint8Array): void {

@@ -1,7 +1,8 @@
 /**
  * Keeps every replica of a shard informed of which keys are used, so that any of them can choose what to evict
  * (docs/decisions/0010-eviction.md). Each sends the reads that it served to the others, and one that has just
- * started copies what another knows.
+ * started copies what another knows. With or without eviction, a follower also tells its leader which keys it has read
+ * (kv/state/follower-reads.ts).
  *
  * The frames aren't Raft messages, so they don't wake a quiesced group, and a lost one only costs accuracy.
  */
@@ -16,6 +17,7 @@ import {
 import { encodeUses, type UsesMessage } from '../codec/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
+import type { FollowerReads } from '../kv/index.js';
 import type { ClusterView } from '../membership/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { CancelTimer, Clock, PeerNetwork, Timers } from '../ports/index.js';
@@ -67,6 +69,7 @@ export class UseExchange {
 
   poll(nowMs: MonoMs): void {
     for (const replica of this.deps.host.all()) {
+      this.reportToLeader(replica);
       for (const [table, uses] of replica.machine.memory?.useTables() ?? []) {
         uses.onTime(nowMs);
         this.continueCopy(replica, table, uses, nowMs);
@@ -100,8 +103,14 @@ export class UseExchange {
 
   onMessage(from: NodeId, message: UsesMessage): void {
     const { group } = message;
-    const memory = this.deps.host.replica(group)?.machine.memory;
-    if (memory === undefined) return;
+    const replica = this.deps.host.replica(group);
+    const memory = replica?.machine.memory;
+    if (replica === null || memory === undefined) return;
+    if (message.topic === 'served') {
+      memory.countFollowerReads(message, replica.logTimeMs());
+      if (memory.coldTier?.hasWanted === true) replica.markDirty();
+      return;
+    }
     if (message.topic === 'nearHits') return message.keys.forEach((key) => memory.countRead(key));
     const { table } = message;
     const uses = memory.useTables().get(table);
@@ -118,6 +127,21 @@ export class UseExchange {
     message.hashes.forEach((hash, i) => uses.merge(hash, message.usages[i] as number));
     copy.cursor = message.next === 0 ? null : message.next;
     this.request(from, group, table, copy);
+  }
+
+  private reportToLeader(replica: Replica): void {
+    const reads = replica.machine.memory?.followerReads;
+    if (reads === undefined) return;
+    reads.send ??= this.senderOf(replica);
+    reads.flush();
+  }
+
+  /** A new leader's idle times start at 0, so it doesn't need the reads from before its term. */
+  private senderOf(replica: Replica): FollowerReads['send'] {
+    return (report) => {
+      const { group, leaderNode } = replica;
+      if (leaderNode !== this.deps.nodeId) this.send([leaderNode], { group, topic: 'served', ...report });
+    };
   }
 
   private sendReads(countMin: number): void {

@@ -14,8 +14,6 @@ const TLS_MODE = 'open connections were accepted under the old value, and must b
 const AUDIT = 'an administrator must not be able to redirect or shorten the record of their own actions';
 const COLLECTOR =
   "it decides where this machine sends traces and credentials, so a cluster login isn't enough to change it";
-const LEASE =
-  'leases that were already granted rely on it, so changing it in a running node could allow stale reads';
 const ELECTIONS =
   'a wrong value on all nodes at once could prevent the stable leader that is needed to undo it';
 const CLIENTS =
@@ -67,8 +65,8 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName 
   'audit.filesKept': AUDIT,
   'tracing.endpoint': COLLECTOR,
   'tracing.headersFile': COLLECTOR,
-  'raft.tickMs': LEASE,
-  'raft.electionTicks': LEASE,
+  'raft.tickMs': ELECTIONS,
+  'raft.electionTicks': ELECTIONS,
   'raft.diskStallMs': ELECTIONS,
   'log.sync': 'crash recovery must know whether the whole previous run synced its writes',
   'memory.max':

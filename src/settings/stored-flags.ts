@@ -32,7 +32,7 @@ export const REMEMBERED: readonly SettingName[] = [
   'tls.clientAuth',
   'auth.adminPasswordFile',
   'audit.directory',
-  // Other nodes' leases rely on this node's election timeout.
+  // With the default timing, a distant or slow node would keep starting elections.
   'raft.tickMs',
   'raft.electionTicks',
 ];

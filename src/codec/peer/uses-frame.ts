@@ -7,6 +7,7 @@
  *   1 request    u32 table | u64 cursor
  *   2 usages     u32 table | u64 cursor | u64 next cursor | u32 count | (u32 hash | u8 usage)…
  *   3 near hits  u32 count | (u16 length | key)…
+ *   4 served     u32 count | u32 hash of a touched key… | u32 count | u32 hash of a cold key…
  */
 import type { ByteReader, ByteWriter, GroupId } from '../../base/index.js';
 import { MalformedFrame, putId, putSafe, readCount } from '../malformed.js';
@@ -23,9 +24,10 @@ export type UsesMessage = { readonly group: GroupId } & (
       readonly usages: readonly number[];
     }
   | { readonly topic: 'nearHits'; readonly keys: readonly Uint8Array[] }
+  | { readonly topic: 'served'; readonly touched: readonly number[]; readonly cold: readonly number[] }
 );
 
-const TOPICS = ['reads', 'request', 'usages', 'nearHits'] as const;
+const TOPICS = ['reads', 'request', 'usages', 'nearHits', 'served'] as const;
 
 export function putUses(w: ByteWriter, message: UsesMessage): void {
   putId(w, message.group);
@@ -35,6 +37,13 @@ export function putUses(w: ByteWriter, message: UsesMessage): void {
     for (const key of message.keys) {
       w.u16(key.length);
       w.bytes(key);
+    }
+    return;
+  }
+  if (message.topic === 'served') {
+    for (const hashes of [message.touched, message.cold]) {
+      w.u32(hashes.length);
+      for (const hash of hashes) w.u32(hash >>> 0);
     }
     return;
   }
@@ -56,13 +65,11 @@ export function readUses(r: ByteReader): UsesMessage {
   if (topic === undefined) throw new MalformedFrame('unknown topic of uses');
   if (topic === 'nearHits')
     return { group, topic, keys: Array.from({ length: readCount(r, 2, 'keys') }, () => r.view(r.u16())) };
+  if (topic === 'served') return { group, topic, touched: readHashes(r), cold: readHashes(r) };
   const table = r.u32();
   if (topic === 'request') return { group, topic, table, cursor: r.u64() };
+  if (topic === 'reads') return { group, topic, table, hashes: readHashes(r) };
   const hashes: number[] = [];
-  if (topic === 'reads') {
-    for (let left = readCount(r, 4, 'reads'); left > 0; left--) hashes.push(r.u32() | 0);
-    return { group, topic, table, hashes };
-  }
   const [cursor, next] = [r.u64(), r.u64()];
   const usages: number[] = [];
   for (let left = readCount(r, 5, 'usages'); left > 0; left--) {
@@ -70,4 +77,10 @@ export function readUses(r: ByteReader): UsesMessage {
     usages.push(r.u8());
   }
   return { group, topic, table, cursor, next, hashes, usages };
+}
+
+function readHashes(r: ByteReader): number[] {
+  const hashes: number[] = [];
+  for (let left = readCount(r, 4, 'reads'); left > 0; left--) hashes.push(r.u32() | 0);
+  return hashes;
 }

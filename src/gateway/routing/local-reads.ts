@@ -171,5 +171,11 @@ export class LocalReads {
 
 /** The other reads ask about the leader's own state, or are steps of a protocol that the leader takes part in. */
 function readsData(op: number): boolean {
-  return op === Op.callRead || op === Op.readTransaction || op === Op.evalRead;
+  return (
+    op === Op.callRead ||
+    op === Op.readTransaction ||
+    op === Op.evalRead ||
+    op === Op.readPart ||
+    op === Op.validate
+  );
 }

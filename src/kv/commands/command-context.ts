@@ -344,6 +344,7 @@ export class CommandContext implements CollectionHost {
     // A write may be about to create a missing key.
     if (isThere ? this.touchesKeys : this.isWrite) state.touch(this);
     if (isThere && this.touchesKeys) state.countUse(bytes, start, end, this.local !== null);
+    if (isThere) state.noteRead(this.touchesKeys);
     if (isThere) this.earnForFound();
     if (isThere && state.lookupWasCold) this.loadFound();
     if (isSampled) state.onLookup(this, isThere);

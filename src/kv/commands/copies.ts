@@ -76,7 +76,7 @@ export interface RangeOptions {
    * read set `keepsVersion`.
    */
   readonly keptVersion: number;
-  /** Makes the replica keep the current version if there are more pieces to read. */
+  /** Makes the leader keep the current version if there are more pieces to read. */
   readonly keepsVersion: boolean;
 }
 
@@ -101,6 +101,8 @@ function runReadRange(c: CommandContext): void {
   const { args, state, out, nowMs } = c;
   const [offset, length, index] = [naturalAt(args, 2), naturalAt(args, 3), naturalAt(args, 4)];
   const [version, keepsVersion] = [naturalAt(args, 5), naturalAt(args, 6) === 1];
+  // Only the leader keeps versions, because a follower may have to pass any later range on to it.
+  if ((keepsVersion || version !== 0) && c.local?.state.deferAtFollower() === true) return putNil(out);
   const versions = c.local?.state.keptVersions;
   const exists = c.find(1);
   const kept = versions?.find(

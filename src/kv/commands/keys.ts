@@ -340,6 +340,11 @@ function putFrequency({ state, local, out }: CommandContext): void {
 
 /** Idle times differ between replicas too, so a request that may write knows only those that came with its script. */
 function putIdleTime({ state, local, script, out, nowMs }: CommandContext): void {
+  if (local?.state.deferAtFollower() === true) {
+    // The leader gets this node's reads before it gets the command.
+    local.state.followerReads.flush();
+    return putInt(out, 0);
+  }
   const seconds =
     local === null
       ? script?.facts?.idleSecondsOf(state.found)

@@ -96,6 +96,7 @@ type Request =
   | 'rollBack'
   | 'countReads'
   | 'touch'
+  | 'noteRead'
   | 'countUse'
   | 'setIdleSeconds'
   | 'reportMiss'

@@ -100,6 +100,7 @@ import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
 import { ConnectionSessions } from '../sessions/connection-sessions.js';
+import { FollowerReads } from './follower-reads.js';
 import { IdleTimes } from './idle-times.js';
 import { KeyWatches } from './key-watches.js';
 import { KeyObservers, type ScriptKeyUse } from './key-observers.js';
@@ -215,6 +216,9 @@ export class ShardState {
   private notedFields: ByteWriter | null = null;
   /** Not replicated. */
   readonly idleTimes = new IdleTimes();
+  readonly followerReads = new FollowerReads();
+  /** Set while a read runs outside the log at a replica that isn't the leader. */
+  isFollowerRead = false;
   /** Keeps one version of each collection that is being copied from this replica. Not replicated. */
   readonly keptVersions = new KeptVersions();
   /**
@@ -542,6 +546,21 @@ export class ShardState {
     this.idleTimes.touch(this, clock);
   }
 
+  /** Called when a read has found the key of the last `find`. */
+  noteRead(isTouched: boolean): void {
+    if (this.isFollowerRead)
+      this.followerReads.add(this.lookupHash | 0, isTouched, this.lookupWasCold && this.isReading);
+  }
+
+  /**
+   * Returns true if a follower is running a read outside the log. Its result is then discarded, and it is repeated
+   * after the entries up to its read index, or else at the leader.
+   */
+  deferAtFollower(): boolean {
+    this.needsTime ||= this.isFollowerRead;
+    return this.isFollowerRead;
+  }
+
   /** Counts a use of the key of the last `find` for eviction. `isLocal` is true if the other replicas don't run it. */
   countUse(bytes: Uint8Array, start: number, end: number, isLocal: boolean): void {
     countUse(this, this.lookupHash | 0, bytes, start, end, isLocal);
@@ -584,7 +603,8 @@ export class ShardState {
   }
 
   reportScriptKey(client: number, use: ScriptKeyUse): void {
-    this.observers.onScriptKey?.(client, use);
+    // The leader may already have sent the key's next change, which the client's node would have ignored.
+    if (!this.deferAtFollower()) this.observers.onScriptKey?.(client, use);
   }
 
   /** Sets whether the next lookups count as reads of cold items. */

@@ -300,6 +300,8 @@ export class PartRunner {
     const { c, state } = this;
     const stamp = readStamp(c.reader);
     if (state.transactions.locks.blocks(stamp)) throw LOCK_CONFLICT;
+    // The part was read at a replica that had applied more.
+    if (stamp.version > state.lastVersion) c.local?.state.deferAtFollower();
     const hasExpired = stamp.untilMs <= Math.max(c.nowMs, state.timestampMs);
     const hasChanged = stamp.isWholeShard
       ? stamp.version !== state.lastVersion

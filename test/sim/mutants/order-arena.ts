@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 
 import { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
 import { show } from '../clients/resp-call.js';
-import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
+import { Connection } from '../clients/resp-connection.js';
+import type { RespReply } from '../clients/resp-replies.js';
 import { startSimProxy } from '../world/proxy.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -30,50 +30,6 @@ class OrderWorld extends PlainWorld {
 
   connect(address = this.pick(this.addresses)): Connection {
     return new Connection(this, address);
-  }
-}
-
-/** Commands are words separated by spaces. */
-class Connection {
-  onPush: (keys: RespReply | undefined) => void = () => undefined;
-  isClosed = false;
-  private readonly waiting: ((reply: RespReply) => void)[] = [];
-  private readonly stream: ByteStream;
-
-  constructor(
-    private readonly world: PlainWorld,
-    address: string,
-  ) {
-    const parser = new RespReplies();
-    this.stream = world.network.connectStream(world.loop.owner(), address, {
-      onData: (bytes) => {
-        for (const reply of parser.push(bytes)) {
-          const isMessage = reply.kind === 'push' || show(reply).startsWith('[message ');
-          if (isMessage && 'items' in reply) this.onPush(reply.items.at(-1));
-          else this.waiting.shift()?.(reply);
-        }
-      },
-      onDrain: () => undefined,
-      onClose: () => (this.isClosed = true),
-    });
-  }
-
-  /** Sends a pipeline. `done` gets the last reply. */
-  send(commands: readonly string[], done: (reply: RespReply) => void = () => undefined): void {
-    if (this.isClosed) return;
-    this.waiting.push(...commands.map((_, i) => (i === commands.length - 1 ? done : () => undefined)));
-    this.stream.write(Buffer.concat(commands.map((command) => encodeRequest(command.split(' ')))));
-  }
-
-  ask(...commands: string[]): string {
-    let last: string | null = null;
-    this.send(commands, (reply) => (last = show(reply)));
-    this.world.stepUntil(commands.join(), 10_000, () => last !== null);
-    return last ?? '';
-  }
-
-  close(): void {
-    this.stream.destroy();
   }
 }
 

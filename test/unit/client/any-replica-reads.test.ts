@@ -97,6 +97,15 @@ describe('any-replica reads', () => {
     expect(world.cluster.node(2).keysSeen()).toContain(KEY);
   });
 
+  it("include a breaker's probe, which a pending write of its key doesn't hold up", async () => {
+    const world = new ClientWorld();
+    const client = await world.client({ breaker: true });
+    world.cluster.node(1).holds = true;
+    outcomeOf(client.set(KEY, 'v'));
+    await world.run(1200);
+    expect([2, 3].flatMap((id) => world.cluster.node(id).keysSeen())).toContain(KEY);
+  });
+
   it.each(['lease', 'follower'])('name the replacement of the level %s', async (removed) => {
     const client = await new ClientWorld().client();
     await expect(client.get(KEY, { consistency: removed as 'quorum' })).rejects.toThrow(

@@ -280,6 +280,7 @@ describe('memory frames', () => {
     expect(readForward(encodeMemoryReport(w, report))).toEqual([['memory', report]]);
     for (const message of [
       { group: 7, topic: 'reads', table: 0, hashes: [1, -1] },
+      { group: 7, topic: 'served', touched: [1, -1], cold: [2] },
       { group: 7, topic: 'request', table: 2 ** 32 - 1, cursor: 2 ** 33 },
       { group: 7, topic: 'usages', table: 0, cursor: 1, next: 2 ** 33, hashes: [1, -1], usages: [16, 127] },
       { group: 7, topic: 'nearHits', keys: [Uint8Array.of(1, 2), Uint8Array.of(3)] },

@@ -97,7 +97,7 @@ it.each<Flags>([
   expect(started({}, started({}, first))).toMatchObject({ settings: first.settings, warnings: [] });
 });
 
-it("a forgotten flag doesn't shorten the promises that other nodes' leases rely on", () => {
+it("a forgotten flag doesn't shorten the election timeout", () => {
   const first = started({ 'raft.tickMs': '200', 'raft.electionTicks': '20' });
   expect(started({}, first).settings.raft).toEqual(first.settings.raft);
 });

@@ -357,7 +357,9 @@ export class CommandRunner
     if (node !== undefined && !this.keepsMessageOrder(node)) return;
     const mayBlock =
       command.waitOf !== undefined && !isQueued && server.gateway.mayBlock(client.database, command, args);
-    if (mayBlock && replies.count > 0) return this.retryAfter('allReplies');
+    // Until CLIENT TRACKING has its reply, a key could change after a read without an invalidation.
+    if ((mayBlock || client.tracking?.isReady === false) && replies.count > 0)
+      return this.retryAfter('allReplies');
     if (resumable !== null && !isQueued && !this.isAdmitted(resumable, spec, mayBlock)) return;
     if (!isQueued && spec.access === ShardAccess.once) {
       if (this.mustWait) return this.retryAfter('earlierReads');

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { ByteWriter, Prng } from '../../../../src/base/index.js';
 import {
   encodeEvict,
+  encodeReadRange,
   encodeSetBudget,
   encodeSetReadOnly,
   Footprint,
@@ -157,6 +158,28 @@ test('whichever of resolve and decide comes first settles the outcome', () => {
   expect(primary.apply(step.resolve(5), step.decide(9, [call('incr', 'n')]))).toEqual([1n, [2n]]);
   primary.apply(step.forget(5), step.forget(9));
   expect(primary.kv.transactions.commits.size).toBe(0);
+});
+
+test('a follower leaves the validation of a newer stamp, and kept versions, to a later attempt', () => {
+  const [ahead, { kv }] = [newShard(), newShard()];
+  ahead.run(cmd.set('other', '1'));
+  const [, stamp] = ahead.read(step.read([call('mget', 'absent')])) as string[];
+  const rangeOf = (keptVersion: number, keepsVersion: boolean): Uint8Array => {
+    const w = new ByteWriter();
+    const range = { rangeOffset: 0, rangeLength: 1, elementIndex: 0 };
+    encodeReadRange(w, Buffer.from('key'), { ...range, keptVersion, keepsVersion });
+    return w.take();
+  };
+  const reads = [
+    step.validate(Buffer.from(stamp?.slice(1) ?? '', 'latin1')),
+    rangeOf(0, true),
+    rangeOf(1, false),
+    rangeOf(0, false),
+  ];
+  const statuses = (): string[] => reads.map((read) => kv.read(read, 0, read.length, 0, new ByteWriter()));
+  expect(statuses()).toEqual(['done', 'done', 'done', 'done']);
+  kv.isFollower = true;
+  expect(statuses()).toEqual(['needs_time', 'needs_time', 'needs_time', 'done']);
 });
 
 test('a read is valid until one of its keys changes, expires or is locked', () => {
