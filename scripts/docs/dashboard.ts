@@ -68,7 +68,7 @@ const PANELS: readonly Panel[] = [
   {
     title: 'Reads answered locally',
     unit: 'percentunit',
-    queries: { '{{node}}': `${rate('client_reads_total{path="local"}', 'node')} / ${rate('client_reads_total', 'node')}` },
+    queries: { '{{node}}': `${rate('client_reads_total{path="local"}', 'node')} / ${rate('client_reads_total{path!="cross_shard"}', 'node')}` },
   },
   {
     title: 'Read leases of followers',

@@ -42,7 +42,7 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
   const reads = (path: string): Counter =>
     registry.counter(
       'client_reads_total',
-      "Reads of this node's clients, by what answered them: this node's replica (local), another node (forwarded), or the leaders of several shards (cross_shard)",
+      "Reads of this node's clients, by what answered them: this node's replica (local), another node (forwarded), or several shards, on any nodes (cross_shard)",
       { path },
     );
   return {

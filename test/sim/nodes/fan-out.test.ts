@@ -6,6 +6,7 @@ import { Traffic } from '../checks/traffic.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { ResumableWorld, SessionClient } from '../resumable/resumable-world.js';
 import { C } from '../transactions/transaction-world.js';
+import type { Machine } from '../world/cluster.js';
 import { startSimProxy } from '../world/proxy.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { ProxyWorld, ScriptedClient } from '../worlds/proxy-world.js';
@@ -37,16 +38,18 @@ class FanOutWorld extends CacheWorld {
     this.run(3_000);
   }
 
-  /** Connects to a node that leads neither of the first two shards, or to the given address. */
+  /** Connects to a follower of the first shard that doesn't lead the second, or to the given address. */
   client(address = this.remoteAddress): ScriptedClient {
     return new ScriptedClient(this, address);
   }
 
   private get remoteAddress(): string {
     const leaders = [this.leaderOf(1), this.leaderOf(2)];
-    return (
-      this.cluster.addresses[this.cluster.machines.findLastIndex((each) => !leaders.includes(each))] ?? ''
-    );
+    const { machines, addresses } = this.cluster;
+    const follows = (machine: Machine): boolean =>
+      !leaders.includes(machine) &&
+      this.cluster.status(machine)?.replicas.some(({ group }) => group === 1) === true;
+    return addresses[machines.findLastIndex(follows)] ?? '';
   }
 
   trafficOf(act: () => void, ms = 500): Traffic {
