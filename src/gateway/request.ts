@@ -73,7 +73,7 @@ export class Request {
    */
   slots: readonly Slot[] | null = null;
   /**
-   * For a write, any of `AWAITS_OUTCOME` and `NEW_POP`. For a read, the result of `readFlags`, or `READS_IN_LOG`. A follower or stale
+   * For a write, any of `AWAITS_OUTCOME` and `NEW_POP`. For a read, the result of `readFlags`, or `READS_IN_LOG`. A stale
    * read sees the writes submitted before it, and may also see writes submitted after it.
    */
   flags = 0;
@@ -223,6 +223,8 @@ export interface GatewayClient {
    * `KvError.severalShards`.
    */
   readonly mayCrossShards?: true | undefined;
+  /** If set, the client's linearizable reads go to the leader even if this node has a follower. */
+  readonly readsAtLeader?: true;
   /**
    * Receives a request's result (protocol/result.ts). `bytes[start, end)` is valid only during the call. The result
    * of a request with `mayBlock` may be empty. The client must then be disconnected without a reply.

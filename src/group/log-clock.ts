@@ -86,6 +86,14 @@ export class LogClock implements WallOffset {
     return nowMs;
   }
 
+  /** Whether `followerMs` keeps up with the leader's clock. It stands still while the shard's time is ahead, or unknown. */
+  get isFollowerAccurate(): boolean {
+    const { aheadMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;
+    if (aheadMs === 0) return !isEstimated;
+    const caughtUpMs = this.machine.timestampMs() + aheadMs / (1 - SLOWED_RATE);
+    return !isEstimated && this.followerMs() >= caughtUpMs;
+  }
+
   /** Returns what the log time was `ageMs` ago, as far as the applied entries tell. */
   followerMs(ageMs = 0): WallMs {
     const { lagMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;

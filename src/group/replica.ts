@@ -299,7 +299,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Whether the replica is a follower that can probably serve a linearizable read sooner than its leader. */
   get servesFollowerReads(): boolean {
     const { raft } = this;
-    return raft.role === 'follower' && raft.leader !== 0 && this.servesAnyReads && !this.readIndex.isBehind;
+    const follows = raft.role === 'follower' && raft.leader !== 0;
+    return follows && this.servesAnyReads && !this.readIndex.isBehind && this.logClock.isFollowerAccurate;
   }
 
   /** How long a follower's linearizable read waits for entries before it is rejected. */

@@ -219,6 +219,8 @@ export class BlockedCommands {
 /** One blocking command, from its start to its result. Its checks and tries use its client's queue. */
 export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHolder {
   readonly queue: ClientQueue;
+  /** Its checks are about to be followed by a write. They would only earn a lease that every push has to wait for. */
+  readonly readsAtLeader = true;
   isBlocked = false;
   /** True if the first try took an element, so more elements may be available. */
   private hasServedAtOnce = false;

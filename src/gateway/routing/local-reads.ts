@@ -66,7 +66,8 @@ export class LocalReads {
     const shard = table.shardOf(pendingIndex);
     const replica = this.followerOf(shard);
     if (replica === null || !readsData(bytes[start] as number)) return false;
-    if (consistencyOf(flags) === Consistency.stale) return false;
+    if (consistencyOf(flags) === Consistency.stale || table.clientOf(pendingIndex).readsAtLeader)
+      return false;
     const queue = table.queueOf(pendingIndex);
     let waiting = this.waiting.size === 0 ? undefined : this.waiting.get(queue)?.get(shard);
     // The count includes the new read.

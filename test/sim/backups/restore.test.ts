@@ -53,7 +53,7 @@ test('H5 a new cluster with a different topology gets keys, databases, settings,
   expect(copy.number('DBSIZE')).toBe(0);
   const { out } = await copy.quorate(RESTORE);
   expect(out).toMatch(
-    /^restored 506 keys.*\nthe keys are as of \S+Z\nthe restore includes these settings and rules: eviction.policy, rule:key:\*\n/,
+    /^restored 506 keys.*\nthe keys are as of \S+Z\nthe restore includes these settings and rules: eviction.policy, reads, rule:key:\*\n/,
   );
   expect(out).toMatch(
     /skipped the setting memory.max, which is 1gb in the backup.*\nskipped the setting rebalance/,

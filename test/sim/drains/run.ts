@@ -50,6 +50,7 @@ export class TinyWorld extends CacheWorld {
     outputBytesMax = OUTPUT_BYTES_MAX,
     /** The size limit of a result that is sent in slices. */
     slicedReplyBytesMax = REPLY_RATIO * outputBytesMax,
+    nodes = 3,
     readonly httpHandlers = new Map<string, HttpHandler>(),
     /** What to do when the HTTP listener with this address closes its connections. */
     readonly onHttpClosed = new Map<string, () => void>(),
@@ -85,7 +86,7 @@ export class TinyWorld extends CacheWorld {
         },
       );
     };
-    super({ shards, seed, createNode });
+    super({ shards, seed, nodes, createNode });
   }
 
   /**

@@ -56,21 +56,27 @@ const WHOLE: Command[] = [
 ];
 const KEYS = ['list', 'hash', 'set', 'zset', 'stream'];
 
+/** One of its nodes has no replica, and so fetches every reply from the leader. */
+function emptyWorld(outputBytesMax = OUTPUT_BYTES_MAX, slicedBytesMax?: number): TinyWorld {
+  return new TinyWorld(1, 1, outputBytesMax, slicedBytesMax, 4);
+}
+
 function filledWorld(slicedBytesMax?: number, outputBytesMax = OUTPUT_BYTES_MAX): TinyWorld {
-  const world = new TinyWorld(1, 1, outputBytesMax, slicedBytesMax);
+  const world = emptyWorld(outputBytesMax, slicedBytesMax);
   sendRedis(world, world.leaderOf(1), FILL)();
   return world;
 }
 
-function nodeOf(world: CacheWorld, where: string): Machine {
-  const leader = world.leaderOf(1);
-  return world.cluster.machines.find((each) => (each === leader) === (where === 'leader')) as Machine;
+function nodeOf({ cluster }: CacheWorld, where: string): Machine {
+  const roleOf = (machine: Machine): string =>
+    cluster.status(machine)?.replicas.find(({ group }) => group === 1)?.role ?? 'gateway';
+  return cluster.machines.find((machine) => roleOf(machine) === where) as Machine;
 }
 
 /** The same data on nodes with default limits, where none of the replies is long. */
 const referenceWorld = (): TinyWorld => filledWorld(undefined, 32 * 1024 * 1024);
 
-describe.each(['leader', 'follower'])('through the %s', (where) => {
+describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
   test('E308 a slow Redis client gets the version that it asked for, while others change and delete the keys', async () => {
     const reference = referenceWorld();
     const expected = sendRedis(reference, reference.leaderOf(1), READS)();
@@ -97,7 +103,7 @@ describe.each(['leader', 'follower'])('through the %s', (where) => {
   });
 
   test('E334 a slow client gets one version of the keys of a large MGET', async () => {
-    const world = new TinyWorld(1, 1);
+    const world = emptyWorld();
     const via = nodeOf(world, where);
     const keys = members.map((_, i) => `s${i}`);
     sendRedis(world, via, [['MSET', 'empty', '', ...members.flatMap((each, i) => [`s${i}`, each])]])();
@@ -183,7 +189,7 @@ describe.each(['leader', 'follower'])('through the %s', (where) => {
 
 test("E310 if the reply's node dies, a reply that has begun ends the connection, and the SDK reads again", async () => {
   const world = filledWorld();
-  const via = nodeOf(world, 'follower');
+  const via = nodeOf(world, 'gateway');
   const pending = world.pipeline(via, [['LRANGE', 'list', '0', '-1']], 2000);
   await world.play(async () => {
     const client = await world.connect({ deadline: '60s' });
@@ -203,7 +209,7 @@ test('E367 the SDK gets a DUMP that exceeds the limit on a whole result', async 
 
 test('E310 the stream of a node that has died is dropped', () => {
   const world = filledWorld();
-  const via = nodeOf(world, 'follower');
+  const via = nodeOf(world, 'gateway');
   void world.pipeline(via, [['LRANGE', 'list', '0', '-1']], 9000);
   world.run(1000);
   world.cluster.crash(via, 'kill');

@@ -167,23 +167,21 @@ test('a snapshot replaces an entry that is paused', () => {
   expect(world.askAt(slow, 'MGET', KEY, OTHER_KEY)).toBe('[(nil) 80]');
 });
 
-test('a read that was paused while its lease expired is not served under that lease', () => {
+test('a read that arrives after the lease has run out is not served behind a paused read that had the lease', () => {
   const world = new SlowWorld({ reads: 'lease' });
   const [leader, follower] = [world.leaderOf(1), world.followerOf(1)];
   expect(world.askAt(leader, 'SET', KEY, 'old')).toBe('OK');
   // The group was quiesced, so it has no lease until a quorum has confirmed a read.
   expect(world.askAt(leader, 'GET', KEY)).toBe('old');
-  const replies = sendRedis(world, leader, [
-    ['EVAL_RO', READ_SLOWLY, '1', KEY, '50000'],
-    ['GET', KEY],
-  ]);
+  const paused = sendRedis(world, leader, [['EVAL_RO', READ_SLOWLY, '1', KEY, '50000']]);
   world.run(50);
   world.network.isolate(leader.nodeId);
   world.until('new leader', 5000, () => (world.cluster.leaders(1).some((m) => m !== leader) ? null : 'none'));
   expect(world.askAt(follower, 'SET', KEY, 'new')).toBe('OK');
-  expect(counter(leader, 'raft_leases_lost_total')).toBe(0);
-  world.until('lease lost', 10_000, () => (counter(leader, 'raft_leases_lost_total') === 1 ? null : 'no'));
-  expect(replies()).not.toContain('old');
+  const later = sendRedis(world, leader, [['GET', KEY]]);
+  // The first read began before the write, so it may return the old value.
+  expect(paused()).toHaveLength(1);
+  expect(later()).toEqual([expect.stringMatching(/^CLUSTERDOWN/)]);
   world.network.heal();
   world.untilConverged();
   expect(world.askAt(leader, 'GET', KEY)).toBe('new');

@@ -81,9 +81,7 @@ test('O1 a write has a span for each stage, on the node that received it and on 
 
 test('O1 reads and errors are traced, but commands that a node handles locally are not', () => {
   const { leader, followers, trace } = tracedCluster();
-  expect(trace(followers[0], 'GET', 'secret')).toBe(
-    'get(reply, route(forward(forwarded(read, read index))))',
-  );
+  expect(trace(followers[0], 'GET', 'secret')).toBe('get(reply, route(read, read index))');
   trace(leader, 'SET', 'secret', 'secret');
   expect(trace(leader, 'INCR', 'secret')).toBe(`incr!ERR(reply, route(${WRITE}))`);
   expect(trace(leader, 'PING')).toBe('');
