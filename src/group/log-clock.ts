@@ -86,7 +86,7 @@ export class LogClock implements WallOffset {
     return nowMs;
   }
 
-  /** Whether `followerMs` keeps up with the leader's clock. It stands still while the shard's time is ahead, or unknown. */
+  /** Whether `followerMs` keeps up with the leader's clock. It is paused while the shard's time is ahead, or unknown. */
   get isFollowerAccurate(): boolean {
     const { aheadMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;
     if (aheadMs === 0) return !isEstimated;

@@ -69,8 +69,6 @@ export class LocalReads {
     if (consistencyOf(flags) === Consistency.stale || table.clientOf(pendingIndex).readsAtLeader)
       return false;
     const queue = table.queueOf(pendingIndex);
-    // A blocking command waits at the leader. Its checks would only give this node a lease, for which pushes have to wait.
-    if (queue.blocking !== null) return false;
     let waiting = this.waiting.size === 0 ? undefined : this.waiting.get(queue)?.get(shard);
     // The count includes the new read.
     if (waiting === undefined && queue.routedOf(shard) === 1) {
