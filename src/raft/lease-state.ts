@@ -113,6 +113,8 @@ export class FollowerLease {
   grantedUntilMs: MonoMs = -Infinity;
   /** Numbers the grants in this term, so that the return of an old lease can't end a newer one. */
   lastGrant = 0;
+  /** The highest index that the follower was sent in this term. No receipt names a later uncommitted entry. */
+  sent: LogIndex = 0;
   /** The follower has had the entries up to this index, though perhaps only in memory. */
   received: LogIndex = 0;
   /** Whether a lease for this follower would slow writes down. That is assumed until it has responded in time. */

@@ -20,7 +20,7 @@ const LATE_MS_MIN = 3;
 /** A follower becomes slow when its `lateness` reaches this value, and stays slow until it is back at 0. */
 const SLOW_LATENESS = 5;
 const LATENESS_MAX = 10;
-/** The `lateness` of a holder that has delayed a commit for a whole tick. It takes as many heartbeats to get a lease again. */
+/** The `lateness` of a holder that has delayed a commit for a whole tick. It takes as many rounds to get a lease again. */
 const STALLED_LATENESS = 30;
 /** A lease is renewed at most this often per promise duration, however many read rounds there are. */
 const RENEWALS_PER_PROMISE_MAX = 8;
@@ -67,8 +67,9 @@ export function tickPromise({ leases }: RaftState): void {
 
 // ---- the leader's lease -----------------------------------------------------------------------------------------
 
-function hasLeaderLease(state: RaftState): boolean {
-  return state.leaderReady && state.leases.nowMs < state.leases.leader.untilMs;
+/** A lease takes a round, and a leader opens none before it has committed an entry of its term. */
+function hasLeaderLease({ leases }: RaftState): boolean {
+  return leases.nowMs < leases.leader.untilMs;
 }
 
 /** Called when the leader opens a read round. Returns the duration of the promise to ask for, or 0. */
@@ -172,8 +173,8 @@ export function handleLeaseRequest(state: RaftState, message: MessageOf<'lease_r
     context: message.context,
     grant: lease.lastGrant,
     durationMs,
-    // The follower may have restarted since it reported entries as received, and the leader won't wait for those again.
-    index: Math.max(state.log.commit, receivedBy(follower)),
+    // The follower may have lost entries in a restart. Their receipts count, even those that are still on their way.
+    index: Math.max(state.log.commit, lease.sent),
   });
 }
 
@@ -258,8 +259,10 @@ export function handleLeaseGrant(state: RaftState, message: MessageOf<'lease_gra
   held.requestId = 0;
   state.requests.roundTripMs = leases.nowMs - held.requestedAtMs;
   if (message.durationMs === 0) return;
+  // While a lease lasts, the leader commits nothing that its holder lacks. So a renewal doesn't depend on any append.
+  const isRenewal = leases.nowMs < held.untilMs;
   const hasEntries = message.index <= log.commit || log.matches(message.index, message.term);
-  if (!hasEntries) return returnLease(state, message.from, message.grant);
+  if (!isRenewal && !hasEntries) return returnLease(state, message.from, message.grant);
   held.grant = message.grant;
   // The leader counts from when it handled the request, which was after the request was sent.
   held.untilMs = Math.max(held.untilMs, held.requestedAtMs + leases.lessDrift(message.durationMs));

@@ -91,8 +91,7 @@ function hasAgreed(state: RaftState, follower: Progress): boolean {
 function becomeQuiesced(state: RaftState): void {
   state.quiescence.quiesced = true;
   state.quiescence.offering = false;
-  // Revoke the lease. A quiesced leader neither renews it nor keeps track of time, so it wouldn't notice the lease
-  // expiring.
+  // Without a lease, the next read wakes the group, so that renewals resume.
   state.leases.leader.void();
   // Cancel this tick's messages, because they would wake the followers that just agreed.
   state.heartbeatDue = false;

@@ -171,7 +171,9 @@ function sendAppend(state: RaftState, follower: Progress, entries: readonly Entr
     commit: log.commit,
     entries,
   });
-  follower.commitSent = Math.max(follower.commitSent, commitFor(state, prevIndex + entries.length));
+  const lastIndex = prevIndex + entries.length;
+  follower.commitSent = Math.max(follower.commitSent, commitFor(state, lastIndex));
+  if (lastIndex > follower.lease.sent) follower.lease.sent = lastIndex;
 }
 
 /** The commit index that a follower adopts from an append that ends at `index`. */
@@ -463,9 +465,9 @@ export function handleUnreachable(follower: Progress): void {
 }
 
 /**
- * Commits the entries that are durable on a quorum, and that all lease holders have. The leader counts itself only after its own write completes. Only
- * entries from the current term are committed by counting replicas; earlier entries are committed indirectly (Raft
- * paper, figure 8).
+ * Commits the entries that are durable on a quorum, and that all lease holders have. The leader counts itself only after
+ * its own write completes. Only entries from the current term are committed by counting replicas; earlier entries are
+ * committed indirectly (Raft paper, figure 8).
  */
 export function maybeCommit(state: RaftState): boolean {
   const { log } = state;

@@ -76,7 +76,7 @@ function tickLeader(state: RaftState, decide: boolean): void {
       return;
     }
   }
-  if (renewBarredTerm(state)) return;
+  if (decide && renewBarredTerm(state)) return;
   state.reads.nearestNode = 0;
   tickHolders(state);
   for (const follower of state.followers) {

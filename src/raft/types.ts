@@ -246,8 +246,8 @@ export type Role = 'follower' | 'precandidate' | 'candidate' | 'leader';
  * A batch of work for the host, which must do the following in order:
  *
  * 1. Send `messages`.
- * 2. Persist `hardState`, `promiseMs`, `snapshot` and `entries` in one atomic batch. The entries overwrite the log from the first
- *    entry's index onward.
+ * 2. Persist `hardState`, `promiseMs`, `snapshot` and `entries` in one atomic batch. The entries overwrite the log from
+ *    the first entry's index onward.
  * 3. Once the batch is durable, call `onPersisted(number)`.
  * 4. Send `messagesAfterPersist`.
  *

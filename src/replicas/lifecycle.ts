@@ -369,6 +369,8 @@ export class Lifecycle {
     const known = { ...hardState, term, vote: 0 };
     this.busy.add(group);
     store.saveHardState(group, known);
+    // The replica may have lowered its record since the node started.
+    store.savePromise(group, found.promiseMs ?? 0);
     store.clearSuspect(group);
     host.removeReplica(group);
     host.whenDurable(() =>

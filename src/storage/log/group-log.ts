@@ -22,6 +22,8 @@ export class GroupLog implements HardState {
   term: Term = 0;
   vote: ReplicaId = 0;
   commit: LogIndex = 0;
+  /** The promise record (`RaftInitial.promiseMs`). */
+  promiseMs = 0;
   /** The two newest checkpoints, in no particular order. */
   readonly checkpoints: (CheckpointPointer | null)[] = [null, null];
   readonly runs: Run[] = [];

@@ -194,6 +194,7 @@ export class NodeLogStore implements LogStore {
     this.records.truncation(group, truncatedIndex, truncatedTerm);
     this.writer.put();
     this.writer.delete(group, RecordKind.suspect);
+    this.savePromise(group, 0);
     this.append(
       group,
       entries.map((entry, i) => ({ ...entry, index: lastIndex + 1 + i, term })),
@@ -226,6 +227,7 @@ export class NodeLogStore implements LogStore {
       group,
       replica,
       hardState,
+      promiseMs: log.promiseMs,
       configuration,
       // The Raft core uses this index only as a lower bound for the commit index. 0 is enough, because the hard state
       // has the current commit index.
@@ -272,7 +274,7 @@ export class NodeLogStore implements LogStore {
   }
 
   savePromise(group: GroupId, durationMs: number): void {
-    this.logOf(group);
+    this.logOf(group).promiseMs = durationMs;
     this.records.promise(group, durationMs);
     this.writer.put();
   }

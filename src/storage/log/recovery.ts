@@ -249,7 +249,6 @@ class GroupRecovery {
   tombstone: ReplicaId | null = null;
   private replica: ReplicaId | null = null;
   private hardState: HardState | null = null;
-  private promiseMs: number | null = null;
   private configuration: { index: LogIndex; configuration: Configuration } | null = null;
   private truncation: { index: LogIndex; term: Term } | null = null;
   /** The suspect reason that was stored before this startup. */
@@ -339,7 +338,7 @@ class GroupRecovery {
         vote: term === state.term ? state.vote : 0,
         commit: Math.min(Math.max(isStateComplete ? state.commit : 0, truncatedIndex), lastIndex),
       },
-      ...(this.promiseMs !== null && { promiseMs: this.promiseMs }),
+      ...(this.log.promiseMs > 0 && { promiseMs: this.log.promiseMs }),
       configuration: this.configuration?.configuration ?? NO_CONFIGURATION,
       configurationIndex: this.configuration?.index ?? 0,
       truncatedIndex,
@@ -361,10 +360,12 @@ class GroupRecovery {
         return (this.replica = r.replica(key, value)) !== null;
       case RecordKind.hardState:
         return (this.hardState = r.hardState(key, value)) !== null;
-      case RecordKind.promise:
-        this.promiseMs = r.promise(key, value);
-        if (this.promiseMs === null) this.problem ??= 'the promise record is corrupt';
-        return this.promiseMs !== null;
+      case RecordKind.promise: {
+        const promiseMs = r.promise(key, value);
+        if (promiseMs === null) this.problem ??= 'the promise record is corrupt';
+        else this.log.promiseMs = promiseMs;
+        return promiseMs !== null;
+      }
       case RecordKind.configuration:
         return (this.configuration = r.configuration(key, value)) !== null;
       case RecordKind.truncation:

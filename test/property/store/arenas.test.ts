@@ -3,7 +3,6 @@
  * failure reports its seed.
  */
 import { test } from 'vitest';
-import { LEASE_SCENARIOS } from '../../sim/mutants/lease-arena.js';
 import { runLifecycleArena } from '../../sim/mutants/lifecycle-arena.js';
 import { runDiskArena } from '../../sim/mutants/disk-arena.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
@@ -23,13 +22,6 @@ function playAll(arena: (seed: number) => void): void {
 test('E41 a removed replica never comes back, and no member is deleted, whatever messages arrive late', () => {
   playAll(runLifecycleArena);
 });
-
-test.each(Object.entries(LEASE_SCENARIOS))(
-  'a follower keeps its promise to the leader: %s',
-  (_name, play) => {
-    play(1);
-  },
-);
 
 test('after crashes and lost writes the log store recovers everything that it acknowledged', () => {
   playAll(runDiskArena);

@@ -5,7 +5,6 @@ import type { ArenaOptions, Mutant } from './mutant.js';
 
 const ALL: ArenaOptions = { kind: 'core', profile: 'all' };
 const MEMBERS: ArenaOptions = { kind: 'core', profile: 'members' };
-const LEASES: ArenaOptions = { kind: 'core', profile: 'leases' };
 const PREVOTES: ArenaOptions = { kind: 'core', profile: 'prevotes' };
 const VOTES: ArenaOptions = { kind: 'core', profile: 'votes' };
 const SUSPECTS: ArenaOptions = { kind: 'core', profile: 'suspects' };
@@ -287,7 +286,7 @@ const READ_MUTANTS: readonly Mutant[] = [
     file: 'src/raft/dispatch.ts',
     find: "    rejectStaleTerm(state, message);\n    return 'taken';\n",
     replace:
-      "    if (message.type !== 'read_round') rejectStaleTerm(state, message);\n    else {\n      const { round, term, configurationVersion } = message;\n      const [from, to] = [state.id, message.from];\n      state.outbox.send({ type: 'read_round_response', from, to, term, configurationVersion, round });\n    }\n    return 'taken';\n",
+      "    if (message.type !== 'read_round') rejectStaleTerm(state, message);\n    else {\n      const { round, term, configurationVersion } = message;\n      const [from, to] = [state.id, message.from];\n      state.outbox.send({ type: 'read_round_response', from, to, term, configurationVersion, round, promiseMs: 0 });\n    }\n    return 'taken';\n",
   },
 ];
 
@@ -412,33 +411,6 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
   },
 ];
 
-const LEASE_MUTANTS: readonly Mutant[] = [
-  {
-    name: 'lease-promise-of-a-term',
-    rule: 'a replica that granted a lease votes for no other candidate, even after its term has changed',
-    arena: { kind: 'lease', scenario: 'newTerm' },
-    file: 'src/raft/election.ts',
-    find: 'const isBound = !message.transfer && state.lease?.isPromised === true;',
-    replace: 'const isBound = false;',
-  },
-  {
-    name: 'lease-promise-to-others-alone',
-    rule: 'a replica that granted a lease does not campaign',
-    arena: LEASES,
-    file: 'src/raft/election.ts',
-    find: '  if (!transfer && state.lease?.isPromised === true) return;\n',
-    replace: '',
-  },
-  {
-    name: 'lease-promise-of-a-sole-voter',
-    rule: 'a replica that granted a lease does not campaign, even if it needs no other votes',
-    arena: { kind: 'lease', scenario: 'soleVoter' },
-    file: 'src/raft/election.ts',
-    find: 'if (!transfer && state.lease?.isPromised === true) return;\n',
-    replace: 'if (!transfer && !state.isSoleVoter && state.lease?.isPromised === true) return;\n',
-  },
-];
-
 const SLEEP_MUTANTS: readonly Mutant[] = [
   {
     name: 'proposal-wakes-nobody',
@@ -465,6 +437,5 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   ...SNAPSHOT_MUTANTS,
   ...SUSPECT_MUTANTS,
   ...MEMBER_MUTANTS,
-  ...LEASE_MUTANTS,
   ...SLEEP_MUTANTS,
 ];

@@ -7,6 +7,7 @@ import { DRAIN_MUTANTS } from './drain-mutants.js';
 import { FEED_MUTANTS } from './feed-mutants.js';
 import { GROUP_MUTANTS } from './group-mutants.js';
 import { SLOT_MIGRATION_MUTANTS } from './slot-migration-mutants.js';
+import { LEASE_MUTANTS } from './lease-mutants.js';
 import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
@@ -26,6 +27,7 @@ import { WORK_MUTANTS } from './work-mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
+  ...LEASE_MUTANTS,
   ...LIFECYCLE_MUTANTS,
   ...COMPARISON_MUTANTS,
   ...COORDINATOR_MUTANTS,

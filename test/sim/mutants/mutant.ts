@@ -8,14 +8,14 @@
  * - `node`: Complete nodes under faults (`run.ts`), verified by the run's checkers and the history check.
  * - `core`: Only the consensus core, under a random schedule (`test/support/raft/chaos.ts`). It runs thousands of
  *   elections and crashes in the time of one `node` run, so it suits bugs that need a rare order of events.
- * - `lease`: Only the consensus core, in scripted scenarios around a leader's lease (`lease-arena.ts`).
+ * - `lease`: Only the consensus core, in scripted scenarios around leases and witnesses (`lease-arena.ts`).
  * - `group`: One group on real hosts, with clients (`test/support/loop/group-chaos.ts`). It covers reply pipelining,
  *   reads, expiry and waking quiesced replicas, and constantly forces unfavorable orders of events.
  * - `upgrade`: Complete nodes of two builds that upgrade to the newer cluster version (`upgrade-cluster.ts`).
  * - `drains`: Complete nodes with tiny limits and no faults, whose clients read slowly (`drains/run.ts`).
  * - `lifecycle`: One node whose replicas are created and removed, with restarts (`lifecycle-arena.ts`).
  * - `disk`: Only the log store, on a disk that silently loses or corrupts data (`disk-arena.ts`).
- * - `witness`: Complete nodes in scripted scenarios that forward a read to a deposed leader (`witness-arena.ts`).
+ * - `witness`: Complete nodes in scripted scenarios that ask a deposed leader for a read index (`witness-arena.ts`).
  * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
  *   (`transactions/scenarios.ts`).
  * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`).

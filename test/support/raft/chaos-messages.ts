@@ -129,7 +129,9 @@ export class ChaosTalk {
     const known = this.acknowledged.get(raft.id);
     if (known === undefined || known.term !== raft.term || this.suspects.has(raft.id)) return;
     const term = raft.termAt(known.index);
-    const isThere = known.index <= raft.lastIndex && (term === 0 || term === known.entryTerm);
+    // An entry's term is unknown while a snapshot covers it. A crash can undo a snapshot that wasn't durable yet.
+    const isComparable = term !== 0 && known.entryTerm !== 0;
+    const isThere = known.index <= raft.lastIndex && (!isComparable || term === known.entryTerm);
     const what = `${raft.id} acknowledged ${known.index}@${known.entryTerm} in term ${known.term}, its log ends at ${raft.lastIndex} and has term ${term} there`;
     this.checks.demand('what is acknowledged stays', isThere, what);
   }

@@ -313,6 +313,23 @@ describe('recovery outcomes', () => {
     });
   });
 
+  it('E7 the promise record survives a restart and a reload, and its replica is suspect if it is corrupt', () => {
+    const world = new StorageWorld();
+    const first = makeNode(world, 2, 3);
+    first.savePromise(1, 1000);
+    world.flush(first);
+    const log = world.reopen('power');
+    const { promiseMs, hardState, configuration } = groupOf(log, 1);
+    expect([promiseMs, groupOf(log, 2).promiseMs]).toEqual([1000, undefined]);
+    expect(log.reopen(1, hardState, configuration).promiseMs).toBe(1000);
+    log.savePromise(1, 2000);
+    expect(log.reopen(1, hardState, configuration).promiseMs).toBe(2000);
+    world.flush(log);
+    drainAndKill(world);
+    damageRecord(world, keyIs(1, RecordKind.promise, 0));
+    expect(suspects(world.open())).toEqual(['the promise record is corrupt', null]);
+  });
+
   it('R10 a corrupt hard state: its replica is suspect, and its term is at least its log’s last term', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 3);
