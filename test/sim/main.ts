@@ -9,7 +9,7 @@ import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Batch, describeRun } from './random-runs/batch.js';
 import { isKvBug, KV_BUG_FAULTS, KV_BUGS, swarmFor, type KvBug } from './bugs/kv-bugs.js';
-import { BREAK_FAULTS, BREAK_RULES, isBreakRule, type BreakRule } from './bugs/break-rules.js';
+import { BREAK_FAULTS, BREAK_RULES, BREAK_SWARMS, isBreakRule, type BreakRule } from './bugs/break-rules.js';
 import {
   brokenEngine,
   CLIENT_BUG_FAULTS,
@@ -158,7 +158,8 @@ function whatIsTested(
   rule: BreakRule | KvBug | ClientBug | null,
 ): Pick<RunOptions, 'createNode' | 'createEngine' | 'faults' | 'swarm'> {
   if (rule === null) return { createNode: nodeUnderTest(null), faults: null };
-  if (isBreakRule(rule)) return { createNode: nodeUnderTest(rule), faults: BREAK_FAULTS[rule] };
+  if (isBreakRule(rule))
+    return { createNode: nodeUnderTest(rule), faults: BREAK_FAULTS[rule], swarm: BREAK_SWARMS[rule] ?? {} };
   if (isKvBug(rule))
     return { createNode: nodeUnderTest(rule), faults: KV_BUG_FAULTS[rule], swarm: swarmFor(rule) };
   return {

@@ -5,6 +5,7 @@
  * - `vote_before_persist`: a vote is sent before it is durable, so the voter can vote again after a crash.
  * - `ack_before_fsync`: an append is acknowledged before it is durable, so a power loss can drop committed entries.
  * - `read_without_quorum`: a leader serves reads without confirming them, so a deposed leader returns stale values.
+ * - `write_skips_holder`: a leader commits without waiting for lease holders, so a holder returns stale values.
  */
 import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../../../src/base/index.js';
 import type {
@@ -25,14 +26,33 @@ import type {
   StepVerdict,
 } from '../../../src/raft/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
+import type { Swarm } from '../random-runs/swarm.js';
 
-export const BREAK_RULES = ['vote_before_persist', 'ack_before_fsync', 'read_without_quorum'] as const;
+export const BREAK_RULES = [
+  'vote_before_persist',
+  'ack_before_fsync',
+  'read_without_quorum',
+  'write_skips_holder',
+] as const;
 export type BreakRule = (typeof BREAK_RULES)[number];
 /** The faults that trigger each bug. */
 export const BREAK_FAULTS: Readonly<Record<BreakRule, readonly FaultKind[]>> = {
   vote_before_persist: ['strike_election', 'crash'],
   ack_before_fsync: ['strike_acknowledgement', 'crash'],
   read_without_quorum: ['isolate_leader', 'crash'],
+  write_skips_holder: ['partition'],
+};
+/** What else a run needs for a bug to show. */
+export const BREAK_SWARMS: Readonly<Partial<Record<BreakRule, Partial<Swarm>>>> = {
+  write_skips_holder: {
+    reads: 'lease',
+    nodes: 3,
+    network: 'near',
+    memory: null,
+    faultsPerSecond: 2.5,
+    thinkMsMax: 120,
+    clients: { resp: 6, readers: 3, sdk: 0, scanners: 0 },
+  },
 };
 export type RaftFactory = (options: RaftOptions, initial: RaftInitial) => Raft;
 
@@ -51,6 +71,8 @@ export function breakRaft(create: RaftFactory, rule: BreakRule): RaftFactory {
         return new EarlySender(inner, (m) => m.type === 'append_response');
       case 'read_without_quorum':
         return new UnconfirmedReader(inner);
+      case 'write_skips_holder':
+        return new HolderSkipper(inner);
     }
   };
 }
@@ -246,6 +268,19 @@ class UnconfirmedReader extends WrappedRaft {
     if (number <= this.lastPersisted) return;
     this.lastPersisted = number;
     this.inner.onPersisted(number);
+  }
+}
+
+/** Acts as if every lease holder had received each entry at once. */
+class HolderSkipper extends WrappedRaft {
+  override propose(data: Uint8Array): ProposeResult {
+    const result = this.inner.propose(data);
+    const { id: to, term, lastIndex: index, configuration, followers } = this.inner.status();
+    const configurationVersion = configuration.version;
+    for (const { id: from, holdsLease } of followers)
+      if (holdsLease)
+        this.inner.step({ type: 'append_receipt', from, to, term, configurationVersion, index });
+    return result;
   }
 }
 

@@ -18,7 +18,7 @@ import { UnexpectedReply } from '../../../chaos/workloads/workload.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import type { Owner, SimLoop } from '../world/loop.js';
-import { get, interpretReply, type Request, Workload } from './workload.js';
+import { get, interpretReply, REGISTERS, type Request, Workload } from './workload.js';
 
 export interface ClientWorld {
   readonly loop: SimLoop;
@@ -84,6 +84,8 @@ export class SimConnection {
     private readonly prng: Prng,
     private readonly number: number,
     queues: number,
+    /** After its first write, the client only reads. So it doesn't get stuck behind its own writes when its node is cut off. */
+    private readonly onlyReads = false,
   ) {
     this.owner = world.loop.owner();
     this.workload = new Workload(prng.stream('workload'), world.wallMs);
@@ -226,6 +228,7 @@ export class SimConnection {
       return request;
     }
     if (this.stopped || this.isScripted) return null;
+    if (this.onlyReads && this.wroteSince) return get(this.prng.pick(REGISTERS));
     return this.wroteSince || this.prng.chance(0.7)
       ? this.workload.next(queue.client)
       : this.workload.certainWrite(queue.client);

@@ -3,7 +3,7 @@
  * same seed must pass without the bug.
  */
 import { expect, test } from 'vitest';
-import { BREAK_FAULTS, BREAK_RULES, type BreakRule } from '../bugs/break-rules.js';
+import { BREAK_FAULTS, BREAK_RULES, BREAK_SWARMS, type BreakRule } from '../bugs/break-rules.js';
 import { brokenEngine, CLIENT_BUG_FAULTS, CLIENT_BUGS, type ClientBug } from '../bugs/client-bugs.js';
 import { isKvBug, KV_BUG_FAULTS, KV_BUGS, swarmFor, type KvBug } from '../bugs/kv-bugs.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
@@ -29,7 +29,7 @@ function nodeOptions(rule: BreakRule | KvBug, broken: boolean): Omit<RunOptions,
   return {
     createNode: nodeUnderTest(broken ? rule : null),
     faults,
-    swarm: isKvBug(rule) ? swarmFor(rule) : {},
+    swarm: isKvBug(rule) ? swarmFor(rule) : (BREAK_SWARMS[rule] ?? {}),
   };
 }
 

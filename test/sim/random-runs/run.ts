@@ -252,7 +252,9 @@ class Run {
     } satisfies SdkWorld;
     for (let i = 0; i < counts.resp; i++) {
       const queues = prng.between(2, RESP_QUEUES_MAX);
-      this.connections.push(new SimConnection(world, prng.stream(`${i}`), i, queues));
+      this.connections.push(
+        new SimConnection(world, prng.stream(`${i}`), i, queues, i < (counts.readers ?? 0)),
+      );
     }
     for (let i = 0; i < counts.sdk; i++) {
       const queues = prng.between(3, SDK_QUEUES_MAX);

@@ -60,6 +60,8 @@ export interface Swarm {
   readonly weakMachine: number | null;
   /** If false, client writes aren't fsynced, and only the weak machine may lose power. */
   readonly sync: boolean;
+  /** The cluster setting. Random by default. */
+  readonly reads?: 'lease' | 'quorum';
   /** See `ClusterOptions`. Off by default. */
   readonly encryption?: 'on' | 'changing';
   /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
@@ -77,6 +79,8 @@ export interface MemoryLimits {
 /** How many clients of each kind a run has. */
 export interface ClientCounts {
   readonly resp: number;
+  /** How many of the `resp` clients only read. None by default. */
+  readonly readers?: number;
   readonly sdk: number;
   readonly scanners: number;
 }
