@@ -27,7 +27,13 @@ export type WaitReason = 'nothing' | 'responses' | 'shard' | 'client' | 'transac
 
 /** The value of `ClientQueue.heldFrom` while the queue has a cross-shard transaction. */
 const HOLDS_ALL = 0;
-const BUCKETS = 32;
+/** A set of counters has the numbers of reads, ordered requests and local reads, and the shard that they belong to. */
+const READS = 0;
+const ORDERED = 1;
+const LOCAL = 2;
+const OWNER = 3;
+const SET_LENGTH = 4;
+const SET_COUNT = 32;
 /** See `ClientQueue.id`. */
 export const QUEUE_ID_COUNT = 65_536;
 
@@ -126,11 +132,11 @@ export class ClientQueue {
   progressFrom = 0;
   private isSorted = true;
   /**
-   * Sets of counters: for reads, for ordered requests, and for local reads. All shards share 32 sets. If two shards use the
-   * same set, a read may go through the log unnecessarily. Allocated with the first request, so that idle connections
-   * are cheap.
+   * The counts of each shard that has pending requests. A set of counters belongs to one shard at a time, and other shards
+   * that map to it use `overflow`. Allocated with the first request, so that idle connections are cheap.
    */
-  private counters: Uint32Array | null = null;
+  private counters: Int32Array | null = null;
+  private overflow: Map<number, number> | null = null;
   /** The number of committed cross-shard transactions that some of their shards have yet to apply. */
   private finishingCount = 0;
   private onFinished: (() => void) | null = null;
@@ -142,16 +148,16 @@ export class ClientQueue {
   }
 
   readsOf(shard: GroupId): number {
-    return this.counters === null ? 0 : (this.counters[counterOf(shard)] as number);
+    return this.countOf(shard, READS);
   }
 
   orderedOf(shard: GroupId): number {
-    return this.counters === null ? 0 : (this.counters[counterOf(shard) + 1] as number);
+    return this.countOf(shard, ORDERED);
   }
 
   /** The number of reads that a follower on this node has, or will get (routing/local-reads.ts). */
   localOf(shard: GroupId): number {
-    return this.counters === null ? 0 : (this.counters[counterOf(shard) + 2] as number);
+    return this.countOf(shard, LOCAL);
   }
 
   /** The number of requests other than local reads. */
@@ -161,7 +167,7 @@ export class ClientQueue {
 
   /** Counts a pending read as local, or with -1 no longer. */
   countLocal(shard: GroupId, change: 1 | -1): void {
-    (this.counters as Uint32Array)[counterOf(shard) + 2] = this.localOf(shard) + change;
+    this.count(shard, LOCAL, change);
   }
 
   /** Returns the flags for the next command on the shard, adding any ordering that the pending ones require. */
@@ -174,20 +180,38 @@ export class ClientQueue {
   }
 
   add(shard: GroupId, isOrdered: boolean): void {
-    this.counters ??= new Uint32Array(3 * BUCKETS);
-    const at = counterOf(shard) + (isOrdered ? 1 : 0);
-    this.counters[at] = (this.counters[at] as number) + 1;
+    const counters = (this.counters ??= new Int32Array(SET_LENGTH * SET_COUNT));
+    const at = setOf(shard);
+    const isFree = counters[at + READS] === 0 && counters[at + ORDERED] === 0;
+    if (isFree && counters[at + OWNER] !== shard && this.readsOf(shard) + this.orderedOf(shard) === 0)
+      counters[at + OWNER] = shard;
+    this.count(shard, isOrdered ? ORDERED : READS, 1);
     if (isOrdered) this.ordered++;
     else this.reads++;
   }
 
   remove(shard: GroupId, isOrdered: boolean): void {
-    const counters = this.counters as Uint32Array;
-    const at = counterOf(shard) + (isOrdered ? 1 : 0);
-    assert(counters[at] !== 0, 'a request was removed from a queue that does not count it');
-    counters[at] = (counters[at] as number) - 1;
+    this.count(shard, isOrdered ? ORDERED : READS, -1);
     if (isOrdered) this.ordered--;
     else this.reads--;
+  }
+
+  private countOf(shard: GroupId, counter: number): number {
+    const { counters } = this;
+    if (counters === null) return 0;
+    const at = setOf(shard);
+    if (counters[at + OWNER] === shard) return counters[at + counter] as number;
+    return this.overflow?.get(SET_LENGTH * shard + counter) ?? 0;
+  }
+
+  private count(shard: GroupId, counter: number, change: 1 | -1): void {
+    const counters = this.counters as Int32Array;
+    const at = setOf(shard);
+    const count = this.countOf(shard, counter) + change;
+    assert(count >= 0, 'a request was removed from a queue that does not count it');
+    if (counters[at + OWNER] === shard) counters[at + counter] = count;
+    else if (count === 0) this.overflow?.delete(SET_LENGTH * shard + counter);
+    else (this.overflow ??= new Map()).set(SET_LENGTH * shard + counter, count);
   }
 
   // A cross-shard transaction has its result once it is committed. Its other shards apply it afterward.
@@ -283,8 +307,8 @@ export class ClientQueue {
   }
 }
 
-function counterOf(shard: GroupId): number {
-  return 3 * (shard & (BUCKETS - 1));
+function setOf(shard: GroupId): number {
+  return SET_LENGTH * (shard & (SET_COUNT - 1));
 }
 
 /** A request in `ClientQueue.held`. It also has an entry in the table of pending commands, unless it has finished. */
