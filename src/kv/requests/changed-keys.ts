@@ -64,6 +64,7 @@ function visitRequest(
     case Op.storeScript:
     case Op.setBudget:
     case Op.setCeiling:
+    case Op.limitLeases:
     case Op.promote:
     case Op.addLinks:
     case Op.mark:

@@ -23,6 +23,8 @@ export const MARKS = [
   'entries_fetched',
   'read_aborted',
   'read_in_log',
+  'follower_read_by_index',
+  'follower_read_by_lease',
   'proposal_rejected',
   'overloaded',
   'snapshot_wanted',
@@ -105,10 +107,13 @@ const MARK_BY_LOG_EVENT: Readonly<Record<string, Mark>> = {
   "this node's clock differs from most other nodes; transferring leadership away where possible":
     'clock_skew',
 };
+/** A key is a metric's name, optionally followed by its `kind` label. */
 const MARK_BY_METRIC: Readonly<Record<string, Mark>> = {
   log_journal_bypasses_total: 'journal_bypassed',
   log_relocated_bytes_total: 'log_bytes_relocated',
   raft_reads_in_log_total: 'read_in_log',
+  'follower_reads_total read_index': 'follower_read_by_index',
+  'follower_reads_total lease': 'follower_read_by_lease',
   raft_proposals_failed_total: 'proposal_rejected',
   forward_failures_total: 'forward_failed',
   cross_shard_batched_total: 'cross_shard_batched',
@@ -142,9 +147,10 @@ export class Marks implements ClusterMarks {
 
   onMetrics(metrics: MetricsRegistry): void {
     for (const { name, cells } of metrics.list()) {
-      const mark = MARK_BY_METRIC[name];
-      if (mark === undefined) continue;
-      for (const { cell } of cells) if ('value' in cell) this.hit(mark, cell.value);
+      for (const { labels, cell } of cells) {
+        const mark = MARK_BY_METRIC[name] ?? MARK_BY_METRIC[`${name} ${labels['kind']}`];
+        if (mark !== undefined && 'value' in cell) this.hit(mark, cell.value);
+      }
     }
   }
 

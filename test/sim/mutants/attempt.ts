@@ -74,6 +74,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { RESUMABLE_SCENARIOS } = await import('../resumable/scenarios.js');
       return throwing(RESUMABLE_SCENARIOS[arena.scenario]);
     }
+    case 'localReads': {
+      const { LOCAL_READ_SCENARIOS } = await import('../local-reads/scenarios.js');
+      return throwing(LOCAL_READ_SCENARIOS[arena.scenario]);
+    }
     case 'comparison': {
       const { runComparison } = await import('../comparison/run.js');
       return throwing(runComparison);

@@ -9,6 +9,7 @@ import { GROUP_MUTANTS } from './group-mutants.js';
 import { SLOT_MIGRATION_MUTANTS } from './slot-migration-mutants.js';
 import { LEASE_MUTANTS } from './lease-mutants.js';
 import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
+import { LOCAL_READ_MUTANTS } from './local-read-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { ORDER_MUTANTS } from './order-mutants.js';
@@ -35,6 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...DRAIN_MUTANTS,
   ...GROUP_MUTANTS,
   ...SLOT_MIGRATION_MUTANTS,
+  ...LOCAL_READ_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
   ...ORDER_MUTANTS,

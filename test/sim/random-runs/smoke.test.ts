@@ -40,6 +40,16 @@ for (const seed of [...PLAIN_SEEDS, ...SEEDS.slice(0, seedsToPlay(SEEDS.length))
   });
 }
 
+test.each([
+  ['quorum', 'follower_read_by_index'],
+  ['lease', 'follower_read_by_lease'],
+] as const)('C2c with reads: %s, followers answer the reads of a random run', (reads, mark) => {
+  const swarm = { reads, nodes: 3, replicas: 3 };
+  const report = runSimulation({ seed: 2, steps: 600, createNode: nodeUnderTest(null), swarm });
+  expect(report.failure).toBe(null);
+  expect(report.marks.get(mark)).toBeGreaterThan(0);
+});
+
 test('the same seed gives the same trace hash, and a different seed gives a different one', () => {
   const first = firstRunOf(1);
   expect(run(1).traceHash).toBe(first.traceHash);
