@@ -114,7 +114,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a stale read never returns data older than its staleness bound',
     edits: [
       {
-        file: 'group/reads.js',
+        file: 'group/reads/read-index.js',
         from: 'if (ageMs > boundMs)',
         to: 'if (ageMs === Infinity)',
       },

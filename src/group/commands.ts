@@ -86,7 +86,7 @@ export function isInLog(flags: number): boolean {
   return (flags & (CommandFlag.write | CommandFlag.readInLog)) !== 0;
 }
 
-/** Where a read gets its read index. This depends on the read's consistency level (see reads.ts). */
+/** Where a read gets its read index. This depends on the read's consistency level (see reads/read-index.ts). */
 export const ReadIndexSource = {
   /** This replica is the leader. It has a lease, or confirms its leadership with a quorum. */
   quorum: 0,

@@ -17,7 +17,7 @@ import { EntryKind, homeOf, SMALL_ENTRIES_BYTES_MAX, type Configuration, type En
 import type { ChangeSubscriptions } from './change-subscriptions.js';
 import type { HostServices } from './host-services.js';
 import { MachineFailure } from './machine.js';
-import type { ReadExecutor } from './reads.js';
+import type { ReadExecutor } from './reads/read-executor.js';
 import type { ReplicaContext } from './replica-context.js';
 import type { ReplicaCheckpoints } from './snapshots/replica-checkpoints.js';
 import type { WriteAdmission } from './writes/write-admission.js';

@@ -20,7 +20,7 @@ import { mayBeResent, putFailed } from '../../protocol/index.js';
 import type { Clock } from '../../ports/index.js';
 import { replyWithInternalError, isRejectionFor, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
-import type { ReadBatch, ReadQueue } from '../reads.js';
+import type { ReadBatch, ReadQueue } from '../reads/read-queue.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteAdmission } from './write-admission.js';
 import {
@@ -69,7 +69,7 @@ const LONG_ENTRY_MS_PER_BYTE_MAX = 250 / (1024 * 1024);
  * Commands that were submitted to a replica but aren't in the log yet: batched writes and time reads. Nothing in this
  * queue has been appended, so a rejected command definitely had no effect. An item can be expired according to the
  * clock, but not yet according to the log's timestamps. A read that finds such an item is called a time read. It waits
- * for a new entry to advance the log's time (group/reads.ts).
+ * for a new entry to advance the log's time (reads/read-executor.ts).
  *
  * A leader holds commands back during a leadership transfer, and until its first entry is committed and the
  * earlier ones are applied, because its timestamps depend on theirs. Rejecting them

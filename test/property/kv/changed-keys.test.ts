@@ -6,7 +6,7 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import type { ReplicaContext } from '../../../src/group/replica-context.js';
-import { UnappliedWrites } from '../../../src/group/unapplied-writes.js';
+import { UnappliedWrites } from '../../../src/group/reads/unapplied-writes.js';
 import {
   appendRequeue,
   DATA_COMMAND_LIST,

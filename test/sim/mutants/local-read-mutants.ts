@@ -8,8 +8,8 @@ const arenaOf = (scenario: keyof typeof LOCAL_READ_SCENARIOS): ArenaOptions => (
 });
 
 const CHANGED_KEYS = 'src/kv/requests/changed-keys.ts';
-const UNAPPLIED = 'src/group/unapplied-writes.ts';
-const READS = 'src/group/reads.ts';
+const UNAPPLIED = 'src/group/reads/unapplied-writes.ts';
+const EXECUTOR = 'src/group/reads/read-executor.ts';
 const LOCAL_READS = 'src/gateway/routing/local-reads.ts';
 const ROUTER = 'src/gateway/routing/command-router.ts';
 
@@ -18,7 +18,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'follower-reads-applied-state',
     rule: 'a follower examines the entries up to its read index',
     arena: { kind: 'node', faults: ['slow_fsync', 'pause', 'partition', 'transfer'] },
-    file: READS,
+    file: EXECUTOR,
     find: 'isAtFollower && batch.readIndex > replica.appliedIndex;',
     replace: 'false;',
   },
@@ -90,7 +90,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'entry-timestamp-ignored',
     rule: "a follower's read waits for an entry whose timestamp expires its keys",
     arena: arenaOf('expiredKeys'),
-    file: READS,
+    file: EXECUTOR,
     find: '      nowMs = Math.max(nowMs, unapplied.stampMs);\n',
     replace: '',
   },
@@ -138,7 +138,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'follower-answers-locked-key',
     rule: "a follower's read of a locked key goes to the leader",
     arena: arenaOf('crossShardWrites'),
-    file: READS,
+    file: EXECUTOR,
     find: '(leads || !isLockedResult(out.buffer, 0))',
     replace: '(leads || isAtFollower || !isLockedResult(out.buffer, 0))',
   },
@@ -146,7 +146,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'read-passes-waiting-batch',
     rule: "a read follows its connection's waiting reads of earlier batches",
     arena: arenaOf('readsBehindUnapplied'),
-    file: READS,
+    file: EXECUTOR,
     find: 'const hasEarlierWaiting = mayWait && this.hasWaiting(isAny);',
     replace: 'const hasEarlierWaiting = false;',
   },
@@ -154,7 +154,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'read-passes-waiting-read',
     rule: "a read follows its connection's waiting reads of the same batch",
     arena: arenaOf('readsBehindUnapplied'),
-    file: READS,
+    file: EXECUTOR,
     find: '(newest !== null && holdsUp(newest)) || ',
     replace: '',
   },
@@ -162,7 +162,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'one-read-withdrawn',
     rule: "a follower withdraws a read together with its connection's other reads",
     arena: arenaOf('readsBehindExpired'),
-    file: READS,
+    file: EXECUTOR,
     find: '} else if (isAtFollower) {\n        withdrawnQueueId',
     replace: '} else if (false) {\n        withdrawnQueueId',
   },
@@ -202,7 +202,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'quorum-read-uses-lease',
     rule: 'a `quorum` read relies on no lease',
     arena: arenaOf('quorumReadAtHolder'),
-    file: READS,
+    file: 'src/group/reads/read-queue.ts',
     find: '    if (needsQuorum) batch.needsQuorum = true;\n',
     replace: '',
   },
@@ -210,7 +210,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'lease-read-passes-quorum-read',
     rule: 'a read under a lease follows earlier reads that need a quorum',
     arena: arenaOf('mixedLevelsAtHolder'),
-    file: READS,
+    file: 'src/group/reads/read-index.ts',
     find: '    if (reads.oldestRequested(source) !== null) return false;\n',
     replace: '',
   },
@@ -218,7 +218,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'waiting-batches-reordered',
     rule: 'a waiting read runs after the one that it follows, even if its own read index is lower',
     arena: arenaOf('mixedLevelsAtHolder'),
-    file: READS,
+    file: EXECUTOR,
     find: 'if (other.isWaiting) batch.index =',
     replace: 'if (false) batch.index =',
   },

@@ -1,7 +1,7 @@
 /** Goal: check what follower reads, stale reads and lease reads may return, and when they must be rejected. */
 import { expect, test } from 'vitest';
 import { readFlags } from '../../../src/group/index.js';
-import { APPLY_WAIT_MS_MAX } from '../../../src/group/reads.js';
+import { APPLY_WAIT_MS_MAX } from '../../../src/group/reads/read-index.js';
 import type { Message } from '../../../src/raft/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';

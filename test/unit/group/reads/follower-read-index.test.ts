@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FollowerReadIndex } from '../../../../src/group/reads.js';
+import { FollowerReadIndex } from '../../../../src/group/reads/read-index.js';
 
 test('the newest applied index is used for reads', () => {
   const known = new FollowerReadIndex();

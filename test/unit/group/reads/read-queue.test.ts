@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ReadQueue, type ReadBatch } from '../../../../src/group/reads.js';
+import { ReadQueue, type ReadBatch } from '../../../../src/group/reads/read-queue.js';
 import { getCommand, RecordingSink } from '../../../support/loop/commands.js';
 
 function add(reads: ReadQueue, sink: RecordingSink, token: number): void {

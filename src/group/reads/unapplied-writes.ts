@@ -4,10 +4,10 @@
  *
  * Entries are examined only when a read needs them, and at most once while they stay unapplied.
  */
-import { entryStampMs, type LogIndex, type Term, type WallMs } from '../base/index.js';
-import { Footprint, visitChangedKeys, type KeyHasher } from '../kv/index.js';
-import { EntryKind } from '../raft/index.js';
-import type { ReplicaContext } from './replica-context.js';
+import { entryStampMs, type LogIndex, type Term, type WallMs } from '../../base/index.js';
+import { Footprint, visitChangedKeys, type KeyHasher } from '../../kv/index.js';
+import { EntryKind } from '../../raft/index.js';
+import type { ReplicaContext } from '../replica-context.js';
 
 /** A follower that has more to apply than this doesn't examine it. Its reads wait, or go to the leader. */
 const ENTRIES_MAX = 256;
