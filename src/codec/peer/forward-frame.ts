@@ -30,7 +30,6 @@ import {
   type MapVersion,
   type NodeAddresses,
   type NodeId,
-  type ReplicaId,
   type Term,
 } from '../../base/index.js';
 import type { ReachabilityReport } from '../../topology/index.js';

@@ -61,10 +61,6 @@ function firstShard({ life }: Machine): Kv {
   );
 }
 
-function counter({ life }: Machine, name: string): number {
-  return must(life, 'life').metrics.counter(name, '').value;
-}
-
 test('a long script causes no election, and another shard keeps serving', () => {
   const world = new SlowWorld();
   const leader = world.leaderOf(1);
