@@ -1,7 +1,8 @@
 /**
  * Tells a long request from an outage (docs/decisions/0131-waiting-for-long-requests.md). A shard is *busy* while its
  * leader is in the middle of a long request. The leader announces that, and so does the coordinator of each transaction
- * that is waiting for a busy shard or a long reply. Both announcements expire unless they are repeated.
+ * that is waiting for a busy shard or a long reply. Both announcements expire unless they are repeated. A long
+ * read at a follower makes the shard busy only for that node, and isn't announced.
  *
  *   shardBusy            u32 shard
  *   transactionWaiting   u64 coordinator | u64 sequence
@@ -52,7 +53,7 @@ export interface BusyAnnouncerDeps {
   readonly busy: BusyShards;
   readonly bus: Pick<ClusterBus, 'listen' | 'linked' | 'send'>;
   readonly now: () => MonoMs;
-  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'isLeadingLongRequest'>>;
+  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'isLeadingLongRequest' | 'isInLongFollowerRead'>>;
   /** The transactions that this node coordinates, and that wait for a busy shard or a long reply. */
   readonly waitingTransactions: () => Iterable<TransactionId>;
 }
@@ -70,12 +71,13 @@ export class BusyAnnouncer implements BusListener {
     const { busy, replicas, waitingTransactions } = this.deps;
     busy.expire(nowMs);
     const paused: GroupId[] = [];
-    for (const { group, isLeadingLongRequest } of replicas()) if (isLeadingLongRequest) paused.push(group);
-    // An ordinary large entry pauses too, but rarely at two polls in a row.
-    for (const shard of paused) {
+    for (const { group: shard, isLeadingLongRequest, isInLongFollowerRead } of replicas()) {
+      if (!isLeadingLongRequest && !isInLongFollowerRead) continue;
+      paused.push(shard);
+      // An ordinary large entry pauses too, but rarely at two polls in a row.
       if (!this.paused.includes(shard) && !busy.has(shard)) continue;
       busy.addShard(shard, nowMs);
-      this.announce(BusTopic.shardBusy, (w) => w.u32(shard));
+      if (isLeadingLongRequest) this.announce(BusTopic.shardBusy, (w) => w.u32(shard));
     }
     this.paused = paused;
     for (const id of waitingTransactions()) {

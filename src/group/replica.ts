@@ -265,6 +265,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     );
   }
 
+  /** Whether this replica is a follower, and a long linearizable read has paused. */
+  get isInLongFollowerRead(): boolean {
+    return this.reads.pausedQueueId !== NO_QUEUE;
+  }
+
   get configuration(): Configuration {
     return this.raft.configuration;
   }

@@ -149,7 +149,10 @@ export class ReadExecutor {
       if (batch.isPaused && !wasPaused && clockMs - batch.requestedAtMs > LONG_READ_WAIT_MS_MAX) {
         batch.isPaused = false;
         machine.cancelRead?.();
-        sink.onRejected(token, 'OVERLOADED', 0, batch.commands.buffer, start, end);
+        if (isAtFollower) {
+          withdrawnQueueId = queueIdOf(batch.lines[i] as number);
+          batch.replied = i;
+        } else sink.onRejected(token, 'OVERLOADED', 0, batch.commands.buffer, start, end);
       } else if (batch.isPaused) {
         batch.replied = i;
       } else if (status === 'done' && (leads || !isLockedResult(out.buffer, 0))) {

@@ -228,22 +228,28 @@ export class ReadIndex {
 
   private readonly cancelPaused = (): void => this.replica.machine.cancelRead?.();
 
-  /** Called after the reads that could run have run. Withdraws the follower's reads whose entries are late. */
+  /**
+   * Called after the reads that could run have run. Withdraws the follower's reads whose entries are late, or that are
+   * held up by another client's long read.
+   */
   withdrawLate(): void {
-    const { replica, host, unapplied } = this;
+    const { replica, host, unapplied, reads } = this;
     let late: Set<number> | null = null;
     let nextDueMs = Infinity;
-    for (const batch of this.reads.confirmedBatches) {
-      const isBlocked = batch.index > replica.appliedIndex || replica.machine.isPaused === true;
-      if (batch.source !== ReadIndexSource.follower || !isBlocked) continue;
+    for (const batch of reads.confirmedBatches) {
+      const needsEntry = batch.index > replica.appliedIndex || replica.machine.isPaused === true;
+      if (batch.source !== ReadIndexSource.follower || !(needsEntry || reads.isPaused)) continue;
       const leftMs = batch.requestedAtMs + this.waitMsMax - host.clock.monoMs();
       if (leftMs > 0) {
         nextDueMs = Math.min(nextDueMs, leftMs);
         continue;
       }
-      late ??= new Set();
-      for (let i = batch.replied; i < batch.count; i++)
-        if (batch.sinks[i] !== WITHDRAWN) late.add(queueIdOf(batch.lines[i] as number));
+      for (let i = batch.replied; i < batch.count; i++) {
+        const queueId = queueIdOf(batch.lines[i] as number);
+        if (batch.sinks[i] !== WITHDRAWN && queueId !== reads.pausedQueueId)
+          (late ??= new Set()).add(queueId);
+      }
+      if (!needsEntry) continue;
       unapplied.examineUpTo(batch.readIndex);
       if (unapplied.mayChangeAll) this.resumeIndex = Math.max(this.resumeIndex, batch.readIndex);
     }

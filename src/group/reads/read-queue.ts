@@ -27,6 +27,7 @@ import {
 import {
   CommandFlag,
   hasFlag,
+  NO_QUEUE,
   replyWithInternalError,
   ReadIndexSource,
   type CommandSink,
@@ -359,6 +360,13 @@ export class ReadQueue {
   /** Whether a read has paused. */
   get isPaused(): boolean {
     return this.confirmed[0]?.isPaused === true;
+  }
+
+  /** The queue ID of the follower's read that has paused, or `NO_QUEUE`. */
+  get pausedQueueId(): number {
+    const first = this.confirmed[0];
+    if (first?.isPaused !== true || first.source !== ReadIndexSource.follower) return NO_QUEUE;
+    return queueIdOf(first.lines[first.replied] as number);
   }
 
   /** Whether the next batch's index has been applied and its id is at most `barrier`. */

@@ -1,6 +1,7 @@
 /** Scripts and transactions that pause across turns, while elections, snapshots and other requests happen. */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
+import { TRIALS } from '../../../src/gateway/routing/script-trials.js';
 import { SCRIPT_KEPT_MS, type Kv } from '../../../src/kv/index.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
@@ -102,6 +103,30 @@ test.each(['leader', 'follower'])(
     expect(firstShard(world.leaderOf(1)).isPaused).toBe(true);
     expect([long(), inLog(), read(), later()]).toEqual([['1'], ['2'], ['1'], ['3', '13', '13']]);
     expect(world.checkers.elections).toBe(elections);
+  },
+);
+
+test.each(['quorum', 'lease'] as const)(
+  'C7 long reads at a follower get their results, and hold up no other connection (reads: %s)',
+  (reads) => {
+    const world = new SlowWorld({ reads }, () => ({ ...SLOW, turnMs: 24, sliceSteps: 200 }));
+    const via = world.followerOf(1);
+    world.askAt(via, 'SET', KEY, 'old');
+    // A trial would go to the leader, because requests wait behind it.
+    for (let i = 0; i < TRIALS; i++) world.askAt(via, 'EVAL_RO', READ_SLOWLY, '1', KEY, '1');
+    world.run(500);
+    const long = sendRedis(world, via, [
+      ['EVAL_RO', READ_SLOWLY, '1', KEY, '75000'],
+      ['EVAL_RO', READ_SLOWLY, '1', KEY, '1000'],
+      ['GET', KEY],
+    ]);
+    world.run(500);
+    const beginMs = world.loop.now();
+    expect(world.askAt(via, 'SET', KEY, 'new')).toBe('OK');
+    expect(world.askAt(via, 'GET', KEY)).toBe('new');
+    expect(world.loop.now() - beginMs).toBeLessThan(1000);
+    world.run(6000);
+    expect(long()).toEqual(['old', 'new', 'new']);
   },
 );
 

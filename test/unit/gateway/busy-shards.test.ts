@@ -9,7 +9,7 @@ import { BusyAnnouncer, BusyShards } from '../../../src/gateway/busy-shards.js';
 const ID = { coordinator: 3, sequence: 9 };
 
 test('a shard is busy from its second poll in a long request until a second after its last', () => {
-  const replica = { group: 7, isLeadingLongRequest: true };
+  const replica = { group: 7, isLeadingLongRequest: true, isInLongFollowerRead: false };
   const sent: Record<string, string> = {};
   const [own, other] = [new BusyShards(), new BusyShards()];
   const waitingTransactions = (): (typeof ID)[] => (own.hasAny ? [ID] : []);
