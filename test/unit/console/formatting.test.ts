@@ -98,8 +98,7 @@ it('formats cyclic values, and bounds the output for shared references', () => {
 
 it('shows every numeric setting with its exact value and a unit', () => {
   for (const [name, { read }] of Object.entries(CLUSTER_SETTINGS)) {
-    const isNumeric =
-      read('some text') === null && ['3', '4000', '2097152'].some((value) => read(value) !== null);
+    const isNumeric = read('text') === null && ['3', '4000', '2097152'].some((value) => read(value) !== null);
     if (isNumeric) expect(withUnit(name, '3'), name).not.toBe('3');
   }
   expect([
