@@ -2,14 +2,18 @@
 # Installs the tools that tests need. .ci/run, .ci/nightly and .ci/runtimes source this file from the repository's root.
 # Debian's packages need root, and conda-forge's need micromamba. If a tool is still missing afterward, the run fails.
 
-# Each entry is PACKAGE:PROGRAM, or PACKAGE:python:MODULE. The redis-server package isn't needed, because redis-tools
-# contains the same binary (test/differential/servers.ts).
+# Each entry is PACKAGE:PROGRAM, PACKAGE:/PATH or PACKAGE:python:MODULE. The redis-server package isn't needed, because
+# redis-tools contains the same binary (test/differential/servers.ts).
 DEBIAN_FOR_CI='strace:strace redis-tools:redis-cli lz4:lz4 faketime:faketime nftables:nft chromium:chromium zsh:zsh fish:fish
   curl:curl jq:jq openssl:openssl procps:ps prometheus:promtool prometheus-redis-exporter:prometheus-redis-exporter
   protobuf-compiler:protoc protobuf-compiler-grpc:grpc_python_plugin python3-grpcio:python:grpc
   python3-protobuf:python:google.protobuf python3-redis:python:redis python3-celery:python:celery python3-rq:python:rq
   ruby-sidekiq:sidekiq'
-DEBIAN_FOR_NIGHTLY='iproute2:ip systemd:systemd-analyze'
+DEBIAN_FOR_GO='golang-go:go protoc-gen-go:protoc-gen-go protoc-gen-go-grpc:protoc-gen-go-grpc
+  golang-github-golang-protobuf-1-5-dev:/usr/share/gocode/src/github.com/golang/protobuf/proto/registry.go
+  golang-google-protobuf-dev:/usr/share/gocode/src/google.golang.org/protobuf
+  golang-google-grpc-dev:/usr/share/gocode/src/google.golang.org/grpc'
+DEBIAN_FOR_NIGHTLY="iproute2:ip systemd:systemd-analyze $DEBIAN_FOR_GO"
 # Only one nightly part needs each of these, and it is skipped without them.
 DEBIAN_FOR_CONTAINERS='podman:podman buildah:buildah crun:crun netavark:/usr/lib/podman/netavark
   aardvark-dns:/usr/lib/podman/aardvark-dns iptables:iptables debootstrap:debootstrap'
@@ -21,6 +25,8 @@ CONDA_FOR_NIGHTLY='kubernetes-server=1.34.3:kube-apiserver etcd=3.4.16:etcd'
 # Debian's Redis has programs with the same names, so these aren't added to PATH (test/differential/servers.ts).
 REDIS=redis-server=8.8.0
 VALKEY=valkey-server=9.1.0
+# Debian lacks this Python package. It comes with its own Python and protoc, which aren't added to PATH either.
+GRPC_PYTHON=grpcio-status=1.82.1
 COMPOSE=docker-compose=5.5.1
 LIBRARIES=test/libraries
 
@@ -39,6 +45,7 @@ missing_packages() {
   for entry in "$@"; do
     case $entry in
       *:python:*) /usr/bin/python3 -c "import ${entry##*:}" ;;
+      *:/*) test -e "${entry#*:}" ;;
       *) command -v "${entry##*:}" ;;
     esac >/dev/null 2>&1 || printf '%s ' "${entry%%:*}"
   done
@@ -125,7 +132,9 @@ install_tools() {
   [ -n "${QUORATE_TEST_REDIS:-}" ] ||
     QUORATE_TEST_REDIS=$(from_conda_forge "$REDIS")/redis-server || is_complete=false
   [ -n "${QUORATE_TEST_VALKEY:-}" ] || QUORATE_TEST_VALKEY=$(from_conda_forge "$VALKEY")/valkey-server || is_complete=false
+  [ "$1" = ci ] || [ -n "${QUORATE_TEST_GRPC_PYTHON:-}" ] ||
+    QUORATE_TEST_GRPC_PYTHON=$(from_conda_forge "$GRPC_PYTHON") || is_complete=false
   for installer in $installers; do wait "$installer" || is_complete=false; done
   $is_complete || { echo "ci: FAILED: not every tool could be installed; see the messages above" >&2; return 1; }
-  export PATH QUORATE_TEST_REDIS QUORATE_TEST_VALKEY QUORATE_TEST_SKIPS=fail
+  export PATH QUORATE_TEST_REDIS QUORATE_TEST_VALKEY QUORATE_TEST_GRPC_PYTHON QUORATE_TEST_SKIPS=fail
 }

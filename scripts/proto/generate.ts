@@ -59,6 +59,11 @@ const SCALARS: Readonly<Record<string, { type: string; zero: string; wire: numbe
   bytes: { type: 'Uint8Array', zero: 'pb.EMPTY_BYTES', wire: BYTES, io: 'view' },
 };
 
+const OPTIONAL_WRITERS: Readonly<Record<string, string>> = {
+  uint32: 'writeOptionalUint32',
+  sint64: 'writeOptionalSint64',
+};
+
 /** The pieces of code for one field. In them, `m` is the message, `r` the reader and `w` the writer. */
 interface FieldCode {
   type: string;
@@ -210,12 +215,14 @@ function tagsCode(type: Type): string[] {
   return [
     '',
     `export const ${type.name}Tag = ${objectOf([...tags, ['fieldMax', fieldMax]])} as const;`,
-    ...type.oneofsArray.flatMap(({ name, fieldsArray }) =>
-      numbersCode(type.name + name.charAt(0).toUpperCase() + name.slice(1), [
-        ['none', 0],
-        ...fieldsArray.map((field) => [field.name, field.id] as const),
-      ]),
-    ),
+    ...type.oneofsArray
+      .filter(({ fieldsArray }) => !fieldsArray.every(hasPresence))
+      .flatMap(({ name, fieldsArray }) =>
+        numbersCode(type.name + name.charAt(0).toUpperCase() + name.slice(1), [
+          ['none', 0],
+          ...fieldsArray.map((field) => [field.name, field.id] as const),
+        ]),
+      ),
   ];
 }
 
@@ -320,8 +327,9 @@ function fieldCode(field: Field, { style }: Target): FieldCode {
   else if (type !== null && style === 'control') code = enumFieldCode(field, type, slot, value);
   else code = scalarFieldCode(field, type === null ? field.type : 'uint32', style, slot, value);
   if (hasPresence(field)) {
-    assert(field.type === 'uint32', `${field.fullName}: only a uint32 can be optional`);
-    return { ...code, zero: 'undefined', write: `pb.writeOptionalUint32(w, ${field.id}, ${value})` };
+    const writer = OPTIONAL_WRITERS[field.type];
+    assert(writer !== undefined, `${field.fullName}: only a uint32 or a sint64 can be optional`);
+    return { ...code, zero: 'undefined', write: `pb.${writer}(w, ${field.id}, ${value})` };
   }
   if (hasTag(field, 'optional')) return { ...code, zero: 'undefined' };
   return code.isRequired ? { ...code, zero: 'undefined as never' } : code;

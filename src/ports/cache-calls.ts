@@ -21,11 +21,16 @@ export type CacheUnaryMethod =
   | 'GetShardMap'
   | 'OpenSession';
 
-/** `details` is an encoded `Error` message, which is sent in the `quorate-error-bin` trailer. */
 export interface CacheFailure {
   readonly code: ErrorReason;
   readonly message: string;
-  readonly details: Uint8Array;
+  /** As in the `Error` message of cache.proto: a value that isn't known is 0 or empty. */
+  readonly details: {
+    readonly shard: number;
+    readonly leaderNode: number;
+    readonly leaderAddress: string;
+    readonly mapVersion: number;
+  };
 }
 
 /**

@@ -3,6 +3,7 @@
  * (cache-streams.test.ts).
  */
 import { afterEach, describe, expect, it } from 'vitest';
+import { callFailure } from '../../src/api/index.js';
 import type {
   CacheHandler,
   ClientStream,
@@ -172,7 +173,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
     it('ends with a reason, after what was written', async () => {
       const { caller, there } = await open();
       there.stream.write(numbered(1));
-      there.stream.end({ code: 'OVERLOADED', message: 'too much', details: numbered(2) });
+      there.stream.end(callFailure('OVERLOADED', 'too much'));
       await world.until('ended', () => caller.ends.length === 1 && there.closes === 1);
       expect(caller.got).toHaveLength(1);
       expect(caller.ends[0]?.code).toBe('OVERLOADED');

@@ -6,8 +6,6 @@
  * canceled only if it has no response yet. If a stream has ended and its client doesn't read the queued messages, the
  * connection is closed after `LINGER_MS`.
  */
-import { status } from '@grpc/grpc-js';
-import { ERROR_REASONS } from '../../base/index.js';
 import type {
   CacheFailure,
   CacheHandler,
@@ -16,11 +14,8 @@ import type {
   MessageStreamHandler,
   WriteListener,
 } from '../../ports/index.js';
-import { toBuffer } from '../tcp/buffers.js';
 import { readRequest, rejectEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
 
-/** The trailer that holds the encoded `Error`. gRPC requires the `-bin` suffix for binary values. */
-const ERROR_KEY = 'quorate-error-bin';
 /** How long a client has to read the messages that were queued when its call ended. */
 const LINGER_MS = 5_000;
 
@@ -59,7 +54,7 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
     SERVICE + name,
     (call) =>
       logIn(call, ({ rejection, cache }) => {
-        if (rejection !== null) fail(call, rejection);
+        if (rejection !== null) call.fail(rejection);
         else if (!call.isOver) serve(call, cache);
       }),
   ];
@@ -78,8 +73,8 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
       timeToReplyMs(call),
       (failure, response, onWritten) => {
         hasReply = true;
-        if (failure !== null) fail(call, failure);
-        else if (response === null) call.finish(status.INTERNAL, 'no response');
+        if (failure !== null) call.fail(failure);
+        else if (response === null) call.fail({ code: 'INTERNAL', message: 'no response' });
         else call.reply(response, onWritten);
       },
       call.header('traceparent'),
@@ -99,10 +94,6 @@ function timeToReplyMs({ timeLeftMs }: ServerCall): number {
   return timeLeftMs - Math.min(REPLY_MS_MAX, timeLeftMs * REPLY_RATIO);
 }
 
-function fail(call: ServerCall, { code, message, details }: CacheFailure): void {
-  call.finish(status[ERROR_REASONS[code].grpc], message, [ERROR_KEY, toBuffer(details)]);
-}
-
 /**
  * For `Pipeline` and `Watch`, the client streams messages to the handler. For `WatchShardMap`, the client's only
  * message opens the stream.
@@ -119,6 +110,7 @@ class StreamCall implements MessageStream, MessageStreamHandler {
   open(method: StreamMethod): void {
     // Send the headers immediately, so that the client knows that its stream is open.
     this.call.respond();
+    this.call.hasOperations = method === 'Pipeline';
     if (method === 'Pipeline') this.handler = this.cache.pipeline(this);
     else if (method === 'Watch') this.handler = this.cache.watch(this);
     this.call.listen(this);
@@ -176,7 +168,7 @@ class StreamCall implements MessageStream, MessageStreamHandler {
     if (call.isOver) return;
     if (call.queuedBytes > 0)
       this.linger = setTimeout(() => call.connection.cutOff('output_limit'), LINGER_MS).unref();
-    if (failure === null) call.finish(status.OK, '');
-    else fail(call, failure);
+    if (failure === null) call.finish();
+    else call.fail(failure);
   }
 }

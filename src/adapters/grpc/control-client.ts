@@ -15,7 +15,7 @@ import {
   type experimental,
   type ServiceError,
 } from '@grpc/grpc-js';
-import { correlationIdOf, ERROR_REASONS, traceParentFor, type ErrorReason } from '../../base/index.js';
+import { correlationIdOf, traceParentFor } from '../../base/index.js';
 import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
@@ -23,7 +23,8 @@ import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import type { CallTls } from '../tls/client-tls.js';
 import type { NodeTls } from '../tls/node-tls.js';
 import { connectionFailureText, withAuthorization } from './channels.js';
-import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
+import { CONTROL_MESSAGE_BYTES_MAX, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
+import { reasonIn } from './status-details.js';
 import { hostOf, openChannel } from './open-channel.js';
 
 /** Maximum number of open channels. Above this, the least recently used channel is closed. */
@@ -181,10 +182,8 @@ function asFailure(
   isEncrypted: boolean,
   names: NameResolver,
 ): ControlFailure {
-  const reason = error.metadata.get(REASON_KEY)[0];
-  if (typeof reason === 'string' && Object.hasOwn(ERROR_REASONS, reason)) {
-    return { code: reason as ErrorReason, message: error.details };
-  }
+  const reason = reasonIn(error.metadata);
+  if (reason !== null) return { code: reason, message: error.details };
   if (error.code === status.UNIMPLEMENTED) {
     return {
       code: 'UNAVAILABLE',

@@ -2,9 +2,6 @@
  * Maps the methods of the `Control`, `Admin` and `Monitor` gRPC services (proto/quorate/v1) to the calls defined in
  * ports/control-calls.ts. One of those calls, `manage`, has many actions, and `Admin` has a separate method for each.
  * `Admin` also has some of `Control`'s methods.
- *
- * A failure's reason is sent in the `quorate-reason` metadata entry. The call also gets the closest gRPC status code,
- * for tools that don't read that entry.
  */
 import type { MessageType } from '../../base/protobuf/index.js';
 import {
@@ -16,7 +13,6 @@ import {
   type ControlMethods,
 } from '../../ports/index.js';
 
-export const REASON_KEY = 'quorate-reason';
 export const TRACE_PARENT_KEY = 'traceparent';
 export const CONTROL_MESSAGE_BYTES_MAX = 16 * 1024 * 1024;
 

@@ -50,7 +50,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
 
   const check = methodOf('Check', (call, name) => {
     if (NAMES.includes(name)) call.reply(RESPONSE.encode(probeOf(name).current()));
-    else call.finish(status.NOT_FOUND, 'unknown service');
+    else call.fail({ code: 'INVALID_ARGUMENT', message: 'unknown service' }, status.NOT_FOUND);
   });
   const watch = methodOf('Watch', (call, name) => {
     const isKnown = NAMES.includes(name);
@@ -73,7 +73,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
     methods: [check, watch, list],
     end() {
       clearTimeout(timer);
-      for (const { watchers } of probes) for (const call of watchers) call.finish(status.OK, '');
+      for (const { watchers } of probes) for (const call of watchers) call.finish();
     },
   };
 }
@@ -88,7 +88,7 @@ function methodOf(
       return serve(call, REQUEST.decode(request).service);
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
-      return call.finish(status.INVALID_ARGUMENT, `malformed request: ${error.message}`);
+      return call.fail({ code: 'INVALID_ARGUMENT', message: `malformed request: ${error.message}` });
     }
   };
   return [

@@ -6,10 +6,8 @@
  * socket is closed if it doesn't send the HTTP/2 preface within `prefaceMs`, or doesn't log in within `loginMs`.
  */
 import { createServer, type Socket } from 'node:net';
-import { status } from '@grpc/grpc-js';
 import {
   countLimitHit,
-  ERROR_REASONS,
   InputBudget,
   parseTraceParent,
   SMALL_INPUT_BYTES,
@@ -22,7 +20,6 @@ import { MalformedMessage } from '../../base/protobuf/index.js';
 import type {
   Caller,
   CloseListener,
-  ControlFailure,
   ControlHandler,
   ControlMethods,
   NodeCallServer,
@@ -35,7 +32,6 @@ import { cacheMethods } from './cache-calls.js';
 import {
   CONTROL_MESSAGE_BYTES_MAX,
   CONTROL_RPCS,
-  REASON_KEY,
   TRACE_PARENT_KEY,
   type ControlRpc,
 } from './control-services.js';
@@ -196,7 +192,7 @@ function controlMethods(logIn: LogIn, replyToHello?: ControlHandler): [string, M
       );
     const large: Method = (call) =>
       logIn(call, ({ rejection, control }) => {
-        if (rejection !== null) failControlCall(call, rejection);
+        if (rejection !== null) call.fail(rejection);
         else if (!call.isOver)
           readRequest(call, call.connection.options.limits.grpcMessageBytesMax, (request) =>
             handleControlCall(call, rpc, control, request),
@@ -218,7 +214,7 @@ function handleControlCall(
   } catch (error) {
     if (!(error instanceof MalformedMessage)) throw error;
     const message = `malformed control message: ${error.message}`;
-    return failControlCall(call, { code: 'INVALID_ARGUMENT', message });
+    return call.fail({ code: 'INVALID_ARGUMENT', message });
   }
   const whole = withCorrelationId(
     action === undefined ? decoded : { action, ...decoded },
@@ -226,13 +222,9 @@ function handleControlCall(
   );
   const reply: Parameters<ControlHandler>[2] = (failure, result) => {
     if (failure === null && result) call.reply(response.encode(result));
-    else failControlCall(call, failure ?? { code: 'INTERNAL', message: `${method}: no response` });
+    else call.fail(failure ?? { code: 'INTERNAL', message: `${method}: no response` });
   };
   handler(method, whole as ControlMethods[typeof method]['request'], reply, call.timeLeftMs);
-}
-
-function failControlCall(call: ServerCall, { code, message }: ControlFailure): void {
-  call.finish(status[ERROR_REASONS[code].grpc], message, [REASON_KEY, code]);
 }
 
 export interface GrpcConnections {

@@ -18,6 +18,7 @@ import {
 } from '../../base/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import type { RequestReader } from './internals.js';
+import type { CallFailure } from './status-details.js';
 
 /** Each message starts with a one-byte compression flag and a four-byte length. */
 const PREFIX_BYTES = 5;
@@ -34,7 +35,7 @@ export interface MessageReceiver {
   onHalfClose(): void;
   onTooLarge?(): void;
   /** Finishes the call and stops this input. */
-  finish(code: status, message: string): void;
+  fail(failure: CallFailure, code?: status): void;
 }
 
 export class MessageInput implements PartialInput {
@@ -144,7 +145,10 @@ export class MessageInput implements PartialInput {
     if (this.start === this.end) this.held = EMPTY_BYTES;
     if (!this.isComplete || this.isBlockedByNode) return this.count();
     if (this.start < this.end)
-      return this.receiver.finish(status.INTERNAL, 'the request ends in the middle of a message');
+      return this.receiver.fail(
+        { code: 'INVALID_ARGUMENT', message: 'the request ends in the middle of a message' },
+        status.INTERNAL,
+      );
     this.stop();
     this.receiver.onHalfClose();
   }
@@ -169,7 +173,7 @@ export class MessageInput implements PartialInput {
     const { encoding, messageBytesMax } = this.receiver;
     if (!ENCODINGS.includes(encoding)) {
       const why = `messages compressed as "${encoding}" are not supported; use ${ENCODINGS.join(' or ')}`;
-      this.receiver.finish(status.UNIMPLEMENTED, why);
+      this.receiver.fail({ code: 'INVALID_ARGUMENT', message: why }, status.UNIMPLEMENTED);
       return null;
     }
     const result = this.inflated ?? inflateNow(bytes, messageBytesMax);
@@ -186,11 +190,12 @@ export class MessageInput implements PartialInput {
   private reject(why: 'tooLarge' | 'malformed'): null {
     const { receiver } = this;
     if (why === 'tooLarge') receiver.onTooLarge?.();
-    if (why === 'malformed') receiver.finish(status.INTERNAL, "can't decompress a message");
+    if (why === 'malformed')
+      receiver.fail({ code: 'INVALID_ARGUMENT', message: "can't decompress a message" }, status.INTERNAL);
     else
-      receiver.finish(
+      receiver.fail(
+        { code: 'TOO_LARGE', message: `a message is larger than ${receiver.messageBytesMax} bytes` },
         status.RESOURCE_EXHAUSTED,
-        `a message is larger than ${receiver.messageBytesMax} bytes`,
       );
     return null;
   }
@@ -222,7 +227,7 @@ export class MessageInput implements PartialInput {
   }
 
   rejectInput(): void {
-    this.receiver.finish(status.RESOURCE_EXHAUSTED, TOO_SLOW);
+    this.receiver.fail({ code: 'OVERLOADED', message: TOO_SLOW });
   }
 }
 

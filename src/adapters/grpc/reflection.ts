@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { status, type Server } from '@grpc/grpc-js';
+import type { Server } from '@grpc/grpc-js';
 import type * as protoLoader from '@grpc/proto-loader';
 import type * as reflection from '@grpc/reflection';
 import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
@@ -49,14 +49,14 @@ function serve(call: ServerCall, { handle, serialize, deserialize }: LibraryMeth
     write(reply: unknown) {
       if (!call.write(serialize(reply))) call.pause();
     },
-    end: () => call.finish(status.OK, ''),
+    end: () => call.finish(),
   });
   handle(stream);
   const onMessage = (bytes: Uint8Array): void => {
     try {
       stream.emit('data', deserialize(toBuffer(bytes)));
     } catch (error) {
-      call.finish(status.INVALID_ARGUMENT, `malformed request: ${String(error)}`);
+      call.fail({ code: 'INVALID_ARGUMENT', message: `malformed request: ${String(error)}` });
     }
   };
   call.listen(

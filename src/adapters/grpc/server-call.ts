@@ -5,12 +5,13 @@
  * called once, and nothing is called after it. Once the call has a status, the handler gets only `onClose`.
  */
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
-import { Metadata, status, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
+import { Metadata, status, type StatusObject, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { EMPTY_BYTES, noteAllocation, type InputBudget } from '../../base/index.js';
 import type { Caller, CallHandlers, MessageStreamHandler, WriteListener } from '../../ports/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import { RequestReader } from './internals.js';
 import { MessageInput, type MessageReceiver } from './message-input.js';
+import { statusOf, type CallFailure } from './status-details.js';
 
 /**
  * `write` returns false when more than this many bytes are queued. `onDrain` is called when the queue falls below it
@@ -66,6 +67,8 @@ export class ServerCall implements MessageReceiver {
   /** The maximum size of a request message. */
   messageBytesMax = 0;
   queuedBytes = 0;
+  /** Set for a stream of operations. Its failure is never definite, because some of them may have been applied. */
+  hasOperations = false;
   private readonly input: MessageInput;
   private handler: MessageStreamHandler | null = null;
   /** The bytes that this call holds while it has no login. Null once the call has logged in or closed. */
@@ -173,8 +176,11 @@ export class ServerCall implements MessageReceiver {
   write(message: Uint8Array, onWritten?: WriteListener): boolean {
     const { length } = message;
     const messageBytesMax = this.connection.options.limits.grpcMessageBytesMax;
-    if (length - this.connection.keptBytes > messageBytesMax)
-      this.finish(status.RESOURCE_EXHAUSTED, `the response is larger than ${messageBytesMax} bytes`);
+    if (length - this.connection.keptBytes > messageBytesMax) {
+      // The call may have made a change, so the reason must not be definite.
+      const why = `the response is larger than ${messageBytesMax} bytes`;
+      this.fail({ code: 'INTERNAL', message: why }, status.RESOURCE_EXHAUSTED);
+    }
     if (this.isOver) {
       onWritten?.(false);
       return false;
@@ -194,18 +200,24 @@ export class ServerCall implements MessageReceiver {
   /** Sends the call's only message and finishes it. */
   reply(message: Uint8Array, onWritten?: WriteListener): void {
     this.write(message, onWritten);
-    this.finish(status.OK, '');
+    this.finish();
   }
 
-  /** Sends the status after the queued messages, unless the call has already finished. */
-  finish(code: status, message: string, trailer?: readonly [name: string, value: string | Buffer]): void {
+  /** Sends the status OK after the queued messages, unless the call has already finished. */
+  finish(): void {
+    this.sendStatus({ code: status.OK, details: '', metadata: new Metadata() });
+  }
+
+  /** Like `finish`, for a failure. Pass `code` only if gRPC prescribes another status than the reason's. */
+  fail(failure: CallFailure, code?: status): void {
+    this.sendStatus(statusOf(failure, !this.hasOperations, code));
+  }
+
+  private sendStatus(result: StatusObject): void {
     this.input.stop();
     if (this.isOver) return;
     this.isFinished = true;
-    const metadata = new Metadata();
-    if (trailer !== undefined) metadata.set(...trailer);
-    // The round trip through UTF-8 replaces lone surrogates, which would make grpc-js throw.
-    this.call.sendStatus({ code, details: message && Buffer.from(message).toString(), metadata });
+    this.call.sendStatus(result);
   }
 
   // Called by the `MessageInput`.
@@ -320,5 +332,5 @@ class SingleRequest implements MessageStreamHandler {
 }
 
 export function rejectEmptyRequest(call: ServerCall): void {
-  call.finish(status.INVALID_ARGUMENT, 'the call has no request');
+  call.fail({ code: 'INVALID_ARGUMENT', message: 'the call has no request' });
 }

@@ -4,12 +4,12 @@ import {
   ByteReader,
   EMPTY_BYTES,
   ERROR_REASONS,
+  retryAfterMs,
   reasonFromNumber,
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
 import {
-  encodeError,
   envelopeLengthOf,
   KEY_INFO,
   OperationKind,
@@ -395,27 +395,6 @@ function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
   return value;
 }
 
-/** The retry delays for errors where the default would be too short. */
-const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
-  OUT_OF_MEMORY: 200,
-  PREFIX_FULL: 200,
-  SHARD_FULL: 200,
-  MEMORY_SHARE_EXCEEDED: 200,
-  LOW_MEMORY: 1000,
-  DISK_FULL: 1000,
-  RESTORING: 1000,
-  LOADING: 1000,
-  NOT_INITIALIZED: 500,
-  SHARD_LEADER_UNKNOWN: 100,
-};
-const RETRY_AFTER_MS = 50;
-
-/** How long a client should wait before retrying, or 0 if waiting doesn't help. */
-function retryAfterMs(reason: ErrorReason): number {
-  if (ERROR_REASONS[reason].retry !== 'backoff') return 0;
-  return RETRY_AFTER[reason] ?? RETRY_AFTER_MS;
-}
-
 /**
  * Used in place of a shard ID for an operation that wasn't submitted, that spans multiple shards, or that arrived
  * before the shard map was known.
@@ -457,15 +436,12 @@ export class OutcomeEncoder {
     suggestedLeader: NodeId = 0,
   ): CacheFailure {
     const leaderNode = this.leaderOf(shard, suggestedLeader);
-    const details = encodeError({
-      reason: ERROR_REASONS[code].number,
-      message,
+    const details = {
       shard: Math.max(0, shard),
       leaderNode,
       leaderAddress: this.addressOf(leaderNode),
       mapVersion: this.mapVersion,
-      retryAfterMs: retryAfterMs(code),
-    });
+    };
     return { code, message, details };
   }
 

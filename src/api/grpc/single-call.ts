@@ -12,6 +12,7 @@ import {
 } from '../../base/index.js';
 import { WireWriter } from '../../base/protobuf/index.js';
 import {
+  DEFAULT_DELTA,
   CallResponseTag,
   NO_EXPIRY,
   OperationKind,
@@ -92,7 +93,7 @@ function readRequest(method: SingleMethod, bytes: Uint8Array): SingleRequest {
     }
     case 'Increment': {
       const request = UNARY_REQUESTS.Increment.decode(bytes);
-      return requestOf(OperationKind.increment, request, { delta: request.delta });
+      return requestOf(OperationKind.increment, request, { delta: request.delta ?? DEFAULT_DELTA });
     }
     case 'Touch': {
       const request = UNARY_REQUESTS.Touch.decode(bytes);

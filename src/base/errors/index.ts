@@ -205,6 +205,27 @@ export function reasonFromNumber(number: number): ErrorReason {
   return BY_NUMBER.get(number) ?? 'INTERNAL';
 }
 
+/** The retry delays for errors where the default would be too short. */
+const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
+  OUT_OF_MEMORY: 200,
+  PREFIX_FULL: 200,
+  SHARD_FULL: 200,
+  MEMORY_SHARE_EXCEEDED: 200,
+  LOW_MEMORY: 1000,
+  DISK_FULL: 1000,
+  RESTORING: 1000,
+  LOADING: 1000,
+  NOT_INITIALIZED: 500,
+  SHARD_LEADER_UNKNOWN: 100,
+};
+const RETRY_AFTER_MS = 50;
+
+/** How long a client should wait before retrying, or 0 if waiting doesn't help. */
+export function retryAfterMs(reason: ErrorReason): number {
+  if (ERROR_REASONS[reason].retry !== 'backoff') return 0;
+  return RETRY_AFTER[reason] ?? RETRY_AFTER_MS;
+}
+
 /**
  * Makes `instanceof` recognize errors of this class that were created by another copy of the SDK. Its ES module and
  * CommonJS builds, or `quorate` and `@quorate/client`, may be loaded side by side. Subclasses aren't affected.

@@ -137,6 +137,10 @@ export function writeSint64(w: WireWriter, field: number, value: number | bigint
   if (value !== 0 && value !== 0n) w.tag(field, WireType.varint).sint64(value);
 }
 
+export function writeOptionalSint64(w: WireWriter, field: number, value: number | bigint | undefined): void {
+  if (value !== undefined) w.tag(field, WireType.varint).sint64(value);
+}
+
 export function writeBool(w: WireWriter, field: number, value = false): void {
   if (value) w.tag(field, WireType.varint).u8(1);
 }

@@ -66,7 +66,11 @@ export function flagFieldBytes(on: boolean): number {
 
 /** The encoded size of a signed integer field with a one-byte tag. */
 export function sint64FieldBytes(value: number | bigint): number {
-  if (Number(value) === 0) return 0;
+  return Number(value) === 0 ? 0 : optionalSint64FieldBytes(value);
+}
+
+/** The size of an `optional` field, which is also written if it is zero. */
+export function optionalSint64FieldBytes(value: number | bigint): number {
   const zigzag = shortZigzag(value);
   if (zigzag >= 0) return 1 + varintBytes(zigzag);
   let count = 1;
@@ -135,7 +139,15 @@ export function putBytesField(
 
 /** Writes a safe integer or a signed 64-bit bigint, unless it is 0. */
 export function putSint64Field(target: Uint8Array, at: number, tag: number, value: number | bigint): number {
-  if (Number(value) === 0) return at;
+  return Number(value) === 0 ? at : putOptionalSint64Field(target, at, tag, value);
+}
+
+export function putOptionalSint64Field(
+  target: Uint8Array,
+  at: number,
+  tag: number,
+  value: number | bigint,
+): number {
   target[at] = tag;
   return putSint64(target, at + 1, value);
 }

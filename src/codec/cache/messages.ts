@@ -2,7 +2,6 @@
 import { KeyPlacements } from '../../base/index.js';
 import {
   CACHE_SERVICE as CACHE,
-  ERROR_MESSAGE,
   MAP_MESSAGE,
   OperationKind,
   REQUEST_HEADER,
@@ -41,7 +40,6 @@ export const UNARY_RESPONSES = {
   OpenSession: CACHE.openSession.response,
 } as const;
 
-export const { encode: encodeError, decode: decodeError } = ERROR_MESSAGE;
 export const { encode: encodeMapMessage, decode: decodeMapMessage } = MAP_MESSAGE;
 
 /** Returns the placement table from a client's shard map. */

@@ -11,11 +11,11 @@ import {
   putBytesField,
   putFlagField,
   putIntegerField,
-  putSint64Field,
+  putOptionalSint64Field,
   putUint32Field,
   putVarint,
   readMessage,
-  sint64FieldBytes,
+  optionalSint64FieldBytes,
   varintBytes,
   WireReader,
   WireType,
@@ -166,8 +166,8 @@ export class PipelineRequestWriter {
 
   /** `delta` is a safe integer, or a bigint in the signed 64-bit range. */
   increment(id: number, key: Uint8Array, delta: number | bigint): void {
-    const at = this.open(id, key, OperationKind.increment, sint64FieldBytes(delta));
-    this.close(putSint64Field(this.w.buffer, at, IncrementOperationTag.delta, delta));
+    const at = this.open(id, key, OperationKind.increment, optionalSint64FieldBytes(delta));
+    this.close(putOptionalSint64Field(this.w.buffer, at, IncrementOperationTag.delta, delta));
   }
 
   touch(id: number, key: Uint8Array, expiryKind: CacheExpiryKind, expiryMs: number): void {
@@ -428,9 +428,12 @@ export class PipelineRequestReader implements ExpirySlots {
     this.expiryKind = CacheExpiryKind.none;
     this.expiryMs = 0;
     this.expectedVersion = 0;
-    this.delta = 0;
+    this.delta = kind === OperationKind.increment ? DEFAULT_DELTA : 0;
   }
 }
+
+/** What an increment adds if its `delta` is unset. */
+export const DEFAULT_DELTA = 1;
 
 /** The highest field number in each kind's message. A known field number with the wrong wire type is rejected. */
 const FIELD_MAX: Readonly<Partial<Record<OperationKind, number>>> = {

@@ -80,8 +80,8 @@ describe('gRPC before the cluster exists', () => {
   it('rejects calls with a reason, and reports that it is not serving', async () => {
     const { code, error } = await client().call('Get', { key: key('k') });
     expect(code).toBe('UNAVAILABLE');
-    expect(error).toMatchObject({ reason: 'REASON_NOT_INITIALIZED' });
-    expect(Number(error?.['retryAfterMs'])).toBeGreaterThan(0);
+    expect(error).toMatchObject({ reason: 'NOT_INITIALIZED' });
+    expect(error?.retryDelayMs).toBeGreaterThan(0);
     expect(await client().health('')).toBe('NOT_SERVING');
     expect(await client().health('quorate.v1.Cache')).toBe('NOT_SERVING');
     expect(await client().health('readiness')).toBe('NOT_SERVING');
@@ -277,21 +277,31 @@ describe('gRPC on a cluster of three', () => {
     }
   });
 
-  it('reports the reason for a failure in the trailer', async () => {
+  it('reports the reason for a failure in the details', async () => {
     await ok('Set', { key: key('text'), value: key('abc') });
     const notANumber = await client().call('Increment', { key: key('text'), delta: 1 });
     expect(notANumber).toMatchObject({
       code: 'FAILED_PRECONDITION',
-      error: { reason: 'REASON_NOT_A_NUMBER' },
+      error: { reason: 'NOT_A_NUMBER' },
     });
     const session = await client().call('Get', { header: { session: 7 }, key: key('text') });
     expect(session).toMatchObject({
       code: 'INVALID_ARGUMENT',
       message: 'session and session_granted_ms must be given together',
-      error: { reason: 'REASON_INVALID_ARGUMENT' },
+      error: { reason: 'INVALID_ARGUMENT' },
     });
     const tooLarge = await client().call('Set', { key: key('k'), value: Buffer.alloc(12 * MIB + 1) });
-    expect(tooLarge).toMatchObject({ code: 'INVALID_ARGUMENT', error: { reason: 'REASON_TOO_LARGE' } });
+    expect(tooLarge).toMatchObject({ code: 'INVALID_ARGUMENT', error: { reason: 'TOO_LARGE' } });
+  });
+
+  it('adds 1 if an increment has no delta, and 0 if its delta is 0', async () => {
+    const counter = key('without delta');
+    expect(await ok('Increment', { key: counter })).toMatchObject({ number: 1 });
+    expect(await ok('Increment', { key: counter, delta: 0 })).toMatchObject({ number: 1 });
+    const operations = [{}, { delta: 0 }, { delta: 5 }, {}].map((increment) => ({ key: counter, increment }));
+    expect(await ok('BatchWrite', { operations })).toMatchObject({
+      results: [{ number: 2 }, { number: 2 }, { number: 7 }, { number: 8 }],
+    });
   });
 
   it('E98 rejects a message over the limit with RESOURCE_EXHAUSTED, and keeps serving', async () => {

@@ -38,9 +38,8 @@ with grpc.insecure_channel(sys.argv[1]) as channel:
         cache.Increment(cache_pb2.IncrementRequest(key=b"from python", delta=1), timeout=20)
         raise SystemExit("an increment of text did not fail")
     except grpc.RpcError as error:
-        trailers = dict(error.trailing_metadata())
-        told = cache_pb2.Error.FromString(trailers["quorate-error-bin"])
-        assert told.reason == cache_pb2.REASON_NOT_A_NUMBER, told
+        assert error.code() == grpc.StatusCode.FAILED_PRECONDITION, error
+        assert b"NOT_A_NUMBER" in dict(error.trailing_metadata())["grpc-status-details-bin"], error
 print("all is well")
 `;
 

@@ -9,8 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { MessageType } from '../../../src/base/protobuf/index.js';
 import { Prng } from '../../../src/base/index.js';
 import {
-  decodeError,
-  encodeError,
+  ERROR_MESSAGE,
   MAP_MESSAGE,
   MalformedMessage,
   PipelineRequestReader,
@@ -328,11 +327,11 @@ describe('an error', () => {
   it('has the same bytes alone as in a result, and survives a round trip', () => {
     fc.assert(
       fc.property(errorMessage, (error) => {
-        const alone = encodeError(error);
+        const alone = ERROR_MESSAGE.encode(error);
         const other = hex(method('Pipeline').responseSerialize({ results: [{ error: toTheirs(error) }] }));
         const inResult = joinFields([{ field: 2, wireType: 2, body: alone }]);
         expect(hex(joinFields([{ field: 1, wireType: 2, body: inResult }]))).toBe(other);
-        expect(decodeError(alone)).toEqual(error);
+        expect(ERROR_MESSAGE.decode(alone)).toEqual(error);
       }),
     );
   });
@@ -341,7 +340,7 @@ describe('an error', () => {
 const DECODERS: readonly [string, (message: Uint8Array) => unknown][] = [
   ['PipelineRequest', readRequest],
   ['PipelineResponse', readResponse],
-  ['Error', decodeError],
+  ['Error', ERROR_MESSAGE.decode],
   ...MESSAGES.map(([name, , , codec]) => [name, (message: Uint8Array) => codec.decode(message)] as const),
 ].map(([name, decode]) => [name as string, decode as (message: Uint8Array) => unknown]);
 

@@ -7,6 +7,7 @@ import { Client, credentials, loadPackageDefinition, Metadata, status } from '@g
 import type { ClientDuplexStream, ClientReadableStream, ServiceError } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import type { MethodDefinition } from '@grpc/proto-loader';
+import protobuf from 'protobufjs';
 
 /** A message as JSON-like fields in camelCase. Unset fields have their zero values. */
 export type Fields = Record<string, unknown>;
@@ -16,8 +17,7 @@ export interface CallOutcome {
   readonly code: string;
   readonly message: string;
   readonly response: Fields;
-  /** The decoded trailer `quorate-error-bin`, if there was one. */
-  readonly error: Fields | null;
+  readonly error: StatusDetails | null;
 }
 
 const OPTIONS = { longs: Number, enums: String, defaults: true, bytes: Buffer } as const;
@@ -33,17 +33,39 @@ const HEALTH = loadSync('health/v1/health.proto', {
   ...OPTIONS,
 })['grpc.health.v1.Health'] as unknown as Methods;
 
-/** Decodes an `Error` with the library's own decoder, by wrapping it in a result message. */
-function decodeError(bytes: Buffer): Fields {
-  const decode = METHODS['BatchGet']?.responseDeserialize;
-  if (decode === undefined || bytes.length > 16_000)
-    throw new Error('no decoder, or an error that is too long');
-  const field = (body: Buffer, tag: number): Buffer => {
-    const length = body.length < 128 ? [body.length] : [(body.length & 127) | 128, body.length >> 7];
-    return Buffer.concat([Buffer.from([tag, ...length]), body]);
+/** A `google.rpc.Status`, merged with its `ErrorInfo` and `RetryInfo`. */
+export interface StatusDetails {
+  readonly code: number;
+  readonly message: string;
+  readonly reason: string;
+  readonly domain: string;
+  readonly metadata: Readonly<Record<string, string>>;
+  readonly retryDelayMs: number | undefined;
+}
+
+const { root: DETAILS } = protobuf.parse(`syntax = "proto3";
+  message Status { int32 code = 1; string message = 2; map<string, bytes> details = 3; }
+  message ErrorInfo { string reason = 1; string domain = 2; map<string, string> metadata = 3; }
+  message RetryInfo { Delay delay = 1; }
+  message Delay { int32 seconds = 1; int32 nanos = 2; }`);
+
+function decode(name: string, bytes: Uint8Array): Fields {
+  const type = DETAILS.lookupType(name);
+  return type.toObject(type.decode(bytes), { defaults: true });
+}
+
+/** Returns null if the status has no details. On the wire, a list of `Any` is the same as a map from type URLs. */
+export function detailsOf(error: ServiceError): StatusDetails | null {
+  const [trailer] = error.metadata.get('grpc-status-details-bin');
+  if (!(trailer instanceof Buffer)) return null;
+  const { details, ...rest } = decode('Status', trailer);
+  const detail = (name: string): Fields => {
+    const bytes = (details as Record<string, Uint8Array>)[`type.googleapis.com/google.rpc.${name}`];
+    return bytes === undefined ? {} : decode(name, bytes);
   };
-  const { results } = decode(field(field(bytes, 0x12), 0x0a)) as { results: { error: Fields }[] };
-  return results[0]?.error ?? {};
+  const { delay } = detail('RetryInfo') as { delay?: { seconds: number; nanos: number } };
+  const retryDelayMs = delay && delay.seconds * 1000 + delay.nanos / 1e6;
+  return { ...rest, ...detail('ErrorInfo'), retryDelayMs } as StatusDetails;
 }
 
 export class GrpcClient {
@@ -136,12 +158,11 @@ function definition(methods: Methods, method: string): MethodDefinition<object, 
 
 function outcomeOf(error: ServiceError | null, response: Fields | undefined): CallOutcome {
   if (error === null) return { code: 'OK', message: '', response: response ?? {}, error: null };
-  const trailer = error.metadata.get('quorate-error-bin')[0];
   return {
     code: status[error.code],
     message: error.details,
     response: {},
-    error: trailer instanceof Buffer ? decodeError(trailer) : null,
+    error: detailsOf(error),
   };
 }
 

@@ -56,6 +56,7 @@ export const COVERED_IN_CI_BY: Readonly<Record<string, string>> = {
   'integration/clients/redis-cluster-failover': 'sim/nodes/rerouting',
   'integration/clients/sdk': 'sim/sdk/outages',
   'integration/clients/sessions': 'sim/random-runs/sessions',
+  'integration/examples/grpc': 'integration/clients/python-client',
   'integration/examples/shop': 'sim/sdk/loading',
   'integration/nodes/apply-failures': 'sim/nodes/apply-failures',
   'integration/nodes/changed-addresses': 'sim/nodes/changed-addresses',

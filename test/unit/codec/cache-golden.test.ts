@@ -8,9 +8,8 @@ import { describe, expect, it } from 'vitest';
 import {
   CacheExpiryKind,
   CacheSetCondition,
-  decodeError,
   decodeMapMessage,
-  encodeError,
+  ERROR_MESSAGE,
   encodeMapMessage,
   PipelineRequestReader,
   PipelineRequestWriter,
@@ -102,7 +101,7 @@ function encodeAll(): Record<string, string> {
   const all = {
     pipelineRequest: pipelineRequest(),
     pipelineResponse: pipelineResponse(),
-    error: encodeError(ERROR),
+    error: ERROR_MESSAGE.encode(ERROR),
     map: encodeMapMessage(MAP),
     getRequest: UNARY_REQUESTS.Get.encode({ ...of, withMeta: true }),
     getResponse: UNARY_RESPONSES.Get.encode({ found: true, value: VALUE, version: 8, ttlMs: 1500 }),
@@ -134,7 +133,7 @@ describe('version 1 of the public protocol', () => {
     expect([response.nextResult(), response.number]).toEqual([true, -5]);
     expect(response.nextResult()).toBe(true);
     expect(response.error).toEqual(ERROR);
-    expect(decodeError(fromGolden('error'))).toEqual(ERROR);
+    expect(ERROR_MESSAGE.decode(fromGolden('error'))).toEqual(ERROR);
     expect(decodeMapMessage(fromGolden('map'))).toEqual(MAP);
     expect(UNARY_REQUESTS.Set.decode(fromGolden('setRequest'))).toEqual({
       header: HEADER,

@@ -11,9 +11,8 @@ import {
   Consistency,
   CacheExpiryKind,
   CacheSetCondition,
-  decodeError,
   decodeMapMessage,
-  encodeError,
+  ERROR_MESSAGE,
   MalformedMessage,
   NO_HEADER,
   EventType,
@@ -112,13 +111,13 @@ describe('a text', () => {
   it.each(['', 'a', 'é', '€', '😀', '\ud800', 'a\udc00b', '\ud83d'])(
     '%j has the length that it needs',
     (text) => {
-      const decoded = decodeError(encodeError({ message: text, shard: 3 }));
+      const decoded = ERROR_MESSAGE.decode(ERROR_MESSAGE.encode({ message: text, shard: 3 }));
       expect(decoded).toMatchObject({ message: text.replace(/\p{Surrogate}/gu, '\ufffd'), shard: 3 });
     },
   );
 
   it('that is not UTF-8 is rejected', () => {
-    expect(() => decodeError(field(2, 0xff))).toThrow('not valid UTF-8');
+    expect(() => ERROR_MESSAGE.decode(field(2, 0xff))).toThrow('not valid UTF-8');
   });
 });
 
@@ -182,7 +181,7 @@ describe('unusual messages, according to proto3', () => {
     expect(UNARY_REQUESTS.Increment.decode(new Uint8Array(0))).toEqual({
       header: NO_HEADER,
       key: new Uint8Array(0),
-      delta: 0,
+      delta: undefined,
     });
   });
 
@@ -226,7 +225,7 @@ describe('unusual messages, according to proto3', () => {
   it('unknown enum values are kept', () => {
     expect(first(operation(field(4, 24, 99))).condition).toBe(99);
     expect(UNARY_REQUESTS.Get.decode(field(1, 40, 9)).header.consistency).toBe(9);
-    expect(decodeError(bytes(8, 99)).reason).toBe(99);
+    expect(ERROR_MESSAGE.decode(bytes(8, 99)).reason).toBe(99);
   });
 
   it('an error without a reason is still an error', () => {

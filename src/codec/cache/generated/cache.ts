@@ -965,11 +965,11 @@ export const COMPARE_AND_DELETE_RESPONSE: pb.MessageType<CompareAndDeleteRespons
 export interface IncrementRequest {
   readonly header: RequestHeader;
   readonly key: Uint8Array;
-  /** The amount to add. A missing key counts as 0. The key keeps its TTL. */
-  readonly delta: number | bigint;
+  /** The amount to add, or 1 if unset. A missing key counts as 0. The key keeps its TTL. */
+  readonly delta?: number | bigint | undefined;
 }
 export const INCREMENT_REQUEST: pb.MessageType<IncrementRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): IncrementRequest => ({ header: REQUEST_HEADER.create(), key: pb.EMPTY_BYTES, delta: 0 }),
+  create: (): IncrementRequest => ({ header: REQUEST_HEADER.create(), key: pb.EMPTY_BYTES, delta: undefined }),
   readField(m: pb.Draft<IncrementRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.header = pb.readMessage(r, tag, REQUEST_HEADER, m.header); return;
@@ -981,7 +981,7 @@ export const INCREMENT_REQUEST: pb.MessageType<IncrementRequest> = /* @__PURE__ 
   writeFields(w: pb.WireWriter, m: Partial<IncrementRequest>) {
     pb.writeMessage(w, 1, REQUEST_HEADER, m.header, false);
     pb.writeBytes(w, 2, m.key);
-    pb.writeSint64(w, 3, m.delta);
+    pb.writeOptionalSint64(w, 3, m.delta);
   },
 });
 

@@ -84,7 +84,7 @@ class World {
     if (call.connection.hasLogin) call.onLogin();
     call.listen({
       onMessage: (bytes) => void call.write(bytes),
-      onHalfClose: () => call.finish(0, ''),
+      onHalfClose: () => call.finish(),
       onDrain: () => undefined,
       onClose: () => void this.closedCount++,
     });
@@ -199,13 +199,13 @@ describe('a call', () => {
     expect(world.calls[0]?.timeLeftMs).toBe(Infinity);
   });
 
-  it('has a status message of any length and in any script', async () => {
+  it('has a status message in any script, and a long one keeps its start and its end', async () => {
     const world = await World.start();
     const { outcome } = world.call();
     await until(() => world.calls.length === 1);
     const text = ` 100 % größer\n${'x'.repeat(20_000)} `;
-    world.calls[0]?.finish(3, `${text}\ud800`);
-    expect((await outcome).message).toBe(`${text}\ufffd`);
+    world.calls[0]?.fail({ code: 'INVALID_ARGUMENT', message: `${text}\ud800` });
+    expect((await outcome).message).toMatch(/^ 100 % größer\nx{1000,}\.\.\.x{1000,} \ufffd$/);
   });
 
   it('is closed by a reset without an error code, although it has unsent output', async () => {

@@ -16,7 +16,6 @@ import {
   reasonFromNumber,
 } from '../../../../src/base/index.js';
 import {
-  decodeError,
   PipelineRequestWriter,
   PipelineResponseReader,
   type RequestHeader,
@@ -345,9 +344,4 @@ function nonZero<T extends object>(all: T): Partial<T> {
   return Object.fromEntries(
     Object.entries(all).filter(([, v]) => v !== 0 && v !== '' && v !== false && v !== 0n),
   ) as Partial<T>;
-}
-
-export function errorOf(failure: CacheFailure | null) {
-  if (failure === null) throw new Error('the call did not fail');
-  return decodeError(failure.details);
 }

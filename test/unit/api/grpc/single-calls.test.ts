@@ -15,7 +15,7 @@ import type { Kv } from '../../../../src/kv/index.js';
 import type { LocalState } from '../../../../src/kv/commands/command-context.js';
 import { SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
 import { Consistency, slotOfKey } from '../../../../src/base/index.js';
-import { GrpcHarness, errorOf, utf8 } from './grpc-harness.js';
+import { GrpcHarness, utf8 } from './grpc-harness.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -297,25 +297,21 @@ describe('single calls', () => {
     expect(harness.server.pendingCount).toBe(0);
   });
 
-  it('report the shard, leader, map version and retry delay with a failure', () => {
+  it('report the shard, leader and map version with a failure', () => {
     const harness = new GrpcHarness();
     for (let shard = 1; shard <= 4; shard++)
       harness.gateway.failing.set(shard, { reason: 'SHARD_LEADER_UNKNOWN', message: 'no leader in time' });
     const header = { traceParent: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01` } as RequestHeader;
     const { failure } = harness.call('Get', UNARY_REQUESTS.Get.encode({ header, key: utf8('k') }));
-    const error = errorOf(failure);
     const shard = harness.gateway.shardOf(slotOfKey(utf8('k')));
     const leader = harness.directory.leaderOf(shard);
-    expect(failure?.code).toBe('SHARD_LEADER_UNKNOWN');
-    expect(error).toMatchObject({
-      reason: 4,
-      message: 'no leader in time',
+    expect(failure).toMatchObject({ code: 'SHARD_LEADER_UNKNOWN', message: 'no leader in time' });
+    expect(failure?.details).toEqual({
       shard,
       leaderNode: leader,
       leaderAddress: `10.0.0.${leader}:7600`,
       mapVersion: 7,
     });
-    expect(error.retryAfterMs).toBeGreaterThan(0);
     expect(harness.log).toContainEqual(
       expect.objectContaining({ reason: 'SHARD_LEADER_UNKNOWN', correlationId: 'a'.repeat(32) }),
     );
