@@ -16,7 +16,7 @@ const EXTERNAL = /^[a-z]+:/;
 
 /** Returns the paths of all pages, relative to `root`. */
 export function listPages(root: string): string[] {
-  const nested = ['docs', 'examples', 'packages', 'proto', 'deploy'].flatMap((directory) =>
+  const nested = ['docs', 'examples', 'proto', 'deploy'].flatMap((directory) =>
     readdirSync(path.join(root, directory), { recursive: true, encoding: 'utf8' }).map(
       (name) => `${directory}/${name.replaceAll(path.sep, '/')}`,
     ),

@@ -2,7 +2,7 @@
  * `npm run build -- packages`: builds the files that only the npm packages need, from dist/src. `npm pack` runs it, but `npm run build`
  * does not.
  *
- *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries bundled
+ *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries bundled, and the guides
  *   dist/cjs               all entries of the package `quorate` as CommonJS, for Jest and other loaders that can't require ES modules
  *   dist/entries           the same entries as ES modules, which now re-export dist/cjs, because the package has no dist/src
  *
@@ -14,6 +14,7 @@ import path from 'node:path';
 import { build } from 'esbuild';
 import { rolldown } from 'rolldown';
 
+import { clientPages } from './client-pages.mjs';
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './entries.mjs';
 import { EXTERNAL_PACKAGES, licensesOf, root } from './bundling.mjs';
 
@@ -102,6 +103,9 @@ async function bundle(entries, directory, format, { plugins, external }) {
     target: 'node20',
     plugins: [sharedEntries(entries, format), ...plugins],
     legalComments: 'none', // full licenses are in a separate file
+    // Names stay, and lines are short, so stack traces remain readable.
+    minifyWhitespace: true,
+    lineLimit: 120,
     metafile: true,
     logLevel: 'warning',
     external,
@@ -160,6 +164,10 @@ async function buildClient() {
   writeFileSync(path.join(directory, 'LICENSES'), licensesOf(sources.flat()));
   writeTypes(CLIENT_ENTRIES, directory, ['.d.ts', '.d.mts']);
   cpSync(path.join(root, 'LICENSE'), path.join(clientDirectory, 'LICENSE'));
+  for (const [place, text] of clientPages((file) => readFileSync(path.join(root, file), 'utf8'), manifest)) {
+    mkdirSync(path.dirname(path.join(clientDirectory, place)), { recursive: true });
+    writeFileSync(path.join(clientDirectory, place), text);
+  }
 }
 
 /** Uses rolldown, because esbuild can't share code between CommonJS entries, and two of them contain the whole server. */

@@ -3,7 +3,7 @@ import { parse } from 'yaml';
 
 import { CHART_DIRECTORY } from './versions.js';
 
-/** Each manifest's `repository.directory`, from which npm resolves the links of the package's README. */
+/** Each manifest's `repository.directory`, which npm's page of the package links to. */
 const MANIFESTS = { 'package.json': undefined, 'packages/client/package.json': 'packages/client' };
 const CHART_VALUES = `${CHART_DIRECTORY}/values.yaml`;
 /** Sentences that a release makes untrue. The packages contain the pages, so they can't be corrected afterward. */
@@ -33,7 +33,7 @@ export function publicationProblems(
     if (found?.url !== url)
       problems.push(`${file}: set repository.url to ${url}, or npm will reject the provenance`);
     if (directory !== undefined && found?.directory !== directory)
-      problems.push(`${file}: set repository.directory to ${directory}, or its README's links will break`);
+      problems.push(`${file}: set repository.directory to ${directory}, so that npm links to it`);
   }
   if (publishedImage(read).registry === undefined)
     problems.push(`${CHART_VALUES}: set image.repository to the image's full name, as REGISTRY/OWNER/NAME`);

@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 
 import { anchorsOf, linksOf, listPages, withoutCodeBlocks, withoutLinks } from '../../scripts/docs/pages.js';
+import { clientPages } from '../../scripts/packages/client-pages.mjs';
 
 const pages = listPages('.');
 const read = (file: string): string => readFileSync(file, 'utf8');
@@ -54,6 +55,24 @@ describe('links', () => {
       ...linksOf(index, read(index)).map(({ file }) => file),
     ]);
     expect(pages.filter((page) => page.startsWith('docs/') && !listed.includes(page))).toEqual([]);
+  });
+});
+
+describe("the client package's pages", () => {
+  it('link only to each other', () => {
+    const packed = clientPages(read, { version: '1.2.3' });
+    const links = [...packed].flatMap(([page, text]) => linksOf(page, text));
+    expect(packed.get('README.md')).toContain('[SDK guide](dist/docs/guides/sdk.md)');
+    const resolves = (text: string | undefined, anchor: string): boolean =>
+      text !== undefined && (anchor === '' || anchorsOf(text).has(anchor));
+    expect(links.filter(({ file, anchor }) => !resolves(packed.get(file), anchor))).toEqual([]);
+  });
+
+  it("link to the release's pages once there is a public repository", () => {
+    const repository = { url: 'git+https://example.org/a/b.git' };
+    expect(clientPages(read, { version: '1.2.3', repository }).get('README.md')).toContain(
+      '[SDK guide](https://example.org/a/b/blob/v1.2.3/docs/guides/sdk.md)',
+    );
   });
 });
 

@@ -14,16 +14,30 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { linksOf } from '../../../scripts/docs/pages.js';
 
-it('a server runs from the packed files, with only its declared dependencies', async () => {
-  const sandbox = new Sandbox();
-  onTestFinished(() => sandbox.close());
+let packed: string[] | undefined;
+
+function packedFiles(): string[] {
   // `prepack` would change dist/, which the other tests are using.
   const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
     encoding: 'utf8',
   });
   const [{ files }] = JSON.parse(listing) as [{ files: { path: string }[] }];
-  for (const file of files) cpSync(file.path, sandbox.path('quorate', file.path));
+  return files.map((file) => file.path);
+}
+
+it.each(['README.md', 'SECURITY.md', 'docs/reference/grpc.md'])('%s links only to packed files', (page) => {
+  const files = (packed ??= packedFiles());
+  const linked = linksOf(page, readFileSync(page, 'utf8')).map(({ file }) => file);
+  expect(linked).not.toEqual([]);
+  expect([page, ...linked].filter((file) => !files.includes(file))).toEqual([]);
+});
+
+it('a server runs from the packed files, with only its declared dependencies', async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  for (const file of (packed ??= packedFiles())) cpSync(file, sandbox.path('quorate', file));
   const { bin, dependencies } = JSON.parse(readFileSync('package.json', 'utf8')) as {
     bin: { quorate: string };
     dependencies: object;

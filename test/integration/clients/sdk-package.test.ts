@@ -30,6 +30,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import type { Check } from '../../../chaos/verdict/check.js';
+import { linksOf } from '../../../scripts/docs/pages.js';
 import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../scripts/release/artifacts.js';
 import { reflectedServices } from '../../support/clients/grpc-client.js';
 
@@ -139,7 +140,7 @@ async function packInFreshClone(): Promise<{ client: string; server: string }> {
       'tsconfig.json',
       'tsconfig.build.json',
     ],
-    ...['packages/client/package.json', 'packages/client/README.md'],
+    'packages/client/package.json',
   ]) {
     cpSync(file, path.join(clone, file), { recursive: true });
   }
@@ -172,6 +173,14 @@ function recipesOf(page: string): { title: string; program: string; out: string 
   }));
 }
 
+it.each(['@quorate/client', 'quorate'])('the README of %s links only to installed files', (name) => {
+  const inside = path.join(withBoth, 'node_modules', name);
+  const files = linksOf('README.md', readFileSync(path.join(inside, 'README.md'), 'utf8')).map(
+    ({ file }) => file,
+  );
+  expect(files.filter((file) => file.startsWith('..') || !existsSync(path.join(inside, file)))).toEqual([]);
+});
+
 describe('@quorate/client', () => {
   it('is small, includes its licenses, and has the same versions as the repository', () => {
     const inside = path.join(withClient, 'node_modules', '@quorate/client');
@@ -187,7 +196,9 @@ describe('@quorate/client', () => {
   });
 
   it('is imported, as its README shows', async () => {
-    const [{ program = '', out = '' } = {}] = recipesOf('packages/client/README.md');
+    const [{ program = '', out = '' } = {}] = recipesOf(
+      path.join(withClient, 'node_modules/@quorate/client/README.md'),
+    );
     const text = program.replace('127.0.0.1:7600', `${cluster?.endpoints[0]}?deadline=60s`);
     expect(out).not.toBe('');
     expect(await runFile(withClient, 'readme.mjs', text)).toEqual({ code: 0, out, err: '' });
