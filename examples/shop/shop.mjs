@@ -44,11 +44,12 @@ export async function openShop(cache, database) {
 
     /** On a miss, only one process queries the database. The stock isn't cached, because only `buy` needs it. */
     async product(id) {
+      // A missing row is a result, not an error: other processes that wait for this loader would only see that it failed.
       const load = async () => {
-        const { name, cents } = found(await database.select(id));
-        return { name, cents };
+        const row = await database.select(id);
+        return row === null ? undefined : { name: row.name, cents: row.cents };
       };
-      return products.getOrLoad(id, load);
+      return found((await products.getOrLoad(id, load)) ?? null);
     },
 
     async setPrice(user, id, cents) {

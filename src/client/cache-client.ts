@@ -2,6 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { QuorateError } from '../base/index.js';
 import { BlockingCalls } from './blocking/blocking-calls.js';
+import { afterRejections } from './calls/call-errors.js';
 import { CallRunner } from './calls/call-runner.js';
 import { KeyedQueue } from './calls/multi-step.js';
 import { ShardBreakers } from './calls/shard-breakers.js';
@@ -13,6 +14,7 @@ import {
   type CallOptions,
   type ClientSettings,
   type ConnectOptions,
+  type ManyOptions,
   type WriteOptions,
 } from './client-options.js';
 import { CollectionKey, type CollectionOptions, type WriteListener } from './collections/collection-key.js';
@@ -56,6 +58,7 @@ import { Namespaces } from './namespaces/cached-namespace.js';
 import type {
   Loader,
   LoadOptions,
+  ManyLoader,
   Namespace,
   NamespaceKey,
   NamespaceOptions,
@@ -132,6 +135,12 @@ export interface CacheClient extends KeyClient {
    * errors.
    */
   getOrLoad<T>(key: NamespaceKey, loader: Loader<T>, options?: LoadOptions): Promise<T>;
+  /** Like `getOrLoad` for many keys, with one loader call for the missing ones. See `Namespace.getOrLoadMany`. */
+  getOrLoadMany<T>(
+    keys: Iterable<NamespaceKey>,
+    loader: ManyLoader<T>,
+    options?: LoadOptions & ManyOptions,
+  ): Promise<(T | undefined)[]>;
   /** Loads each of `keys` that isn't cached, `concurrency` (default 8) at a time. See `Namespace.warm`. */
   warm<T>(
     keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
@@ -310,6 +319,14 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return (this.namespaces.withoutPrefix as Namespace<T>).getOrLoad(key, loader, options);
   }
 
+  getOrLoadMany<T>(
+    keys: Iterable<NamespaceKey>,
+    loader: ManyLoader<T>,
+    options?: LoadOptions & ManyOptions,
+  ): Promise<(T | undefined)[]> {
+    return (this.namespaces.withoutPrefix as Namespace<T>).getOrLoadMany(keys, loader, options);
+  }
+
   warm<T>(
     keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
     loader: Loader<T, T | undefined>,
@@ -398,7 +415,9 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     waits.close();
     dispatcher.acceptsOperations = false;
     // Pending calls are rejected before this promise resolves.
-    return (this.closed ??= new Promise((closed) => this.blocking.close(() => dispatcher.close(closed))));
+    return (this.closed ??= new Promise<void>((closed) =>
+      this.blocking.close(() => dispatcher.close(closed)),
+    ).then(afterRejections));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -27,7 +27,7 @@ export interface ClientEventMap {
    * A key in a namespace was read. `near` is a hit in the near cache, and `stale` means that an old value was returned.
    */
   read: { readonly namespace: string; readonly outcome: 'near' | 'hit' | 'stale' | 'miss' };
-  /** A loader finished. `error` is undefined if it succeeded. */
+  /** A loader finished. It is emitted for each of the loader's keys. `error` is undefined if it succeeded. */
   load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
   /**
    * A value was loaded and returned, but couldn't be stored. Also emitted if a background refresh gets an error while

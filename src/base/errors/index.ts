@@ -259,6 +259,8 @@ export function isError(value: unknown): value is Error {
  */
 export class QuorateError extends Error {
   override readonly name = 'QuorateError';
+  /** In the SDK, the call that failed, such as `get` or `getOrLoad`, or the failed step of a call that takes several. */
+  declare readonly operation?: string;
 
   constructor(
     /** The reason for the failure. Codes are stable, but messages may change. */

@@ -5,7 +5,7 @@
  * Closures are created in separate methods to keep the common path cheap. V8 allocates a closure's scope whenever the
  * enclosing function is called, even if the closure isn't created.
  */
-import type { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
@@ -21,7 +21,8 @@ import type { OperationBatch } from '../dispatch/operation-table.js';
 import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
 import { checkFunction, parseDuration } from '../arguments.js';
 import type { AbortSignals, AbortSource } from './waits.js';
-import { BatchCall, type BatchItems } from './batch-call.js';
+import { BatchCall, BatchError, type BatchItems } from './batch-call.js';
+import { withOperation } from './call-errors.js';
 import type { Call } from './call.js';
 import type { ShardBreakers } from './shard-breakers.js';
 
@@ -72,7 +73,7 @@ export class CallRunner {
    */
   start<T>(name: string, options: CallOptions | undefined, call: Call<T>): Promise<T> {
     const span = this.deps.tracer?.begin(name) ?? null;
-    const result = call.promise();
+    const result = call.promise(name);
     try {
       const signal = readSignal(options?.signal);
       if (signal?.aborted === true) throw signal.reason;
@@ -83,14 +84,19 @@ export class CallRunner {
         this.submit(call, timeoutMs, signal, span, null);
       }
     } catch (error) {
-      call.fail(error);
+      if (QuorateError.is(error) && error !== options?.signal?.reason) call.onFailure(error);
+      else call.fail(error);
     }
     return this.observe(name, span, result);
   }
 
   /** Rejects a call whose arguments are invalid. Traces and listeners see it like any other call. */
   reject(name: string, error: unknown): Promise<never> {
-    return this.observe(name, this.deps.tracer?.begin(name) ?? null, Promise.reject(error));
+    return this.observe(
+      name,
+      this.deps.tracer?.begin(name) ?? null,
+      Promise.reject(withOperation(name, error)),
+    );
   }
 
   /**
@@ -110,7 +116,8 @@ export class CallRunner {
       items.callOf(0); // validates the options
       const batch = { timeoutMs, isForAll: options?.deadline !== undefined, repliedAt: clock.monoMs() };
       const batchCall: BatchCall<T> = new BatchCall(items, batch, {
-        ...{ clock, timers, routes: dispatcher.routes, resolve, reject },
+        ...{ clock, timers, routes: dispatcher.routes, resolve },
+        reject: (error) => reject(error instanceof BatchError ? withOperation(name, error) : error),
         submit: (call, remainingMs, hasReplied) => {
           if (signal?.aborted === true) throw signal.reason;
           // If this item's shard has responded to an earlier item of the batch, send the item even if the shard's

@@ -1,11 +1,12 @@
 /** One call of the public API: the operation for the dispatcher, and the promise that its response settles. */
-import { EMPTY_BYTES, type QuorateError } from '../../base/index.js';
+import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
   Consistency,
   type OperationKind,
 } from '../../codec/cache/index.js';
+import { rejectInCaller } from './call-errors.js';
 import type { AbortSignals, AbortSource } from './waits.js';
 import { NO_KEYS, type ClientOperation, type OperationReply } from '../connections/operation.js';
 
@@ -49,6 +50,8 @@ export class Call<T> implements ClientOperation {
   isProbe = false;
   hasDefaultDeadline = false;
   barrier = 0;
+  /** The name for the errors of a call that has its own promise. */
+  private operation = '';
 
   constructor(
     readonly kind: OperationKind,
@@ -71,7 +74,8 @@ export class Call<T> implements ClientOperation {
   }
 
   /** Returns a promise that the call settles. */
-  promise(): Promise<T> {
+  promise(operation = ''): Promise<T> {
+    this.operation = operation;
     return new Promise((resolve, reject) => this.settleWith(resolve, reject));
   }
 
@@ -96,7 +100,7 @@ export class Call<T> implements ClientOperation {
     try {
       result = this.read(reply);
     } catch (error) {
-      this.reject?.(error);
+      this.rejectNamed(error);
       return;
     }
     this.resolve?.(result as never);
@@ -107,7 +111,9 @@ export class Call<T> implements ClientOperation {
   }
 
   onFailure(error: QuorateError): void {
-    this.fail(error);
+    this.isSettled = true;
+    this.stopListening?.();
+    this.rejectNamed(error);
     if (error.code === 'DEADLINE_EXCEEDED' || error.code === 'OUTCOME_UNKNOWN') this.watcher?.onLate(this);
   }
 
@@ -115,5 +121,15 @@ export class Call<T> implements ClientOperation {
     this.isSettled = true;
     this.stopListening?.();
     this.reject?.(reason);
+  }
+
+  private rejectNamed(error: unknown): void {
+    const { operation } = this;
+    if (operation === '' || !QuorateError.is(error)) return this.reject?.(error);
+    // Unlike a promise, a thenable does nothing if the call has already been settled.
+    this.resolve?.({
+      then: (resolve: () => void, reject: () => void) =>
+        void rejectInCaller(operation, error).then(resolve, reject),
+    } as never);
   }
 }

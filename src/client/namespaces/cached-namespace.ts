@@ -9,6 +9,7 @@ import {
   parseDuration,
   type Duration,
 } from '../arguments.js';
+import { rejectInCaller } from '../calls/call-errors.js';
 import { runForEachKey } from '../calls/each-key.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
@@ -24,7 +25,8 @@ import { readDelta, readVersion } from '../keys/operations.js';
 import { ttlOf } from '../keys/live-values.js';
 import { KeyWatch, type Watch } from '../watch/key-watch.js';
 import { EntryStore } from './entry-store.js';
-import { Loading } from './loading.js';
+import { LoaderCalls, type Source } from './loader-calls.js';
+import { Loading, type Obtained } from './loading.js';
 import {
   GET_OPTIONS,
   LOAD_OPTIONS,
@@ -40,6 +42,7 @@ import type {
   GetOptions,
   Loader,
   LoadOptions,
+  ManyLoader,
   Namespace,
   NamespaceKey,
   NamespaceOptions,
@@ -54,6 +57,7 @@ import type {
 import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { noPrefetches, Prefetching } from './prefetching.js';
+import type { SharedValue } from './value-coder.js';
 import { warm } from './warm.js';
 
 /**
@@ -69,6 +73,7 @@ type Outcome = ClientEventMap['read']['outcome'];
 /** Validates arguments, checks the near cache first, and counts hits and misses. */
 export class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
+  private readonly loaders: LoaderCalls;
   private readonly loading: Loading;
   private readonly prefetching: Prefetching | null;
   private readonly methods = new Map<string, MethodCounts>();
@@ -84,7 +89,8 @@ export class CachedNamespace<T> implements Namespace<T> {
     private readonly onClosed: () => void,
   ) {
     this.store = new EntryStore(deps, name, settings, (key) => this.onWrite(key));
-    this.loading = new Loading(deps, this.store, settings);
+    this.loaders = new LoaderCalls(deps, this.store, settings);
+    this.loading = new Loading(deps, this.store, this.loaders);
     this.prefetching = this.store.near && new Prefetching(deps, this.store, this.store.near, settings);
   }
 
@@ -112,10 +118,31 @@ export class CachedNamespace<T> implements Namespace<T> {
   ): Promise<T | Extract<Result, undefined>> {
     try {
       checkFunction('loader', loader);
-      return this.obtain(key, loader as Loader<unknown>, this.policyOf(options, LOAD_OPTIONS)) as Promise<T>;
+      const policy = this.policyOf(options, LOAD_OPTIONS);
+      return (this.takeNear(key, policy) ??
+        this.obtain(
+          'getOrLoad',
+          readKey(key),
+          this.loaders.sourceOf(loader as Loader<unknown>),
+          policy,
+        )) as Promise<T>;
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  async getOrLoadMany(
+    keys: Iterable<NamespaceKey>,
+    loader: ManyLoader<T>,
+    options?: LoadOptions & ManyOptions,
+  ): Promise<(T | undefined)[]> {
+    checkFunction('loader', loader);
+    const addToBatch = this.loaders.batchOf(loader);
+    return this.forEachKey(listOf('keys', keys), options, LOAD_OPTIONS, (key, each) => {
+      const policy = this.policyOf(each, LOAD_OPTIONS);
+      return (this.takeNear(key, policy) ??
+        this.obtain('getOrLoadMany', key, addToBatch(), policy)) as Promise<T>;
+    });
   }
 
   warm(
@@ -276,15 +303,15 @@ export class CachedNamespace<T> implements Namespace<T> {
   }
 
   stats(): NamespaceStats {
-    const { counts, loading } = this;
+    const { counts, loaders } = this;
     const { near } = this.store;
     return {
       hits: counts.near + counts.hit + counts.stale,
       nearHits: counts.near,
       staleHits: counts.stale,
       misses: counts.miss,
-      loads: loading.loads,
-      loadErrors: loading.loadErrors,
+      loads: loaders.loads,
+      loadErrors: loaders.loadErrors,
       nearEntries: near?.size ?? 0,
       nearBytes: near?.bytes ?? 0,
       prefetched: { ...(this.prefetching?.related ?? noPrefetches()) },
@@ -295,7 +322,7 @@ export class CachedNamespace<T> implements Namespace<T> {
 
   resetStats(): void {
     this.counts = { near: 0, hit: 0, stale: 0, miss: 0 };
-    this.loading.loads = this.loading.loadErrors = 0;
+    this.loaders.loads = this.loaders.loadErrors = 0;
     this.prefetching?.resetStats();
     for (const method of this.methods.values()) method.hits = method.misses = 0;
   }
@@ -408,25 +435,46 @@ export class CachedNamespace<T> implements Namespace<T> {
     if (this.isClosed) throw clientIsClosed(this.deps.waits.isClosed ? 'client' : 'namespace');
   }
 
-  private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {
-    // A value that is due for a refresh isn't taken from the near cache, because another process may already have
-    // refreshed it in the cluster.
-    const copy = this.findNear(key, policy, policy.refreshAheadMs);
-    if (copy !== undefined) return copy.value.take();
-    const { deps } = this;
+  /**
+   * A value that is due for a refresh isn't taken from the near cache, because another process may already have
+   * refreshed it in the cluster.
+   */
+  private takeNear(key: NamespaceKey, policy: Policy): Promise<unknown> | undefined {
+    return this.findNear(key, policy, policy.refreshAheadMs)?.value.take();
+  }
+
+  private obtain(operation: string, key: string, source: Source, policy: Policy): Promise<unknown> {
+    return this.obtainInTime(key, source, policy).then(
+      ({ value, outcome }) => {
+        this.count(outcome, policy.methodCounts);
+        this.prefetching?.onRead(key, value);
+        return value;
+      },
+      (error: unknown) => {
+        if (!QuorateError.is(error) || this.loaders.thrown.has(error) || error === policy.signal?.reason)
+          throw error;
+        return rejectInCaller(operation, error);
+      },
+    );
+  }
+
+  /** The deadline and the signal only end this caller's wait. The load continues for other callers. */
+  private obtainInTime(key: string, source: Source, policy: Policy): Promise<Obtained> {
+    const { deps, loading } = this;
     const { call, signal } = policy;
-    const whole =
-      call.deadline === undefined ? null : sharedDeadline(deps, { ...call, ...(signal && { signal }) });
-    if (whole !== null && policy.onUnavailable !== 'throw')
+    if (call.deadline === undefined) {
+      const obtained = loading.obtain(key, source, policy);
+      return signal === null ? obtained : deps.waits.race(obtained, signal);
+    }
+    const whole = sharedDeadline(deps, { ...call, ...(signal && { signal }) });
+    if (policy.onUnavailable !== 'throw')
       policy = { ...policy, call: { deadline: Math.ceil(FALLBACK_RATIO * deps.runner.timeoutOf(call)) } };
-    const obtained = this.loading.obtain(readKey(key), loader, policy).then(({ value, outcome }) => {
-      this.count(outcome, policy.methodCounts);
-      this.prefetching?.onRead(String(key), value);
-      return value;
+    let fallback: SharedValue | null = null;
+    const obtained = loading.obtain(key, source, policy, (value) => (fallback = value));
+    return beforeDeadline(deps, whole, 'the value', obtained).catch(async (error: unknown) => {
+      if (fallback === null || signal?.aborted === true) throw error;
+      return { value: await fallback.take(), outcome: 'stale' };
     });
-    // The deadline and the signal only end this caller's wait. The load continues for other callers.
-    if (whole !== null) return beforeDeadline(deps, whole, 'the value', obtained);
-    return signal === null ? obtained : deps.waits.race(obtained, signal);
   }
 
   private findNear(

@@ -69,6 +69,8 @@ export interface Lookup {
   readonly bytes: number;
   /** The stored entry if the key has a fresh value, and otherwise null. A cached miss doesn't count as a value. */
   readonly live: StoredEntry | null;
+  /** The stored entry's tags, even if one of them was invalidated. */
+  readonly tags: readonly StoredTag[];
 }
 
 /** An entry to store. `coded` is null if the loader found nothing. */
@@ -95,7 +97,7 @@ export class EntryStore {
   ) {
     const prefix = (this.prefix = namespace === '' ? '' : `${namespace}:`);
     const { nearBytesMax: bytesMax, policy } = settings;
-    this.coder = new ValueCoder(deps.formats, settings);
+    this.coder = new ValueCoder(deps.formats, settings, bytesMax > 0);
     this.near =
       bytesMax === 0
         ? null
@@ -473,6 +475,7 @@ export class EntryStore {
       freshMs: 0,
       bytes: 0,
       live: null,
+      tags: [],
     } as const;
     if (found === null) return missing;
     let entry: StoredEntry;
@@ -500,9 +503,17 @@ export class EntryStore {
       }),
     );
     const { state, freshMs } = entryStateOf(entry, found.ttlMs, tags);
-    if (state === 'missing') return missing;
+    if (state === 'missing') return { ...missing, tags: entry.tags };
     const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
-    return { value: decoded.value, bytes: decoded.bytes, state, version: found.version, freshMs, live };
+    return {
+      value: decoded.value,
+      bytes: decoded.bytes,
+      state,
+      version: found.version,
+      freshMs,
+      live,
+      tags: entry.tags,
+    };
   }
 }
 

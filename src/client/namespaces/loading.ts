@@ -6,7 +6,8 @@
  *
  * A caller never gets a value that was invalidated before its call. So it accepts a flight's value only if the read or
  * loader that produced the value started after the call. Otherwise it reads the key again, which almost always finds
- * what the flight stored.
+ * what the flight stored. A load that stores nothing leaves an outcome for the other processes instead, and the same
+ * rule applies to a miss that arrives that way (docs/decisions/0189-shared-outcomes.md).
  *
  * The process may write a key while a `getOrLoad` for that key is running. The `getOrLoad` then counts as happening
  * before the write, because its first read is sent before the write. Once the write has started, the `getOrLoad`
@@ -14,32 +15,32 @@
  * loaded value would undo the write. If the `getOrLoad` still needs a value, it calls its loader without storing the
  * result.
  */
-import { QuorateError, type MonoMs, type Slot } from '../../base/index.js';
-import type { Comparison } from '../../codec/cache/index.js';
+import { QuorateError } from '../../base/index.js';
 import { Polling } from '../calls/multi-step.js';
 import { isFull, isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
-import type { CallOptions } from '../client-options.js';
 import { clusterWasReplaced } from '../connections/operation.js';
-import { encodeKey, hashTagOf } from '../keys-and-values.js';
-import { compareAndDeleteCall, compareAndSetCall, transactionCall } from '../keys/operations.js';
-import type { Draft, EntryStore, Lookup } from './entry-store.js';
-import type { NamespaceSettings, Policy } from './namespace-options.js';
-import type { Loader } from './namespace.js';
 import { takeGenerations } from '../keys/tags.js';
+import type { EntryStore, Lookup } from './entry-store.js';
 import {
-  encodeEntry,
-  LOADING,
-  NO_VALUE,
-  type CodedValue,
-  type SharedValue,
-  type StoredTag,
-} from './value-coder.js';
+  comparisonsOf,
+  LoadLeases,
+  NO_OUTCOME,
+  type Ending,
+  type LoadLease,
+  type Outcome,
+} from './load-leases.js';
+import type { Load, LoaderCalls, Source } from './loader-calls.js';
+import { TAGS_MAX, type Policy } from './namespace-options.js';
+import { NO_VALUE, type CodedValue, type SharedValue, type StoredTag } from './value-coder.js';
 
-const LEASE_PREFIX = 'quorate:lease:';
 /** A lease lasts this much longer than the loader's timeout, to cover the requests before and after the loader. */
 const LEASE_MARGIN_MS = 2000;
+const SIGHTINGS_MAX = 8;
+const KNOWN_TAGS_MAX = 4096;
+const NOTHING: Ending = { kind: 'nothing', message: '' };
+const SKIPPED: Ending = { kind: 'skipped', message: '' };
 
 export interface Obtained {
   readonly value: unknown;
@@ -48,7 +49,7 @@ export interface Obtained {
 
 interface Request {
   readonly key: string;
-  readonly loader: Loader<unknown>;
+  readonly source: Source;
   readonly policy: Policy;
   readonly callers: Callers;
   /**
@@ -56,13 +57,22 @@ interface Request {
    * requests before the loader take longer than that.
    */
   leaseMarginMs: number;
-  hasCalledLoader: boolean;
+  /** The request has called its loader, or has learned that another process's loader failed. */
+  hasOutcome: boolean;
+  /** The number of unfinished calls and flights that use `source`. */
+  useCount: number;
 }
 
 /**
  * A flight's value, and the logical time at which its read or loader started. Null if the flight didn't get a lease.
  */
 type FlightResult = { readonly value: SharedValue; readonly beganAt: number } | null;
+
+/** What a loader returned. `coded` is null for undefined, and `isNothing` is true for undefined and null. */
+interface Loaded extends NonNullable<FlightResult>, Readonly<Pick<Load, 'policy' | 'isSkipped'>> {
+  readonly coded: CodedValue | null;
+  readonly isNothing: boolean;
+}
 
 interface Flight {
   readonly owner: Request;
@@ -81,30 +91,58 @@ interface Callers {
   /** The callers' first read of the key, which more calls can share until it is sent. */
   unsent: { readonly deadline: unknown; readonly seen: Promise<Lookup> } | null;
   flight: Flight | null;
+  /**
+   * The tokens of the latest leases that these calls have seen, each with the logical time at which the last request
+   * that saw it started. A lease with a higher token was taken after that time.
+   */
+  sightings: Map<number, number> | null;
 }
 
 export class Loading {
-  loads = 0;
-  loadErrors = 0;
   private readonly callers = new Map<string, Callers>();
   /** A logical clock, for determining which of two things started first. */
   private moments = 0;
-  private readonly breaker: LoaderBreaker;
+  private readonly leases: LoadLeases;
+  /** The generations of the tags that loaders have chosen, and the logical time since which each has been known. */
+  private readonly knownTags = new Map<
+    string,
+    { readonly generation: StoredTag['generation']; readonly since: number }
+  >();
 
   constructor(
     private readonly deps: ClientDeps,
     private readonly store: EntryStore,
-    settings: NamespaceSettings,
+    private readonly loaders: LoaderCalls,
   ) {
-    this.breaker = new LoaderBreaker(settings.loaderBreaker);
+    this.leases = new LoadLeases(deps, store);
   }
 
-  obtain(key: string, loader: Loader<unknown>, policy: Policy): Promise<Obtained> {
-    const callers = this.callers.get(key) ?? { count: 0, isOvertaken: false, unsent: null, flight: null };
+  /** `onFallback` gets the old value that `staleIfError` allows, or null once a later read finds no such value. */
+  obtain(
+    key: string,
+    source: Source,
+    policy: Policy,
+    onFallback?: (value: SharedValue | null) => void,
+  ): Promise<Obtained> {
+    const callers = this.callers.get(key) ?? {
+      count: 0,
+      isOvertaken: false,
+      unsent: null,
+      flight: null,
+      sightings: null,
+    };
     this.callers.set(key, callers);
-    const request = { key, loader, policy, callers, leaseMarginMs: LEASE_MARGIN_MS, hasCalledLoader: false };
+    const request = {
+      key,
+      source,
+      policy,
+      callers,
+      leaseMarginMs: LEASE_MARGIN_MS,
+      hasOutcome: false,
+      useCount: 1,
+    };
     callers.count++;
-    return this.readOrLoad(request).finally(() => this.leave(request));
+    return this.readOrLoad(request, onFallback).finally(() => this.leave(request));
   }
 
   /** The application has started a write to the key. */
@@ -116,7 +154,9 @@ export class Loading {
     this.callers.delete(key);
   }
 
-  private leave({ key, callers }: Request): void {
+  private leave(request: Request): void {
+    const { key, callers } = request;
+    if (--request.useCount === 0) request.source.onEnded?.();
     if (--callers.count === 0 && !callers.isOvertaken) this.callers.delete(key);
   }
 
@@ -132,9 +172,13 @@ export class Loading {
     return callers.unsent.seen;
   }
 
-  private async readOrLoad(request: Request): Promise<Obtained> {
+  private async readOrLoad(
+    request: Request,
+    onFallback?: (value: SharedValue | null) => void,
+  ): Promise<Obtained> {
     const { key, policy, callers } = request;
     const calledAt = ++this.moments;
+    let readAt = ++this.moments;
     for (let read = this.readFirst(request); ;) {
       let seen: Lookup;
       try {
@@ -143,8 +187,14 @@ export class Loading {
         return this.withoutCluster(request, calledAt, error);
       }
       const { state, value, freshMs } = seen;
+      if (state === 'loading') noteSighting(callers, seen.version, readAt);
+      const isFallback = state === 'stale' && -freshMs < policy.ifErrorMs;
+      onFallback?.(isFallback ? value : null);
       const isUsable =
-        state === 'fresh' || state === 'soft' || (state === 'stale' && -freshMs < policy.revalidateMs);
+        state === 'fresh' ||
+        state === 'soft' ||
+        (state === 'stale' && -freshMs < policy.revalidateMs) ||
+        (isFallback && !policy.waitsForRefresh && (await this.isFailing(request, seen)));
       if (isUsable) {
         const isDue = (state !== 'fresh' || freshMs <= policy.refreshAheadMs) && !callers.isOvertaken;
         const refresh = isDue ? this.flightOf(request, () => this.refresh(request, seen)).result : null;
@@ -158,19 +208,30 @@ export class Loading {
         if (result !== null && result.beganAt > calledAt)
           return { value: await result.value.take(), outcome: 'miss' };
       } catch (error) {
-        if (state === 'stale' && -freshMs < policy.ifErrorMs)
-          return { value: await value.take(), outcome: 'stale' };
+        if (isFallback) return { value: await value.take(), outcome: 'stale' };
         throw error;
       }
-      if (!callers.isOvertaken) read = this.store.read(key, policy.call);
+      if (callers.isOvertaken) continue;
+      readAt = ++this.moments;
+      read = this.store.read(key, policy.call);
     }
+  }
+
+  /** Whether the latest attempt to replace this value has failed, in any process. */
+  private async isFailing({ key, policy }: Request, { version }: Lookup): Promise<boolean> {
+    const { outcome } = await this.leases.readOutcome(key, policy.call).catch(() => NO_OUTCOME);
+    return outcome?.kind === 'failed' && outcome.token > version;
   }
 
   /** Returns the key's current flight, or starts one. */
   private flightOf(request: Request, begin: () => Promise<FlightResult>): Flight {
     const { callers } = request;
-    if (callers.flight !== null) return callers.flight;
+    if (callers.flight !== null) {
+      request.source.onWaiting?.();
+      return callers.flight;
+    }
     callers.count++;
+    request.useCount++;
     const result = begin().finally(() => {
       callers.flight = null;
       this.leave(request);
@@ -189,7 +250,7 @@ export class Loading {
     if (waitMs < waitMsOf(other)) {
       const late = waitedTooLong(waitMs);
       const error = await this.deps.waits.within(result, waitMs, () => late).catch((error: unknown) => error);
-      if (error === late && !owner.hasCalledLoader) throw late;
+      if (error === late && !owner.hasOutcome) throw late;
     }
     try {
       return await result;
@@ -198,36 +259,48 @@ export class Loading {
         waitMs > waitMsOf(other) ||
         own.call.deadline !== other.call.deadline ||
         own.onUnavailable !== other.onUnavailable;
-      if (mayGetFurther && !owner.hasCalledLoader) return null;
+      if (mayGetFurther && !owner.hasOutcome) return null;
       throw error;
     }
   }
 
   private async refresh(request: Request, seen: Lookup): Promise<FlightResult> {
-    this.breaker.check(this.deps.clock.monoMs());
+    this.loaders.breaker.check(this.deps.clock.monoMs());
     const lease = await this.takeLease(request, seen).catch((error: unknown) => {
-      this.deps.events.emit('notStored', { namespace: this.store.namespace, key: request.key, error });
-      return null;
+      this.onNotStored(request, error);
+      return 0;
     });
-    return lease && this.loadAndStore(request, seen, lease);
+    return typeof lease === 'number' ? null : this.loadAndStore(request, seen, lease);
   }
 
   private async loadOrWait(request: Request, seen: Lookup): Promise<FlightResult> {
     const { key, policy, callers } = request;
     const waitMs = waitMsOf(policy);
     const polling = new Polling(this.deps, waitMs);
+    // The token of the first lease that this flight waits for. Older outcomes don't concern it.
+    let awaited = Infinity;
+    let latest = NO_OUTCOME;
     for (;;) {
       if (callers.isOvertaken) return this.callLoader(request, 0, seen.value);
-      if (seen.state !== 'loading') this.breaker.check(this.deps.clock.monoMs());
-      let lease: LoadLease | null;
+      if (latest.outcome !== null && latest.outcome.token >= awaited)
+        return this.adopt(request, seen, latest.outcome);
+      if (seen.state !== 'loading') this.loaders.breaker.check(this.deps.clock.monoMs());
+      let lease: LoadLease | number;
       try {
-        lease = await this.takeLease(request, seen);
-        if (lease === null) {
+        const askedAt = ++this.moments;
+        lease = await this.takeLease(request, seen, latest);
+        if (typeof lease === 'number') {
+          if (lease > 0) awaited = Math.min(awaited, lease);
+          if (lease > 0 && seen.state !== 'loading') noteSighting(callers, lease, askedAt);
+          request.source.onWaiting?.();
           if (!(await polling.next())) break;
           if (callers.isOvertaken) continue;
           const beganAt = ++this.moments;
           seen = await this.store.read(key, policy.call);
           if (seen.state === 'fresh') return { value: seen.value, beganAt };
+          if (seen.state === 'loading') noteSighting(callers, seen.version, beganAt);
+          const mayHaveEnded = awaited !== Infinity && seen.version !== awaited;
+          if (mayHaveEnded) latest = await this.leases.readOutcome(key, policy.call);
           continue;
         }
       } catch (error) {
@@ -237,6 +310,20 @@ export class Loading {
       return this.loadAndStore(request, seen, lease);
     }
     throw waitedTooLong(waitMs);
+  }
+
+  /** Ends a flight with the outcome of another process's load. */
+  private async adopt(
+    request: Request,
+    seen: Lookup,
+    { kind, token, message }: Outcome,
+  ): Promise<FlightResult> {
+    if (kind === 'skipped') return this.callLoader(request, 0, seen.value);
+    if (kind === 'nothing') return { value: NO_VALUE, beganAt: takenAfter(request.callers, token) };
+    request.hasOutcome = true;
+    throw new QuorateError('UNAVAILABLE', `the loader failed in another process: ${message}`, {
+      waitedFor: 'loader',
+    });
   }
 
   /**
@@ -261,32 +348,42 @@ export class Loading {
     return onUnavailable !== 'throw' && (isUnavailable(error) || isReadOnly) && !this.deps.waits.isClosed;
   }
 
-  private takeLease({ key, policy, leaseMarginMs }: Request, seen: Lookup): Promise<LoadLease | null> {
-    return takeLoadLease(this.deps, this.store, key, seen, policy.loadTimeoutMs + leaseMarginMs, policy.call);
+  private takeLease(request: Request, seen: Lookup, { unchanged } = NO_OUTCOME): Promise<LoadLease | number> {
+    const { key, policy, source, leaseMarginMs } = request;
+    const ttlMs = policy.loadTimeoutMs + source.delayMs + leaseMarginMs;
+    return this.leases.take(key, seen, unchanged, ttlMs, policy.call);
+  }
+
+  private onNotStored({ key }: Request, error: unknown): void {
+    this.deps.events.emit('notStored', { namespace: this.store.namespace, key, error });
   }
 
   /** Loads without storing. `reason` is why the cluster can't store the value. */
   private async loadOnly(request: Request, stale: SharedValue, reason: unknown): Promise<FlightResult> {
     const result = await this.callLoader(request, 0, stale);
-    this.deps.events.emit('notStored', { namespace: this.store.namespace, key: request.key, error: reason });
+    this.onNotStored(request, reason);
     return result;
   }
 
   private async loadAndStore(request: Request, seen: Lookup, lease: LoadLease): Promise<FlightResult> {
-    const { deps, store } = this;
+    const { deps, store, leases } = this;
     const { key, policy } = request;
-    const lifetime = store.lifetimeOf(policy);
     let isStored = false;
+    let ending: Ending | null = null;
     try {
       // Read the tags' generations (see keys/tags.ts) before the loader runs, so that an invalidation during the load
       // also applies to the loaded value.
-      let tags: StoredTag[];
+      let given: StoredTag[];
       try {
-        const neededMs =
-          Math.max(lifetime.freshMs + lifetime.staleMs, policy.negativeTtlMs) + policy.loadTimeoutMs;
-        tags = await takeGenerations(deps, policy.tags, neededMs, policy.call, true);
+        // The loader is likely to choose the old value's tags again. If they can't be read, it just runs twice.
+        const likely = seen.tags.map(({ name }) => name).filter((name) => !policy.tags.includes(name));
+        [given] = await Promise.all([
+          takeGenerations(deps, policy.tags, markerMsOf(policy), policy.call, true),
+          this.learnTags(likely, lease.ttlMs, policy).catch(() => undefined),
+        ]);
       } catch (error) {
         if (!cannotStore(error) && !this.maySkipCluster(policy, error)) throw error;
+        ending = SKIPPED;
         return await this.loadOnly(request, seen.value, error);
       }
       // If the requests so far were slow, the lease could expire while the loader runs, and another process would start
@@ -295,76 +392,139 @@ export class Loading {
         request.leaseMarginMs *= 2;
         return null;
       }
-      const result = await this.callLoader(request, lease.token, seen.value);
-      const { coded, isNothing } = result;
-      const isNegative = isNothing && policy.negativeTtlMs > 0;
-      const draft: Draft = {
-        coded,
-        tags,
-        ...(isNegative ? { freshMs: policy.negativeTtlMs, staleMs: 0 } : lifetime),
-      };
-      try {
-        if (deps.dispatcher.routes.clusterId !== lease.clusterId) throw clusterWasReplaced();
-        if (coded !== null || isNegative)
-          isStored = await store.commit(key, draft, lease.comparisons, lease.ownKey, policy.call);
-        else if (lease.ownKey !== null) await store.discard(key, seen.version, policy.call);
-      } catch (error) {
-        deps.events.emit('notStored', { namespace: store.namespace, key, error });
+      for (let isRepeated = false; ; isRepeated = true) {
+        const loaded = await this.callLoader(request, lease.token, seen.value).catch((error: unknown) => {
+          if (!isFromBreaker(error)) ending = { kind: 'failed', message: messageOf(error) };
+          throw error;
+        });
+        const { coded } = loaded;
+        const isNegative = loaded.isNothing && policy.negativeTtlMs > 0;
+        ending = coded === null ? NOTHING : SKIPPED;
+        if (loaded.isSkipped) {
+          ending = SKIPPED;
+          return loaded;
+        }
+        try {
+          if (deps.dispatcher.routes.clusterId !== lease.clusterId) throw clusterWasReplaced();
+          if (coded === null && !isNegative) {
+            if (lease.beside !== null) await store.discard(key, seen.version, policy.call);
+            return loaded;
+          }
+          const tags = loaded.policy === policy ? given : await this.tagsOf(loaded, given, policy);
+          if (tags === null) {
+            if (isRepeated)
+              throw new QuorateError('UNAVAILABLE', "the loader's tags changed during both of its calls");
+            // A new tag may have been invalidated during the load. Its generation is known now, so load again.
+            const renewed = await leases.renew(lease, policy.call);
+            ending = null;
+            if (renewed === null) return loaded;
+            lease = renewed;
+            continue;
+          }
+          const lifetime = isNegative
+            ? { freshMs: policy.negativeTtlMs, staleMs: 0 }
+            : store.lifetimeOf(loaded.policy);
+          const ownKey = lease.beside && lease.key;
+          isStored = await store.commit(
+            key,
+            { coded, tags, ...lifetime },
+            comparisonsOf(lease),
+            ownKey,
+            policy.call,
+          );
+          ending = null;
+        } catch (error) {
+          this.onNotStored(request, error);
+        }
+        return loaded;
       }
-      return result;
     } finally {
       // The release isn't awaited. The next call for the key either runs after the release, or finds the lease and
       // waits briefly.
-      if (!isStored) void lease.release();
+      if (!isStored) void leases.release(key, lease, ending, policy.call);
     }
   }
 
   /**
-   * Calls the loader. In the result, `coded` is null if the loader returned undefined, and `isNothing` is true if it
-   * returned undefined or null.
+   * Returns the generations for a value whose loader has chosen options, and makes their markers outlive the value.
+   * Returns null unless each generation was known before the loader started.
    */
-  private async callLoader(
-    request: Request,
-    token: number,
-    stale: SharedValue,
-  ): Promise<NonNullable<FlightResult> & { readonly coded: CodedValue | null; readonly isNothing: boolean }> {
-    const { key, loader, policy } = request;
-    const { clock, waits, events, tracer } = this.deps;
-    const { namespace, coder } = this.store;
-    const startedMs = clock.monoMs();
-    this.breaker.onCall(startedMs);
-    request.hasCalledLoader = true;
-    const beganAt = ++this.moments;
-    const controller = new AbortController();
-    const span = tracer?.begin('load') ?? null;
-    const load = async (): Promise<unknown> =>
-      loader({ key, signal: controller.signal, token, stale: await stale.take() });
-    const late = (): Error =>
-      new QuorateError('DEADLINE_EXCEEDED', `the loader did not finish within ${policy.loadTimeoutMs} ms`, {
-        waitedFor: 'loader',
-      });
-    const end = (error: unknown): void => {
-      span?.end(error);
-      events.emit('load', { namespace, key, durationMs: clock.monoMs() - startedMs, error });
+  private async tagsOf(
+    loaded: Loaded,
+    given: readonly StoredTag[],
+    policy: Policy,
+  ): Promise<StoredTag[] | null> {
+    const tags = await this.learnTags(loaded.policy.tags, markerMsOf(loaded.policy), policy);
+    const chosen = tags.filter(({ name }) => !policy.tags.includes(name));
+    const wasKnown = ({ name, generation }: StoredTag): boolean => {
+      const known = this.knownTags.get(name);
+      return known?.generation === generation && known.since < loaded.beganAt;
     };
-    this.loads++;
-    let value: unknown;
-    try {
-      const loaded = await waits.within(span === null ? load() : span.run(load), policy.loadTimeoutMs, late);
-      value = loaded === undefined ? undefined : await coder.validate(loaded);
-      this.breaker.onSuccess();
-      end(undefined);
-    } catch (error) {
-      controller.abort(error);
-      this.loadErrors++;
-      this.breaker.onFailure(error, clock.monoMs());
-      end(error);
-      throw error;
-    }
-    const coded = value === undefined ? null : coder.encode(value);
-    const shared = coded === null ? NO_VALUE : coder.share(value, coded);
-    return { value: shared, beganAt, coded, isNothing: value === undefined || value === null };
+    return chosen.every(wasKnown) ? [...given, ...chosen] : null;
   }
+
+  private async learnTags(names: readonly string[], ttlMs: number, { call }: Policy): Promise<StoredTag[]> {
+    const { knownTags } = this;
+    const tags = await takeGenerations(this.deps, names, ttlMs, call, true);
+    for (const { name, generation } of tags) {
+      const known = knownTags.get(name);
+      knownTags.delete(name);
+      knownTags.set(name, known?.generation === generation ? known : { generation, since: ++this.moments });
+    }
+    // Running loads need their tags, however many there are.
+    for (const name of knownTags.keys()) {
+      if (knownTags.size <= KNOWN_TAGS_MAX + TAGS_MAX * this.callers.size) break;
+      knownTags.delete(name);
+    }
+    return tags;
+  }
+
+  private async callLoader(request: Request, token: number, stale: SharedValue): Promise<Loaded> {
+    const { coder } = this.store;
+    request.hasOutcome = true;
+    const beganAt = ++this.moments;
+    const load: Load = {
+      key: request.key,
+      token,
+      stale,
+      policy: request.policy,
+      isSkipped: false,
+      value: undefined,
+    };
+    await request.source.load(load);
+    const { value, policy, isSkipped } = load;
+    const coded = value === undefined ? null : coder.encode(value);
+    const shared = coded === null ? NO_VALUE : await coder.shareLoaded(value, coded);
+    return {
+      value: shared,
+      beganAt,
+      coded,
+      isNothing: value === undefined || value === null,
+      policy,
+      isSkipped,
+    };
+  }
+}
+
+function noteSighting(callers: Callers, token: number, askedAt: number): void {
+  const sightings = (callers.sightings ??= new Map<number, number>());
+  sightings.set(token, Math.max(askedAt, sightings.get(token) ?? 0));
+  if (sightings.size > SIGHTINGS_MAX) sightings.delete(Math.min(...sightings.keys()));
+}
+
+/** Returns the latest logical time that is known to be before the lease with this token was taken. */
+function takenAfter({ sightings }: Callers, token: number): number {
+  return Math.max(0, ...[...(sightings ?? [])].map(([seen, askedAt]) => (seen < token ? askedAt : 0)));
+}
+
+/** How long the markers of a value's tags must live, from the start of its load. */
+function markerMsOf({ ttlMs, revalidateMs, ifErrorMs, negativeTtlMs, loadTimeoutMs }: Policy): number {
+  return Math.max(ttlMs + Math.max(revalidateMs, ifErrorMs), negativeTtlMs) + loadTimeoutMs;
+}
+
+/** An open breaker says nothing about this key, so other processes may try it. */
+function isFromBreaker(error: unknown): boolean {
+  return QuorateError.is(error) && error.details['breaker'] === 'loader';
 }
 
 /** Whether the shard is too full or too slow for a write. The client's own limit on pending calls doesn't count. */
@@ -383,125 +543,4 @@ function waitedTooLong(waitMs: number): QuorateError {
   return new QuorateError('DEADLINE_EXCEEDED', `another process has been loading the key for ${waitMs} ms`, {
     waitedFor: 'loader',
   });
-}
-
-/**
- * The exclusive, cluster-wide right to load one key (docs/decisions/0049-namespaces.md).
- *
- * If the key is missing, the lease is a placeholder value stored under that key. If the key has an old value that must
- * stay readable, the lease is a separate key, named after that value's version. Either way, the loaded value is stored
- * only if the key hasn't changed since the lease was taken. So any write or delete, from any client, revokes the lease.
- */
-interface LoadLease {
-  readonly token: number;
-  /** When the lease was requested. It lasts for at least its TTL from this time. */
-  readonly askedAt: MonoMs;
-  /** The cluster that granted the lease. Versions can't be compared across clusters. */
-  readonly clusterId: string;
-  /** The conditions for storing the loaded value. */
-  readonly comparisons: readonly Comparison[];
-  /** The lease's separate key, or null if the lease is stored under the key that is being loaded. */
-  readonly ownKey: Uint8Array | null;
-  /**
-   * Releases the lease, so that other processes can load immediately. It never rejects, because the lease expires
-   * anyway.
-   */
-  release(): Promise<void>;
-}
-
-/**
- * Returns the name of a lease's separate key. That key is in the same slot as its entry, so a shard split can't
- * separate them.
- */
-export function leaseKeyOf(prefix: string, version: number, slot: Slot): string {
-  return LEASE_PREFIX + prefix.replace(/[%{}]/g, encodeURIComponent) + version + hashTagOf(slot);
-}
-
-/** Returns null if another loader has the lease, or the key has changed since `seen`. */
-async function takeLoadLease(
-  deps: ClientDeps,
-  store: EntryStore,
-  key: string,
-  seen: Lookup,
-  ttlMs: number,
-  options: CallOptions,
-): Promise<LoadLease | null> {
-  if (seen.state === 'loading') return null;
-  const { runner } = deps;
-  const entry = { key: store.fullKey(key), version: seen.version };
-  const isBeside = seen.state !== 'missing';
-  const { routes } = deps.dispatcher;
-  const { clusterId, placements } = routes;
-  const slot = placements.slotOf(0, entry.key);
-  const leaseKey = isBeside ? encodeKey(leaseKeyOf(store.prefix, seen.version, slot)) : entry.key;
-  const askedAt = deps.clock.monoMs();
-  const taken = runner.run('lease', options, () => {
-    const write = compareAndSetCall(leaseKey, isBeside ? 0 : seen.version, encodeEntry(LOADING), {
-      ttl: ttlMs,
-    });
-    return transactionCall([entry], [write]).asOptional();
-  });
-  const { results } = await taken.catch((error: unknown) => {
-    // A new placement rule, which keeps a prefix's keys in one shard, has moved the entry away from the lease's shard.
-    const isApart = QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
-    if (isApart && routes.placements.slotOf(0, entry.key) !== slot) return { results: null };
-    throw error;
-  });
-  if (results === null || !results[0].applied) return null;
-  const lease = { key: leaseKey, version: results[0].version };
-  return {
-    token: lease.version,
-    askedAt,
-    clusterId,
-    comparisons: isBeside ? [entry, lease] : [lease],
-    ownKey: isBeside ? leaseKey : null,
-    async release() {
-      if (routes.clusterId !== clusterId) return;
-      await runner
-        .run('release', options, () => compareAndDeleteCall(leaseKey, lease.version))
-        .catch(() => undefined);
-    },
-  };
-}
-
-/** A circuit breaker around a namespace's loaders, which gives a failing database time to recover. */
-class LoaderBreaker {
-  private failures = 0;
-  private lastError: unknown;
-  private pausedUntil: MonoMs = -Infinity;
-
-  constructor(private readonly options: NamespaceSettings['loaderBreaker']) {}
-
-  /** Throws UNAVAILABLE while the breaker is open. */
-  check(nowMs: MonoMs): void {
-    if (nowMs >= this.pausedUntil) return;
-    const message = `the loader was not called because the last ${this.failures} loads failed: ${messageOf(this.lastError)}`;
-    const details = { breaker: 'loader', retryAfterMs: Math.ceil(this.pausedUntil - nowMs) };
-    throw new QuorateError('UNAVAILABLE', message, details, { cause: this.lastError });
-  }
-
-  /**
-   * Call this before each loader. An open breaker pauses all loads. Once the pause is over, one loader runs as a trial,
-   * and a new pause holds back the others. The new pause ends early if the trial succeeds.
-   */
-  onCall(nowMs: MonoMs): void {
-    this.check(nowMs);
-    this.pauseIfFailing(nowMs);
-  }
-
-  onSuccess(): void {
-    this.failures = 0;
-    this.pausedUntil = -Infinity;
-  }
-
-  onFailure(error: unknown, nowMs: MonoMs): void {
-    this.failures++;
-    this.lastError = error;
-    this.pauseIfFailing(nowMs);
-  }
-
-  private pauseIfFailing(nowMs: MonoMs): void {
-    const { options } = this;
-    if (options !== null && this.failures >= options.failures) this.pausedUntil = nowMs + options.pauseMs;
-  }
 }

@@ -17,7 +17,7 @@ import type { LoadOptions, MethodStats, NamespaceOptions } from './namespace.js'
 import type { ValueCoderOptions } from './value-coder.js';
 
 const STALENESS = ['maxStale', 'onUnavailable'];
-const LIFETIME = ['ttl', 'jitter', 'staleWhileRevalidate', 'staleIfError', 'tags'];
+export const LIFETIME = ['ttl', 'jitter', 'staleWhileRevalidate', 'staleIfError', 'tags'];
 const LOADER = ['loadTimeout', 'wait', 'refreshAhead', 'negativeTtl'];
 export const GET_OPTIONS = [...CALL_OPTIONS, ...STALENESS];
 export const SET_OPTIONS = [...CALL_OPTIONS, ...LIFETIME];
@@ -40,7 +40,7 @@ export type MethodCounts = Record<keyof MethodStats, number>;
 const CODECS = ['structured', 'json', 'msgpack', 'bytes'] as const;
 /** The names that a custom codec can't have. The default codec stores strings and numbers as `string` and `number`. */
 const RESERVED_CODECS: readonly string[] = [...CODECS, 'string', 'number'];
-const TAGS_MAX = 16;
+export const TAGS_MAX = 16;
 const NEAR_BYTES_DEFAULT = 32 * 1024 * 1024;
 const DAY_MS = 86_400_000;
 const UNIT_BYTES: Readonly<Record<string, number>> = { kb: 2 ** 10, mb: 2 ** 20, gb: 2 ** 30 };

@@ -62,7 +62,10 @@ export interface LifetimeOptions {
   readonly jitter?: number;
   /** For this long after the `ttl`, `getOrLoad` returns the old value immediately and reloads it in the background. */
   readonly staleWhileRevalidate?: Duration;
-  /** For this long after the `ttl`, `getOrLoad` returns the old value if the loader fails. */
+  /**
+   * For this long after the `ttl`, `getOrLoad` returns the old value if a loader fails in any process, or if the
+   * `deadline` passes. While loads keep failing, it returns the old value immediately and retries in the background.
+   */
   readonly staleIfError?: Duration;
   /**
    * Up to 16 tags. Calling `invalidateTag` with any of them invalidates the value. If your user is limited to a key
@@ -117,8 +120,8 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
   /** Compresses values whose encoded size exceeds this. Default: no compression. */
   readonly compressOver?: Size;
   /**
-   * Caches values in this process, up to `bytesMax` (default 32 MiB). Plain objects and arrays are returned frozen. Off
-   * by default.
+   * Caches values in this process, up to `bytesMax` (default 32 MiB). All reads and loads then return plain objects
+   * and arrays frozen. Off by default.
    */
   readonly near?: boolean | { readonly bytesMax: Size };
   /**
@@ -155,10 +158,37 @@ export interface LoaderContext<T> {
   readonly token: number;
   /** The value that is being replaced, if there is one. */
   readonly stale: T | undefined;
+  /**
+   * Overrides the call's options for this value. Tags are added to the call's tags. If a tag is new to both the key and
+   * this process, the loader is called a second time, because the tag may have been invalidated during the first call.
+   */
+  readonly setOptions: (options: LifetimeOptions) => void;
+  /** Returns the loader's result without caching it. An old value stays as it is. */
+  readonly skip: () => void;
 }
 
-/** Fetches a value that isn't cached. If it throws, the waiting callers in this process get its error. */
+/**
+ * Fetches a value that isn't cached, or returns undefined if there is none. If it throws, the waiting callers in this
+ * process get its error, and those in other processes get UNAVAILABLE.
+ */
 export type Loader<T, Result = T> = (context: LoaderContext<T>) => Result | Promise<Result>;
+
+/** What `getOrLoadMany` passes to a loader. */
+export interface ManyLoaderContext {
+  /** The keys to load, without duplicates or the namespace's prefix. Numeric keys are passed as strings. */
+  readonly keys: string[];
+  /** Fires at the `loadTimeout`, and when the client is closed. */
+  readonly signal: PlatformSignal;
+  /** Overrides the call's options for one key's value. See `LoaderContext`. */
+  readonly setOptions: (key: NamespaceKey, options: LifetimeOptions) => void;
+  /** Returns one key's result without caching it. */
+  readonly skip: (key: NamespaceKey) => void;
+}
+
+/** Fetches the values of several keys, and returns them by key. It leaves out the keys that have no value. */
+export type ManyLoader<T> = (
+  context: ManyLoaderContext,
+) => ReadonlyMap<NamespaceKey, T | undefined> | Promise<ReadonlyMap<NamespaceKey, T | undefined>>;
 
 /** `deadline` applies to each key. */
 export interface WarmOptions extends LoadOptions {
@@ -328,14 +358,24 @@ export interface Namespace<T> {
   /**
    * Returns the value. If it is missing, calls the loader and stores the result. The loader runs under a cluster-wide
    * lease on the key, and other callers wait for its result instead of calling their own loaders. Rejects with the
-   * loader's error, with DEADLINE_EXCEEDED after `loadTimeout` or `wait`, or with WRONG_TYPE if the key has a value
-   * that can't be read.
+   * loader's error, with UNAVAILABLE if the loader failed in another process, with DEADLINE_EXCEEDED after
+   * `loadTimeout` or `wait`, or with WRONG_TYPE if the key has a value that can't be read.
    */
   getOrLoad<Result extends T | undefined = T>(
     key: NamespaceKey,
     loader: Loader<T, Result>,
     options?: LoadOptions,
   ): Promise<T | Extract<Result, undefined>>;
+  /**
+   * Like `getOrLoad` for many keys. It returns the values in the order of the keys, and calls the loader once with the
+   * missing keys that no other caller is loading. Keys that it has to take over later go into another call. Rejects with
+   * the loader's error, or with a `BatchError` that has every result.
+   */
+  getOrLoadMany(
+    keys: Iterable<NamespaceKey>,
+    loader: ManyLoader<T>,
+    options?: LoadOptions & ManyOptions,
+  ): Promise<(T | undefined)[]>;
   /**
    * Calls `getOrLoad` for each key, `concurrency` keys at a time. After a failure it starts no more keys, waits for
    * those in progress, and rejects with the first error.

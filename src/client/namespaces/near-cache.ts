@@ -243,7 +243,6 @@ export class NearCache implements WatchStreamOwner {
     }
     this.reads.delete(key);
     copy.value = found.value;
-    copy.value.freezeIfPossible();
     copy.version = found.version;
     copy.freshUntil = copy.readAt + found.freshMs;
     this.bytes += copy.bytes;

@@ -42,6 +42,8 @@ export class ValueCoder {
   constructor(
     private readonly formats: ValueFormats,
     private readonly options: ValueCoderOptions,
+    /** A namespace with a near cache freezes all values that it returns, so that hits and misses behave alike. */
+    private readonly freezes = false,
   ) {
     const { codec } = options;
     this.name = typeof codec === 'string' ? codec : codec.name;
@@ -91,7 +93,14 @@ export class ValueCoder {
 
   /** Wraps a value so that several callers can receive it. `value` is what `coded` decodes to. */
   share(value: unknown, coded: CodedValue): SharedValue {
-    return new SharedValue(value, async () => (await this.decode(coded)).value);
+    const shared = new SharedValue(value, async () => (await this.decode(coded)).value);
+    if (this.freezes) shared.freezeIfPossible();
+    return shared;
+  }
+
+  /** Like `share`, for a loader's value. That object belongs to the application, so only a copy may be frozen. */
+  async shareLoaded(value: unknown, coded: CodedValue): Promise<SharedValue> {
+    return this.share(this.freezes ? (await this.decode(coded)).value : value, coded);
   }
 
   /** `bytes` is the uncompressed length. Rejects if the codec can't read the value, or the schema rejects it. */

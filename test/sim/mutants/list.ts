@@ -16,6 +16,7 @@ import { ORDER_MUTANTS } from './order-mutants.js';
 import { PROXY_MUTANTS } from './proxy-mutants.js';
 import { RESUMABLE_MUTANTS } from './resumable-mutants.js';
 import { SCRIPT_MUTANTS } from './script-mutants.js';
+import { LOADER_MUTANTS } from './loader-mutants.js';
 import { SDK_MUTANTS } from './sdk-mutants.js';
 import { SUBSCRIBER_MUTANTS } from './subscriber-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
@@ -44,6 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RESUMABLE_MUTANTS,
   ...SCRIPT_MUTANTS,
   ...SDK_MUTANTS,
+  ...LOADER_MUTANTS,
   ...SUBSCRIBER_MUTANTS,
   ...TIER_MUTANTS,
   ...TRANSACTION_MUTANTS,

@@ -21,6 +21,7 @@ import { splitting } from '../slot-migrations/requests.js';
 import { A, INCREMENT, NEAR_A, TransactionWorld } from '../transactions/transaction-world.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld, gate } from '../worlds/cache-world.js';
+import { LOADER_SCENARIOS } from './loader-scenarios.js';
 import { ORDER_SCENARIOS } from './order-scenarios.js';
 
 /** Resolves once the fault has ended. */
@@ -452,6 +453,7 @@ function nodeIsCutOff(seed: number): Promise<void> {
 /** For the mutants. */
 export const SDK_SCENARIOS = {
   ...ORDER_SCENARIOS,
+  ...LOADER_SCENARIOS,
   readsBeforeWrites: (seed: number) => interrupt(seed, 'reads before writes', 'a broken connection'),
   acrossShards: (seed: number) => interrupt(seed, 'writes across shards', 'a broken connection'),
   popsAfterDeath: (seed: number) => interrupt(seed, 'blocking pops and moves', 'the death of their node'),

@@ -214,7 +214,7 @@ describe('a stale value', () => {
       await world.sleep(100);
       await rows.delete(1);
       await world.sleep(1000);
-      expect(await all(cache.scan())).toEqual([]);
+      expect(await all(cache.scan())).toEqual([expect.stringMatching(/^quorate:lease:rows:outcome-/)]);
     }),
   );
 

@@ -16,7 +16,12 @@ import {
 import { permitKeyOf } from '../../../src/client/coordination/semaphore.js';
 import { toStored } from '../../../src/client/value-forms.js';
 import { isLoadLease } from '../../../src/base/lease-values.js';
-import { leaseKeyOf } from '../../../src/client/namespaces/loading.js';
+import {
+  decodeOutcome,
+  encodeOutcome,
+  leaseKeyOf,
+  outcomeKeyOf,
+} from '../../../src/client/namespaces/load-leases.js';
 import { markerKey } from '../../../src/client/keys/tags.js';
 
 const golden = JSON.parse(readFileSync('test/golden/sdk-entries-v1.json', 'utf8')) as Record<string, string>;
@@ -51,6 +56,15 @@ it('a lease, and the keys of a lease and a marker', () => {
     golden['lease'],
     golden['marker'],
   ]);
+});
+
+it("a load's outcome, which is ignored under another key or if it is malformed", () => {
+  const [outcome, text] = [{ token: 12, kind: 'failed', message: 'down' } as const, golden['outcome'] ?? ''];
+  expect(outcomeKeyOf('{user}%:', Buffer.from('{user}%:7'), 1024)).toBe(golden['outcomeKey']);
+  expect([encodeOutcome('7', outcome), decodeOutcome('7', text)]).toEqual([text, outcome]);
+  expect(decodeOutcome('8', text)).toBeNull();
+  for (const other of ['', 'null', text.replace('failed', 'newer'), text.replace('12', '"12"')])
+    expect(decodeOutcome('7', other)).toBeNull();
 });
 
 it('every slot has a hash tag', () => {

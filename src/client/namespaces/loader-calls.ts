@@ -1,0 +1,245 @@
+/** Calls the application's loaders, for one key or for many: timeouts, counters, events and the circuit breaker. */
+import { QuorateError, type MonoMs } from '../../base/index.js';
+import type { CancelTimer } from '../../ports/index.js';
+import { checkOptions, invalidArgument } from '../arguments.js';
+import type { PlatformSignal } from '../calls/waits.js';
+import type { ClientDeps } from '../client-deps.js';
+import { messageOf } from '../client-events.js';
+import type { EntryStore } from './entry-store.js';
+import { LIFETIME, readKey, readPolicy, type NamespaceSettings, type Policy } from './namespace-options.js';
+import type { LifetimeOptions, Loader, ManyLoader, NamespaceKey } from './namespace.js';
+import type { SharedValue } from './value-coder.js';
+
+/** How long the keys that are ready to load wait for the first reads and leases of their batch's other keys. */
+const GATHER_MS = 1000;
+/** How long a key that gets its lease later waits for others. All waiting keys are polled within this time. */
+const REGATHER_MS = 250;
+
+/** One key of a loader call. The call fills in the fields that aren't read-only. */
+export interface Load {
+  readonly key: string;
+  readonly token: number;
+  readonly stale: SharedValue;
+  /** Includes what the loader has chosen with `setOptions`. */
+  policy: Policy;
+  isSkipped: boolean;
+  value: unknown;
+}
+
+/** Where one call for one key gets its value. */
+export interface Source {
+  /** The longest time between `load` and the start of the loader. */
+  readonly delayMs: number;
+  load(load: Load): Promise<void>;
+  /** The key waits for another caller's loader. */
+  onWaiting?(): void;
+  /** The call, and any load that it started, have ended. */
+  onEnded?(): void;
+}
+
+export class LoaderCalls {
+  loads = 0;
+  loadErrors = 0;
+  readonly breaker: LoaderBreaker;
+  /** The errors that loaders have thrown, which reach the callers unchanged. */
+  readonly thrown = new WeakSet<QuorateError>();
+
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly store: EntryStore,
+    settings: NamespaceSettings,
+  ) {
+    this.breaker = new LoaderBreaker(settings.loaderBreaker);
+  }
+
+  sourceOf(loader: Loader<unknown>): Source {
+    return { delayMs: 0, load: (load) => this.callForOne(loader, load) };
+  }
+
+  /** Returns a function that adds a key to a new batch. */
+  batchOf(loader: ManyLoader<unknown>): () => Source {
+    const batch = new LoadBatch(this.deps, (loads) => this.callForMany(loader, loads));
+    return () => batch.add();
+  }
+
+  private callForOne(loader: Loader<unknown>, load: Load): Promise<void> {
+    return this.call([load], async (signal) => [
+      await loader({
+        key: load.key,
+        signal,
+        token: load.token,
+        stale: await load.stale.take(),
+        setOptions: (options) => choose(load, options),
+        skip: () => void (load.isSkipped = true),
+      }),
+    ]);
+  }
+
+  private callForMany(loader: ManyLoader<unknown>, loads: readonly Load[]): Promise<void> {
+    const byKey = new Map<string, Load[]>();
+    for (const load of loads) byKey.set(load.key, [...(byKey.get(load.key) ?? []), load]);
+    const loadsOf = (key: NamespaceKey): Load[] => byKey.get(readKey(key)) ?? [];
+    return this.call(loads, async (signal) => {
+      const found = await loader({
+        keys: [...byKey.keys()],
+        signal,
+        setOptions: (key, options) => loadsOf(key).forEach((load) => choose(load, options)),
+        skip: (key) => loadsOf(key).forEach((load) => (load.isSkipped = true)),
+      });
+      if (Object.prototype.toString.call(found) !== '[object Map]')
+        throw invalidArgument('loader', found, 'a result that is a Map from keys to values');
+      const values = new Map([...found].map(([key, value]) => [readKey(key), value]));
+      return loads.map(({ key }) => values.get(key));
+    });
+  }
+
+  /** `run` returns one value for each load. */
+  private async call(
+    loads: readonly Load[],
+    run: (signal: PlatformSignal) => Promise<unknown[]>,
+  ): Promise<void> {
+    const { clock, waits, events, tracer } = this.deps;
+    const { namespace, coder } = this.store;
+    const { loadTimeoutMs } = (loads[0] as Load).policy;
+    const startedMs = clock.monoMs();
+    this.breaker.onCall(startedMs);
+    const controller = new AbortController();
+    const span = tracer?.begin('load') ?? null;
+    const start = (): Promise<unknown[]> =>
+      run(controller.signal).catch((error: unknown) => {
+        if (QuorateError.is(error)) this.thrown.add(error);
+        throw error;
+      });
+    const late = (): Error =>
+      new QuorateError('DEADLINE_EXCEEDED', `the loader did not finish within ${loadTimeoutMs} ms`, {
+        waitedFor: 'loader',
+      });
+    const end = (error: unknown): void => {
+      span?.end(error);
+      const durationMs = clock.monoMs() - startedMs;
+      for (const { key } of loads) events.emit('load', { namespace, key, durationMs, error });
+    };
+    this.loads++;
+    try {
+      const values = await waits.within(span === null ? start() : span.run(start), loadTimeoutMs, late);
+      for (const [i, load] of loads.entries())
+        if (values[i] !== undefined) load.value = await coder.validate(values[i]);
+      this.breaker.onSuccess();
+      end(undefined);
+    } catch (error) {
+      controller.abort(error);
+      this.loadErrors++;
+      this.breaker.onFailure(error, clock.monoMs());
+      end(error);
+      throw error;
+    }
+  }
+}
+
+function choose(load: Load, options: LifetimeOptions): void {
+  checkOptions(options, LIFETIME);
+  // A TTL that is shorter than `refreshAhead` depends on the data here, so it isn't a mistake.
+  load.policy = readPolicy({ ...load.policy, refreshAheadMs: 0 }, options);
+}
+
+/**
+ * Gathers the keys of one `getOrLoadMany` for its loader. The loader starts as soon as each key is cached, is ready to
+ * load, or waits for another caller. It never waits for another caller's load, so overlapping batches can't deadlock.
+ */
+class LoadBatch {
+  /** The keys for which it isn't known yet whether they need the loader. */
+  private readonly undecided = new Set<Source>();
+  /** The number of keys that haven't ended, and are neither gathered nor being loaded. */
+  private outsideCount = 0;
+  private gathered: Load[] = [];
+  private next: { readonly loaded: Promise<void>; readonly start: () => void } | null = null;
+
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly call: (loads: readonly Load[]) => Promise<void>,
+  ) {}
+
+  add(): Source {
+    const source: Source = {
+      delayMs: GATHER_MS,
+      load: (load) => {
+        const { loaded } = (this.next ??= this.gather());
+        this.gathered.push(load);
+        this.outsideCount--;
+        this.decide(source);
+        return loaded;
+      },
+      onWaiting: () => this.decide(source),
+      onEnded: () => {
+        this.outsideCount--;
+        this.decide(source);
+      },
+    };
+    this.undecided.add(source);
+    this.outsideCount++;
+    return source;
+  }
+
+  private decide(source: Source): void {
+    const wasLast = this.undecided.delete(source) && this.undecided.size === 0;
+    if (wasLast || this.outsideCount === 0) this.next?.start();
+  }
+
+  private gather(): NonNullable<LoadBatch['next']> {
+    const { waits } = this.deps;
+    let cancel: CancelTimer = () => undefined;
+    let start = (): void => undefined;
+    const loaded = new Promise<void>((resolve) => {
+      start = () => {
+        const loads = this.gathered;
+        [this.gathered, this.next] = [[], null];
+        cancel();
+        resolve(this.call(loads).finally(() => (this.outsideCount += loads.length)));
+      };
+    });
+    cancel = waits.after(this.undecided.size > 0 ? GATHER_MS : REGATHER_MS, start);
+    return { loaded: waits.race(loaded, null), start };
+  }
+}
+
+/** A circuit breaker around a namespace's loaders, which gives a failing database time to recover. */
+class LoaderBreaker {
+  private failures = 0;
+  private lastError: unknown;
+  private pausedUntil: MonoMs = -Infinity;
+
+  constructor(private readonly options: NamespaceSettings['loaderBreaker']) {}
+
+  /** Throws UNAVAILABLE while the breaker is open. */
+  check(nowMs: MonoMs): void {
+    if (nowMs >= this.pausedUntil) return;
+    const message = `the loader was not called because the last ${this.failures} loads failed: ${messageOf(this.lastError)}`;
+    const details = { breaker: 'loader', retryAfterMs: Math.ceil(this.pausedUntil - nowMs) };
+    throw new QuorateError('UNAVAILABLE', message, details, { cause: this.lastError });
+  }
+
+  /**
+   * Call this before each loader. An open breaker pauses all loads. Once the pause is over, one loader runs as a trial,
+   * and a new pause holds back the others. The new pause ends early if the trial succeeds.
+   */
+  onCall(nowMs: MonoMs): void {
+    this.check(nowMs);
+    this.pauseIfFailing(nowMs);
+  }
+
+  onSuccess(): void {
+    this.failures = 0;
+    this.pausedUntil = -Infinity;
+  }
+
+  onFailure(error: unknown, nowMs: MonoMs): void {
+    this.failures++;
+    this.lastError = error;
+    this.pauseIfFailing(nowMs);
+  }
+
+  private pauseIfFailing(nowMs: MonoMs): void {
+    const { options } = this;
+    if (options !== null && this.failures >= options.failures) this.pausedUntil = nowMs + options.pauseMs;
+  }
+}
