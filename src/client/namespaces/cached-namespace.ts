@@ -9,10 +9,12 @@ import {
   parseDuration,
   type Duration,
 } from '../arguments.js';
-import { rejectInCaller } from '../calls/call-errors.js';
+import { BatchError } from '../calls/batch-call.js';
+import { rejectInCaller, withOperation } from '../calls/call-errors.js';
 import { runForEachKey } from '../calls/each-key.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
+import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ManyOptions } from '../client-options.js';
@@ -127,7 +129,7 @@ export class CachedNamespace<T> implements Namespace<T> {
           policy,
         )) as Promise<T>;
     } catch (error) {
-      return Promise.reject(error);
+      return Promise.reject(error === options?.signal?.reason ? error : withOperation('getOrLoad', error));
     }
   }
 
@@ -138,7 +140,7 @@ export class CachedNamespace<T> implements Namespace<T> {
   ): Promise<(T | undefined)[]> {
     checkFunction('loader', loader);
     const addToBatch = this.loaders.batchOf(loader);
-    return this.forEachKey(listOf('keys', keys), options, LOAD_OPTIONS, (key, each) => {
+    return this.forEachKey('getOrLoadMany', listOf('keys', keys), options, LOAD_OPTIONS, (key, each) => {
       const policy = this.policyOf(each, LOAD_OPTIONS);
       return (this.takeNear(key, policy) ??
         this.obtain('getOrLoadMany', key, addToBatch(), policy)) as Promise<T>;
@@ -169,15 +171,24 @@ export class CachedNamespace<T> implements Namespace<T> {
   }
 
   async set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written> {
-    return this.store.set(readKey(key), value, this.policyOf(options, SET_OPTIONS), callOptionsOf(options));
+    try {
+      return await this.store.set(
+        readKey(key),
+        value,
+        this.policyOf(options, SET_OPTIONS),
+        callOptionsOf(options),
+      );
+    } catch (error) {
+      return failed('set', error, options);
+    }
   }
 
   setIfAbsent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied> {
-    return this.setIf(key, value, options, (version) => version === 0);
+    return this.setIf('setIfAbsent', key, value, options, (version) => version === 0);
   }
 
   setIfPresent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied> {
-    return this.setIf(key, value, options, (version) => version !== 0);
+    return this.setIf('setIfPresent', key, value, options, (version) => version !== 0);
   }
 
   async compareAndSet(
@@ -187,7 +198,7 @@ export class CachedNamespace<T> implements Namespace<T> {
     options?: SetOptions,
   ): Promise<Applied> {
     readVersion(expectedVersion);
-    return this.setIf(key, value, options, (version) => version === expectedVersion);
+    return this.setIf('compareAndSet', key, value, options, (version) => version === expectedVersion);
   }
 
   async compareAndDelete(
@@ -196,17 +207,29 @@ export class CachedNamespace<T> implements Namespace<T> {
     options?: CallOptions,
   ): Promise<Applied> {
     this.policyOf(options, CALL_OPTIONS);
-    return this.store.deleteIf(readKey(key), readVersion(expectedVersion), callOptionsOf(options));
+    try {
+      return await this.store.deleteIf(readKey(key), readVersion(expectedVersion), callOptionsOf(options));
+    } catch (error) {
+      return failed('compareAndDelete', error, options);
+    }
   }
 
   async touch(key: NamespaceKey, ttl: Duration, options?: CallOptions): Promise<boolean> {
     this.policyOf(options, CALL_OPTIONS);
-    return this.store.setTtl(readKey(key), parseDuration('ttl', ttl), callOptionsOf(options));
+    try {
+      return await this.store.setTtl(readKey(key), parseDuration('ttl', ttl), callOptionsOf(options));
+    } catch (error) {
+      return failed('touch', error, options);
+    }
   }
 
   async persist(key: NamespaceKey, options?: CallOptions): Promise<boolean> {
     this.policyOf(options, CALL_OPTIONS);
-    return this.store.setTtl(readKey(key), Infinity, callOptionsOf(options));
+    try {
+      return await this.store.setTtl(readKey(key), Infinity, callOptionsOf(options));
+    } catch (error) {
+      return failed('persist', error, options);
+    }
   }
 
   async update(key: NamespaceKey, change: Updater<T>, options?: IncrementOptions): Promise<T | undefined> {
@@ -229,7 +252,8 @@ export class CachedNamespace<T> implements Namespace<T> {
       } catch (error) {
         // The server can't increment a value that is wrapped in the SDK's metadata (an envelope). Cached misses, leases
         // and numbers with tags are stored that way. Fall back to reading and rewriting the value.
-        if (!(error instanceof QuorateError) || error.code !== 'NOT_A_NUMBER') throw error;
+        if (!(error instanceof QuorateError) || error.code !== 'NOT_A_NUMBER')
+          return failed('increment', error, options);
       }
     }
     const add = (value: unknown): T => sumOf(value === undefined ? 0 : value, delta) as T;
@@ -240,7 +264,9 @@ export class CachedNamespace<T> implements Namespace<T> {
     keys: Iterable<NamespaceKey>,
     options?: GetOptions & ManyOptions,
   ): Promise<(T | undefined)[]> {
-    return this.forEachKey(listOf('keys', keys), options, GET_OPTIONS, (key, each) => this.get(key, each));
+    return this.forEachKey('getMany', listOf('keys', keys), options, GET_OPTIONS, (key, each) =>
+      this.get(key, each),
+    );
   }
 
   async setMany(
@@ -253,11 +279,13 @@ export class CachedNamespace<T> implements Namespace<T> {
       values.push(entry[1]);
       return entry[0];
     });
-    return this.forEachKey(keys, options, SET_OPTIONS, (key, each, i) => this.set(key, values[i] as T, each));
+    return this.forEachKey('setMany', keys, options, SET_OPTIONS, (key, each, i) =>
+      this.set(key, values[i] as T, each),
+    );
   }
 
   async deleteMany(keys: Iterable<NamespaceKey>, options?: ManyOptions): Promise<boolean[]> {
-    return this.forEachKey(listOf('keys', keys), options, CALL_OPTIONS, (key, each) =>
+    return this.forEachKey('deleteMany', listOf('keys', keys), options, CALL_OPTIONS, (key, each) =>
       this.delete(key, each),
     );
   }
@@ -294,7 +322,11 @@ export class CachedNamespace<T> implements Namespace<T> {
 
   async delete(key: NamespaceKey, options?: CallOptions): Promise<boolean> {
     this.policyOf(options, CALL_OPTIONS);
-    return this.store.delete(readKey(key), callOptionsOf(options));
+    try {
+      return await this.store.delete(readKey(key), callOptionsOf(options));
+    } catch (error) {
+      return failed('delete', error, options);
+    }
   }
 
   async clear(options?: CallOptions): Promise<void> {
@@ -380,18 +412,23 @@ export class CachedNamespace<T> implements Namespace<T> {
   }
 
   private async setIf(
+    operation: string,
     key: NamespaceKey,
     value: T,
     options: SetOptions | undefined,
     holds: (version: number) => boolean,
   ): Promise<Applied> {
-    return this.store.setIf(
-      readKey(key),
-      value,
-      holds,
-      this.policyOf(options, SET_OPTIONS),
-      callOptionsOf(options),
-    );
+    try {
+      return await this.store.setIf(
+        readKey(key),
+        value,
+        holds,
+        this.policyOf(options, SET_OPTIONS),
+        callOptionsOf(options),
+      );
+    } catch (error) {
+      return failed(operation, error, options);
+    }
   }
 
   private modify(
@@ -419,6 +456,7 @@ export class CachedNamespace<T> implements Namespace<T> {
   }
 
   private forEachKey<Result>(
+    operation: string,
     given: readonly NamespaceKey[],
     options: (LoadOptions & ManyOptions) | undefined,
     known: readonly string[],
@@ -428,7 +466,11 @@ export class CachedNamespace<T> implements Namespace<T> {
     const keys = given.map(readKey);
     const { onProgress, ...rest } = options ?? {};
     const call = sharedDeadlineIfGiven(this.deps, options);
-    return runForEachKey(this.deps, keys, onProgress, (i) => run(keys[i] as string, { ...rest, ...call }, i));
+    return runForEachKey(this.deps, keys, onProgress, (i) =>
+      run(keys[i] as string, { ...rest, ...call }, i),
+    ).catch((error: unknown) => {
+      throw error instanceof BatchError ? withOperation(operation, error) : error;
+    });
   }
 
   private checkOpen(): void {
@@ -451,9 +493,8 @@ export class CachedNamespace<T> implements Namespace<T> {
         return value;
       },
       (error: unknown) => {
-        if (!QuorateError.is(error) || this.loaders.thrown.has(error) || error === policy.signal?.reason)
-          throw error;
-        return rejectInCaller(operation, error);
+        if (QuorateError.is(error) && this.loaders.thrown.has(error)) throw error;
+        return failed(operation, error, policy);
       },
     );
   }
@@ -523,6 +564,16 @@ export class CachedNamespace<T> implements Namespace<T> {
     if (policy.signal?.aborted === true) throw policy.signal.reason;
     return policy;
   }
+}
+
+/** Makes the error of one of a method's steps the method's own. An abort signal's reason stays as it is. */
+function failed(
+  operation: string,
+  error: unknown,
+  options: { readonly signal?: AbortSource | null | undefined } | undefined,
+): Promise<never> {
+  if (!QuorateError.is(error) || error === options?.signal?.reason) throw error;
+  return rejectInCaller(operation, error);
 }
 
 /** Adds like the server's increment. Throws NOT_A_NUMBER or OVERFLOW. */

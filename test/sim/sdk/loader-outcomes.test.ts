@@ -199,6 +199,7 @@ describe('getOrLoadMany', () => {
         .getOrLoadMany([1, 2], () => new Map([[2, 'row']]))
         .catch((error: unknown) => error);
       expect(error).toBeInstanceOf(BatchError);
+      expect(error).toMatchObject({ operation: 'getOrLoadMany' });
       expect((error as BatchError).results).toMatchObject([
         { error: { code: 'UNAVAILABLE' } },
         { value: 'row' },

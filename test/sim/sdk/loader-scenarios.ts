@@ -110,7 +110,7 @@ function oldFailureIsIgnored(seed: number): Promise<void> {
     const waiter = b.getOrLoad(1, () => 'own');
     await world.sleep(100);
     await a.delete(1);
-    assert.equal(await waiter, 'own');
+    assert.equal(await waiter.catch(String), 'own');
     await world.sleep(1100);
     assert.equal(await b.getOrLoad(1, () => 'new'), 'new');
   });
