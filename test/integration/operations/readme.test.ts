@@ -184,7 +184,7 @@ describe('the recipes of docs/guides/sdk.md', () => {
     ...readFileSync('docs/guides/sdk.md', 'utf8').matchAll(/^#+ (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm),
   ].map(([, title = '', program = '']) => [title, program] as const);
 
-  it('are all found', () => expect(recipes).toHaveLength(10));
+  it('are all found', () => expect(recipes).toHaveLength(11));
 
   it.for(recipes)('%s', async ([, program], context) => {
     if (missingFor(program) !== undefined)

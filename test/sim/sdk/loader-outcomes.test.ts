@@ -58,6 +58,22 @@ describe('W4 the waiters in other processes', () => {
       expect(database.lookups).toBe(1);
     }));
 
+  test.for([
+    { rights: ['~rows:*', '~quorate:lease:rows:*'], lookups: 2 },
+    { rights: ['~rows:*'], lookups: 4 },
+  ])('need $lookups lookups for a miss with the permissions $rights', ({ rights, lookups }) =>
+    inProcesses(1, 4, {}, async (processes, world) => {
+      expect(world.ask(['ACL', 'SETUSER', 'default', 'resetkeys', ...rights])[0]).toContain('OK');
+      await world.sleep(1000);
+      const database = new Database(world);
+      const calls = Promise.all(
+        processes.map((rows) => rows.getOrLoad(1, () => database.lookUp(() => undefined))),
+      );
+      expect(await world.timeOf(calls)).toBeLessThan(lookups * (LOOKUP_MS + POLL_MS));
+      expect([await calls, database.lookups]).toEqual([Array(4).fill(undefined), lookups]);
+    }),
+  );
+
   test(
     'leave nothing under the key, and nothing at all a few seconds later',
     playing(async (cache, world) => {
@@ -174,6 +190,16 @@ describe('getOrLoadMany', () => {
       expect([asked, await rows.getOrLoadMany([], never)]).toEqual([[['2', '3', '4', '5']], []]);
     }),
   );
+
+  test('gathers the keys with new tags for one more call', () =>
+    inProcesses(1, 3, {}, async ([rows]) => {
+      const all = Array.from({ length: 100 }, (_, i) => i);
+      await rows.getOrLoadMany(all, ({ keys, setOptions }) => {
+        for (const key of keys) setOptions(key, { tags: [`t${Number(key) % 50}`] });
+        return new Map(keys.map((key) => [key, Number(key)]));
+      });
+      expect([await rows.getMany(all), rows.stats().loads]).toEqual([all, 2]);
+    }));
 
   test('shares missing rows in few calls', () =>
     inProcesses(1, 5, {}, async (processes, world) => {
