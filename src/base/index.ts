@@ -1,4 +1,5 @@
 /** Any module may use this code, and it depends on no other module. It is pure, with no clock, randomness or I/O. */
+export * from './address-book.js';
 export * from './addresses/index.js';
 export * from './allocations.js';
 export * from './assert.js';

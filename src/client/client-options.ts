@@ -20,6 +20,11 @@ export interface ConnectOptions extends LoginOptions {
   /** The gRPC addresses of one or more nodes, as `HOST:PORT`. The client discovers the other nodes. */
   readonly endpoints: readonly string[];
   /**
+   * The zone that this client runs in, as in the nodes' `zone` label. Reads then go to that zone's replicas while they are
+   * healthy. Default: reads go to the leaders.
+   */
+  readonly zone?: string;
+  /**
    * Identifies this client in the console's client list and in the slow log. 1 to 128 printable ASCII characters, no
    * spaces.
    */
@@ -128,6 +133,7 @@ export interface WriteOptions extends CallOptions, ExpiryOptions {}
 
 export interface ClientSettings {
   readonly endpoints: readonly string[];
+  readonly zone: string;
   readonly deadlineMs: number;
   /** True unless the application has chosen `deadlineMs`. */
   readonly hasDefaultDeadline: boolean;
@@ -146,6 +152,7 @@ const PENDING_COUNT_DEFAULT = 100_000;
 const PENDING_BYTES_DEFAULT = 64 * 1024 * 1024;
 const CONNECT_OPTIONS = [
   'endpoints',
+  'zone',
   'name',
   'deadline',
   'pendingCountMax',
@@ -166,7 +173,8 @@ const ENDPOINT = /^(\[[0-9A-Fa-f:.]+\]|[^:@\s/[\]]+):([0-9]{1,5})$/;
 export function readConnectOptions(options: ConnectOptions): ClientSettings {
   if (options === undefined) throw invalidArgument('options', options, 'a URL, or an object with endpoints');
   checkOptions(options, CONNECT_OPTIONS);
-  const { endpoints, deadline, pendingCountMax, pendingBytesMax, logger } = options;
+  const { endpoints, deadline, pendingCountMax, pendingBytesMax, logger, zone = '' } = options;
+  if (typeof zone !== 'string') throw invalidArgument('zone', zone, "the value of the nodes' zone label");
   readFlag('tracing', options.tracing, false);
   if (logger !== undefined)
     for (const level of ['info', 'warn'] as const) checkFunction(`logger.${level}`, logger?.[level]);
@@ -188,6 +196,7 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
   }
   return {
     endpoints: [...new Set(endpoints as readonly string[])],
+    zone,
     hasDefaultDeadline: deadline === undefined,
     deadlineMs:
       deadline === undefined ? DEADLINE_MS_DEFAULT : parseDuration('deadline', deadline, DEADLINE_MS_MAX),

@@ -5,7 +5,7 @@ import { isEndpoint, type ConnectOptions } from './client-options.js';
 
 const PORT_DEFAULT = 7600;
 const URL_PARTS = /^(quorates?):\/\/([^/?#]*)([^?#]*)(?:\?([^#]*))?(#.*)?$/is;
-const PARAMETERS = ['name', 'token', 'deadline', 'ca', 'cert', 'key'];
+const PARAMETERS = ['name', 'zone', 'token', 'deadline', 'ca', 'cert', 'key'];
 const ENCODING_ADVICE = 'percent-encode special characters in the user name, password and parameters';
 
 /** Combines a URL with options, which take precedence. Throws INVALID_ARGUMENT. */
@@ -23,7 +23,7 @@ export function optionsOfUrl(url: string, options: Omit<ConnectOptions, 'endpoin
   const at = authority.lastIndexOf('@');
   const [user = '', ...passwordParts] = authority.slice(0, Math.max(0, at)).split(':').map(decode);
   const password = passwordParts.join(':');
-  const { name, token, deadline, ...files } = readParameters(query);
+  const { name, zone, token, deadline, ...files } = readParameters(query);
   const hasTls = scheme.toLowerCase() === 'quorates';
   if (!hasTls && Object.keys(files).length > 0) throw invalidUrl('ca, cert and key require quorates://');
   if (hasTls && options.tls === false) throw invalidUrl("quorates:// can't be combined with tls: false");
@@ -39,6 +39,7 @@ export function optionsOfUrl(url: string, options: Omit<ConnectOptions, 'endpoin
     ...(password !== '' && { password }),
     ...(token !== undefined && { token }),
     ...(name !== undefined && { name }),
+    ...(zone !== undefined && { zone }),
     ...(deadline !== undefined && { deadline: readDeadline(deadline) }),
     ...defined(options),
     ...(hasTls && { tls: { ...files, ...(typeof options.tls === 'object' && defined(options.tls ?? {})) } }),

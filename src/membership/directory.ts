@@ -7,7 +7,7 @@
  * ignored. This node counts as the leader only once its replica is serving, so that clients aren't sent to a node that
  * would reject them.
  */
-import type { GroupId, NodeId, Term } from '../base/index.js';
+import { zoneOf, type GroupId, type NodeId, type Term } from '../base/index.js';
 import type { ClusterDirectory, ShardMap } from '../topology/index.js';
 import type { Host } from '../host/index.js';
 import type { Timers } from '../ports/index.js';
@@ -66,6 +66,10 @@ export class Directory implements ClusterDirectory {
     const replica = this.deps.host.replica(shard);
     if (replica !== null && replica.leaderNode === leader) return replica.raft.term;
     return this.deps.view.hints.get(shard)?.term ?? 0;
+  }
+
+  zoneOf(node: NodeId): string {
+    return zoneOf(this.deps.view.state.profiles.find((profile) => profile.node === node)?.labels);
   }
 
   /** Changes within one event loop turn are coalesced into one call in the next turn. */

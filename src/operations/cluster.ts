@@ -3,7 +3,7 @@
  * takes an `AdminClient`. The client does its I/O through `AdminPorts`, which either the CLI or a node's HTTP API
  * implements (docs/decisions/0089-operations.md).
  */
-import { QuorateError, type ErrorReason, type NodeId } from '../base/index.js';
+import { AddressBook, KnownAddress, QuorateError, type ErrorReason, type NodeId } from '../base/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
 import type {
   ControlClient,
@@ -85,7 +85,7 @@ interface Probed {
 export class AdminClient {
   /** The node that responded most recently. */
   private address: string | null = null;
-  private addresses: readonly string[];
+  private book: AddressBook;
   /** The cluster id from the first response. Empty until then. */
   protected clusterId = '';
 
@@ -96,7 +96,7 @@ export class AdminClient {
     /** The gRPC addresses to use. Undefined if the caller specified none. */
     private readonly endpoints?: readonly string[],
   ) {
-    this.addresses = endpoints ?? [];
+    this.book = bookOf(endpoints ?? []);
   }
 
   /** A client for one node of the same cluster. */
@@ -122,7 +122,8 @@ export class AdminClient {
 
   /** Adds fallback addresses to use if none of the endpoints responds anymore. */
   addAddresses(addresses: readonly string[]): void {
-    this.addresses = [...new Set([...this.addresses, ...addresses])];
+    const known = this.book.all.map(({ address }) => address);
+    this.book.advertise([...known, ...addresses].map((address) => ({ address })));
   }
 
   /** The address of the node that calls are sent to. */
@@ -148,7 +149,7 @@ export class AdminClient {
         return reply;
       } catch (error) {
         this.address = null;
-        this.addresses = [...this.addresses.filter((other) => other !== address), address];
+        this.book.passOver(this.book.get(address));
         throw error;
       }
     };
@@ -179,11 +180,12 @@ export class AdminClient {
    * reveals whether any of them belongs to another cluster.
    */
   private async findNode(): Promise<string> {
-    if (this.addresses.length === 0) this.addresses = await this.ports.defaultEndpoints();
-    const [first = '', ...others] = this.addresses;
+    if (this.book.all.length === 0) this.book = bookOf(await this.ports.defaultEndpoints());
+    const addresses = this.book.inOrder().map(({ address }) => address);
+    const [first = '', ...others] = addresses;
     if (others.length === 0) return first;
     const probeAll = (deadlineMs: number): Promise<Probed[]> =>
-      Promise.all(this.addresses.map((address) => this.probe(address, deadlineMs)));
+      Promise.all(addresses.map((address) => this.probe(address, deadlineMs)));
     let replies = await probeAll(PROBE_MS);
     const isSlow =
       replies.some(({ isLate }) => isLate) &&
@@ -205,12 +207,12 @@ export class AdminClient {
     }
     // A node that denies access is running, and the actual call will report what is missing.
     const found = members[0] ?? replying[0] ?? replies.find(({ isRejected }) => isRejected);
-    if (found !== undefined) return found.address;
+    if (found !== undefined) {
+      this.book.get(found.address).isProven = true;
+      return found.address;
+    }
     const reasons = new Set(replies.map(({ dnsProblem }) => dnsProblem && `; ${dnsProblem}`));
-    throw new QuorateError(
-      'UNAVAILABLE',
-      `no response from ${this.addresses.join(', ')}${[...reasons].join('')}`,
-    );
+    throw new QuorateError('UNAVAILABLE', `no response from ${addresses.join(', ')}${[...reasons].join('')}`);
   }
 
   private async probe(address: string, deadlineMs: number): Promise<Probed> {
@@ -225,6 +227,10 @@ export class AdminClient {
         }
       : { address, status, isRejected: false, isLate: false, dnsProblem: '' };
   }
+}
+
+function bookOf(endpoints: readonly string[]): AddressBook {
+  return new AddressBook(endpoints, (address) => new KnownAddress(address));
 }
 
 function isReadOnly(method: ControlMethod, request: object): boolean {

@@ -12,7 +12,6 @@ import { mapConcurrently, orFailure, withCache, type AdminClient } from './clust
 import { membersOf, type Member } from './node-status.js';
 
 const REQUESTS_SHOWN_MAX = 5;
-const LOCK_FAILURES: readonly string[] = ['UNAVAILABLE', 'OVERLOADED', 'DEADLINE_EXCEEDED'];
 
 export interface Explanation {
   readonly key: string;
@@ -151,7 +150,7 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
  * `error`.
  */
 async function explainLock(admin: AdminClient, key: Uint8Array, error: unknown): Promise<never> {
-  if (!QuorateError.is(error) || !LOCK_FAILURES.includes(error.code)) throw error;
+  if (!QuorateError.is(error) || error.retry === 'never') throw error;
   const reply = await orFailure(admin.call('transactions', { forwarded: false }));
   const stuck = QuorateError.is(reply) ? [] : reply.stuck;
   const part = stuck.find(({ keys }) => keys.some((name) => Buffer.from(name).equals(key)));

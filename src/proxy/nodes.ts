@@ -1,5 +1,5 @@
-/** The addresses that the proxy knows, their health, and the choice among them. */
-import { isAddress } from '../base/index.js';
+/** Keeps the proxy's address book current, with health checks and the nodes' own list. */
+import { AddressBook, isAddress, KnownAddress } from '../base/index.js';
 import { contentOf, elementsOf, ERROR } from './frames.js';
 import { Link, NOT_RESP, type LinkListener } from './link.js';
 import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
@@ -19,13 +19,10 @@ export const NODE_IS_FULL = 'ERR max number of clients';
 const OUTAGE = 'CLUSTERDOWN';
 export const HEALTH = ['SESSION', 'HEALTH'];
 
-export class KnownNode implements LinkListener {
-  status: 'unknown' | 'healthy' | 'failing' = 'unknown';
+export class KnownNode extends KnownAddress implements LinkListener {
   problem = '';
   /** Whether a failing node still answers. If most shards are down, all nodes fail, but those that answer serve the rest. */
   answers = false;
-  /** False for a seed that no node advertises. Each connection to it may reach a different node. */
-  isListed = false;
   /** The number of links that use this address, apart from the health check's. */
   users = 0;
   /** `Scripts.doubts` when the node last got the scripts. */
@@ -36,9 +33,12 @@ export class KnownNode implements LinkListener {
   private failingMs = 0;
 
   constructor(
-    readonly address: string,
+    address: string,
     private readonly ports: ProxyPorts,
-  ) {}
+    private readonly nodes: Nodes,
+  ) {
+    super(address);
+  }
 
   /** Whether something other than a node's Redis port is at this address. */
   get isForeign(): boolean {
@@ -81,7 +81,7 @@ export class KnownNode implements LinkListener {
     }
     if (this.status === 'failing')
       this.ports.logger.info('a node is usable again', { address: this.address });
-    this.status = 'healthy';
+    this.nodes.book.onAnswer(this);
     this.problem = '';
   }
 
@@ -91,7 +91,7 @@ export class KnownNode implements LinkListener {
     const problem = dns && !why.includes(dns) ? `${why}; ${dns}` : why;
     if (this.status !== 'failing')
       this.ports.logger.warn('a node is unusable', { address: this.address, why: problem });
-    this.status = 'failing';
+    this.nodes.book.onFailure(this, this.ports);
     this.problem = problem;
     this.answers = answers;
   }
@@ -114,16 +114,29 @@ export class KnownNode implements LinkListener {
 }
 
 export class Nodes {
-  /** In order of preference. */
-  all: KnownNode[];
+  readonly book: AddressBook<KnownNode>;
   private listDueMs = 0;
   private lastSummary = '';
 
   constructor(
-    private readonly ports: ProxyPorts,
+    ports: ProxyPorts,
     private readonly options: ProxyOptions,
   ) {
-    this.all = [...new Set(options.seeds)].map((address) => new KnownNode(address, ports));
+    this.book = new AddressBook(
+      options.seeds,
+      (address) => new KnownNode(address, ports, this),
+      options.zone,
+    );
+  }
+
+  /** In order of preference. */
+  get all(): readonly KnownNode[] {
+    return this.book.all;
+  }
+
+  /** Whether the node is outside the proxy's zone, although that has a healthy one. */
+  hasCloserThan({ isLocal }: KnownNode): boolean {
+    return !isLocal && this.options.zone !== '' && this.all.find(isHealthy)?.isLocal === true;
   }
 
   get hasHealthy(): boolean {
@@ -132,7 +145,7 @@ export class Nodes {
 
   /** Whether a silent connection to an unlisted address may have reached a failing node, and could use a healthy one. */
   get areListedMixed(): boolean {
-    const listed = this.all.filter(({ isListed }) => isListed);
+    const listed = this.all.filter(({ isAdvertised }) => isAdvertised);
     return listed.some(isHealthy) && listed.some(({ status }) => status === 'failing');
   }
 
@@ -147,21 +160,19 @@ export class Nodes {
 
   /** Returns the best node. `avoided` is chosen only if all others are failing. */
   choose(avoided: KnownNode | null): KnownNode {
-    const others = this.all.filter((node) => node !== avoided && node.status !== 'failing');
-    const random = (nodes: KnownNode[]): KnownNode | undefined =>
-      nodes[this.ports.entropy.below(Math.max(1, nodes.length))];
-    const best = avoided === null ? (others.find(isHealthy) ?? others[0]) : random(others);
-    return (best ??
-      this.all.find(isHealthy) ??
-      random(this.all.filter(isAnswering)) ??
-      random(this.all)) as KnownNode;
+    const { book } = this;
+    const preferred = this.all.find(isHealthy);
+    if (avoided !== null) book.passOver(avoided);
+    else if (preferred !== undefined) return preferred;
+    const other = book.next((node) => node !== avoided && node.status !== 'failing');
+    return (other ?? preferred ?? book.next(isAnswering) ?? book.next()) as KnownNode;
   }
 
   /** Returns true if anything that decides whether a connection should move has changed since the last call. */
   takeChange(): boolean {
     const last = this.lastSummary;
     this.lastSummary = this.all
-      .map(({ address, status, answers, isListed }) => `${address} ${status} ${answers} ${isListed}`)
+      .map(({ address, status, answers, isAdvertised }) => `${address} ${status} ${answers} ${isAdvertised}`)
       .join();
     return this.lastSummary !== last;
   }
@@ -181,15 +192,14 @@ export class Nodes {
   onListing(reply: Uint8Array | null): void {
     if (reply === null) this.listDueMs = 0;
     const listed = elementsOf(reply ?? undefined)
-      .map(contentOf)
-      .filter(isAddress);
+      .map((node) => elementsOf(node).map(contentOf))
+      .map(([address = '', zone = '']) => ({ address, zone }))
+      .filter(({ address }) => isAddress(address));
     if (listed.length === 0) return;
-    const known = new Map(this.all.map((node) => [node.address, node]));
-    const used = this.all.filter(({ users }) => users > 0).map(({ address }) => address);
-    const kept = new Set([...listed, ...this.options.seeds, ...used]);
-    for (const node of this.all) if (!kept.has(node.address)) node.stopChecking();
-    this.all = [...kept].map((address) => known.get(address) ?? new KnownNode(address, this.ports));
-    for (const node of this.all) node.isListed = listed.includes(node.address);
+    const before = this.all;
+    const used = before.filter(({ users }) => users > 0).map(({ address }) => address);
+    this.book.advertise(listed, used);
+    for (const node of before) if (!this.all.includes(node)) node.stopChecking();
   }
 
   /**
@@ -198,7 +208,7 @@ export class Nodes {
    */
   tick(): void {
     this.listDueMs -= TICK_MS;
-    const checksAll = this.all.some(({ isListed, users }) => !isListed && users > 0);
+    const checksAll = this.all.some(({ isAdvertised, users }) => !isAdvertised && users > 0);
     let hasFound = false;
     for (const node of this.all) {
       if (node.users > 0 || !hasFound || checksAll) node.check();

@@ -20,6 +20,8 @@ export interface ProxyOptions {
   readonly seeds: readonly string[];
   /** Whether to also use the addresses that the nodes advertise. */
   readonly discovers: boolean;
+  /** Connections go to the nodes with this `zone` label while one is healthy. Empty for no preference. */
+  readonly zone: string;
   /** How long faults may hold up a command before its connection is closed. */
   readonly timeoutMs: number;
   /** The limit on all connections' buffers. The limits of one connection are fractions of it. */
@@ -35,6 +37,7 @@ const MIB = 1024 * 1024;
 
 export const PROXY_DEFAULTS: Omit<ProxyOptions, 'seeds'> = {
   discovers: true,
+  zone: '',
   timeoutMs: 30_000,
   bufferBytesMax: 512 * MIB,
   heldReplyBytesMax: MIB,

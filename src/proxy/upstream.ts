@@ -10,7 +10,7 @@
  * - Once a subscriber's link is lost, the application gets no more messages, and is closed after its commands in flight.
  * - A pop isn't acknowledged on any link until its reply has reached the application.
  */
-import { assert, Backoff, ByteWriter, must, type Counter } from '../base/index.js';
+import { assert, ByteWriter, must, RECONNECT_BACKOFF, type Counter } from '../base/index.js';
 import { writeBulkBytes } from '../protocol/index.js';
 import type { CancelTimer } from '../ports/index.js';
 import { CommandQueue, isSameLogin, Kind, optionAt } from './commands.js';
@@ -52,9 +52,11 @@ const UNACKNOWLEDGED_BYTES_MAX = 64 * 1024;
 const CANCEL_MS_MAX = 1_000;
 /** A link that lasts this long without owing a reply ends a series of failures. */
 const STABLE_MS = 2_000;
-const RETRY = new Backoff(10, 500);
+/** A connection moves to the proxy's zone at most this often, because the node there may turn it away. */
+const ZONE_MOVE_EVERY_MS = 10_000;
 const TOLD_IDS_MAX = 8;
 const TARGET_MOVED = 'the connection that gets its invalidations has moved';
+const ZONE_IS_USABLE = "a node in the proxy's zone is usable";
 const APPLICATION_LEFT = 'the application has left';
 
 const ACK = bytesOf('*3\r\n$7\r\nSESSION\r\n$3\r\nACK\r\n');
@@ -165,6 +167,7 @@ export class Upstream implements LinkListener, StateListener {
   private isApplicationSlow = false;
   /** How long ago a healthy node began an attempt to resume that failed, or 0. */
   private refusedMs = 0;
+  private zoneMoveDueMs = 0;
   private problem = '';
   private cancelRetry: CancelTimer | null = null;
   /** The login with which SESSION NODES has failed. */
@@ -277,10 +280,25 @@ export class Upstream implements LinkListener, StateListener {
     else if (this.undeliveredPop === 0) {
       if (this.offeredToken !== null) this.continueWith(link, this.offeredToken);
       if (this.sent === this.queue.received) this.askForNodes(link);
-      if (this.sent < this.queue.last) this.sendCommands(link);
+      if (this.sent < this.queue.last) {
+        if (!this.shouldMoveToZone()) this.sendCommands(link);
+        else if (!this.hasInFlight && this.expected.length === 0) return this.moveToZone();
+      }
       if (this.unacknowledgedBytes >= UNACKNOWLEDGED_BYTES_MAX) this.acknowledge(link);
     } else if (this.application?.isGone === true) this.finishSession(link);
     link.flush();
+  }
+
+  /** New commands then wait for the replies to the earlier ones, so that no session has to be resumed. A subscriber stays. */
+  private shouldMoveToZone(): boolean {
+    if (!this.deps.nodes.hasCloserThan(must(this.node, 'the node'))) return false;
+    const wouldMissMessages = this.state.needsEveryMessage || this.redirectSources.size > 0;
+    return !wouldMissMessages && this.sent === this.mayHaveRun && this.nowMs >= this.zoneMoveDueMs;
+  }
+
+  private moveToZone(): void {
+    this.zoneMoveDueMs = this.nowMs + ZONE_MOVE_EVERY_MS;
+    this.onLost(ZONE_IS_USABLE);
   }
 
   /** Whether this link's node has the scripts that the application may rely on. */
@@ -663,7 +681,7 @@ export class Upstream implements LinkListener, StateListener {
     if (this.queue.received >= this.stalledUpTo) this.stalledUpTo = this.queue.last;
     if (this.failures++ > 0) {
       const { timers, entropy } = this.deps.ports;
-      this.cancelRetry = timers.after(RETRY.jitteredMs(this.failures - 1, entropy), () => {
+      this.cancelRetry = timers.after(RECONNECT_BACKOFF.jitteredMs(this.failures - 1, entropy), () => {
         this.cancelRetry = null;
         this.advance();
       });
@@ -766,7 +784,7 @@ export class Upstream implements LinkListener, StateListener {
     const isWaiting = queue.length === 0 || (this.isBlocked && this.sent > queue.received);
     const isReady = this.phase === 'ready' && this.expected.length === 0 && this.undeliveredPop === 0;
     if (!isWaiting || !isReady || this.isCanceling || node?.status !== 'healthy') return 0;
-    if (node.isListed) return Infinity;
+    if (node.isAdvertised) return Infinity;
     // No health check covers this link.
     if (this.getsPushes) return 0;
     return this.isBlocked ? this.blockedUntilMs : Infinity;
@@ -786,7 +804,7 @@ export class Upstream implements LinkListener, StateListener {
     if (this.undeliveredPop === 0) this.acknowledge(link);
     if (this.sent === this.queue.received && this.expected.length === 0) {
       link.silentMs = 0;
-      if (!node.isListed && this.getsPushes && link.ageMs % 1_000 === 0) {
+      if (!node.isAdvertised && this.getsPushes && link.ageMs % 1_000 === 0) {
         this.ask(link, HEALTH, (reply) => {
           if (reply[0] === ERROR && this.deps.nodes.hasHealthy) this.onLost(contentOf(reply));
         });
@@ -798,7 +816,7 @@ export class Upstream implements LinkListener, StateListener {
   /** Behind a load balancer, the health check may reach another node than this link does, so silence counts too. */
   private silentMsMax(link: Link, node: KnownNode, isDue: boolean): number {
     if (this.phase !== 'ready') return link.hasReplied ? REPLY_MS_MAX : CONNECT_MS_MAX;
-    if (node.isListed || node.status === 'failing') return Infinity;
+    if (node.isAdvertised || node.status === 'failing') return Infinity;
     if (this.expected.length > 0 || this.deps.nodes.areListedMixed) return SILENT_MS_MAX;
     return isDue ? REPLY_MS_MAX : Infinity;
   }

@@ -13,6 +13,8 @@ export interface ClusterDirectory {
   servesAnyReads(shard: GroupId): boolean;
   /** Returns the leader's term, or 0 if unknown. */
   leaderTermOf(shard: GroupId): Term;
+  /** The value of the node's `zone` label, or empty. */
+  zoneOf(node: NodeId): string;
   /** Calls `listener` whenever the map or a leader changes. */
   onChange(listener: () => void): void;
 }

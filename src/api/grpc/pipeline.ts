@@ -392,10 +392,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (header.closeSession && header.session !== 0 && this.rejection === null) this.closeSession(header);
     if (header.confirmId !== 0 || header.cancelId !== 0) this.endDelivery(header);
     if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
-    this.wantsSession = true;
-    this.deps.turns.schedule(this);
-    // This is the SDK's probe.
+    // This is the SDK's probe. An answer from a node that is cut off would attract calls.
     if (header.confirmsPops && this.deps.isCutOff()) this.blocking.cancelAll(CUT_OFF);
+    else this.wantsSession = true;
+    this.deps.turns.schedule(this);
   }
 
   private endDelivery({ confirmId, cancelId }: RequestHeader): void {

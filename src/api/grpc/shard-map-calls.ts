@@ -19,7 +19,13 @@ export function encodeDirectory(directory: ClusterDirectory): Uint8Array {
     placements: map.placements.list,
     nodes: map.nodes
       .filter((node) => node.state !== 'removed')
-      .map(({ id, addresses: { grpc, resp, respMoved } }) => ({ id, grpc, resp, respMoved })),
+      .map(({ id, addresses: { grpc, resp, respMoved } }) => ({
+        id,
+        grpc,
+        resp,
+        respMoved,
+        zone: directory.zoneOf(id),
+      })),
     shards: [...map.shards]
       .sort((a, b) => a.firstSlot - b.firstSlot)
       .map(({ id, firstSlot, lastSlot, replicas }) => {

@@ -285,6 +285,11 @@ export class QuorateError extends Error {
 }
 recognizeInAllCopies(QuorateError, 'QuorateError');
 
+/** Whether a request that is safe to repeat may succeed if it is sent again. */
+export function isTransient(reason: ErrorReason): boolean {
+  return ERROR_REASONS[reason].retry !== 'never';
+}
+
 /** Whether a write was rejected because it didn't fit in its shard, whichever limit it hit. */
 export function isLackOfMemory(reason: unknown): boolean {
   return (

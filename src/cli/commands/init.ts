@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 
-import { QuorateError, type ErrorReason, type NodeAddresses } from '../../base/index.js';
+import { QuorateError, type NodeAddresses } from '../../base/index.js';
 import type { InitResponse } from '../../ports/index.js';
 import { Interrupt, orFailure, usageError } from '../../operations/cluster.js';
 import { count, durationText } from '../../operations/text.js';
@@ -29,13 +29,6 @@ const REJECTED_MS = 2_000;
  */
 const ATTEMPT_MS = 5_000;
 const ATTEMPT_PAUSE_MS = 1_000;
-/** With `--if-needed`, the failures after which the endpoints are checked again. */
-const RETRIED: ReadonlySet<ErrorReason> = new Set([
-  'UNAVAILABLE',
-  'DEADLINE_EXCEEDED',
-  'OUTCOME_UNKNOWN',
-  'ALREADY_INITIALIZED',
-]);
 
 interface InitOptions {
   readonly shards: number;
@@ -136,7 +129,9 @@ async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<vo
     for (let lastMessage = ''; ;) {
       const failure = await orFailure(attempt());
       if (!QuorateError.is(failure)) return;
-      if (!RETRIED.has(failure.code) || tty.monoMs() >= untilMs) throw failure;
+      // If another process has just created the cluster, the next check of the endpoints finds it.
+      const isFinal = failure.retry === 'never' && failure.code !== 'ALREADY_INITIALIZED';
+      if (isFinal || tty.monoMs() >= untilMs) throw failure;
       if (failure.message !== lastMessage) run.printNote(`waiting: ${failure.message}`);
       lastMessage = failure.message;
       await Promise.race([tty.sleep(ATTEMPT_PAUSE_MS), interrupt.fired]);

@@ -30,6 +30,7 @@ interface Flags extends TlsOptions {
   readonly timeout?: number;
   readonly bufferMb?: number;
   readonly discover: boolean;
+  readonly zone?: string;
 }
 
 export function define(proxy: Command, { deps }: CommandSetup): void {
@@ -54,6 +55,11 @@ export function define(proxy: Command, { deps }: CommandSetup): void {
     .option('--http <HOST:PORT>', 'serve /metrics, /healthz and /readyz at this address')
     .option('--timeout <DURATION>', 'how long commands wait for a usable node (default: 30s)', timeoutMs)
     .option('--buffer-mb <NUMBER>', 'limit on all buffers, in MiB (default: 512)', countBetween(16, 65_536))
+    .addOption(
+      new Option('--zone <NAME>', 'prefer the nodes with this zone label')
+        .env('QUORATE_PROXY_ZONE')
+        .conflicts('discover'),
+    )
     .option('--no-discover', 'use only the addresses in --nodes');
   withExamples(
     withTlsOptions(proxy),
@@ -71,6 +77,7 @@ export function define(proxy: Command, { deps }: CommandSetup): void {
         options: {
           seeds: flags.nodes,
           discovers: flags.discover,
+          zone: flags.zone ?? '',
           ...(flags.timeout === undefined ? {} : { timeoutMs: flags.timeout }),
           ...(flags.bufferMb === undefined ? {} : { bufferBytesMax: flags.bufferMb * 1024 * 1024 }),
         },

@@ -10,7 +10,7 @@ import type { ClusterResponse, NodeInfo, PlanInfo } from '../../ports/index.js';
 import { splitAddress } from '../../settings/index.js';
 import type { CommandRun } from './command-run.js';
 import { clusterIdAtEndpoints } from './membership-probe.js';
-import { SILENCE_MS_MAX, TRANSIENT } from './plans.js';
+import { mayPollAgain, SILENCE_MS_MAX } from './plans.js';
 
 const POLL_MS = 500;
 const CALL_MS = 15_000;
@@ -191,7 +191,7 @@ class Waiter {
         if (QuorateError.is(result)) {
           const isSilent = timeout === undefined && nowMs - this.respondedMs > SILENCE_MS_MAX;
           // A server that is joining the cluster reports that it isn't initialized.
-          const isTransient = TRANSIENT.has(result.code) || result.code === 'NOT_INITIALIZED';
+          const isTransient = mayPollAgain(result);
           if (!isTransient || isLate || isSilent) throw result;
         } else {
           this.respondedMs = nowMs;

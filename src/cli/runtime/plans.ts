@@ -4,7 +4,7 @@
  * explains how to find the plan again.
  */
 import { Backoff } from '../../base/index.js';
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { QuorateError } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { dangerOf, isMoveFinished, isOver, planName, sentShare } from '../../operations/plans.js';
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../ports/index.js';
@@ -72,13 +72,10 @@ const POLL_BACKOFF = new Backoff(100, 1_000);
 /** How long to tolerate a missing coordinator. The cluster normally elects a new one quickly. */
 export const SILENCE_MS_MAX = 60_000;
 
-export const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
-  'UNAVAILABLE',
-  'DEADLINE_EXCEEDED',
-  'OUTCOME_UNKNOWN',
-  'SHARD_LEADER_UNKNOWN',
-  'NODE_REMOVED',
-]);
+/** Whether to keep polling. After `NODE_REMOVED`, the next call goes to another node. */
+export function mayPollAgain({ code, retry }: QuorateError): boolean {
+  return retry !== 'never' || code === 'NODE_REMOVED';
+}
 
 /** Resolves to the finished plan. */
 export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
@@ -134,7 +131,7 @@ async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
     const plan = plans.find((other) => other.id === id);
     if (plan !== undefined) return plan;
   } catch (error) {
-    if (QuorateError.is(error) && TRANSIENT.has(error.code)) return null;
+    if (QuorateError.is(error) && mayPollAgain(error)) return null;
     throw error;
   }
   throw new QuorateError(

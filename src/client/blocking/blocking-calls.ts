@@ -7,7 +7,7 @@
  * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
  * queues.
  */
-import { copyBytes, QuorateError, toHex, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { copyBytes, isTransient, QuorateError, toHex, type MonoMs } from '../../base/index.js';
 import {
   decodeReply,
   errorOfReply,
@@ -17,6 +17,7 @@ import {
 } from '../../codec/cache/index.js';
 import { Call } from '../calls/call.js';
 import { KeyedQueue, Polling } from '../calls/multi-step.js';
+import { isFull } from '../calls/shard-breakers.js';
 import { AbortSignals, Waits, type AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
@@ -35,23 +36,6 @@ const CANCEL_MS_MAX = 1000;
 /** How long the client tries to have an abandoned pop requeued, and how long `close` waits for that. */
 const REQUEUE_MS_MAX = 5 * 60_000;
 const CLOSE_MS_MAX = 5000;
-/**
- * After these errors, the wait continues. UNAUTHENTICATED means that a login has ended, and the next stream logs in
- * again.
- */
-const TRANSIENT: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
-  'UNAVAILABLE',
-  'LOADING',
-  'OUTCOME_UNKNOWN',
-  'OVERLOADED',
-  'QUOTA_EXCEEDED',
-  'NOT_INITIALIZED',
-  'WRONG_CLUSTER',
-  'UNAUTHENTICATED',
-  'STALE_MAP',
-  'SESSION_EXPIRED',
-  'SESSIONS_FULL',
-]);
 const NIL: DecodedReply = { type: 'nil' };
 
 /** One call, across its attempts. */
@@ -219,8 +203,7 @@ export class BlockingCalls {
         id.resolve(reply);
         command.relativeIds.delete(id);
       } catch (error) {
-        const code = error instanceof QuorateError ? error.code : 'INTERNAL';
-        if (code !== 'DEADLINE_EXCEEDED' && !TRANSIENT.has(code)) throw error;
+        if (!QuorateError.is(error) || !continuesAfter(error)) throw error;
       }
     };
     await waits.race(Promise.all([...command.relativeIds].map(resolve)), signal);
@@ -431,7 +414,7 @@ export class BlockingCalls {
     const { wrongCluster } = this.deps.dispatcher;
     if (wrongCluster !== null) throw wrongCluster;
     if ('error' in outcome) {
-      if (!TRANSIENT.has(outcome.error.code)) throw outcome.error;
+      if (!continuesAfter(outcome.error)) throw outcome.error;
     } else if (!outcome.wasOpen && outcome.lost.code === 'UNAUTHENTICATED')
       throw new QuorateError(outcome.lost.code, outcome.lost.message);
   }
@@ -444,6 +427,13 @@ export class BlockingCalls {
     }
     return stream;
   }
+}
+
+/** The next attempt may have a new login, session or shard map. A lack of room is reported, since a timeout would hide it. */
+function continuesAfter(error: QuorateError): boolean {
+  const { code } = error;
+  if (code === 'UNAUTHENTICATED' || code === 'SESSION_EXPIRED' || code === 'WRONG_CLUSTER') return true;
+  return isTransient(code) && !isFull(error);
 }
 
 function hasElements(reply: DecodedReply | null): boolean {

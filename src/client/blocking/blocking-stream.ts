@@ -17,13 +17,14 @@ import {
 } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientStream, ClientStreamHandler, TransportFailure } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
+import { SILENT_MS_MAX, SLOW_LINK_BYTES_PER_MS } from '../connections/link-pool.js';
 import { ReplyParts } from '../connections/reply-parts.js';
 
-const PROBE_MS = 2000;
 /** Probes are counted instead of measuring time, so that a client whose own event loop stalls doesn't blame the node. */
 const MISSED_PROBES_MAX = 2;
+const PROBE_MS = SILENT_MS_MAX / MISSED_PROBES_MAX;
 /** A node that has announced a large response gets one more probe for each such part of it. */
-const BYTES_PER_PROBE = 2_000_000;
+const BYTES_PER_PROBE = PROBE_MS * SLOW_LINK_BYTES_PER_MS;
 /** The stream's later calls wait for a lookup. */
 export const LOOKUP_MS = 1000;
 const ID_MAX = 2 ** 32 - 1;
@@ -159,10 +160,11 @@ export class BlockingStream implements ClientStreamHandler {
     this.cancelProbe = null;
     if (this.pending.size === 0) return;
     if (this.probesLeft-- <= 0) {
-      this.deps.dispatcher.avoid(this.address);
+      const { book } = this.deps.dispatcher;
+      book.onSilence(book.get(this.address), this.deps);
       return this.close('the node stopped responding');
     }
-    // A request for a session always gets a response, and involves no shard. A node that is cut off also ends the calls.
+    // A request for a session involves no shard. A node that is cut off ends the calls instead of granting it.
     this.sendHeader({ wantSession: true, confirmsPops: true });
     this.cancelProbe = this.deps.timers.after(PROBE_MS, () => this.probe());
   }

@@ -2,12 +2,10 @@
  * Holds the streams to all nodes, and chooses a stream for each shard's operations. It prefers an open stream to the
  * leader, then any open stream (every node serves every key), then whichever stream opens first.
  *
- * The addresses that nodes advertise may not be reachable from the client, as with container addresses seen from the
- * host. So the client also uses its configured endpoints, usually first the one that sent the shard map. If a stream
- * hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also tries another address. It keeps retrying the leader's
- * address in the background.
+ * The address book decides which address is next. If a stream hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also
+ * tries the one after it. It keeps retrying the preferred address in the background.
  */
-import type { GroupId, MonoMs } from '../../base/index.js';
+import type { AddressBook, GroupId, MonoMs } from '../../base/index.js';
 import { NodeLink, type NodeLinkOwner, type NodeLinkPorts } from './node-link.js';
 import type { RouteTable } from './routing.js';
 
@@ -16,18 +14,20 @@ const OPEN_MS_MAX = 1000;
 /** How long to wait for an address that has never been reached before also trying another. */
 const TRY_NEXT_ADDRESS_MS = 100;
 /** A node that has pending operations and sends nothing for this long is avoided where possible. */
-const SILENT_MS_MAX = 1000;
+export const SILENT_MS_MAX = 1000;
 /**
  * A node that has announced a large response gets extra time to send it at this rate (1 MB/s). Otherwise the client
  * would abandon the transfer, and every retry would end the same way.
  */
-const SLOW_LINK_BYTES_PER_MS = 1000;
+export const SLOW_LINK_BYTES_PER_MS = 1000;
 
 export class LinkPool {
   /** Keyed by address. Retired and spare streams use other keys, so `check` closes them once they are idle. */
   private readonly links = new Map<string, NodeLink>();
   private retiredCount = 0;
   private turn: number;
+  /** The stream that `openAnother` opened last. */
+  private another: NodeLink | null = null;
   /** The address that sent the last shard map, which is therefore known to be reachable. */
   mapAddress = '';
   private checkedAt: MonoMs = -Infinity;
@@ -35,10 +35,11 @@ export class LinkPool {
   constructor(
     private readonly ports: NodeLinkPorts,
     private readonly routes: RouteTable,
-    private readonly endpoints: readonly string[],
+    private readonly book: AddressBook,
     private readonly owner: NodeLinkOwner,
   ) {
     this.turn = ports.entropy.u32() % 0xffff;
+    book.silenceListeners.add((address) => this.onSilence(address));
   }
 
   /**
@@ -47,21 +48,48 @@ export class LinkPool {
    * using. That stream is kept as long as it is usable, unless the leader's stream is usable or about to open.
    */
   choose(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
-    const address = this.routes.leaderAddress(shard);
-    const leader = address === '' ? null : this.linkTo(address);
-    if (leader !== null) {
-      if (leader.isUsable) return leader;
-      if (leader.mayOpen(now)) leader.open(now);
-      if (isWorthWaitingFor(leader, now)) return null;
-    }
+    const leader = this.prefer(this.routes.leaderAddress(shard), now);
+    if (leader !== undefined) return leader;
     if (present?.isUsable) return present;
     const other = this.anyUsable();
     if (other !== null) return other;
     this.openAnother(now);
-    if (this.isOpening) return null;
-    // An unresponsive node is better than no node.
-    const last = leader ?? present;
-    return last?.state === 'open' && !last.isRetired ? last : null;
+    return this.lastResort(now);
+  }
+
+  /** Returns the address's stream if it is usable, null if it is about to be, and otherwise undefined. */
+  private prefer(address: string, now: MonoMs): NodeLink | null | undefined {
+    if (address === '') return undefined;
+    const link = this.linkTo(address);
+    if (link.isUsable) return link;
+    link.open(now);
+    return isWorthWaitingFor(link, now) ? null : undefined;
+  }
+
+  /** Once all addresses have failed, an unresponsive node is better than none. One that is cut off still serves stale reads. */
+  private lastResort(now: MonoMs): NodeLink | null {
+    let last: NodeLink | null = null;
+    for (const known of this.book.inOrder()) {
+      const link = this.linkTo(known.address);
+      if (link.isOpening ? isWorthWaitingFor(link, now) : !known.hasFailedRecently(now)) return null;
+      if (link.state === 'probing' || link.state === 'open') last ??= link;
+    }
+    if (last !== null) last.state = 'open';
+    return last;
+  }
+
+  /** Like `choose`, but it prefers a replica in the client's zone. */
+  chooseLocal(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
+    const local = this.local(shard, now);
+    return local === undefined ? this.choose(shard, present, now) : local;
+  }
+
+  private local(shard: GroupId, now: MonoMs): NodeLink | null | undefined {
+    for (const address of this.routes.localAddresses(shard)) {
+      const link = this.prefer(address, now);
+      if (link !== undefined) return link;
+    }
+    return undefined;
   }
 
   /** Like `choose`, but returns a stream to one of the `avoided` addresses only if no other is usable or about to open. */
@@ -75,19 +103,19 @@ export class LinkPool {
   }
 
   /**
-   * Like `choose`, for reads that any replica can serve. It prefers a follower's node to the leader's node. `present`
-   * is kept as long as it is usable and its node has a replica of the shard.
+   * Like `choose`, for reads that any replica can serve. It prefers the client's zone, and then a follower's node to the
+   * leader's node. `present` is kept as long as it is usable and its node has a replica of the shard.
    */
   chooseReplica(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
+    const local = this.local(shard, now);
+    if (local !== undefined) return local;
     const addresses = this.routes.replicaAddresses(shard);
     if (present?.isUsable && addresses.includes(present.address)) return present;
     const followers = addresses.length - 1;
     const first = followers > 0 ? this.turn++ % followers : 0;
     for (let i = 0; i < followers; i++) {
-      const link = this.linkTo(addresses[(first + i) % followers] as string);
-      if (link.isUsable) return link;
-      if (link.mayOpen(now)) link.open(now);
-      if (isWorthWaitingFor(link, now)) return null;
+      const link = this.prefer(addresses[(first + i) % followers] as string, now);
+      if (link !== undefined) return link;
     }
     return this.choose(shard, null, now);
   }
@@ -102,7 +130,7 @@ export class LinkPool {
     const key = `spare ${chosen.address}`;
     if (!isPaused && present !== this.links.get(key)) return chosen;
     const spare = this.linkTo(chosen.address, key);
-    if (spare.mayOpen(now)) spare.open(now);
+    spare.open(now);
     if (spare.isUsable) return spare;
     return isWorthWaitingFor(spare, now) ? null : chosen;
   }
@@ -114,7 +142,7 @@ export class LinkPool {
     let at = Infinity;
     for (const link of this.links.values()) {
       if (link.state === 'open') continue;
-      const nextAttemptAt = link.state === 'opening' ? link.openingSince + TRY_NEXT_ADDRESS_MS : link.retryAt;
+      const nextAttemptAt = link.isOpening ? link.openingSince + TRY_NEXT_ADDRESS_MS : link.known.retryAt;
       if (nextAttemptAt > now && nextAttemptAt < at) at = nextAttemptAt;
     }
     return at;
@@ -125,16 +153,16 @@ export class LinkPool {
    * second.
    */
   check(now: MonoMs): void {
-    const wanted = new Set(this.addresses());
+    const wanted = new Set(this.book.all.map(({ address }) => address));
     // If this process was blocked, the responses that arrived meanwhile haven't been read yet.
     const wasBlocked = now - this.checkedAt >= SILENT_MS_MAX;
     this.checkedAt = now;
     for (const [key, link] of [...this.links]) {
       const silentMsMax = SILENT_MS_MAX + link.arrivingBytes / SLOW_LINK_BYTES_PER_MS;
-      if (link.state === 'opening' && now - link.openingSince >= OPEN_MS_MAX) {
+      if (link.isOpening && now - link.openingSince >= OPEN_MS_MAX) {
         link.lose(`no connection within ${OPEN_MS_MAX} ms`);
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= silentMsMax) {
-        if (!link.isSuspect && !wasBlocked) this.suspect(link);
+        if (!link.isSuspect && !wasBlocked) this.book.onSilence(link.known, this.ports);
       } else if (link.isSuspect && link.sentCount === 0) {
         link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered
       }
@@ -146,9 +174,9 @@ export class LinkPool {
   }
 
   /** A node that is cut off from the others still accepts a new stream, so that stream must not attract its former shards. */
-  private suspect(link: NodeLink): void {
-    link.isSuspect = true;
-    this.routes.forgetLeader(link.address);
+  private onSilence(address: string): void {
+    for (const link of this) if (link.address === address && link.state === 'open') link.isSuspect = true;
+    this.routes.forgetLeader(address);
   }
 
   /**
@@ -162,7 +190,7 @@ export class LinkPool {
   }
 
   get isOpening(): boolean {
-    for (const link of this.links.values()) if (link.state === 'opening') return true;
+    for (const link of this.links.values()) if (link.isOpening) return true;
     return false;
   }
 
@@ -178,7 +206,7 @@ export class LinkPool {
   private linkTo(address: string, key = address): NodeLink {
     let link = this.links.get(key);
     if (link === undefined) {
-      link = new NodeLink(address, this.ports, this.owner);
+      link = new NodeLink(address, this.ports, this.book, this.owner);
       this.links.set(key, link);
     }
     return link;
@@ -192,48 +220,26 @@ export class LinkPool {
     let other: NodeLink | null = null;
     for (const link of this.links.values()) {
       if (!link.isUsable) continue;
-      if (link.address === this.mapAddress || this.routes.isNodeAddress(link.address)) return link;
+      if (link.address === this.mapAddress || link.known.isAdvertised) return link;
       other ??= link;
     }
     return other;
   }
 
-  /**
-   * Opens one more stream, unless one was opened a moment ago. It prefers the address that sent the map, then the
-   * address with the fewest recent failures. A node that is cut off still sends maps, so it loses that preference once it
-   * has been suspect. An endpoint that no node advertises may be the only reachable address, so it gets the
-   * preference back while another stream is slow to open.
-   */
+  /** Opens one more stream, unless it did so a moment ago. */
   private openAnother(now: MonoMs): void {
-    for (const { state, openingSince } of this.links.values()) {
-      if (state === 'opening' && now - openingSince < TRY_NEXT_ADDRESS_MS) return;
-    }
-    const mayBeOnlyAddress = this.isOpening && !this.routes.isNodeAddress(this.mapAddress);
-    const addresses = this.addresses();
-    const first = this.turn++;
-    let best: NodeLink | null = null;
-    for (let i = 0; i < addresses.length; i++) {
-      const link = this.linkTo(addresses[(first + i) % addresses.length] as string);
-      if (!link.mayOpen(now)) continue;
-      if (best === null || link.recentFailures(now) < best.recentFailures(now)) best = link;
-      if (link.address === this.mapAddress && (mayBeOnlyAddress || !link.wasSuspect)) {
-        best = link;
-        break;
-      }
-    }
-    best?.open(now);
-  }
-
-  private addresses(): readonly string[] {
-    return [...new Set([...this.routes.nodeAddresses(), ...this.endpoints])];
+    if (this.another?.isOpening === true && now - this.another.openingSince < TRY_NEXT_ADDRESS_MS) return;
+    const known = this.book.next(
+      ({ address, retryAt }) => retryAt <= now && this.linkTo(address).state === 'idle',
+    );
+    this.another = known === undefined ? null : this.linkTo(known.address);
+    this.another?.open(now);
   }
 }
 
 /** Whether the stream is likely to open in a moment. A reachable address responds within a round trip or two. */
 function isWorthWaitingFor(link: NodeLink, now: MonoMs): boolean {
   return (
-    link.state === 'opening' &&
-    link.recentFailures(now) === 0 &&
-    now - link.openingSince < TRY_NEXT_ADDRESS_MS
+    link.isOpening && !link.known.hasFailedRecently(now) && now - link.openingSince < TRY_NEXT_ADDRESS_MS
   );
 }

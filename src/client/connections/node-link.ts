@@ -5,7 +5,7 @@
  * Nothing is written before the stream is open. So an operation that was written to the stream may have arrived, and
  * any other operation definitely didn't.
  */
-import { Backoff, type MonoMs } from '../../base/index.js';
+import type { AddressBook, KnownAddress, MonoMs } from '../../base/index.js';
 import { Order, PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../ports/index.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
@@ -13,9 +13,8 @@ import { ReplyParts } from './reply-parts.js';
 import { SendWindows, type InFlight } from './send-windows.js';
 
 const BATCH_OPERATIONS_MAX = 1024;
+/** A larger operation is *large*, and gets a message of its own. */
 const BATCH_BYTES_MAX = 256 * 1024;
-const REOPEN_BACKOFF = new Backoff(20, 1000);
-const FAILURES_COUNT_FOR_MS = 10_000;
 /**
  * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
  * difference between the two.
@@ -46,14 +45,11 @@ export interface NodeLinkOwner {
   onLost(link: NodeLink, why: string): void;
 }
 
-export type LinkState = 'idle' | 'opening' | 'open';
+/** A stream to a silent address is `probing` from when it is accepted until the node answers. */
+export type LinkState = 'idle' | 'opening' | 'probing' | 'open';
 
 export class NodeLink {
   state: LinkState = 'idle';
-  /** The number of consecutive streams that closed before any message arrived. */
-  private failures = 0;
-  /** An idle stream isn't opened before this time. */
-  retryAt: MonoMs = 0;
   /** When the current attempt to open the stream started. */
   openingSince: MonoMs = 0;
   readonly windows = new SendWindows();
@@ -71,9 +67,9 @@ export class NodeLink {
   parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
-  /** An earlier stream was closed while the node was suspect, and no later stream has had a response. */
-  wasSuspect = false;
-  private hasOpened = false;
+  /** The stream's first large operation, until it has a response. A limit on the size of a stream would hit this one. */
+  firstLarge: ClientOperation | null = null;
+  private hasSentLarge = false;
   /** The stream gets no more operations (see `LinkPool.retire`). */
   isRetired = false;
   /** The stream's buffer is full. */
@@ -101,8 +97,17 @@ export class NodeLink {
   constructor(
     readonly address: string,
     private readonly ports: NodeLinkPorts,
+    private readonly book: AddressBook,
     private readonly owner: NodeLinkOwner,
   ) {}
+
+  get known(): KnownAddress {
+    return this.book.get(this.address);
+  }
+
+  get isOpening(): boolean {
+    return this.state === 'opening' || this.state === 'probing';
+  }
 
   get isUsable(): boolean {
     return this.state === 'open' && !this.isSuspect && !this.isRetired;
@@ -114,6 +119,7 @@ export class NodeLink {
 
   /** Records that a sent operation of this size is no longer waiting for a response. */
   settle(inFlight: InFlight, operation: ClientOperation, bytes: number): void {
+    if (operation === this.firstLarge) this.firstLarge = null;
     if (operation === this.timed) {
       this.timed = null;
       this.windows.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
@@ -121,36 +127,32 @@ export class NodeLink {
     if (this.windows.remove(inFlight, bytes, isRead(operation))) this.owner.onRoom(this);
   }
 
-  /** `failures`, or 0 if they are old and the address has worked before, since the node has probably recovered. */
-  recentFailures(now: MonoMs): number {
-    return this.hasOpened && now - this.retryAt > FAILURES_COUNT_FOR_MS ? 0 : this.failures;
-  }
-
-  mayOpen(now: MonoMs): boolean {
-    return this.state === 'idle' && now >= this.retryAt;
-  }
-
+  /** Does nothing unless the stream is idle, and its address is due for another attempt. */
   open(now: MonoMs): void {
+    if (this.state !== 'idle' || now < this.known.retryAt) return;
     const attempt = ++this.attempt;
     this.state = 'opening';
     this.openingSince = now;
     this.arrivingBytes = 0;
-    this.isSuspect = false;
-    this.isFull = false;
+    this.isFull = this.hasSentLarge = false;
     const isCurrent = (): boolean => attempt === this.attempt;
     this.stream = this.ports.transport.openPipeline(this.address, {
       onOpen: () => {
         if (!isCurrent()) return;
-        this.state = 'open';
-        this.hasOpened = true;
+        this.known.isProven = true;
+        this.state = this.known.isSilent ? 'probing' : 'open';
+        if (this.state === 'probing') this.askForSession(true);
         this.owner.onRoom(this);
       },
       onMessage: (bytes) => {
         if (!isCurrent()) return;
-        this.failures = 0;
-        this.isSuspect = this.wasSuspect = false;
+        const wasProbing = this.state === 'probing';
+        this.state = 'open';
+        this.isSuspect = false;
+        this.book.onAnswer(this.known);
         this.waitingSince = this.ports.clock.monoMs();
-        this.owner.onMessage(this, bytes);
+        if (wasProbing) this.owner.onRoom(this);
+        else this.owner.onMessage(this, bytes);
       },
       onDrain: () => {
         if (!isCurrent()) return;
@@ -165,9 +167,9 @@ export class NodeLink {
 
   /** Closes the stream, and handles that like a broken connection. */
   lose(why: string): void {
+    // A silence has been counted already.
+    if (!this.isSuspect) this.book.onFailure(this.known, this.ports);
     this.close();
-    this.failures++;
-    this.retryAt = this.ports.clock.monoMs() + REOPEN_BACKOFF.jitteredMs(this.failures, this.ports.entropy);
     this.owner.onLost(this, why);
   }
 
@@ -178,14 +180,13 @@ export class NodeLink {
     this.stream = null;
     this.parts = new ReplyParts();
     this.state = 'idle';
-    this.wasSuspect ||= this.isSuspect;
     this.isSuspect = false;
   }
 
-  /** Requests a session, which arrives in a later response. */
-  askForSession(): void {
+  /** Requests a session, which arrives in a later response. A node that is cut off doesn't answer a probe. */
+  askForSession(isProbe = false): void {
     this.flush();
-    this.writer.begin({ wantSession: true, clusterId: this.owner.clusterId() });
+    this.writer.begin({ wantSession: true, confirmsPops: isProbe, clusterId: this.owner.clusterId() });
     if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
   }
 
@@ -242,6 +243,10 @@ export class NodeLink {
     if (session !== null) this.writer.inSession(sequence, lowestPending);
     this.writer.inShard(shard, isResolve, isIndependent);
     writeOperation(this.writer, id, operation);
+    if (bytes > BATCH_BYTES_MAX && !this.hasSentLarge) {
+      this.hasSentLarge = true;
+      this.firstLarge = operation;
+    }
     this.batchCount++;
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();
@@ -288,6 +293,10 @@ export class NodeLink {
       leftMs <= this.batchLeftMs * SHARED_DEADLINE_MAX
     );
   }
+}
+
+export function isLarge(operation: ClientOperation): boolean {
+  return operationBytes(operation) > BATCH_BYTES_MAX;
 }
 
 function wantsWaitReports({ hasDefaultDeadline, isProbe }: ClientOperation): boolean {

@@ -6,10 +6,12 @@
  * shard. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
-  Backoff,
+  AddressRounds,
   historyOfTerm,
   NO_PLACEMENTS,
   SLOT_COUNT,
+  type AddressBook,
+  type AddressPorts,
   type GroupId,
   type MapVersion,
   type NodeId,
@@ -23,7 +25,7 @@ import {
   type MapMessage,
   type MapShardMessage,
 } from '../../codec/cache/index.js';
-import type { CancelTimer, ClientTransport, Entropy, Timers } from '../../ports/index.js';
+import type { CancelTimer, ClientTransport, Timers } from '../../ports/index.js';
 
 /** The shard ID returned for a slot that has no known shard. That includes all slots until the first map arrives. */
 export const NO_SHARD: GroupId = -1;
@@ -49,6 +51,10 @@ export class RouteTable {
   private readonly addresses = new Map<NodeId, string>();
   private readonly leaders = new Map<GroupId, KnownLeader>();
   private readonly replicas = new Map<GroupId, readonly NodeId[]>();
+  private readonly locals = new Map<GroupId, readonly string[]>();
+
+  /** `book` gets the nodes' addresses and zones from each map. */
+  constructor(private readonly book: AddressBook | null = null) {}
 
   get isKnown(): boolean {
     return this.clusterId !== '';
@@ -67,9 +73,12 @@ export class RouteTable {
     this.version = map.version;
     if (isNewer) {
       this.addresses.clear();
-      for (const node of map.nodes) if (node.grpc !== '') this.addresses.set(node.id, node.grpc);
+      const nodes = map.nodes.filter(({ grpc }) => grpc !== '');
+      for (const { id, grpc } of nodes) this.addresses.set(id, grpc);
+      this.book?.advertise(nodes.map(({ grpc, zone }) => ({ address: grpc, zone })));
       this.shards = map.shards;
       this.replicas.clear();
+      this.locals.clear();
       for (const { id, nodes } of map.shards) this.replicas.set(id, nodes);
     }
     let change: MapChange = isNewer && this.assignSlots(map.shards) ? 'slots' : 'none';
@@ -107,6 +116,16 @@ export class RouteTable {
     return leader === '' ? others : [...others, leader];
   }
 
+  /** The gRPC addresses of the shard's replicas in the client's zone. */
+  localAddresses(shard: GroupId): readonly string[] {
+    let local = this.locals.get(shard);
+    if (local === undefined) {
+      local = this.replicaAddresses(shard).filter((address) => this.book?.get(address).isLocal === true);
+      this.locals.set(shard, local);
+    }
+    return local;
+  }
+
   historyOf(shard: GroupId): number | null {
     const term = this.leaders.get(shard)?.term ?? 0;
     return term === 0 ? null : historyOfTerm(term);
@@ -114,17 +133,6 @@ export class RouteTable {
 
   addressOf(node: NodeId): string {
     return this.addresses.get(node) ?? '';
-  }
-
-  /** The addresses of all nodes, in map order. */
-  nodeAddresses(): string[] {
-    return [...this.addresses.values()];
-  }
-
-  /** Whether a node in the map advertises this address. */
-  isNodeAddress(address: string): boolean {
-    for (const known of this.addresses.values()) if (known === address) return true;
-    return false;
   }
 
   /**
@@ -186,17 +194,13 @@ export class RouteTable {
 const FIRST_MAP_MS_MAX = 2000;
 /** When another node reports a newer map, the current stream has this long to deliver it. */
 const NEWER_MAP_MS = 500;
-const RETRY_BACKOFF = new Backoff(50, 1000);
 
-export interface MapWatchPorts {
+export interface MapWatchPorts extends AddressPorts {
   readonly timers: Timers;
-  readonly entropy: Entropy;
   readonly transport: ClientTransport;
 }
 
 export interface MapWatchOwner {
-  /** The addresses to try. There is at least one. */
-  addresses(): readonly string[];
   /** A map arrived. Returns the reason to stop using this node, or an empty string. */
   onMap(map: MapMessage): string;
   /** A node rejected the login, and no other node has sent a map. The client keeps trying. */
@@ -207,21 +211,16 @@ export interface MapWatchOwner {
 
 /**
  * Keeps a stream of shard maps open to one node, and passes on every map. If the stream closes, or delivers no map
- * within two seconds, it tries the next address. There is no delay between attempts until every address has been tried
- * once. After that, it backs off.
+ * within two seconds, it tries the next address.
  */
 export class MapWatch {
   private attempt = 0;
-  private turn: number;
-  private failures = 0;
+  private readonly rounds: AddressRounds;
   private stream: { close(): void } | null = null;
   private cancelTimer: CancelTimer | null = null;
   private isClosed = false;
-  private preferred = '';
   /** Why a node rejected the login since the last map arrived, or empty if none did. */
   private loginRejection = '';
-  /** The address that the stream is connected to. */
-  address = '';
   /** The most recent failure, for error messages. */
   lastFailure = 'no node has been contacted yet';
   private clusterId = '';
@@ -233,19 +232,28 @@ export class MapWatch {
 
   constructor(
     private readonly ports: MapWatchPorts,
+    private readonly book: AddressBook,
     private readonly owner: MapWatchOwner,
   ) {
-    this.turn = ports.entropy.u32();
+    this.rounds = new AddressRounds(book, ports);
+    book.silenceListeners.add((address) => {
+      if (this.stream !== null && this.rounds.shouldLeave(address)) this.moveTo('');
+    });
+  }
+
+  /** The address that the stream is connected to. */
+  get address(): string {
+    return this.rounds.address;
   }
 
   /** Whether the watch has gone through all addresses without success since the last map arrived. */
   get hasTriedAll(): boolean {
-    return this.failures >= this.owner.addresses().length;
+    return this.rounds.failedCount > 0;
   }
 
   start(): void {
     // The addresses are tried in turn. If DNS is slow, each one's lookup would otherwise use up its own turn.
-    for (const address of this.owner.addresses()) this.ports.transport.lookUpAhead?.(address);
+    for (const address of this.book.endpoints) this.ports.transport.lookUpAhead?.(address);
     this.open();
   }
 
@@ -271,16 +279,13 @@ export class MapWatch {
 
   private moveTo(address: string): void {
     if (this.isClosed || address === this.address) return;
-    this.preferred = address;
     this.drop();
-    this.open();
+    this.open(address);
   }
 
-  private open(): void {
+  private open(preferred = ''): void {
     const attempt = ++this.attempt;
-    const addresses = this.owner.addresses();
-    this.address = this.preferred || (addresses[this.turn % addresses.length] as string);
-    this.preferred = '';
+    this.rounds.next(preferred);
     // A stream may still report something after it was dropped.
     const isCurrent = (): boolean => attempt === this.attempt && !this.isClosed;
     this.cancelTimer = this.ports.timers.after(FIRST_MAP_MS_MAX, () => {
@@ -319,7 +324,10 @@ export class MapWatch {
     if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;
     this.clusterId = map.clusterId;
     this.version = Math.max(this.version, map.version);
-    this.failures = 0;
+    this.rounds.reset();
+    // A node that is cut off still sends maps.
+    const known = this.book.get(this.address);
+    if (!known.isSilent) this.book.onAnswer(known);
     this.loginRejection = '';
     this.cancelTimer?.();
     this.cancelTimer = null;
@@ -327,20 +335,14 @@ export class MapWatch {
 
   private fail(why: string): void {
     this.lastFailure = why;
-    this.failures++;
-    this.turn++;
     this.drop();
-    const rounds = Math.floor(this.failures / this.owner.addresses().length);
-    const again = (): void => {
+    this.book.onFailure(this.book.get(this.address), this.ports);
+    this.cancelTimer = this.ports.timers.after(this.rounds.leave(), () => {
       if (!this.isClosed) this.open();
-    };
-    if (rounds === 0) this.cancelTimer = this.ports.timers.after(0, again);
-    else {
-      const waitMs = RETRY_BACKOFF.jitteredMs(rounds, this.ports.entropy);
-      this.cancelTimer = this.ports.timers.after(waitMs, again);
-      if (this.loginRejection !== '') this.owner.onLoginRejected(this.loginRejection);
-      this.owner.onUnreachable(why);
-    }
+    });
+    if (!this.hasTriedAll) return;
+    if (this.loginRejection !== '') this.owner.onLoginRejected(this.loginRejection);
+    this.owner.onUnreachable(why);
   }
 
   private drop(): void {

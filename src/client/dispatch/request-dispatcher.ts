@@ -11,9 +11,11 @@
  * the rest wait here.
  */
 import {
+  AddressBook,
   Backoff,
   ERROR_REASONS,
   isInMemory,
+  KnownAddress,
   QuorateError,
   reasonFromNumber,
   type MonoMs,
@@ -21,9 +23,10 @@ import {
 import { MalformedMessage, Order, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
 import { LinkPool } from '../connections/link-pool.js';
-import type { NodeLink } from '../connections/node-link.js';
+import { isLarge, type NodeLink } from '../connections/node-link.js';
 import {
   clientIsClosed,
+  closesStreams,
   errorOf,
   isRead,
   lostWithStream,
@@ -63,6 +66,8 @@ const WAITING_REPORT_MS_MAX = 1000;
 const RELEASE_DELAY_MS = 10_000;
 /** How long `close` waits for the nodes to receive the request to close the session. */
 const CLOSE_MS_MAX = 200;
+/** A large operation fails once it has been lost with this many streams, on each of which it was the first large one. */
+const LOSSES_MAX = 3;
 
 export interface RequestDispatcherPorts {
   readonly clock: Clock;
@@ -74,6 +79,8 @@ export interface RequestDispatcherPorts {
 export interface RequestDispatcherOptions extends PendingLimits {
   /** The `HOST:PORT` of at least one gRPC listener. */
   readonly endpoints: readonly string[];
+  /** Reads go to this zone's replicas. */
+  readonly zone?: string;
   /**
    * Whether writes are sent in sessions. A shard remembers its replies to a session's writes, so retries are safe.
    * Default true.
@@ -82,7 +89,9 @@ export interface RequestDispatcherOptions extends PendingLimits {
 }
 
 export class RequestDispatcher {
-  readonly routes = new RouteTable();
+  /** All of the client's streams share it. */
+  readonly book: AddressBook;
+  readonly routes: RouteTable;
   /** Whether the client is receiving shard map updates from a node. */
   isConnected = false;
   /**
@@ -114,6 +123,7 @@ export class RequestDispatcher {
   private readonly releaseTimer: SingleTimer;
   /** What `releaseTimer` will send, by session and shard. */
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
+  private readonly losses = new WeakMap<ClientOperation, number>();
   private sessionTurn = 0;
   private isTurnScheduled = false;
   /** The last response has left other operations of its stream in flight. */
@@ -142,14 +152,16 @@ export class RequestDispatcher {
   ) {
     const { clock, timers } = ports;
     this.queues = new ShardQueues(options.sessions ?? true);
-    this.links = new LinkPool(ports, this.routes, options.endpoints, {
+    const create = (address: string): KnownAddress => new KnownAddress(address);
+    this.book = new AddressBook(options.endpoints, create, options.zone, ports.entropy.u32());
+    this.routes = new RouteTable(this.book);
+    this.links = new LinkPool(ports, this.routes, this.book, {
       clusterId: () => this.routes.clusterId,
       onRoom: () => this.wakeAll(),
       onMessage: (link, bytes) => this.onResponse(link, bytes),
       onLost: (link, why) => this.onLinkLost(link, why),
     });
-    this.watch = new MapWatch(ports, {
-      addresses: () => this.addresses(),
+    this.watch = new MapWatch(ports, this.book, {
       onMap: (map) => this.onMap(map),
       onLoginRejected: (why) => this.onLoginRejected(why),
       onUnreachable: (why) => this.onUnreachable(why),
@@ -265,12 +277,6 @@ export class RequestDispatcher {
 
   onSessionExpired(session: ClientSession): void {
     this.queues.sessions.onRejected(session);
-  }
-
-  /** Prefers other nodes until this one responds again. */
-  avoid(address: string): void {
-    for (const link of this.links)
-      if (link.address === address && link.state === 'open') link.isSuspect = true;
   }
 
   /**
@@ -392,6 +398,9 @@ export class RequestDispatcher {
       if (pendingIndex === NO_INDEX) return;
       if (!link.windows.admits(queue.inFlight) && queues.table.operation(pendingIndex).isProbe !== true)
         return;
+      // Otherwise the operation that is on trial could be blamed for this one's size.
+      const isOnTrial = link.firstLarge !== null && this.losses.has(link.firstLarge);
+      if (isOnTrial && isLarge(queues.table.operation(pendingIndex))) return;
       const failure =
         queues.failureBeforeSending(pendingIndex, now) ??
         (queues.table.isInDoubt(pendingIndex) ? null : this.wrongCluster);
@@ -402,18 +411,23 @@ export class RequestDispatcher {
   }
 
   private linkFor(queue: ShardQueue<NodeLink>, now: MonoMs): NodeLink | null {
+    const { links } = this;
     const { shard, stream } = queue;
-    if (isIndependent(queue)) {
-      const { links } = this;
-      const link =
-        queue.lane === Lane.replica
-          ? links.chooseReplica(shard, stream, now)
-          : links.choose(shard, stream, now);
-      return link && links.besideWrites(link, stream, now);
-    }
     // Changing streams would wait for the slowest operation.
     if (isUnordered(queue) && queue.sent.count > 0 && stream?.isUsable === true) return stream;
-    return this.links.choose(shard, stream, now);
+    let link: NodeLink | null;
+    if (queue.lane === Lane.replica) link = links.chooseReplica(shard, stream, now);
+    else if (this.readsLocally(queue)) link = links.chooseLocal(shard, stream, now);
+    else link = links.choose(shard, stream, now);
+    return link !== null && isIndependent(queue) ? links.besideWrites(link, stream, now) : link;
+  }
+
+  /** After a rejection, reads go to the leader. A main queue stays there while writes are pending, as each change drains it. */
+  private readsLocally({ lane, failures, fresh }: ShardQueue<NodeLink>): boolean {
+    const { table, writeCount } = this.queues;
+    if (failures > 0) return false;
+    if (lane === Lane.reads || writeCount === 0) return true;
+    return lane === Lane.across && fresh.first !== NO_INDEX && isRead(table.operation(fresh.first));
   }
 
   /** Whether the write can be sent now. If not, it waits for a session, or for capacity in its session. */
@@ -562,7 +576,7 @@ export class RequestDispatcher {
     if (reason === 'WRONG_CLUSTER' && this.followsReplacement) {
       // Retry. Either another cluster has reused this address and a node of our cluster will respond instead, or our
       // cluster was replaced and the new map is about to arrive.
-      link.isSuspect = true;
+      if (!link.isSuspect) this.book.onSilence(link.known, this.ports);
       reason = 'UNAVAILABLE';
     }
     const error = errorOf(queues.table.operation(pendingIndex), reader.error);
@@ -605,6 +619,8 @@ export class RequestDispatcher {
 
   private onLinkLost(link: NodeLink, why: string): void {
     if (this.isClosed) return this.onLinkClosed(link);
+    const { firstLarge } = link;
+    if (firstLarge !== null) this.losses.set(firstLarge, (this.losses.get(firstLarge) ?? 0) + 1);
     for (const queue of this.queues) if (queue.stream === link) this.loseSent(queue, link, why);
     this.wakeAll();
   }
@@ -614,8 +630,12 @@ export class RequestDispatcher {
     const { queues } = this;
     for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
       this.settle(pendingIndex);
-      if (queues.onLost(pendingIndex, link.address, why)) continue;
-      queues.release(pendingIndex).onFailure(withoutSession(lostWithStream(link.address, why)));
+      const operation = queues.table.operation(pendingIndex);
+      // The outcome can't be looked up either, because a lookup is as large as its write.
+      if (this.losses.get(operation) === LOSSES_MAX)
+        queues.release(pendingIndex).onFailure(closesStreams(operation, link.address, why));
+      else if (!queues.onLost(pendingIndex, link.address, why))
+        queues.release(pendingIndex).onFailure(withoutSession(lostWithStream(link.address, why)));
     }
   }
 
@@ -669,12 +689,6 @@ export class RequestDispatcher {
   /** The node that sent the most recent map. */
   get mapAddress(): string {
     return this.links.mapAddress;
-  }
-
-  /** The addresses of all nodes, and the endpoints. */
-  addresses(): readonly string[] {
-    const nodes = this.routes.nodeAddresses();
-    return nodes.length > 0 ? [...new Set([...nodes, ...this.options.endpoints])] : this.options.endpoints;
   }
 
   private onLoginRejected(why: string): void {

@@ -186,7 +186,7 @@ export class ShardQueues<Stream> {
   /** The first barrier, or Infinity if there is none. Operations with a higher number must wait. */
   private sendableUpTo = Infinity;
   /** The number of pending writes. */
-  private writeCount = 0;
+  writeCount = 0;
   /** The pending operations that have ever been held or unordered. While there are none, `holds` has nothing to find. */
   private readonly outOfLine = new Set<number>();
   /** Those of them that have been held. */

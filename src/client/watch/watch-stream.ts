@@ -5,7 +5,7 @@
  * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
  * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.
  */
-import { Backoff, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import { AddressRounds, isTransient, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   MalformedMessage,
   WATCH_REQUEST,
@@ -18,12 +18,6 @@ import type { CancelTimer, ClientStream, TransportFailure } from '../../ports/in
 import type { ClientDeps } from '../client-deps.js';
 
 const PROBE_MS = 2000;
-const REOPEN_BACKOFF = new Backoff(50, 1000);
-/**
- * These errors make the watch fail permanently, but only once their count exceeds the number of nodes. One error isn't
- * enough, because it may come from a login that has just expired.
- */
-const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
 export interface WatchedKeys {
   readonly prefixes: readonly Uint8Array[];
@@ -57,17 +51,10 @@ export class WatchStream {
   lastFailure = 'no node has responded yet';
   private stream: ClientStream | null = null;
   private cancelTimer: CancelTimer | null = null;
-  private address = '';
-  /** Whether the latest stream was neither accepted nor refused. */
-  private isConnecting = false;
-  /** The addresses that the stream has left since all shards last responded, oldest first. */
-  private readonly left = new Set<string>();
-  private turn: number;
-  /**
-   * The number of streams lost since the last response. `rejections` counts those that failed with one of
-   * `FINAL_REASONS`.
-   */
-  private failures = 0;
+  private readonly rounds: AddressRounds;
+  /** Whether anything has arrived since the last regular probe. */
+  private hasHeard = false;
+  /** The number of streams since the last response that failed with an error that a retry doesn't fix. */
   private rejections = 0;
   /** The shards that haven't reported since the last regular probe. */
   private silent = new Set<GroupId>();
@@ -85,7 +72,7 @@ export class WatchStream {
     private readonly positions: Map<GroupId, PositionMessage>,
     private readonly owner: WatchStreamOwner,
   ) {
-    this.turn = deps.entropy.u32();
+    this.rounds = new AddressRounds(deps.dispatcher.book, deps);
   }
 
   /** The shards that have watched keys. Empty until the shard map arrives. */
@@ -100,22 +87,21 @@ export class WatchStream {
     return this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId;
   }
 
-  /** Starts the stream, or resumes it after `close`. `address` defaults to the last one, or to the node that sent the shard map. */
-  open(address = this.address || this.deps.dispatcher.mapAddress): void {
+  /** Starts the stream, or resumes it after `close`. It prefers its last address, or the node that sent the shard map. */
+  open(preferred = this.rounds.address || this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
-    this.address = address || this.nextAddress();
-    this.isConnecting = true;
-    const stream = this.deps.transport.openWatch(this.address, {
-      onOpen: () => {
-        if (stream === this.stream) this.isConnecting = false;
-      },
+    const { book } = this.deps.dispatcher;
+    const known = book.get(this.rounds.next(preferred));
+    book.silenceListeners.add(this.onSilence);
+    const stream = this.deps.transport.openWatch(known.address, {
+      onOpen: () => void (known.isProven = true),
       onDrain: () => undefined,
       onMessage: (bytes) => {
         if (stream === this.stream) this.onResponse(bytes, stream);
       },
       onEnd: (failure) => {
         if (stream !== this.stream) return;
-        this.isConnecting = false;
+        if (failure.code === 'UNAVAILABLE') book.onFailure(known, this.deps);
         this.onLost(failure);
       },
     });
@@ -151,41 +137,28 @@ export class WatchStream {
    * per shard. If the owner calls `close` while handling one of those messages, it still gets the rest of them.
    */
   close(): void {
+    this.deps.dispatcher.book.silenceListeners.delete(this.onSilence);
     this.cancelTimer?.();
     this.cancelTimer = null;
     this.stream?.close();
     this.stream = null;
   }
 
-  /**
-   * Returns an address that hasn't been tried, or else the one that was left longest ago. If the shard map came from an
-   * endpoint that no node advertises, only such endpoints may be reachable, so one is next whenever connecting times out.
-   */
-  private nextAddress(): string {
-    const { left } = this;
-    const { dispatcher } = this.deps;
-    const addresses = dispatcher.addresses();
-    left.delete(this.address);
-    left.add(this.address);
-    for (const address of left) if (!addresses.includes(address)) left.delete(address);
-    const { mapAddress } = dispatcher;
-    const mayNeedEndpoint = addresses.includes(mapAddress) && !dispatcher.routes.isNodeAddress(mapAddress);
-    const candidates =
-      this.isConnecting && mayNeedEndpoint && mapAddress !== this.address
-        ? addresses.filter((address) => !dispatcher.routes.isNodeAddress(address))
-        : addresses;
-    const untried = candidates.filter((address) => !left.has(address));
-    const oldest = [...left].find((address) => candidates.includes(address)) ?? this.address;
-    return untried[this.turn++ % untried.length] ?? oldest;
-  }
+  private readonly onSilence = (address: string): void => {
+    if (this.rounds.shouldLeave(address))
+      this.onLost({ code: 'UNAVAILABLE', message: 'the node stopped responding' });
+  };
 
   private probeRegularly(): void {
     this.silent = new Set(this.shards);
+    this.hasHeard = false;
     this.probe([]);
     this.cancelTimer = this.deps.waits.after(PROBE_MS, () => {
       const [shard] = this.silent;
       if (shard === undefined) return this.probeRegularly();
       this.onLost({ code: 'UNAVAILABLE', message: `shard ${shard} did not respond within ${PROBE_MS} ms` });
+      const { book } = this.deps.dispatcher;
+      if (!this.hasHeard) book.onSilence(book.get(this.rounds.address), this.deps);
     });
   }
 
@@ -198,7 +171,8 @@ export class WatchStream {
       if (!(error instanceof MalformedMessage)) throw error;
       return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
     }
-    this.failures = this.rejections = 0;
+    this.hasHeard = true;
+    this.rejections = 0;
     if (response.listsHotKeys) this.owner.onHotKeys?.(response.hotKeys);
     let isInSlotMigration = false;
     for (const changes of response.shards) {
@@ -213,20 +187,20 @@ export class WatchStream {
     if (response.probe === 0 || stream !== this.stream) return;
     // All shards have responded. Clear the whole set, because the node's list of shards may differ from this client's.
     this.silent.clear();
-    this.left.clear();
+    this.rounds.reset();
+    const { book } = this.deps.dispatcher;
+    book.onAnswer(book.get(this.rounds.address));
     this.owner.onComplete?.(response.probe - 1);
   }
 
   private onLost({ code, message }: TransportFailure): void {
-    const { dispatcher, entropy, waits } = this.deps;
+    const { dispatcher, waits } = this.deps;
     this.close();
-    this.lastFailure = `${this.address}: ${message}`;
+    this.lastFailure = `${this.rounds.address}: ${message}`;
     if (dispatcher.wrongCluster !== null) return this.owner.onFailure(dispatcher.wrongCluster);
-    const nodeCount = dispatcher.addresses().length;
-    if (FINAL_REASONS.includes(code) && ++this.rejections > nodeCount)
+    // One rejection isn't enough, because it may come from a login that has just expired. The shard map decides about clusters.
+    if (!isTransient(code) && code !== 'WRONG_CLUSTER' && ++this.rejections > dispatcher.book.all.length)
       return this.owner.onFailure(new QuorateError(code, message));
-    const rounds = Math.floor(++this.failures / nodeCount);
-    const waitMs = rounds === 0 ? 0 : REOPEN_BACKOFF.jitteredMs(rounds, entropy);
-    this.cancelTimer = waits.after(waitMs, () => this.open(''));
+    this.cancelTimer = waits.after(this.rounds.leave(), () => this.open(''));
   }
 }

@@ -2,7 +2,7 @@
  * Sends backup and restore calls to the nodes that host a group. When nodes fail or replicas move, the work is retried
  * with a fresh cluster map, until it has made no progress for the client's timeout.
  */
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { QuorateError } from '../../base/errors/index.js';
 import {
   Backoff,
   KeyPlacements,
@@ -19,28 +19,6 @@ import { TargetError } from './errors.js';
 /** The limit for one call, so that an unresponsive node can't use up the whole timeout. */
 const CALL_MS_MAX = 10_000;
 const RETRY_BACKOFF = new Backoff(20, 1000);
-
-/**
- * Transient errors. A lack of memory clears when the shard gets a larger share, or has moved keys to disk.
- */
-const TRANSIENT_CODES: ReadonlySet<ErrorReason> = new Set([
-  'UNAVAILABLE',
-  'NOT_LEADER',
-  'SHARD_NOT_LOCAL',
-  'SHARD_LEADER_UNKNOWN',
-  'LOADING',
-  'STALE_MAP',
-  'REPLICA_REMOVED',
-  'NOT_INITIALIZED',
-  'OVERLOADED',
-  'QUOTA_EXCEEDED',
-  'OUT_OF_MEMORY',
-  'MEMORY_SHARE_EXCEEDED',
-  'LOW_MEMORY',
-  'SHARD_FULL',
-  'DEADLINE_EXCEEDED',
-  'OUTCOME_UNKNOWN',
-]);
 
 type Request<M extends ControlMethod> = ControlMethods[M]['request'];
 type Response<M extends ControlMethod> = Promise<ControlMethods[M]['response']>;
@@ -193,5 +171,7 @@ async function persist<T>(
 }
 
 export function isTransient(error: unknown): boolean {
-  return QuorateError.is(error) && !(error instanceof TargetError) && TRANSIENT_CODES.has(error.code);
+  if (!QuorateError.is(error) || error instanceof TargetError) return false;
+  // These two last until an operator acts.
+  return error.retry !== 'never' && error.code !== 'PREFIX_FULL' && error.code !== 'DISK_FULL';
 }

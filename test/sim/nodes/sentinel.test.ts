@@ -207,7 +207,7 @@ test('SESSION NODES puts the leader first and a lost node last, whose SESSION HE
   world.network.isolate(lost.nodeId);
   world.run(4_000);
   expect(askRedis(world, other, ['SESSION', 'NODES'])).toBe(
-    `[${[first, other, lost].map(addressOf).join(' ')}]`,
+    `[${[first, other, lost].map((each) => `[${addressOf(each)} ]`).join(' ')}]`,
   );
   expect(askRedis(world, other, ['SESSION', 'HEALTH'])).toBe('OK');
   expect(askRedis(world, lost, ['SESSION', 'HEALTH'])).toMatch(/^TRYAGAIN/);

@@ -232,7 +232,13 @@ export class FakeCluster {
       clusterId,
       version,
       placements: [],
-      nodes: this.nodes.map(({ address }, i) => ({ id: i + 1, grpc: address, resp: '', respMoved: '' })),
+      nodes: this.nodes.map(({ address }, i) => ({
+        id: i + 1,
+        grpc: address,
+        resp: '',
+        respMoved: '',
+        zone: '',
+      })),
       shards: leaders.map((leader, i) => ({
         id: i + 1,
         firstSlot: i * size,

@@ -293,11 +293,13 @@ describe('connect', () => {
     });
   });
 
-  it("does not accept another cluster's map when its nodes are replaced", async () => {
+  it("does not accept another cluster's map while a node of its own cluster responds", async () => {
     const world = new ClientWorld();
     const client = await world.client();
-    world.cluster.publish(world.cluster.mapOf(9, 9, [2, 2, 2], 'cluster-2'));
-    await world.run(20);
+    const other = world.cluster.mapOf(9, 9, [2, 2, 2], 'cluster-2');
+    for (const { watchers } of world.cluster.nodes)
+      for (const watcher of watchers) world.cluster.tellMap(watcher, other);
+    await world.run(2000);
     outcomeOf(client.get(keyOf(1)));
     await world.run(20);
     expect(world.cluster.node(1).seen).toHaveLength(1);

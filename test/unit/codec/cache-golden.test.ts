@@ -67,7 +67,7 @@ const MAP: MapMessage = {
   clusterId: 'alpha',
   version: 12,
   placements: [],
-  nodes: [{ id: 1, grpc: '127.0.0.1:7401', resp: '127.0.0.1:6401', respMoved: '' }],
+  nodes: [{ id: 1, grpc: '127.0.0.1:7401', resp: '127.0.0.1:6401', respMoved: '', zone: '' }],
   shards: [{ id: 1, firstSlot: 0, lastSlot: 16_383, nodes: [1, 300], leader: 1, term: 2 ** 33 }],
 };
 const EXPIRY = { kind: CacheExpiryKind.ttl, ms: 60_000 };

@@ -9,7 +9,11 @@ export function runNodes(c: CommandContext): void {
   const nodes = health.ranking();
   const w = c.beginReply();
   writeArray(w, nodes.length);
-  for (const { id } of nodes) writeBulkText(w, directory.map().node(id)?.addresses.resp ?? '');
+  for (const { id } of nodes) {
+    writeArray(w, 2);
+    writeBulkText(w, directory.map().node(id)?.addresses.resp ?? '');
+    writeBulkText(w, directory.zoneOf(id));
+  }
   c.endReply(Outcome.ok);
 }
 

@@ -178,7 +178,7 @@ export const SESSION_COMMAND: NodeCommand = {
       'END <token> <n> [UNMOVED]',
       '    End a session, and requeue what its pops after this number took.',
       'NODES',
-      '    List the addresses of the nodes, best first.',
+      '    List the addresses and zones of the nodes, best first.',
       'HEALTH',
       '    Check whether this node can serve requests.',
       'CLUSTER',

@@ -1220,15 +1220,18 @@ export interface MapNode {
   readonly grpc: string;
   readonly resp: string;
   readonly respMoved: string;
+  /** The value of the node's `zone` label, or empty. */
+  readonly zone: string;
 }
 export const MAP_NODE: pb.MessageType<MapNode> = /* @__PURE__ */ pb.messageType({
-  create: (): MapNode => ({ id: 0, grpc: '', resp: '', respMoved: '' }),
+  create: (): MapNode => ({ id: 0, grpc: '', resp: '', respMoved: '', zone: '' }),
   readField(m: pb.Draft<MapNode>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
       case 2: m.grpc = r.expect(tag, 2).text(); return;
       case 3: m.resp = r.expect(tag, 2).text(); return;
       case 4: m.respMoved = r.expect(tag, 2).text(); return;
+      case 5: m.zone = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
@@ -1237,6 +1240,7 @@ export const MAP_NODE: pb.MessageType<MapNode> = /* @__PURE__ */ pb.messageType(
     pb.writeString(w, 2, m.grpc);
     pb.writeString(w, 3, m.resp);
     pb.writeString(w, 4, m.respMoved);
+    pb.writeString(w, 5, m.zone);
   },
 });
 
