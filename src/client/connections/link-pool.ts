@@ -22,7 +22,7 @@ export const SILENT_MS_MAX = 1000;
 export const SLOW_LINK_BYTES_PER_MS = 1000;
 
 export class LinkPool {
-  /** Keyed by address. Retired and spare streams use other keys, so `check` closes them once they are idle. */
+  /** Keyed by address. Retired, spare and trial streams use other keys, so `check` closes them once they are idle. */
   private readonly links = new Map<string, NodeLink>();
   private retiredCount = 0;
   private turn: number;
@@ -50,7 +50,7 @@ export class LinkPool {
   choose(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const leader = this.prefer(this.routes.leaderAddress(shard), now);
     if (leader !== undefined) return leader;
-    if (present?.isUsable) return present;
+    if (present?.isUsable && !present.isTrial) return present;
     const other = this.anyUsable();
     if (other !== null) return other;
     this.openAnother(now);
@@ -110,7 +110,7 @@ export class LinkPool {
     const local = this.local(shard, now);
     if (local !== undefined) return local;
     const addresses = this.routes.replicaAddresses(shard);
-    if (present?.isUsable && addresses.includes(present.address)) return present;
+    if (present?.isUsable && !present.isTrial && addresses.includes(present.address)) return present;
     const followers = addresses.length - 1;
     const first = followers > 0 ? this.turn++ % followers : 0;
     for (let i = 0; i < followers; i++) {
@@ -133,6 +133,13 @@ export class LinkPool {
     spare.open(now);
     if (spare.isUsable) return spare;
     return isWorthWaitingFor(spare, now) ? null : chosen;
+  }
+
+  /** Returns the queue's own stream to this address, or null until it is usable. */
+  forTrial(queueIndex: number, address: string, now: MonoMs): NodeLink | null {
+    const link = this.linkTo(address, `trial ${queueIndex} ${address}`, true);
+    link.open(now);
+    return link.isUsable ? link : null;
   }
 
   /**
@@ -163,14 +170,18 @@ export class LinkPool {
         link.lose(`no connection within ${OPEN_MS_MAX} ms`);
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= silentMsMax) {
         if (!link.isSuspect && !wasBlocked) this.book.onSilence(link.known, this.ports);
-      } else if (link.isSuspect && link.sentCount === 0) {
-        link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered
       }
-      if (link.sentCount === 0 && !wanted.has(key)) {
+      if (link.sentCount === 0 && !link.isOpening && !wanted.has(key)) {
         link.close();
         this.links.delete(key);
       }
     }
+  }
+
+  /** With nothing in flight, no response could show that a suspect stream has recovered. */
+  closeSuspects(): void {
+    for (const link of this)
+      if (link.isSuspect && link.sentCount === 0) link.lose('the node stopped responding');
   }
 
   /** A node that is cut off from the others still accepts a new stream, so that stream must not attract its former shards. */
@@ -203,10 +214,10 @@ export class LinkPool {
     this.links.clear();
   }
 
-  private linkTo(address: string, key = address): NodeLink {
+  private linkTo(address: string, key = address, isTrial = false): NodeLink {
     let link = this.links.get(key);
     if (link === undefined) {
-      link = new NodeLink(address, this.ports, this.book, this.owner);
+      link = new NodeLink(address, this.ports, this.book, this.owner, isTrial);
       this.links.set(key, link);
     }
     return link;
@@ -219,7 +230,7 @@ export class LinkPool {
   private anyUsable(): NodeLink | null {
     let other: NodeLink | null = null;
     for (const link of this.links.values()) {
-      if (!link.isUsable) continue;
+      if (!link.isUsable || link.isTrial) continue;
       if (link.address === this.mapAddress || link.known.isAdvertised) return link;
       other ??= link;
     }

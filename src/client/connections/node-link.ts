@@ -13,8 +13,7 @@ import { ReplyParts } from './reply-parts.js';
 import { SendWindows, type InFlight } from './send-windows.js';
 
 const BATCH_OPERATIONS_MAX = 1024;
-/** A larger operation is *large*, and gets a message of its own. */
-const BATCH_BYTES_MAX = 256 * 1024;
+export const BATCH_BYTES_MAX = 256 * 1024;
 /**
  * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
  * difference between the two.
@@ -67,9 +66,6 @@ export class NodeLink {
   parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
-  /** The stream's first large operation, until it has a response. A limit on the size of a stream would hit this one. */
-  firstLarge: ClientOperation | null = null;
-  private hasSentLarge = false;
   /** The stream gets no more operations (see `LinkPool.retire`). */
   isRetired = false;
   /** The stream's buffer is full. */
@@ -92,6 +88,7 @@ export class NodeLink {
     maxStalenessMs: 0,
     sessionGrantedMs: 0,
     clusterId: '',
+    wantSession: false,
   };
 
   constructor(
@@ -99,7 +96,12 @@ export class NodeLink {
     private readonly ports: NodeLinkPorts,
     private readonly book: AddressBook,
     private readonly owner: NodeLinkOwner,
-  ) {}
+    /** The stream carries one large operation at a time (see size-trials.ts). */
+    readonly isTrial = false,
+  ) {
+    // The session shows that the message has arrived, however long its operation takes.
+    this.header.wantSession = isTrial;
+  }
 
   get known(): KnownAddress {
     return this.book.get(this.address);
@@ -119,7 +121,6 @@ export class NodeLink {
 
   /** Records that a sent operation of this size is no longer waiting for a response. */
   settle(inFlight: InFlight, operation: ClientOperation, bytes: number): void {
-    if (operation === this.firstLarge) this.firstLarge = null;
     if (operation === this.timed) {
       this.timed = null;
       this.windows.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
@@ -134,7 +135,7 @@ export class NodeLink {
     this.state = 'opening';
     this.openingSince = now;
     this.arrivingBytes = 0;
-    this.isFull = this.hasSentLarge = false;
+    this.isFull = false;
     const isCurrent = (): boolean => attempt === this.attempt;
     this.stream = this.ports.transport.openPipeline(this.address, {
       onOpen: () => {
@@ -167,9 +168,11 @@ export class NodeLink {
 
   /** Closes the stream, and handles that like a broken connection. */
   lose(why: string): void {
-    // A silence has been counted already.
-    if (!this.isSuspect) this.book.onFailure(this.known, this.ports);
+    const wasCounted = this.isSuspect;
     this.close();
+    // The address's main stream may be idle. It would then look healthy, and the operation would keep returning here.
+    if (!wasCounted && this.isTrial) this.book.onSilence(this.known, this.ports);
+    else if (!wasCounted) this.book.onFailure(this.known, this.ports);
     this.owner.onLost(this, why);
   }
 
@@ -243,10 +246,6 @@ export class NodeLink {
     if (session !== null) this.writer.inSession(sequence, lowestPending);
     this.writer.inShard(shard, isResolve, isIndependent);
     writeOperation(this.writer, id, operation);
-    if (bytes > BATCH_BYTES_MAX && !this.hasSentLarge) {
-      this.hasSentLarge = true;
-      this.firstLarge = operation;
-    }
     this.batchCount++;
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();
@@ -293,10 +292,6 @@ export class NodeLink {
       leftMs <= this.batchLeftMs * SHARED_DEADLINE_MAX
     );
   }
-}
-
-export function isLarge(operation: ClientOperation): boolean {
-  return operationBytes(operation) > BATCH_BYTES_MAX;
 }
 
 function wantsWaitReports({ hasDefaultDeadline, isProbe }: ClientOperation): boolean {

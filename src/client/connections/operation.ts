@@ -306,18 +306,6 @@ export function lostWithStream(address: string, why: string): QuorateError {
   );
 }
 
-/** The error for an operation that isn't sent again, because its stream was closed each time. */
-export function closesStreams(operation: ClientOperation, address: string, why: string): QuorateError {
-  const requestBytes = operationBytes(operation);
-  const message = `the connection to ${address} was closed each time that this request of ${requestBytes} bytes was sent (${why}); a proxy on the way may limit the size of requests`;
-  return isRead(operation)
-    ? new QuorateError('UNAVAILABLE', message, { address, requestBytes })
-    : new QuorateError('OUTCOME_UNKNOWN', `${message}; the write may have taken effect`, {
-        address,
-        requestBytes,
-      });
-}
-
 /** The error for a write in doubt whose outcome can't be looked up, because it has no session or that session is gone. */
 export function withoutSession({ message, details }: QuorateError): QuorateError {
   return new QuorateError('OUTCOME_UNKNOWN', message, { reason: 'SESSION_EXPIRED', ...details });

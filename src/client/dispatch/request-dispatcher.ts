@@ -23,10 +23,9 @@ import {
 import { MalformedMessage, Order, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
 import { LinkPool } from '../connections/link-pool.js';
-import { isLarge, type NodeLink } from '../connections/node-link.js';
+import type { NodeLink } from '../connections/node-link.js';
 import {
   clientIsClosed,
-  closesStreams,
   errorOf,
   isRead,
   lostWithStream,
@@ -37,6 +36,7 @@ import {
   type ClientOperation,
 } from '../connections/operation.js';
 import { MapWatch, NO_SHARD, RouteTable } from '../connections/routing.js';
+import { SizeTrials } from '../connections/size-trials.js';
 import type { ClientSession } from './client-session.js';
 import {
   checkFitsMessage,
@@ -66,8 +66,6 @@ const WAITING_REPORT_MS_MAX = 1000;
 const RELEASE_DELAY_MS = 10_000;
 /** How long `close` waits for the nodes to receive the request to close the session. */
 const CLOSE_MS_MAX = 200;
-/** A large operation fails once it has been lost with this many streams, on each of which it was the first large one. */
-const LOSSES_MAX = 3;
 
 export interface RequestDispatcherPorts {
   readonly clock: Clock;
@@ -123,7 +121,7 @@ export class RequestDispatcher {
   private readonly releaseTimer: SingleTimer;
   /** What `releaseTimer` will send, by session and shard. */
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
-  private readonly losses = new WeakMap<ClientOperation, number>();
+  private readonly trials = new SizeTrials();
   private sessionTurn = 0;
   private isTurnScheduled = false;
   /** The last response has left other operations of its stream in flight. */
@@ -386,21 +384,32 @@ export class RequestDispatcher {
       this.sendTimer.fireBy(sendableAt);
       return;
     }
-    const link = this.linkFor(queue, now);
+    let link = this.linkFor(queue, now);
+    if (link !== null && queue.wantsTrial) link = links.forTrial(queue.index, link.address, now);
     if (link === null) {
       this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
       this.sendTimer.fireBy(links.nextOpenAt(now));
       return;
     }
     if (!queues.begin(queue, link)) return;
-    while (!link.isFull) {
+    const { table } = queues;
+    while (!link.isFull && !(link.isTrial && link.sentCount > 0)) {
       const pendingIndex = queues.next(queue);
       if (pendingIndex === NO_INDEX) return;
       if (!link.windows.admits(queue.inFlight) && queues.table.operation(pendingIndex).isProbe !== true)
         return;
-      // Otherwise the operation that is on trial could be blamed for this one's size.
-      const isOnTrial = link.firstLarge !== null && this.losses.has(link.firstLarge);
-      if (isOnTrial && isLarge(queues.table.operation(pendingIndex))) return;
+      const needsTrial = this.trials.isNeeded(
+        table.operation(pendingIndex),
+        table.bytesOf(pendingIndex),
+        link,
+      );
+      if (needsTrial !== link.isTrial) {
+        if (needsTrial && queues.stepAside(pendingIndex)) continue;
+        queue.wantsTrial = needsTrial;
+        // Otherwise the last response makes the queue ready again.
+        if (queue.sent.count === 0) this.sendTimer.fireBy(now);
+        return;
+      }
       const failure =
         queues.failureBeforeSending(pendingIndex, now) ??
         (queues.table.isInDoubt(pendingIndex) ? null : this.wrongCluster);
@@ -462,13 +471,14 @@ export class RequestDispatcher {
       isUnordered(queue) ? Order.none : Order.strict,
       isIndependent(queue),
     );
+    queue.wantsTrial = false;
   }
 
   /** The nodes take turns. A stream without operations in flight stays usable even if its node has stopped responding. */
   private askForSession(now: MonoMs): void {
     const { sessions } = this.queues;
     if (!sessions.isWanted(now)) return;
-    const links = [...this.links].filter(({ isUsable, isFull }) => isUsable && !isFull);
+    const links = [...this.links].filter(({ isUsable, isFull, isTrial }) => isUsable && !isFull && !isTrial);
     if (links.length === 0) return;
     sessions.onAsked(now);
     links[this.sessionTurn++ % links.length]?.askForSession();
@@ -484,7 +494,8 @@ export class RequestDispatcher {
       while (reader.nextHint()) {
         if (this.routes.noteLeader(reader.hintShard, reader.hintTerm, reader.hintNode)) queues.wakeAll();
       }
-      if (reader.hasSession) {
+      if (reader.hasSession && link.isTrial) this.trials.onCarried(link.windows.total.bytes, link);
+      else if (reader.hasSession) {
         queues.sessions.onGranted(reader.session, this.ports.clock.monoMs());
         queues.wakeAll();
       }
@@ -517,6 +528,7 @@ export class RequestDispatcher {
 
   private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
+    this.trials.onCarried(queues.table.bytesOf(pendingIndex), link);
     this.settle(pendingIndex);
     if (queues.repeatsRead(pendingIndex)) return;
     if (reader.errorReason !== 0) {
@@ -619,8 +631,6 @@ export class RequestDispatcher {
 
   private onLinkLost(link: NodeLink, why: string): void {
     if (this.isClosed) return this.onLinkClosed(link);
-    const { firstLarge } = link;
-    if (firstLarge !== null) this.losses.set(firstLarge, (this.losses.get(firstLarge) ?? 0) + 1);
     for (const queue of this.queues) if (queue.stream === link) this.loseSent(queue, link, why);
     this.wakeAll();
   }
@@ -630,10 +640,8 @@ export class RequestDispatcher {
     const { queues } = this;
     for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
       this.settle(pendingIndex);
-      const operation = queues.table.operation(pendingIndex);
-      // The outcome can't be looked up either, because a lookup is as large as its write.
-      if (this.losses.get(operation) === LOSSES_MAX)
-        queues.release(pendingIndex).onFailure(closesStreams(operation, link.address, why));
+      const failure = this.trials.onLost(queues.table.operation(pendingIndex), link, why);
+      if (failure !== null) queues.release(pendingIndex).onFailure(failure);
       else if (!queues.onLost(pendingIndex, link.address, why))
         queues.release(pendingIndex).onFailure(withoutSession(lostWithStream(link.address, why)));
     }
@@ -653,6 +661,7 @@ export class RequestDispatcher {
         this.loseSent(queue, link, 'the node stopped responding');
       }
     }
+    links.closeSuspects();
     this.askForSession(now);
     this.wakeAll();
     if (this.pendingCount > 0 || links.isOpening) this.streamTimer.fireBy(now + CHECK_STREAMS_MS);

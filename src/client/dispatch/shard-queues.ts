@@ -12,7 +12,7 @@
  *   with the stream's writes (docs/decisions/0178-independent-reads.md). So the two queues wait for each other's earlier
  *   operations on the same key.
  * - An operation with keys in several shards goes in another queue. So does one that is rejected for a lock or for memory,
- *   which *steps aside*.
+ *   which *steps aside*, as does one whose size is on trial.
  * - An operation is *held* until the earlier operations on its keys have ended, or are ahead of it in the same stream. Operations
  *   on other keys pass it. A read doesn't wait for another read that spans shards or has stepped aside.
  * - A write is *superseded*, and isn't retried, if a later operation on its key has completed or may have taken effect.
@@ -125,6 +125,10 @@ export class ShardQueue<Stream> {
   isRejectionCounted = false;
   /** What the queue is sending: new operations, `resolve` requests, or retries. */
   phase: 'fresh' | 'resolving' | 'repeating' = 'fresh';
+  /** The next operation needs a stream of its own (connections/size-trials.ts). */
+  wantsTrial = false;
+  /** For a main queue, the operations that have stepped aside for a trial, with their numbers. */
+  readonly trialsAside = new Map<ClientOperation, number>();
   /** The queue is in the `ready` list. */
   isReady = false;
   /** The newest map assigns some of the shard's keys to another one, and their operations haven't moved yet. */
@@ -361,6 +365,22 @@ export class ShardQueues<Stream> {
     queue.mayStepAside.clear();
   }
 
+  /**
+   * Lets the calls on other keys pass the operation that `next` returned. Returns false if it has to stay in line. It keeps
+   * its order with every operation whose keys are unknown.
+   */
+  stepAside(pendingIndex: number): boolean {
+    const { table } = this;
+    const queue = this.queueOf(pendingIndex);
+    const { main } = queue;
+    if (table.placeOf(pendingIndex) !== Place.fresh || !isInLine(queue)) return false;
+    const unfinished = [pendingIndex, ...this.indexesIn(main.sent, main.rejected, main.held)];
+    if (unfinished.some((each) => hasUnknownKeys(table.operation(each)))) return false;
+    this.move(pendingIndex, this.laneOf(main, Lane.aside), Place.fresh);
+    main.trialsAside.set(table.operation(pendingIndex), table.numberOf(pendingIndex));
+    return true;
+  }
+
   private isFirstOnKeys(pendingIndex: number): boolean {
     return this.table.findEarlierOnKeys(pendingIndex, () => true) === NO_INDEX;
   }
@@ -377,6 +397,8 @@ export class ShardQueues<Stream> {
       // Earlier operations on keys that are moving here may still be in their old shard's queue.
       if (this.isRemapDue && isOnAllKeys(operation)) return NO_INDEX;
       if (scriptTrials.size > 0 && scriptTrials.has(hashBytes(operation.key))) return NO_INDEX;
+      if (queue.trialsAside.size > 0 && hasUnknownKeys(operation))
+        if (Math.min(...queue.trialsAside.values()) < table.numberOf(pendingIndex)) return NO_INDEX;
       if (this.outOfLine.size > 0 && this.holds(pendingIndex, queue)) continue;
       const earlier = this.findAwaitedInLine(pendingIndex, queue);
       if (earlier !== NO_INDEX) {
@@ -755,6 +777,7 @@ export class ShardQueues<Stream> {
 
   private onLeaving(queue: ShardQueue<Stream>, operation: ClientOperation): void {
     if (!isRead(operation) && hasUnknownKeys(operation)) queue.unknownWrites--;
+    if (queue.lane === Lane.aside && queue.main.trialsAside.delete(operation)) this.markReady(queue.main);
     // The main queue may have stopped for this read.
     if (queue.lane === Lane.reads && queue.main.fresh.count > 0) this.markReady(queue.main);
   }

@@ -145,7 +145,9 @@ export const mapMessage: fc.Arbitrary<MapMessage> = fc.record({
     fc.record({ database: fc.option(uint32, { nil: undefined }), prefix: text, slot: uint32 }),
     { maxLength: 3 },
   ),
-  nodes: fc.array(fc.record({ id: uint32, grpc: text, resp: text, respMoved: text }), { maxLength: 4 }),
+  nodes: fc.array(fc.record({ id: uint32, grpc: text, resp: text, respMoved: text, zone: text }), {
+    maxLength: 4,
+  }),
   shards: fc.array(
     fc.record({
       id: uint32,

@@ -358,11 +358,15 @@ test('a watch returns to its only reachable address after it has tried one other
       address === endpoint ? world.cluster.machines[0]!.settings.grpc : address,
     );
     const openWatch = transport.openWatch.bind(transport);
+    const openPipeline = transport.openPipeline.bind(transport);
+    const hanging = { write: () => true, close: () => undefined };
+    transport.openPipeline = (address, handler) =>
+      address === endpoint ? openPipeline(address, handler) : hanging;
     const opened: string[] = [];
     let breakStream = (): void => undefined;
     transport.openWatch = (address, handler) => {
       opened.push(address);
-      if (address !== endpoint) return { write: () => true, close: () => undefined };
+      if (address !== endpoint) return hanging;
       breakStream = () => handler.onEnd({ code: 'UNAVAILABLE', message: 'connection reset' });
       return openWatch(address, handler);
     };

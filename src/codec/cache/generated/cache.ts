@@ -39,7 +39,7 @@ export interface RequestHeader {
   /** Pipeline only, with `session`. Tells the shard `release_shard` that the client has the results of all writes below the sequence `release_below`, as `lowest_pending` in the next write would. Send it after large results if no write follows, because the space for stored results is shared. It has no result, and is ignored unless this stream has returned a write's value from that shard for each release. */
   readonly releaseShard: number;
   readonly releaseBelow: number;
-  /** Pipeline only. If a blocking call in this request pops elements, they count as delivered only once the client sends `confirm_id`. They are requeued if it sends `cancel_id` instead, or if the stream ends first. Without this flag, they count as delivered once the node has written the result to its socket. A node that is cut off from the majority rejects such calls with UNAVAILABLE, and ends the stream's blocking calls if `want_session` is set too. */
+  /** Pipeline only. If a blocking call in this request pops elements, they count as delivered only once the client sends `confirm_id`. They are requeued if it sends `cancel_id` instead, or if the stream ends first. Without this flag, they count as delivered once the node has written the result to its socket. A node that is cut off from the majority rejects such calls with UNAVAILABLE, and if `want_session` is set too, it ends the stream's blocking calls instead of granting a session. */
   readonly confirmsPops: boolean;
   /** Pipeline only. The ID of a call whose result the client has received, or 0. The node responds with an empty result that has this ID. */
   readonly confirmId: number;

@@ -1,0 +1,204 @@
+/** Every kind of stream finds another node within one bound (docs/decisions/0188-reaching-a-node.md). */
+import { describe, expect, test } from 'vitest';
+
+import { must } from '../../../src/base/index.js';
+import type { CacheClient, QuorateError } from '../../../src/client/index.js';
+import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../../src/ports/index.js';
+import type { Machine } from '../world/cluster.js';
+import { CacheWorld, gate } from '../worlds/cache-world.js';
+
+/** The default deadline. */
+const RECOVERY_MS_MAX = 5000;
+const OPTIONS = { deadline: '1m', breaker: false } as const;
+const HANGING: ClientStream = { write: () => true, close: () => undefined };
+
+/** What happens to the leader's node. */
+const FAULTS: Record<string, (world: CacheWorld, machine: Machine) => void> = {
+  dies: ({ cluster }, machine) => cluster.crash(machine, 'kill'),
+  freezes: ({ cluster }, machine) => cluster.pause(machine),
+  'is cut off': ({ network }, machine) => network.isolate(machine.nodeId),
+};
+/** What becomes of a connection to an advertised address. */
+const ADVERTISED = ['reachable', 'refused', 'dropped'] as const;
+
+interface Client {
+  readonly cache: CacheClient;
+  readonly key: string;
+  /** Resolves when a node other than the faulty one sends a map. */
+  readonly hasOtherMap: Promise<void>;
+}
+
+/** Each opens its stream, and returns what completes after the fault. `direct` is a client that the fault doesn't hinder. */
+const STREAMS: Record<string, (client: Client) => Promise<(direct: CacheClient) => Promise<unknown>>> = {
+  read: async ({ cache, key }) => (await cache.get(key), () => cache.get(key)),
+  write: async ({ cache, key }) => (await cache.set(key, 1), () => cache.set(key, 2)),
+  'large write': async ({ cache, key }) => (
+    await cache.set(key, 1),
+    () => cache.set(key, new Uint8Array(300_000))
+  ),
+  'shard map': async ({ cache, key, hasOtherMap }) => (
+    await cache.get(key),
+    () => Promise.all([cache.get(key), hasOtherMap])
+  ),
+  watch: async ({ cache, key }) => {
+    const watch = cache.watch({ key });
+    await watch.ready();
+    return (direct) => Promise.all([watch[Symbol.asyncIterator]().next(), direct.set(key, 1)]);
+  },
+  'waiting pop': async ({ cache, key }) => {
+    await cache.get(key);
+    const popped = cache.list(key).popLeft({ wait: '1m' });
+    return async (direct) => {
+      await direct.list(key).pushRight(['job']);
+      expect(await popped).toBe('job');
+    };
+  },
+};
+
+/** The client starts at `faulty`. Unless the advertised addresses are reachable, it has a second endpoint, at `healthy`. */
+async function connect(
+  world: CacheWorld,
+  advertised: (typeof ADVERTISED)[number],
+  faulty: Machine,
+  healthy: Machine,
+): Promise<Omit<Client, 'key'>> {
+  const endpoints = advertised === 'reachable' ? [faulty.settings.grpc] : ['one:7600', 'two:7600'];
+  let first = '';
+  const resolve = (address: string): string => {
+    if (advertised === 'reachable') return address;
+    if (!endpoints.includes(address)) return 'nowhere:7600';
+    return (address === (first ||= address) ? faulty : healthy).settings.grpc;
+  };
+  const inner = world.network.cacheTransport(world.loop.owner(), resolve);
+  const drops = (address: string): boolean => advertised === 'dropped' && !endpoints.includes(address);
+  const otherMap = gate();
+  const transport: ClientTransport = {
+    openPipeline: (address, handler) => (drops(address) ? HANGING : inner.openPipeline(address, handler)),
+    openWatch: (address, handler) => (drops(address) ? HANGING : inner.openWatch(address, handler)),
+    watchShardMap: (address, handler) => {
+      const onMessage: ClientStreamHandler['onMessage'] = (bytes) => {
+        if (resolve(address) !== faulty.settings.grpc) otherMap.open();
+        handler.onMessage(bytes);
+      };
+      return drops(address) ? HANGING : inner.watchShardMap(address, { ...handler, onMessage });
+    },
+    close: () => inner.close(),
+  };
+  return {
+    cache: await world.connect({ ...OPTIONS, endpoints }, { transport }),
+    hasOtherMap: otherMap.promise,
+  };
+}
+
+describe.each([3, 9, 48])('with %i nodes', (nodes) => {
+  test.each(Object.keys(FAULTS))("every stream recovers in time if the leader's node %s", async (fault) => {
+    const world = new CacheWorld({ shards: 1, nodes });
+    const faulty = world.leaderOf(1);
+    const healthy = must(
+      world.cluster.machines.findLast((each) => each !== faulty),
+      'another node',
+    );
+    await world.play(async () => {
+      const transport = world.network.cacheTransport(world.loop.owner(), () => healthy.settings.grpc);
+      const direct = await world.connect({ ...OPTIONS, endpoints: [healthy.settings.grpc] }, { transport });
+      // Each case has its own client, so that none learns of the fault from another.
+      const cases = await Promise.all(
+        ADVERTISED.flatMap((advertised) =>
+          Object.entries(STREAMS).map(async ([stream, open]) => {
+            const key = `${stream}, ${advertised}`;
+            return {
+              key,
+              finish: await open({ ...(await connect(world, advertised, faulty, healthy)), key }),
+            };
+          }),
+        ),
+      );
+      await world.sleep(300);
+      const beganMs = world.loop.now();
+      FAULTS[fault]?.(world, faulty);
+      const times = await Promise.all(
+        cases.map(({ key, finish }) =>
+          finish(direct).then(() => ({ key, ms: Math.round(world.loop.now() - beganMs) })),
+        ),
+      );
+      expect(times.filter(({ ms }) => ms > RECOVERY_MS_MAX)).toEqual([]);
+    });
+  });
+});
+
+/** Like nginx, the route stops passing on a stream's data beyond this size. */
+const STREAM_BYTES_MAX = 1 << 20;
+
+test.each([
+  ['hangs', 'an endpoint'],
+  ['closes', 'an endpoint'],
+  ['hangs', 'an advertised address'],
+  ['closes', 'an advertised address'],
+])('a write that is too large for a proxy fails alone, if the stream %s at %s', (how, where) => {
+  const world = new CacheWorld({ shards: 1 });
+  const { grpc } = world.leaderOf(1).settings;
+  const isEndpoint = where === 'an endpoint';
+  const inner = world.network.cacheTransport(world.loop.owner(), (address) =>
+    isEndpoint ? (address === 'ingress:443' ? grpc : 'nowhere:7600') : address,
+  );
+  const transport: ClientTransport = {
+    openPipeline: (address, handler) => {
+      const stream = inner.openPipeline(address, handler);
+      let sentBytes = 0;
+      const write = (bytes: Uint8Array): boolean => {
+        if ((sentBytes += bytes.length) <= STREAM_BYTES_MAX) return stream.write(bytes);
+        stream.close();
+        if (how === 'closes')
+          void world.sleep(1).then(() => handler.onEnd({ code: 'UNAVAILABLE', message: 'reset' }));
+        return true;
+      };
+      return { write, close: () => stream.close() };
+    },
+    openWatch: (address, handler) => inner.openWatch(address, handler),
+    watchShardMap: (address, handler) => inner.watchShardMap(address, handler),
+    close: () => inner.close(),
+  };
+  return world.play(async () => {
+    const cache = await world.connect({ endpoints: [isEndpoint ? 'ingress:443' : grpc] }, { transport });
+    await cache.set('fits', new Uint8Array(400_000));
+    const large = cache.set('large', new Uint8Array(2_000_000)).catch((error: QuorateError) => error);
+    const sameKey = cache.set('large', 'small');
+    const counts: Promise<number>[] = [];
+    const waits: Promise<number>[] = [];
+    for (let i = 0; i < 40; i++, await world.sleep(100)) {
+      const count = cache.increment('count');
+      counts.push(count);
+      waits.push(world.timeOf(count), world.timeOf(cache.get('other')));
+    }
+    expect(await large).toMatchObject({
+      code: 'OUTCOME_UNKNOWN',
+      message: expect.stringContaining('a proxy may limit the size of requests'),
+    });
+    expect(await Promise.all(counts)).toEqual(counts.map((_, i) => i + 1));
+    await sameKey;
+    expect(await cache.get('large')).toBe('small');
+    // An advertised address is trusted at first, so there the calls wait for the write's attempts.
+    if (isEndpoint) expect(Math.max(...(await Promise.all(waits)))).toBeLessThan(200);
+  });
+});
+
+test('a large write on trial keeps its order with scripts that use its key without declaring it', () => {
+  const world = new CacheWorld({ shards: 1 });
+  const { grpc } = world.leaderOf(1).settings;
+  const transport = world.network.cacheTransport(world.loop.owner(), (address) =>
+    address === 'ingress:443' ? grpc : 'nowhere:7600',
+  );
+  return world.play(async () => {
+    const cache = await world.connect({ endpoints: ['ingress:443'] }, { transport });
+    const length = (): Promise<unknown> =>
+      cache.eval("return redis.call('STRLEN', 'large')", { keys: ['declared'], readOnly: true });
+    const set = (bytes: number): Promise<unknown> => cache.set('large', 'x'.repeat(bytes)).then(() => 'set');
+    const [, first] = await Promise.all([set(300_000), length()]);
+    expect(first).toBeGreaterThanOrEqual(300_000);
+    expect(await Promise.all([length(), set(400_000), length()])).toEqual([
+      first,
+      'set',
+      Number(first) + 100_000,
+    ]);
+  });
+});
