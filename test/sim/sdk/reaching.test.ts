@@ -1,8 +1,8 @@
 /** Every kind of stream finds another node within one bound (docs/decisions/0188-reaching-a-node.md). */
 import { describe, expect, test } from 'vitest';
 
-import { must } from '../../../src/base/index.js';
-import type { CacheClient, QuorateError } from '../../../src/client/index.js';
+import { must, type QuorateError } from '../../../src/base/index.js';
+import type { CacheClient } from '../../../src/client/index.js';
 import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../../src/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld, gate } from '../worlds/cache-world.js';
@@ -163,7 +163,7 @@ test.each([
     await cache.set('fits', new Uint8Array(400_000));
     const large = cache.set('large', new Uint8Array(2_000_000)).catch((error: QuorateError) => error);
     const sameKey = cache.set('large', 'small');
-    const counts: Promise<number>[] = [];
+    const counts: Promise<unknown>[] = [];
     const waits: Promise<number>[] = [];
     for (let i = 0; i < 40; i++, await world.sleep(100)) {
       const count = cache.increment('count');
