@@ -43,9 +43,9 @@ describe('the shard map', () => {
     const map = decodeMapMessage(response);
     expect(map).toMatchObject({ clusterId: 'cluster-a', version: 7 });
     expect(map.nodes).toEqual([
-      { id: 1, grpc: '10.0.0.1:7600', resp: '10.0.0.1:7379', respMoved: '10.0.0.1:7479' },
-      { id: 2, grpc: '10.0.0.2:7600', resp: '10.0.0.2:7379', respMoved: '' },
-      { id: 3, grpc: '10.0.0.3:7600', resp: '10.0.0.3:7379', respMoved: '10.0.0.3:7479' },
+      { id: 1, grpc: '10.0.0.1:7600', resp: '10.0.0.1:7379', respMoved: '10.0.0.1:7479', zone: '' },
+      { id: 2, grpc: '10.0.0.2:7600', resp: '10.0.0.2:7379', respMoved: '', zone: '' },
+      { id: 3, grpc: '10.0.0.3:7600', resp: '10.0.0.3:7379', respMoved: '10.0.0.3:7479', zone: '' },
     ]);
     expect(map.shards[0]).toEqual({
       id: 1,
