@@ -78,7 +78,7 @@ export interface PeerNetwork {
   setAddress(node: NodeId, address: string): void;
   /**
    * Queues a frame. Frames up to `COPIED_FRAME_BYTES_MAX` are copied before the call returns. Returns false if the
-   * frame was dropped because the link is down or its queue is full. On `forward` and `bulk`, the caller can then wait
+   * frame was dropped because the link is down, as all are before `start`, or its queue is full. On `forward` and `bulk`, the caller can then wait
    * for `onLinkUp` or `onDrain`.
    */
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean;

@@ -203,7 +203,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean {
-    if (this.stopped) return false;
+    if (this.stopped || this.started === null) return false;
     const sent = this.link(to, channel).send(channel, frame);
     if (sent) this.counts.sent[channel].inc();
     else this.counts.dropped[channel].inc();
@@ -213,7 +213,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 
   sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean {
-    if (this.stopped) return false;
+    if (this.stopped || this.started === null) return false;
     const sent = this.link(to, 'raft').send('raft', head, body);
     (sent ? this.counts.sent : this.counts.dropped).raft.inc();
     if (this.trace.isOn)

@@ -5,6 +5,8 @@
 import { connect } from 'node:net';
 import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
+import { createTcpPeers } from '../../../../src/adapters/peers/network.js';
+import { createSystemEntropy, systemClock, systemTimers } from '../../../../src/adapters/system.js';
 import { DirectWriter } from '../../../../src/adapters/tcp/streams.js';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import {
@@ -414,4 +416,12 @@ describe('moving frames to one connection', () => {
     expect(node.frames).toEqual([]);
     expect(node.warnings).toHaveLength(warningCount);
   });
+});
+
+it('drops frames until it has started, since clients can reach a node before its peers can', () => {
+  const ports = { timers: systemTimers, clock: systemClock, entropy: createSystemEntropy() };
+  const network = createTcpPeers({ crc32, logger: silentLogger, ...ports });
+  network.setAddress(2, '127.0.0.1:1');
+  const frame = new Uint8Array(1);
+  expect([network.send(2, 'forward', frame), network.sendLarge(2, frame, frame)]).toEqual([false, false]);
 });
