@@ -197,6 +197,8 @@ export class UseExchange {
   private send(nodes: readonly NodeId[], message: UsesMessage): void {
     if (nodes.length === 0) return;
     const frame = encodeUses(this.w, message);
-    for (const node of nodes) if (node !== 0) this.deps.peers.send(node, 'forward', frame);
+    // The map may name this node for a replica that it hasn't loaded yet.
+    for (const node of nodes)
+      if (node !== 0 && node !== this.deps.nodeId) this.deps.peers.send(node, 'forward', frame);
   }
 }
