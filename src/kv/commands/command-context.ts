@@ -857,15 +857,23 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Call it before `item` is stored with this expiry. If it `replaces` an item, that must be `state.found`.
+   * Call it before `item` is stored with this expiry. If it `replaces` an item, that must be `state.found`. If it is being moved,
+   * `movedBytes` is its `foundLeaseBytes` under the old key.
    * @throws LEASES_FULL
    */
-  checkLease(item: StoredItem, expiryMs: number, replaces: boolean): void {
+  checkLease(item: StoredItem, expiryMs: number, replaces: boolean, movedBytes = 0): void {
     const { found } = this.state;
     if (this.leaseLimit === null || item.type !== STRING_TYPE || !this.countsAsLease(item, expiryMs)) return;
-    const oldBytes = replaces && lifetimeOf(found) === 'lease' ? chargeOfItem(found) : 0;
+    const oldBytes = movedBytes + (replaces && lifetimeOf(found) === 'lease' ? chargeOfItem(found) : 0);
     if (chargeOfItem(item) > oldBytes)
       this.checkLeases(chargeOfItem(item) - oldBytes, oldBytes === 0 ? 1 : 0);
+  }
+
+  /** How much of the limit on leases the item that was just found takes. */
+  get foundLeaseBytes(): number {
+    const { found, lookupWasCold } = this.state;
+    if (this.leaseLimit === null || lookupWasCold || lifetimeOf(found) !== 'lease') return 0;
+    return this.countsAsLease(found, found.expiryMs) ? chargeOfItem(found) : 0;
   }
 
   /**
@@ -874,17 +882,22 @@ export class CommandContext implements CollectionHost {
    */
   checkLeasePairs(first: number, end: number, expiryMs: number): void {
     if (this.leaseLimit === null) return;
-    const { args } = this;
-    const { draft } = this.state;
-    let [bytes, items] = [0, 0];
+    const { args, state } = this;
+    const { draft } = state;
+    let [bytes, items, leaseCount, renewalCount] = [0, 0, 0, 0];
     for (let at = first; at < end; at += 2) {
       draft.setKey(args.bytes, args.start(at), args.end(at));
       draft.setValue(args.bytes, args.start(at + 1), args.end(at + 1));
       if (!this.countsAsLease(draft, expiryMs === NO_EXPIRY ? 0 : 1)) continue;
-      bytes += chargeOfItem(draft);
-      items++;
+      const exists = state.find(args.bytes, args.start(at), args.end(at), this.nowMs);
+      const oldBytes = exists ? this.foundLeaseBytes : 0;
+      bytes += Math.max(0, chargeOfItem(draft) - oldBytes);
+      leaseCount++;
+      if (oldBytes === 0) items++;
+      else if (oldBytes === chargeOfItem(draft)) renewalCount++;
     }
-    if (items > 0) this.checkLeases(bytes, items);
+    // Beyond the limit, only renewals are safe. If a key occurs twice, its lease could end and then not fit again.
+    if (leaseCount > 0 && 2 * renewalCount < end - first) this.checkLeases(bytes, items);
   }
 
   private countsAsLease(item: StoredItem, expiryMs: number): boolean {

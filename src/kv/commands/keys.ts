@@ -187,6 +187,7 @@ function copyFound(
   const { found, draft } = state;
   const { isCold } = found;
   const length = c.foundLength;
+  const movedLeaseBytes = isMove ? c.foundLeaseBytes : 0;
   const sourceDatabase = state.database;
   const isMoveToDatabase = isMove && targetAt === 1;
   draft.setValueOf(found);
@@ -203,7 +204,7 @@ function copyFound(
     }
     if (draft.forest === null) c.chargeBytes(length);
     draft.setKey(args.bytes, args.start(targetAt), args.end(targetAt));
-    c.checkLease(draft, draft.expiryMs, exists);
+    c.checkLease(draft, draft.expiryMs, exists, movedLeaseBytes);
     moved.setKey(args.bytes, args.start(1), args.end(1));
     moved.setValue(EMPTY_BYTES, 0, length);
     if (!isMove) state.putDraft(null, EventName.copy_to);

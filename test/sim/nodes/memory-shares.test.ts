@@ -153,7 +153,11 @@ test.each(['memory.max', 'memory.maxItems'] as const)(
       expect(world.ask(command).join()).toContain('OOM locks and other leases');
     expect(world.number('EXISTS', '{a}1')).toBe(0);
     expect(world.number('EXPIRE', held, '99999')).toBe(1);
+    expect(world.number('MSETEX', '1', held, lease, 'EX', '9999')).toBe(1);
+    expect(world.number('MOVE', held, '1')).toBe(1);
+    world.ask(['SELECT', '1'], ['MOVE', held, '0'], ['SELECT', '0']);
     expect(world.ask(take('tenant:lock')).join()).toContain('OK');
+    expect(world.ask(['RENAME', 'tenant:lock', '{tenant:lock}']).join()).toContain('OOM locks');
     useKeys(world, 'key:', 2000, 10);
     expect(world.number('EXISTS', ...taken)).toBe(taken.length);
   },
