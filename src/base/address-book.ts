@@ -161,11 +161,14 @@ export class AddressRounds {
     return this.failedCount === 0 ? 0 : RECONNECT_BACKOFF.jitteredMs(this.failedCount, this.ports.entropy);
   }
 
-  /** Whether the stream is at this silent address, and has a better one to go to. */
+  /** Whether the stream may be at this silent node, and has a better one to go to. An endpoint may lead to any node. */
   shouldLeave(silent: string): boolean {
-    if (silent !== this.address) return false;
     const { isAdvertised } = this.book.get(silent);
-    return this.book.all.some(({ status, isProven }) => status !== 'failing' && (isProven || isAdvertised));
+    const own = this.book.get(this.address);
+    if (silent !== own.address && (own.isAdvertised || !isAdvertised)) return false;
+    return this.book.all.some(
+      (known) => known !== own && known.status !== 'failing' && (known.isProven || isAdvertised),
+    );
   }
 
   /** The stream works. */

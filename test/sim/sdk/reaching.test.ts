@@ -126,6 +126,27 @@ describe.each([3, 9, 48])('with %i nodes', (nodes) => {
   });
 });
 
+test.each(['its advertised address', 'another name'])(
+  'a watch leaves a frozen node along with the calls, if it has reached the node by %s',
+  (how) => {
+    const world = new CacheWorld({ shards: 1 });
+    const faulty = world.leaderOf(1);
+    const { grpc } = faulty.settings;
+    const endpoint = how === 'another name' ? 'alias:7600' : grpc;
+    const transport = world.network.cacheTransport(world.loop.owner(), (address) =>
+      address === endpoint ? grpc : address,
+    );
+    return world.play(async () => {
+      const cache = await world.connect({ endpoints: [endpoint] }, { transport });
+      const watch = cache.watch({ key: 'k' });
+      await Promise.all([watch.ready(), cache.get('k')]);
+      world.cluster.pause(faulty);
+      await cache.set('k', 1);
+      expect(await world.timeOf(watch[Symbol.asyncIterator]().next())).toBeLessThan(500);
+    });
+  },
+);
+
 /** Like nginx, the route stops passing on a stream's data beyond this size. */
 const STREAM_BYTES_MAX = 1 << 20;
 
