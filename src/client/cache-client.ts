@@ -2,7 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { QuorateError } from '../base/index.js';
 import { BlockingCalls } from './blocking/blocking-calls.js';
-import { afterRejections } from './calls/call-errors.js';
+import { afterRejections, asOperation } from './calls/call-errors.js';
 import { CallRunner } from './calls/call-runner.js';
 import { KeyedQueue } from './calls/multi-step.js';
 import { ShardBreakers } from './calls/shard-breakers.js';
@@ -360,15 +360,15 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   lock(key: Key, options?: LockOptions): Promise<Lock> {
-    return lock(this.deps, key, options);
+    return asOperation('lock', options, lock(this.deps, key, options));
   }
 
   tryLock(key: Key, options?: TryLockOptions): Promise<Lock | undefined> {
-    return tryLock(this.deps, key, options);
+    return asOperation('tryLock', options, tryLock(this.deps, key, options));
   }
 
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T> {
-    return withLock(this.deps, key, work, options);
+    return asOperation('withLock', options, withLock(this.deps, key, work, options));
   }
 
   semaphore(name: string, options: SemaphoreOptions): Semaphore {
@@ -388,15 +388,15 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     work: (context: IdempotentContext) => Awaitable<T>,
     options?: IdempotentOptions,
   ): Promise<T> {
-    return idempotent(this.deps, key, work, options);
+    return asOperation('idempotent', options, idempotent(this.deps, key, work, options));
   }
 
   update<T>(key: Key, change: Updater<T>, options?: UpdateOptions): Promise<T | undefined> {
-    return update(this.deps, this.updates, key, change, options);
+    return asOperation('update', options, update(this.deps, this.updates, key, change, options));
   }
 
   transaction<T>(work: (transaction: Transaction) => Awaitable<T>, options?: CallOptions): Promise<T> {
-    return transaction(this.deps, work, options);
+    return asOperation('transaction', options, transaction(this.deps, work, options));
   }
 
   on<Name extends keyof ClientEventMap>(

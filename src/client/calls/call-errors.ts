@@ -1,5 +1,35 @@
 /** Gives a call's error the name of its operation and the stack of its caller, at no cost to calls that succeed. */
 import { QuorateError } from '../../base/index.js';
+import type { AbortSource } from './waits.js';
+
+type Abortable = { readonly signal?: AbortSource | null | undefined } | undefined;
+
+/** The errors that the application's functions have thrown, which reach its callers unchanged. */
+const thrownByApplication = new WeakSet<QuorateError>();
+
+/** Runs a function that the application has passed to a call. */
+export function runCallback<T>(run: () => T | Promise<T>): Promise<T> {
+  let result: Promise<T>;
+  try {
+    result = Promise.resolve(run());
+  } catch (error) {
+    result = Promise.reject(error);
+  }
+  result.catch((error: unknown) => QuorateError.is(error) && thrownByApplication.add(error));
+  return result;
+}
+
+/** Makes the error of one of a call's steps the call's own. The application's errors and abort reasons stay as they are. */
+export function failed(operation: string, error: unknown, options: Abortable): Promise<never> {
+  if (!QuorateError.is(error) || error === options?.signal?.reason || thrownByApplication.has(error))
+    throw error;
+  return rejectInCaller(operation, error);
+}
+
+/** Settles like `steps`, with their error as `failed` returns it. */
+export function asOperation<T>(operation: string, options: Abortable, steps: Promise<T>): Promise<T> {
+  return steps.catch((error: unknown) => failed(operation, error, options));
+}
 
 /**
  * Returns a promise that rejects with a copy of `error`, which other calls may share. Resolve the call's promise with it.

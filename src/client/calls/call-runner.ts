@@ -22,7 +22,7 @@ import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
 import { checkFunction, parseDuration } from '../arguments.js';
 import type { AbortSignals, AbortSource } from './waits.js';
 import { BatchCall, BatchError, type BatchItems } from './batch-call.js';
-import { withOperation } from './call-errors.js';
+import { asOperation, withOperation } from './call-errors.js';
 import type { Call } from './call.js';
 import type { ShardBreakers } from './shard-breakers.js';
 
@@ -155,9 +155,13 @@ export class CallRunner {
   }
 
   /** Runs a call that doesn't use the dispatcher, and reports it to traces and listeners. */
-  runApart<T>(name: string, work: (traceParent: string) => Promise<T>): Promise<T> {
+  runApart<T>(
+    name: string,
+    options: CallOptions | undefined,
+    work: (traceParent: string) => Promise<T>,
+  ): Promise<T> {
     const span = this.deps.tracer?.begin(name) ?? null;
-    return this.observe(name, span, work(span?.traceParent ?? ''));
+    return this.observe(name, span, asOperation(name, options, work(span?.traceParent ?? '')));
   }
 
   /** Returns a function that tells whether all calls made so far on these keys have ended. */

@@ -128,7 +128,7 @@ export class CollectionKey<T> {
     },
   ): Promise<Result> {
     const { method, options, result, ownOptions = [] } = command;
-    return this.runner.runApart(method, async (traceParent) => {
+    return this.runner.runApart(method, options, async (traceParent) => {
       checkOptions(options, [...CALL_OPTIONS, 'wait', ...ownOptions]);
       const { wait } = options;
       const [name, ...args] = command.words(

@@ -1,6 +1,7 @@
 /** Leader election. The leader holds a lock whose value also contains the leader's name and fencing token. */
 import { QuorateError } from '../../base/index.js';
 import { readName, checkOptions, parseDuration, type Duration } from '../arguments.js';
+import { asOperation } from '../calls/call-errors.js';
 import { Polling } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
@@ -123,7 +124,7 @@ export function createElection(deps: ClientDeps, given: Key, options?: ElectionO
     }
   }
 
-  return { campaign, leader, observe };
+  return { campaign: (name, call) => asOperation('campaign', call, campaign(name, call)), leader, observe };
 }
 
 function leaderIn({ value, version }: { readonly value: Uint8Array; readonly version: number }): Leader {

@@ -3,6 +3,7 @@
  * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically.
  */
 import { copyBytes, isLockValue, QuorateError } from '../../base/index.js';
+import { runCallback } from '../calls/call-errors.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -65,7 +66,7 @@ export async function idempotent<T>(
 
   let result: T;
   try {
-    result = await work({ signal: lease.signal, token: lease.token });
+    result = await runCallback(() => work({ signal: lease.signal, token: lease.token }));
   } catch (error) {
     await lease.end({}).catch(() => false);
     throw error;

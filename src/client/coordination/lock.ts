@@ -6,6 +6,7 @@
 import { copyBytes, equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
+import { runCallback } from '../calls/call-errors.js';
 import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -96,7 +97,7 @@ export async function withLock<T>(
 export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Promise<T>): Promise<T> {
   let result: T;
   try {
-    result = await work(held);
+    result = await runCallback(() => work(held));
   } catch (error) {
     // Report the function's error. If the release fails, the lock expires anyway.
     await held.release().catch(() => false);

@@ -11,6 +11,7 @@ import {
   readInteger,
   type Duration,
 } from '../arguments.js';
+import { asOperation } from '../calls/call-errors.js';
 import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
@@ -131,14 +132,18 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   }
 
   return {
-    acquire,
+    acquire: (given) => asOperation('acquire', given, acquire(given)),
     async tryAcquire(given) {
       checkOptions(given, CALL_OPTIONS);
-      return take(Polling.of(deps, 0, given), given);
+      return asOperation('tryAcquire', given, take(Polling.of(deps, 0, given), given));
     },
     async withPermit(work, given) {
       checkFunction('work', work);
-      return runWhileHeld(await acquire(given), work);
+      return asOperation(
+        'withPermit',
+        given,
+        acquire(given).then((permit) => runWhileHeld(permit, work)),
+      );
     },
   };
 }

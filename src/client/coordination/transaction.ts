@@ -4,6 +4,7 @@
  */
 import { QuorateError, toHex } from '../../base/index.js';
 import { EntryKind, type StoredEntry } from '../../codec/cache/index.js';
+import { runCallback } from '../calls/call-errors.js';
 import type { Call } from '../calls/call.js';
 import {
   beforeDeadline,
@@ -89,7 +90,12 @@ export async function transaction<T>(
     const attempt = new Attempt(deps, call);
     let result: T;
     try {
-      result = await beforeDeadline(deps, call, 'the function', Promise.resolve(work(attempt)));
+      result = await beforeDeadline(
+        deps,
+        call,
+        'the function',
+        runCallback(() => work(attempt)),
+      );
     } catch (error) {
       // The function may have failed only because a key changed between two of its reads. In that case, run it again.
       if (await attempt.finish(false).catch(() => true)) throw error;
@@ -118,11 +124,17 @@ export async function update<T>(
     const current = (): T | undefined =>
       entry === null ? undefined : (decodeInForm(deps.formats, entry, form) as T);
     const { clusterId } = deps.dispatcher.routes;
-    const result = await beforeDeadline(deps, call, 'the function', Promise.resolve(change(current())));
+    const value = current();
+    const result = await beforeDeadline(
+      deps,
+      call,
+      'the function',
+      runCallback(() => change(value)),
+    );
     // Start over if a new cluster has replaced the one that served the read. Their versions can't be compared.
     if (deps.dispatcher.routes.clusterId !== clusterId) return null;
     if (result === undefined) return { result: current() };
-    const value = encodeEntry({
+    const encoded = encodeEntry({
       ...encodeInForm(deps.formats, result, form),
       kind: EntryKind.value,
       staleMs: keepsTtl ? (entry?.staleMs ?? 0) : 0,
@@ -132,7 +144,7 @@ export async function update<T>(
     // inherit that entry's TTL.
     const expiry = { ...options, keepTtl: keepsTtl && entry !== null };
     const { applied } = await deps.runner.run('update', call, () =>
-      compareAndSetCall(bytes, version, value, expiry),
+      compareAndSetCall(bytes, version, encoded, expiry),
     );
     return applied ? { result } : null;
   };

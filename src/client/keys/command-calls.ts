@@ -116,7 +116,7 @@ export class CommandCalls {
     try {
       let reply = await (blocking === null
         ? send(keyIndexesOf(name, args) ?? [(this.keyPositions.get(name) ?? 1) - 1])
-        : this.deps.runner.runApart('call', (traceParent) =>
+        : this.deps.runner.runApart('call', options, (traceParent) =>
             this.blocking.run(blocking, options, traceParent),
           ));
       if (typeof reply === 'number') {

@@ -10,11 +10,10 @@ import {
   type Duration,
 } from '../arguments.js';
 import { BatchError } from '../calls/batch-call.js';
-import { rejectInCaller, withOperation } from '../calls/call-errors.js';
+import { asOperation, failed, runCallback, withOperation } from '../calls/call-errors.js';
 import { runForEachKey } from '../calls/each-key.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
-import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ManyOptions } from '../client-options.js';
@@ -234,7 +233,12 @@ export class CachedNamespace<T> implements Namespace<T> {
 
   async update(key: NamespaceKey, change: Updater<T>, options?: IncrementOptions): Promise<T | undefined> {
     checkFunction('change', change);
-    return this.modify(readKey(key), change, options, options?.ttl === undefined);
+    const run: Updater<T> = (value) => runCallback(() => change(value));
+    return asOperation(
+      'update',
+      options,
+      this.modify(readKey(key), run, options, options?.ttl === undefined),
+    );
   }
 
   async increment(
@@ -257,7 +261,9 @@ export class CachedNamespace<T> implements Namespace<T> {
       }
     }
     const add = (value: unknown): T => sumOf(value === undefined ? 0 : value, delta) as T;
-    return (await this.modify(readKey(key), add, options, true)) as number | bigint;
+    return (await asOperation('increment', options, this.modify(readKey(key), add, options, true))) as
+      | number
+      | bigint;
   }
 
   async getMany(
@@ -492,10 +498,7 @@ export class CachedNamespace<T> implements Namespace<T> {
         this.prefetching?.onRead(key, value);
         return value;
       },
-      (error: unknown) => {
-        if (QuorateError.is(error) && this.loaders.thrown.has(error)) throw error;
-        return failed(operation, error, policy);
-      },
+      (error: unknown) => failed(operation, error, policy),
     );
   }
 
@@ -564,16 +567,6 @@ export class CachedNamespace<T> implements Namespace<T> {
     if (policy.signal?.aborted === true) throw policy.signal.reason;
     return policy;
   }
-}
-
-/** Makes the error of one of a method's steps the method's own. An abort signal's reason stays as it is. */
-function failed(
-  operation: string,
-  error: unknown,
-  options: { readonly signal?: AbortSource | null | undefined } | undefined,
-): Promise<never> {
-  if (!QuorateError.is(error) || error === options?.signal?.reason) throw error;
-  return rejectInCaller(operation, error);
 }
 
 /** Adds like the server's increment. Throws NOT_A_NUMBER or OVERFLOW. */

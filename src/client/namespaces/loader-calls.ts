@@ -2,6 +2,7 @@
 import { QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import { checkOptions, invalidArgument } from '../arguments.js';
+import { runCallback } from '../calls/call-errors.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
@@ -41,8 +42,6 @@ export class LoaderCalls {
   loads = 0;
   loadErrors = 0;
   readonly breaker: LoaderBreaker;
-  /** The errors that loaders have thrown, which reach the callers unchanged. */
-  readonly thrown = new WeakSet<QuorateError>();
 
   constructor(
     private readonly deps: ClientDeps,
@@ -105,11 +104,7 @@ export class LoaderCalls {
     this.breaker.onCall(startedMs);
     const controller = new AbortController();
     const span = tracer?.begin('load') ?? null;
-    const start = (): Promise<unknown[]> =>
-      run(controller.signal).catch((error: unknown) => {
-        if (QuorateError.is(error)) this.thrown.add(error);
-        throw error;
-      });
+    const start = (): Promise<unknown[]> => runCallback(() => run(controller.signal));
     const late = (): Error =>
       new QuorateError('DEADLINE_EXCEEDED', `the loader did not finish within ${loadTimeoutMs} ms`, {
         waitedFor: 'loader',

@@ -270,6 +270,23 @@ test(
       });
     await expectNamed('increment', () => cache.increment('text'));
     await expectNamed('getOrLoad', () => cache.getOrLoad('k', () => gate().promise, { loadTimeout: 10 }));
+    const soon = { deadline: 100 };
+    await cache.lock('lock');
+    await expectNamed('lock', () => cache.lock('lock', soon));
+    await expectNamed('update', () => cache.update('k', () => gate().promise, soon));
+    await expectNamed('transaction', () => cache.transaction(() => gate().promise, soon));
+    await expectNamed('list.popLeft', () => cache.list('jobs').popLeft({ wait: '1m', ...soon }));
+    const rethrow = (error: unknown) => (): Promise<never> => Promise.reject(error);
+    for (const call of [
+      (work: () => Promise<never>) => cache.update('k', work),
+      (work: () => Promise<never>) => cache.namespace('rows').update('k', work),
+      (work: () => Promise<never>) => cache.transaction(work),
+      (work: () => Promise<never>) => cache.withLock('free', work),
+      (work: () => Promise<never>) => cache.idempotent('once', work),
+    ]) {
+      const error = await cache.increment('text').catch((error: unknown) => error);
+      await expect(call(rethrow(error))).rejects.toBe(error);
+    }
     world.killAllBut(0);
     await expectNamed('set', () => cache.set('k', 1));
     // These share the circuit breaker's error.
