@@ -10,8 +10,8 @@ import type { Eviction } from '../history/evictions.js';
 /** Makes a server report what it is about to evict. */
 export const RECORD_EVICTIONS: Edit = {
   file: 'kv/requests/internal-commands.js',
-  from: 'let removed = 0;',
-  to: "let removed = 0;\n    if (kind === 'evict') globalThis.noteEvictions(context, count);",
+  from: 'if (goesToDisk()) {',
+  to: "if (kind === 'evict' && !goesToDisk()) globalThis.noteEviction(state);\n      if (goesToDisk()) {",
 };
 
 /** One line in a node's eviction file. */

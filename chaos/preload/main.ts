@@ -34,4 +34,4 @@ disk.interceptFiles(fs);
 globalThis.Date = faultyDate(Date, () => faults);
 callFrom(address, net.Socket.prototype);
 // Only called by builds that report their evictions.
-Object.assign(globalThis, { noteEvictions: evictionNotes(data) });
+Object.assign(globalThis, { noteEviction: evictionNotes(data) });

@@ -10,9 +10,9 @@ import {
   readEvictions,
   type NotedEviction,
 } from '../../../chaos/cluster/evictions.js';
-import { evictionNotes, type EvictingCommand } from '../../../chaos/preload/eviction-notes.js';
-import { ByteReader, ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
-import type { Item } from '../../../src/store/index.js';
+import { evictionNotes, type EvictingShard } from '../../../chaos/preload/eviction-notes.js';
+import { encodeUtf8 } from '../../../src/base/index.js';
+import { Item } from '../../../src/store/index.js';
 
 let directory: string;
 beforeEach(() => {
@@ -20,38 +20,19 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-/** A table with these items, by version. */
-function runOver(
-  items: ReadonlyMap<number, { key: string; value: string; expiryMs?: number }>,
-): EvictingCommand {
-  const names = new ByteWriter(64);
-  for (const version of [1, 2, 3]) {
-    names.u64(version * 100);
-    names.u64(version);
-  }
-  const findVersion = (hash: number, version: number, into: Item): boolean => {
-    const found = items.get(version);
-    if (found === undefined || hash !== version * 100) return false;
-    const [key, value] = [encodeUtf8(found.key), encodeUtf8(found.value)];
-    into.setKey(key, 0, key.length);
-    into.setValue(value, 0, value.length);
-    into.expiryMs = found.expiryMs ?? 0;
-    return true;
-  };
-  const state = { table: { findVersion }, timestampMs: 5_000 };
-  return { reader: new ByteReader(names.take()), state } as unknown as EvictingCommand;
+function evicting(key: string, value: string, expiryMs = 0): EvictingShard {
+  const found = new Item();
+  found.setKey(encodeUtf8(key), 0, key.length);
+  found.setValue(encodeUtf8(value), 0, value.length);
+  found.expiryMs = expiryMs;
+  return { found, timestampMs: 5_000 };
 }
 
-test("a node records the existing items, and leaves its reader's position unchanged", () => {
+test('a node records an evicted item, unless it had expired', () => {
   const data = path.join(directory, 'n1');
-  const items = new Map([
-    [1, { key: 'a', value: 'x' }],
-    [2, { key: 'b', value: 'over', expiryMs: 5_000 }],
-  ]);
-  const run = runOver(items);
   const beganNs = process.hrtime.bigint();
-  evictionNotes(data)(run, 3);
-  expect(run.reader.position).toBe(0);
+  evictionNotes(data)(evicting('a', 'x'));
+  evictionNotes(data)(evicting('b', 'over', 5_000));
   expect(existsSync(evictionsPath(data))).toBe(true);
   const evictions = readEvictions([data, path.join(directory, 'n2')], beganNs);
   expect(evictions).toEqual([{ key: 'a', value: 'x', atNs: expect.any(Number) as number }]);
