@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { UNUSED_MS_MAX } from '../../../src/gateway/streams/result-sources.js';
 import { REROUTE_GRACE_MS } from '../../../src/gateway/routing/shard-route.js';
 import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
+import type { Host } from '../../../src/host/index.js';
 import { OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';
@@ -68,10 +69,19 @@ function filledWorld(outputBytesMax = OUTPUT_BYTES_MAX, slicedBytesMax = SLICED_
   return world;
 }
 
-/** A node that has to fetch the results of both the participant and the primary shard. */
+/** A node that leads neither the participant nor the primary shard. */
 function bystanderOf(world: TinyWorld): Machine {
   const leaders = [world.leaderOf(PARTICIPANT), world.leaderOf(PRIMARY)];
   return world.cluster.machines.find((each) => !leaders.includes(each)) as Machine;
+}
+
+/** A bystander that has to fetch the results of reads too, as it does while its followers are behind. */
+function fetcherOf(world: TinyWorld): Machine {
+  const machine = bystanderOf(world);
+  const { clusterNode } = machine.life?.node as unknown as { clusterNode: { host: Host } };
+  for (const replica of clusterNode.host.all())
+    Object.defineProperty(replica, 'servesFollowerReads', { value: false });
+  return machine;
 }
 
 function isLocked(world: TinyWorld): boolean {
@@ -210,7 +220,7 @@ test('E364 a transaction of many short strings is one version while others keep 
 
 test('E334 an MGET runs again if recovery has released its locks', async () => {
   const world = filledWorld();
-  const via = bystanderOf(world);
+  const via = fetcherOf(world);
   const [first, last] = [keysOf(PARTICIPANT, SHARDS, 1)[0], keysOf(PRIMARY, SHARDS, 1)[0]] as [
     string,
     string,
@@ -290,7 +300,7 @@ test.each([
   'E310 when leadership moves while a part of a read is being fetched, the read %s',
   async (_name, diesInMs) => {
     const world = filledWorld(16 * OUTPUT_BYTES_MAX);
-    const [leader, via] = [world.leaderOf(PARTICIPANT), bystanderOf(world)];
+    const [leader, via] = [world.leaderOf(PARTICIPANT), fetcherOf(world)];
     const key = keysOf(PARTICIPANT, SHARDS, 2)[1] as string;
     const reads = Array.from({ length: 1500 }, () => ['GET', key]);
     world.network.setQuality({ delayMs: [12, 14] });
@@ -314,7 +324,7 @@ test.each([
 
 test('E310 if the node of one stream dies, a reply that has begun ends the connection, and the SDK reads again', async () => {
   const world = filledWorld();
-  const pending = world.pipeline(bystanderOf(world), [MGET], 2000);
+  const pending = world.pipeline(fetcherOf(world), [MGET], 2000);
   await world.play(async () => {
     const client = await world.connect({ deadline: '60s' });
     const reading = client.call('MGET', ...strings);

@@ -14,13 +14,15 @@ const LIVES: readonly FaultKind[] = ['crash', 'crash_all', 'long_crash', 'rollin
 const MEMBERS: readonly FaultKind[] = ['membership', 'crash', 'transfer'];
 /** Forces frequent snapshots. */
 const SMALL_LOGS: Partial<Swarm> = { checkpointEntries: 16, checkpointBytes: 4096 };
+/** For a run whose nodes are down so often that few clients would produce few events. */
+const MANY_CLIENTS: Partial<Swarm> = { clients: { resp: 10, sdk: 6, scanners: 1 } };
 
 /** The scenarios and their seeds. */
 const RUNS: readonly (readonly [string, number, readonly FaultKind[], Partial<Swarm>])[] = [
   ['leaders change', 1401, LEADERS, { nodes: 3 }],
   ['nodes crash, and get snapshots', 1402, LIVES, { nodes: 3, ...SMALL_LOGS }],
   ['members come and go, and get snapshots', 1403, MEMBERS, { nodes: 5, replicas: 3, ...SMALL_LOGS }],
-  ['items are evicted', 1404, LIVES, { nodes: 3, memory: { bytesMax: 0, itemsMax: 4 } }],
+  ['items are evicted', 1404, LIVES, { nodes: 3, memory: { bytesMax: 0, itemsMax: 4 }, ...MANY_CLIENTS }],
   ['readers fall behind', 1405, LIVES, { nodes: 3, feed: { bytesMax: 4096, eventsMax: 20 } }],
 ];
 
