@@ -21,6 +21,7 @@ export {
   keepYoungGenerationSmall,
   scavengeOnMainThread,
   limitDeadBuffers,
+  trimNearBound,
 } from './process/garbage-collection.js';
 export { createProcessMemory, limitMemory } from './process/process-memory.js';
 export { inlineSmallFunctions } from './process/compiler.js';

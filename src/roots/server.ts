@@ -17,6 +17,7 @@ import {
   endOnUncaught,
   fatalReasonOf,
   limitDeadBuffers,
+  trimNearBound,
   limitMemory,
   loadNodeCertificates,
   collectOldGenerationRarely,
@@ -59,6 +60,7 @@ import {
   isHiddenInContainer,
   JOIN_TOKEN_VARIABLE,
   memoryPlan,
+  residentBytesBound,
   withoutSecrets,
   type LoadedSettings,
   type NodeSettings,
@@ -152,6 +154,8 @@ function runNode(
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
+  if (plan.keepsYoungGenerationSmall && settings.memory.max !== 'auto')
+    trimNearBound(residentBytesBound(settings.storage, settings.memory.max, 1, false));
   scavengeOnMainThread();
   inlineSmallFunctions();
   collectWhenIdle(!plan.keepsYoungGenerationSmall);

@@ -110,6 +110,35 @@ export function collectGarbageNow(): void {
   trimNativeHeap();
 }
 
+const TRIM_CHECK_MS = 500;
+/** A busy process is trimmed above this share of its bound, whenever it has grown by `TRIM_GROWTH_BYTES`. */
+const TRIM_BOUND_RATIO = 0.8;
+const TRIM_GROWTH_BYTES = 16 * 1024 * 1024;
+
+/** Decides when a busy process returns the C library's free memory. It would reuse that memory, so it does so only near its bound. */
+export class NativeGrowth {
+  /** The lowest resident size since the last trim. */
+  private leastBytes = 0;
+
+  constructor(private readonly boundBytes: number) {}
+
+  isDue(residentBytes: number): boolean {
+    this.leastBytes = Math.min(this.leastBytes, residentBytes);
+    const hasGrown = residentBytes - this.leastBytes >= TRIM_GROWTH_BYTES;
+    if (!hasGrown || residentBytes < TRIM_BOUND_RATIO * this.boundBytes) return false;
+    this.leastBytes = residentBytes;
+    return true;
+  }
+}
+
+/** Keeps the free memory between the C library's allocations from taking a node that is never idle above `boundBytes`. */
+export function trimNearBound(boundBytes: number): void {
+  const growth = new NativeGrowth(boundBytes);
+  sampleWhileBusy(TRIM_CHECK_MS, () => {
+    if (growth.isDue(process.memoryUsage.rss())) trimNativeHeap();
+  });
+}
+
 const IDLE_CHECK_MS = 500;
 /** The node is idle when its event loop utilization is below this fraction for this many checks in a row. */
 const IDLE_SHARE_MAX = 0.1;
