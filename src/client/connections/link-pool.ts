@@ -191,12 +191,17 @@ export class LinkPool {
   }
 
   /**
-   * Replaces a stream that is full of operations on a busy shard, so that the node's other shards aren't held up. The old
-   * stream is closed once its operations have finished, and their shard sends nothing until then.
+   * Replaces a stream that is near a proxy's size limit, or so full of operations on a busy shard that it holds up the node's
+   * other shards. The old stream is closed once its operations have finished, and their queues send nothing until then.
    */
   retire(link: NodeLink): void {
     link.isRetired = true;
-    for (const [key, other] of this.links) if (other === link) this.links.delete(key);
+    for (const [key, other] of this.links) {
+      // A burst could otherwise use up the connection's streams before the next `check`.
+      const isDone = other !== link && other.isRetired && other.sentCount === 0;
+      if (isDone) other.close();
+      if (isDone || other === link) this.links.delete(key);
+    }
     this.links.set(`retired ${++this.retiredCount}`, link);
   }
 

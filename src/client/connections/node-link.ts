@@ -70,6 +70,9 @@ export class NodeLink {
   isRetired = false;
   /** The stream's buffer is full. */
   isFull = false;
+  /** How much of `addedBytes` has reached the node. It is an estimate, which `StreamLimits` makes. */
+  carriedBytes = 0;
+  private writtenBytes = 0;
   private attempt = 0;
   private stream: ClientStream | null = null;
   private readonly writer = new PipelineRequestWriter();
@@ -96,7 +99,7 @@ export class NodeLink {
     private readonly ports: NodeLinkPorts,
     private readonly book: AddressBook,
     private readonly owner: NodeLinkOwner,
-    /** The stream carries one large operation at a time (see size-trials.ts). */
+    /** The stream carries only one large operation (see stream-limits.ts). */
     readonly isTrial = false,
   ) {
     // The session shows that the message has arrived, however long its operation takes.
@@ -119,6 +122,11 @@ export class NodeLink {
     return this.windows.total.count;
   }
 
+  /** The size of all messages of the current or last stream, including the one that `flush` sends. */
+  get addedBytes(): number {
+    return this.writtenBytes + this.batchBytes;
+  }
+
   /** Records that a sent operation of this size is no longer waiting for a response. */
   settle(inFlight: InFlight, operation: ClientOperation, bytes: number): void {
     if (operation === this.timed) {
@@ -134,7 +142,7 @@ export class NodeLink {
     const attempt = ++this.attempt;
     this.state = 'opening';
     this.openingSince = now;
-    this.arrivingBytes = 0;
+    this.arrivingBytes = this.writtenBytes = this.carriedBytes = 0;
     this.isFull = false;
     const isCurrent = (): boolean => attempt === this.attempt;
     this.stream = this.ports.transport.openPipeline(this.address, {
@@ -190,7 +198,7 @@ export class NodeLink {
   askForSession(isProbe = false): void {
     this.flush();
     this.writer.begin({ wantSession: true, confirmsPops: isProbe, clusterId: this.owner.clusterId() });
-    if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
+    this.write();
   }
 
   /** Tells a shard that the results of the session's writes below this sequence number have arrived, or closes it there. */
@@ -204,7 +212,7 @@ export class NodeLink {
       closeSession: below === 'close',
       clusterId: this.owner.clusterId(),
     });
-    if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
+    this.write();
   }
 
   /**
@@ -261,7 +269,12 @@ export class NodeLink {
     if (this.batchCount === 0) return;
     this.batchCount = 0;
     this.batchBytes = 0;
+    this.write();
+  }
+
+  private write(): void {
     const message = this.writer.finish();
+    this.writtenBytes += message.length;
     if (this.stream !== null && !this.stream.write(message)) this.isFull = true;
   }
 

@@ -36,7 +36,7 @@ import {
   type ClientOperation,
 } from '../connections/operation.js';
 import { MapWatch, NO_SHARD, RouteTable } from '../connections/routing.js';
-import { SizeTrials } from '../connections/size-trials.js';
+import { StreamLimits } from '../connections/stream-limits.js';
 import type { ClientSession } from './client-session.js';
 import {
   checkFitsMessage,
@@ -121,7 +121,7 @@ export class RequestDispatcher {
   private readonly releaseTimer: SingleTimer;
   /** What `releaseTimer` will send, by session and shard. */
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
-  private readonly trials = new SizeTrials();
+  private readonly limits = new StreamLimits();
   private sessionTurn = 0;
   private isTurnScheduled = false;
   /** The last response has left other operations of its stream in flight. */
@@ -393,16 +393,12 @@ export class RequestDispatcher {
     }
     if (!queues.begin(queue, link)) return;
     const { table } = queues;
-    while (!link.isFull && !(link.isTrial && link.sentCount > 0)) {
+    while (!link.isFull && !link.isRetired) {
       const pendingIndex = queues.next(queue);
       if (pendingIndex === NO_INDEX) return;
-      if (!link.windows.admits(queue.inFlight) && queues.table.operation(pendingIndex).isProbe !== true)
-        return;
-      const needsTrial = this.trials.isNeeded(
-        table.operation(pendingIndex),
-        table.bytesOf(pendingIndex),
-        link,
-      );
+      const operation = table.operation(pendingIndex);
+      if (!link.windows.admits(queue.inFlight) && operation.isProbe !== true) return;
+      const needsTrial = this.limits.needsTrial(operation, table.bytesOf(pendingIndex), link, now);
       if (needsTrial !== link.isTrial) {
         if (needsTrial && queues.stepAside(pendingIndex)) continue;
         queue.wantsTrial = needsTrial;
@@ -472,6 +468,7 @@ export class RequestDispatcher {
       isIndependent(queue),
     );
     queue.wantsTrial = false;
+    if (this.limits.isSpent(link, now)) this.links.retire(link);
   }
 
   /** The nodes take turns. A stream without operations in flight stays usable even if its node has stopped responding. */
@@ -494,8 +491,7 @@ export class RequestDispatcher {
       while (reader.nextHint()) {
         if (this.routes.noteLeader(reader.hintShard, reader.hintTerm, reader.hintNode)) queues.wakeAll();
       }
-      if (reader.hasSession && link.isTrial) this.trials.onCarried(link.windows.total.bytes, link);
-      else if (reader.hasSession) {
+      if (reader.hasSession && !link.isTrial) {
         queues.sessions.onGranted(reader.session, this.ports.clock.monoMs());
         queues.wakeAll();
       }
@@ -511,6 +507,7 @@ export class RequestDispatcher {
       link.lose(`malformed response: ${error.message}`);
       return;
     }
+    this.limits.onResponse(link);
     this.watch.onVersion(reader.mapVersion, link.address);
     this.expectsResponse = link.sentCount > 0;
     this.scheduleTurn();
@@ -528,7 +525,6 @@ export class RequestDispatcher {
 
   private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
-    this.trials.onCarried(queues.table.bytesOf(pendingIndex), link);
     this.settle(pendingIndex);
     if (queues.repeatsRead(pendingIndex)) return;
     if (reader.errorReason !== 0) {
@@ -631,6 +627,7 @@ export class RequestDispatcher {
 
   private onLinkLost(link: NodeLink, why: string): void {
     if (this.isClosed) return this.onLinkClosed(link);
+    this.limits.onStreamLost(link, this.ports.clock.monoMs());
     for (const queue of this.queues) if (queue.stream === link) this.loseSent(queue, link, why);
     this.wakeAll();
   }
@@ -640,7 +637,7 @@ export class RequestDispatcher {
     const { queues } = this;
     for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
       this.settle(pendingIndex);
-      const failure = this.trials.onLost(queues.table.operation(pendingIndex), link, why);
+      const failure = this.limits.onLost(queues.table.operation(pendingIndex), link, why);
       if (failure !== null) queues.release(pendingIndex).onFailure(failure);
       else if (!queues.onLost(pendingIndex, link.address, why))
         queues.release(pendingIndex).onFailure(withoutSession(lostWithStream(link.address, why)));

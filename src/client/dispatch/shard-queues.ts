@@ -125,7 +125,7 @@ export class ShardQueue<Stream> {
   isRejectionCounted = false;
   /** What the queue is sending: new operations, `resolve` requests, or retries. */
   phase: 'fresh' | 'resolving' | 'repeating' = 'fresh';
-  /** The next operation needs a stream of its own (connections/size-trials.ts). */
+  /** The next operation needs a stream of its own (connections/stream-limits.ts). */
   wantsTrial = false;
   /** For a main queue, the operations that have stepped aside for a trial, with their numbers. */
   readonly trialsAside = new Map<ClientOperation, number>();

@@ -150,13 +150,19 @@ test.each(['its advertised address', 'another name'])(
 /** Like nginx, the route stops passing on a stream's data beyond this size. */
 const STREAM_BYTES_MAX = 1 << 20;
 
-test.each([
+const PROXIES = [
   ['hangs', 'an endpoint'],
   ['closes', 'an endpoint'],
   ['hangs', 'an advertised address'],
   ['closes', 'an advertised address'],
-])('a write that is too large for a proxy fails alone, if the stream %s at %s', (how, where) => {
-  const world = new CacheWorld({ shards: 1 });
+] as const;
+
+async function connectThroughProxy(
+  world: CacheWorld,
+  how: (typeof PROXIES)[number][0],
+  where: (typeof PROXIES)[number][1],
+  route = { bytesMax: STREAM_BYTES_MAX, opened: 0, broken: 0 },
+): Promise<CacheClient> {
   const { grpc } = world.leaderOf(1).settings;
   const isEndpoint = where === 'an endpoint';
   const inner = world.network.cacheTransport(world.loop.owner(), (address) =>
@@ -164,10 +170,15 @@ test.each([
   );
   const transport: ClientTransport = {
     openPipeline: (address, handler) => {
-      const stream = inner.openPipeline(address, handler);
+      const onOpen = (): void => (route.opened++, handler.onOpen());
+      const stream = inner.openPipeline(address, { ...handler, onOpen });
       let sentBytes = 0;
+      let isBroken = false;
       const write = (bytes: Uint8Array): boolean => {
-        if ((sentBytes += bytes.length) <= STREAM_BYTES_MAX) return stream.write(bytes);
+        if (isBroken) return true;
+        if ((sentBytes += bytes.length) <= route.bytesMax) return stream.write(bytes);
+        isBroken = true;
+        route.broken++;
         stream.close();
         if (how === 'closes')
           void world.sleep(1).then(() => handler.onEnd({ code: 'UNAVAILABLE', message: 'reset' }));
@@ -179,29 +190,83 @@ test.each([
     watchShardMap: (address, handler) => inner.watchShardMap(address, handler),
     close: () => inner.close(),
   };
-  return world.play(async () => {
-    const cache = await world.connect({ endpoints: [isEndpoint ? 'ingress:443' : grpc] }, { transport });
-    await cache.set('fits', new Uint8Array(400_000));
-    const large = cache.set('large', new Uint8Array(2_000_000)).catch((error: QuorateError) => error);
-    const sameKey = cache.set('large', 'small');
-    const counts: Promise<unknown>[] = [];
-    const waits: Promise<number>[] = [];
-    for (let i = 0; i < 40; i++, await world.sleep(100)) {
-      const count = cache.increment('count');
-      counts.push(count);
-      waits.push(world.timeOf(count), world.timeOf(cache.get('other')));
-    }
-    expect(await large).toMatchObject({
-      code: 'OUTCOME_UNKNOWN',
-      message: expect.stringContaining('a proxy may limit the size of requests'),
+  return world.connect({ endpoints: [isEndpoint ? 'ingress:443' : grpc] }, { transport });
+}
+
+describe.each([
+  [30, 200_000],
+  [8, 700_000],
+  [600, 10_000],
+])('a burst of %i writes of %i bytes', (count, bytes) => {
+  test.each(PROXIES)('passes a proxy whose stream %s at %s', (how, where) => {
+    const world = new CacheWorld({ shards: 2 });
+    return world.play(async () => {
+      const route = { bytesMax: STREAM_BYTES_MAX, opened: 0, broken: 0 };
+      const cache = await connectThroughProxy(world, how, where, route);
+      const entries = Array.from({ length: count }, (_, i) => [`k${i}`, new Uint8Array(bytes)] as const);
+      const burst = cache.setMany(entries);
+      const counts: Promise<unknown>[] = [];
+      const reads: Promise<unknown>[] = [];
+      for (let i = 0; i < 20; i++, await world.sleep(100)) {
+        counts.push(cache.increment('count'));
+        reads.push(cache.get('other'));
+      }
+      await Promise.all([burst, ...reads]);
+      expect(await Promise.all(counts)).toEqual(counts.map((_, i) => i + 1));
+      expect(await cache.get(`k${count - 1}`)).toHaveLength(bytes);
+      // Each address has to break one stream to show its limit.
+      expect(route.broken).toBeLessThanOrEqual(where === 'an endpoint' ? 1 : world.cluster.machines.length);
     });
-    expect(await Promise.all(counts)).toEqual(counts.map((_, i) => i + 1));
-    await sameKey;
-    expect(await cache.get('large')).toBe('small');
-    // An advertised address is trusted at first, so there the calls wait for the write's attempts.
-    if (isEndpoint) expect(Math.max(...(await Promise.all(waits)))).toBeLessThan(200);
   });
 });
+
+test('a client stops replacing its streams a minute after one has broken', () => {
+  const world = new CacheWorld({ shards: 1 });
+  return world.play(async () => {
+    const route = { bytesMax: STREAM_BYTES_MAX, opened: 0, broken: 0 };
+    const cache = await connectThroughProxy(world, 'closes', 'an endpoint', route);
+    const streamsOpenedByWrites = async (): Promise<number> => {
+      const { opened } = route;
+      for (let i = 0; i < 12; i++) await cache.set('k', new Uint8Array(200_000));
+      return route.opened - opened;
+    };
+    await streamsOpenedByWrites();
+    route.bytesMax = Infinity;
+    expect(await streamsOpenedByWrites()).toBeGreaterThan(2);
+    await world.sleep(60_000);
+    await cache.get('k');
+    expect(await streamsOpenedByWrites()).toBe(0);
+  });
+});
+
+test.each(PROXIES)(
+  'a write that is too large for a proxy fails alone, if the stream %s at %s',
+  (how, where) => {
+    const world = new CacheWorld({ shards: 1 });
+    return world.play(async () => {
+      const cache = await connectThroughProxy(world, how, where);
+      await cache.set('fits', new Uint8Array(400_000));
+      const large = cache.set('large', new Uint8Array(2_000_000)).catch((error: QuorateError) => error);
+      const sameKey = cache.set('large', 'small');
+      const counts: Promise<unknown>[] = [];
+      const waits: Promise<number>[] = [];
+      for (let i = 0; i < 40; i++, await world.sleep(100)) {
+        const count = cache.increment('count');
+        counts.push(count);
+        waits.push(world.timeOf(count), world.timeOf(cache.get('other')));
+      }
+      expect(await large).toMatchObject({
+        code: 'OUTCOME_UNKNOWN',
+        message: expect.stringContaining('a proxy may limit the size of requests'),
+      });
+      expect(await Promise.all(counts)).toEqual(counts.map((_, i) => i + 1));
+      await sameKey;
+      expect(await cache.get('large')).toBe('small');
+      // An advertised address is trusted at first, so there the calls wait for the write's attempts.
+      if (where === 'an endpoint') expect(Math.max(...(await Promise.all(waits)))).toBeLessThan(200);
+    });
+  },
+);
 
 test('a large write on trial keeps its order with scripts that use its key without declaring it', () => {
   const world = new CacheWorld({ shards: 1 });
