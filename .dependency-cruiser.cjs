@@ -12,6 +12,7 @@ const LEVELS = {
   rdb: 1,
   meta: 1,
   topology: 1,
+  'cache-codec': 1,
   protocol: 2,
   store: 3,
   lua: 3,
@@ -52,7 +53,7 @@ const ONLY = {
   lua: ['base', 'ports', 'compute', 'protocol'],
   kv: ['base', 'ports', 'compute', 'rdb', 'protocol', 'store', 'lua'],
   meta: ['base', 'ports'],
-  client: ['base', 'ports', 'codec', 'topology'],
+  client: ['base', 'ports', 'cache-codec', 'topology'],
   operations: [
     'base',
     'ports',
@@ -76,16 +77,26 @@ const PACKAGES = { settings: ['zod', 'yaml'], api: ['zod'], cli: ['commander'] }
 
 /** Entries besides a directory's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
-  '^src/(base/(addresses|errors|protobuf)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk|tar)|settings/(flags|rules))/index\\.ts$';
+  '^src/(foundation/base/(addresses|errors|protobuf)|shard/kv/acl|adapters/(disk/backup|certificates|control|platform|sdk|tar)|foundation/settings/(flags|rules))/index\\.ts$';
 
 /** What the front ends may know of the gateway. It has no way to group keys by shard, or to wait for a key. */
-const GATEWAY_PORT = '^src/gateway/port\\.ts$';
+const GATEWAY_PORT = '^src/server/gateway/port\\.ts$';
 
 /** Each operation is loaded only when it is needed, so `operations` has no index: its top-level files are its entries. */
 const OPERATIONS = '^src/operations/[^/]+\\.ts$';
 
 const directories = Object.keys(LEVELS);
-const anyOf = (names) => `^src/(${names.join('|')})/`;
+const PARENTS = {
+  foundation: ['base', 'ports', 'topology', 'settings', 'cache-codec'],
+  shard: ['compute', 'rdb', 'protocol', 'store', 'lua', 'kv'],
+  replication: ['raft', 'codec', 'storage', 'group', 'host'],
+  cluster: ['meta', 'bus', 'coordinator', 'membership', 'replicas'],
+  server: ['access', 'gateway', 'api', 'admin', 'monitor', 'node'],
+};
+const pathOf = (name) =>
+  [...Object.keys(PARENTS).filter((parent) => PARENTS[parent].includes(name)), name].join('/');
+const anyOf = (names) => `^src/(${names.map(pathOf).join('|')})/`;
+const INDEX = `${anyOf(directories)}index\\.ts$`;
 
 function notLower(directory) {
   return directories.filter((other) => {
@@ -155,31 +166,31 @@ module.exports = {
     {
       name: 'through-the-index',
       severity: 'error',
-      from: { path: '^src/([^/]+)/' },
+      from: { path: anyOf(directories) },
       to: {
         path: '^src/[^/]+/.',
-        pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES, OPERATIONS, GATEWAY_PORT],
+        pathNot: ['^src/$1/', INDEX, SECOND_ENTRIES, OPERATIONS, GATEWAY_PORT],
       },
     },
     {
       name: 'through-the-index-from-roots',
       severity: 'error',
       from: { path: '^src/[^/]+\\.ts$' },
-      to: { path: '^src/[^/]+/.', pathNot: [anyOf(['roots']), '^src/[^/]+/index\\.ts$', SECOND_ENTRIES] },
+      to: { path: '^src/[^/]+/.', pathNot: [anyOf(['roots']), INDEX, SECOND_ENTRIES] },
     },
     {
       name: 'front-ends-see-the-gateway-port',
       severity: 'error',
       comment: 'Routing, fan-out, transactions and blocking belong to the gateway',
-      from: { path: '^src/api/' },
-      to: { path: '^src/gateway/', pathNot: GATEWAY_PORT },
+      from: { path: anyOf(['api']) },
+      to: { path: anyOf(['gateway']), pathNot: GATEWAY_PORT },
     },
     {
       name: 'cache-codec-sees-base-alone',
       severity: 'error',
       comment: 'It is in the import graph of the SDK',
-      from: { path: '^src/codec/cache/' },
-      to: { path: '^src/', pathNot: ['^src/codec/cache/', '^src/base/'] },
+      from: { path: anyOf(['cache-codec']) },
+      to: { path: '^src/', pathNot: anyOf(['cache-codec', 'base']) },
     },
     {
       name: 'cache-codec-users',
@@ -188,16 +199,16 @@ module.exports = {
         'The public protocol is spoken at the front: nobody below knows it, codec/index.ts least of all',
       from: {
         path: '^src/[^/]+/',
-        pathNot: ['^src/codec/cache/', anyOf(['client', 'api', 'node', 'adapters'])],
+        pathNot: [anyOf(['cache-codec', 'client', 'api', 'node', 'adapters'])],
       },
-      to: { path: '^src/codec/cache/' },
+      to: { path: anyOf(['cache-codec']) },
     },
     {
       name: 'client-sees-cache-codec-alone',
       severity: 'error',
       comment: 'The rest of codec brings raft along',
       from: { path: '^src/client/' },
-      to: { path: '^src/codec/', pathNot: '^src/codec/cache/' },
+      to: { path: anyOf(['codec']) },
     },
     {
       name: 'node-at-the-edge',

@@ -26,7 +26,7 @@ v8.setFlagsFromString(TEST_V8_FLAGS.join(' '));
 const IO_TESTS = [
   'test/conformance/**/*.test.ts',
   'test/unit/{adapters,bench,chaos,cli,operations}/**/*.test.ts',
-  'test/unit/storage/log/level-faults.test.ts',
+  'test/unit/replication/storage/log/level-faults.test.ts',
   'test/unit/setup-script.test.ts',
 ];
 

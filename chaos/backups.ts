@@ -7,7 +7,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../src/base/index.js';
+import type { Prng } from '../src/foundation/base/index.js';
 import { ReplyError, RespClient } from './clients/resp-client.js';
 import { rest, type ClientContext } from './clients/workers.js';
 import {

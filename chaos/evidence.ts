@@ -1,7 +1,7 @@
 /** The options of a chaos run, and the evidence that it collects. */
 import type { Watch } from './watch.js';
-import type { SlotRange } from '../src/base/index.js';
-import type { ClusterResponse } from '../src/ports/index.js';
+import type { SlotRange } from '../src/foundation/base/index.js';
+import type { ClusterResponse } from '../src/foundation/ports/index.js';
 import type { History, RecordedOperation } from './history/history-record.js';
 import type { BugName } from './bugs/planted-bugs.js';
 import type { WatchFindings } from './clients/key-watcher.js';

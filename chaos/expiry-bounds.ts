@@ -10,7 +10,7 @@
  *
  * If no such fault was active during a key's lifetime, the only tolerance is for command latency.
  */
-import { CLOCK_OFFSET_MAX_MS } from '../src/base/index.js';
+import { CLOCK_OFFSET_MAX_MS } from '../src/foundation/base/index.js';
 import type { ExpiryBounds } from './history/check-key-model.js';
 import { excusedParts, faultsExcusing } from './verdict/excuses.js';
 

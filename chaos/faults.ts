@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { META_GROUP, type Prng, type SlotRange } from '../src/base/index.js';
+import { META_GROUP, type Prng, type SlotRange } from '../src/foundation/base/index.js';
 import type { NodeFaults } from './cluster/node-faults.js';
 import type { ChaosCluster } from './cluster/cluster.js';
 import {

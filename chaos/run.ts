@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { META_GROUP, Prng } from '../src/base/index.js';
-import type { ClusterResponse } from '../src/ports/index.js';
+import { META_GROUP, Prng } from '../src/foundation/base/index.js';
+import type { ClusterResponse } from '../src/foundation/ports/index.js';
 import { connectWith, type CacheClient } from '../src/client/index.js';
 import { createSdkPorts } from '../src/roots/sdk-ports.js';
 import { QuorateError, type ConnectOptions } from '../src/roots/sdk.js';

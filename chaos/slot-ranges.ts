@@ -3,7 +3,7 @@
  * shard. The harness moves only whole ranges, so each range is in one shard, and each shard has at least one range.
  * The exception is a slot migration that is large enough to take several slices.
  */
-import { hasSlot, hasSlots, slotOfKey, type SlotRange } from '../src/base/index.js';
+import { hasSlot, hasSlots, slotOfKey, type SlotRange } from '../src/foundation/base/index.js';
 
 export interface ShardSlots extends SlotRange {
   readonly id: number;

@@ -7,7 +7,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { createGrpcControlClient } from '../src/adapters/index.js';
-import type { ClusterResponse } from '../src/ports/index.js';
+import type { ClusterResponse } from '../src/foundation/ports/index.js';
 import type { Usage } from './verdict/check-resources.js';
 
 const EVERY_MS = 1_000;

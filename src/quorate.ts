@@ -10,7 +10,7 @@ import { ttyOfProcess, runCommandLine, defaultEndpoints } from './cli/index.js';
 import type { Certificates } from './adapters/index.js';
 import type { ChaosOutcome, ChaosRequest } from './cli/index.js';
 import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
-import type { ControlClient } from './ports/index.js';
+import type { ControlClient } from './foundation/ports/index.js';
 
 // A reader that closes the pipe early (`quorate status | head`) is not an error.
 let hasReader = true;
@@ -67,7 +67,7 @@ interface ChaosHarness {
 }
 
 const exitCode = await runCommandLine(process.argv.slice(2), {
-  readVersion: async () => (await import('./base/index.js')).VERSION,
+  readVersion: async () => (await import('./foundation/base/index.js')).VERSION,
   control,
   createResolver: async () => new (await import('./adapters/control/index.js')).NameResolver(),
   useTls: async (files) => {

@@ -42,7 +42,7 @@ export interface PlantedBug {
 export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   'no-fsync': {
     rule: 'acknowledged writes survive a power cut on all nodes',
-    edits: [{ file: 'node/create-node.js', from: 'sync: settings.log.sync,', to: 'sync: false,' }],
+    edits: [{ file: 'server/node/create-node.js', from: 'sync: settings.log.sync,', to: 'sync: false,' }],
     faults: ['blackout'],
     workloads: ['set', 'register'],
     seenBy: ['linearizable', 'sets'],
@@ -51,13 +51,17 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a leader serves reads only after a quorum confirms that it is still the leader',
     edits: [
       {
-        file: 'raft/read-index.js',
+        file: 'replication/raft/read-index.js',
         from: 'state.reads.add(context, mayWait);',
         to: "state.outbox.addRead({ kind: 'confirmed', context, index: state.log.commit });",
       },
       // Without this second edit, an isolated leader would step down within a second, and would rarely serve a stale
       // read.
-      { file: 'raft/tick.js', from: 'state.options.checkQuorum && !isQuorumActive(state)', to: 'false' },
+      {
+        file: 'replication/raft/tick.js',
+        from: 'state.options.checkQuorum && !isQuorumActive(state)',
+        to: 'false',
+      },
     ],
     faults: ['partition', 'pause'],
     workloads: ['register'],
@@ -65,7 +69,9 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   },
   'holder-skipped': {
     rule: 'a write takes effect only once every lease holder has it, or that lease has run out',
-    edits: [{ file: 'raft/leases.js', from: 'index = Math.min(index, receivedBy(follower));', to: '' }],
+    edits: [
+      { file: 'replication/raft/leases.js', from: 'index = Math.min(index, receivedBy(follower));', to: '' },
+    ],
     faults: ['partition', 'one-way', 'flap'],
     workloads: ['register', 'counter'],
     needsLeases: true,
@@ -75,7 +81,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a write that is retried in the same session is applied only once',
     edits: [
       {
-        file: 'kv/requests/request-runner.js',
+        file: 'shard/kv/requests/request-runner.js',
         from: 'context.isWrite && hasSession(bytes, start)',
         to: 'false',
       },
@@ -88,7 +94,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a replica that was removed from its group stops and is deleted',
     edits: [
       {
-        file: 'replicas/lifecycle.js',
+        file: 'cluster/replicas/lifecycle.js',
         from: 'onRemoved(replica, version) {',
         to: 'onRemoved(replica, version) {\n        return;',
       },
@@ -101,7 +107,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: "keys expire by the time in the log, regardless of a node's clock",
     edits: [
       {
-        file: 'kv/state/shard-state.js',
+        file: 'shard/kv/state/shard-state.js',
         from: 'if (expiryMs <= this.timestampMs)',
         to: 'if (expiryMs <= Date.now())',
       },
@@ -114,7 +120,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a stale read never returns data older than its staleness bound',
     edits: [
       {
-        file: 'group/reads/read-index.js',
+        file: 'replication/group/reads/read-index.js',
         from: 'if (ageMs > boundMs)',
         to: 'if (ageMs === Infinity)',
       },
@@ -127,7 +133,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'an eviction removes only the item version that the leader chose',
     edits: [
       {
-        file: 'kv/requests/internal-commands.js',
+        file: 'shard/kv/requests/internal-commands.js',
         from: 'if (!state.findVersion(hash, version, isWanted))',
         to: `let isThere = false;
         state.table.scan(hash, found, () => {
@@ -146,7 +152,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a node returns a watch probe only after it has read the shard',
     edits: [
       {
-        file: 'api/grpc/watched-shards.js',
+        file: 'server/api/grpc/watched-shards.js',
         from: 'shard.probe = probe;',
         to: `shard.probe = shard.returnedProbe = probe;
             this.hasNewProbes = true;
@@ -162,7 +168,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a reopened watch resumes from its saved positions',
     edits: [
       {
-        file: 'api/grpc/watches.js',
+        file: 'server/api/grpc/watches.js',
         from: 'new WatchedShards(filter, from, ',
         to: 'new WatchedShards(filter, [], ',
       },
@@ -175,13 +181,13 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: "a popped job reaches its client even if the leader's response is lost",
     edits: [
       {
-        file: 'kv/sessions/sessions.js',
+        file: 'shard/kv/sessions/sessions.js',
         from: 'mayBeLong || end - start <= ALWAYS_STORED_BYTES_MAX || this.hasBytes(session, session.longBytes, 0)',
         to: 'end - start <= 31',
       },
       // Without this delay, a fault would rarely come between a pop's commit and its response.
       {
-        file: 'gateway/forwarding/forward-server.js',
+        file: 'server/gateway/forwarding/forward-server.js',
         from: 'this.deps.host.atTurnEnd(this.onTurnEnd);',
         to: 'setTimeout(this.onTurnEnd, 100);',
       },
@@ -194,9 +200,13 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   'commit-forgotten': {
     rule: 'a committed transaction completes in all its shards, even if its coordinator crashes',
     edits: [
-      { file: 'gateway/transactions/resolver.js', from: 'finish(lastByte === 1)', to: 'finish(false)' },
       {
-        file: 'gateway/transactions/resolver.js',
+        file: 'server/gateway/transactions/resolver.js',
+        from: 'finish(lastByte === 1)',
+        to: 'finish(false)',
+      },
+      {
+        file: 'server/gateway/transactions/resolver.js',
         from: 'encodeFinish(w, id, true)',
         to: 'encodeFinish(w, id, false)',
       },
@@ -207,7 +217,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   },
   'reads-unvalidated': {
     rule: 'a cross-shard read is retried if one of its keys changes in the meantime',
-    edits: [{ file: 'kv/transactions/parts.js', from: 'hasExpired || hasChanged ? 0 : 1', to: '1' }],
+    edits: [{ file: 'shard/kv/transactions/parts.js', from: 'hasExpired || hasChanged ? 0 : 1', to: '1' }],
     faults: ['slow-net'],
     workloads: ['append'],
     seenBy: ['serializable'],
@@ -216,7 +226,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a write that the proxy resends gets its original reply, and runs only once',
     edits: [
       {
-        file: 'kv/sessions/connection-sessions.js',
+        file: 'shard/kv/sessions/connection-sessions.js',
         from: 'this.sessions.store(session, tag.sequence, w.buffer, start, w.length, mayBeLong);',
         to: '',
       },

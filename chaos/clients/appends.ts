@@ -1,5 +1,5 @@
 /** The clients of the `append` workload (chaos/workloads/list-append.ts). Half of their keys are strings. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { LIST_KEYS, TEXT_KEYS, type AppendFindings } from '../verdict/check-appends.js';
 import { ListAppendWorkload } from '../workloads/list-append.js';
 import { RequestKinds } from '../workloads/workload.js';

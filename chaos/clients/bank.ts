@@ -1,5 +1,5 @@
 /** The clients of the `bank` workload, which move money and tokens (chaos/workloads/bank.ts and tokens.ts). */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { createLedgers, type BankFindings } from '../verdict/check-bank.js';
 import { RequestKinds, TransactionViolation, type Round } from '../workloads/workload.js';
 import { retryUntilOk, runTransactionClients } from './transaction-client.js';

@@ -4,8 +4,8 @@
  * A read must not see a later write, unless the SDK had to repeat it. A fault can't serve as the excuse, because a run
  * has a fault nearly all the time. So this counts the reads that the client really sends.
  */
-import { OperationKind, PipelineRequestReader } from '../../src/codec/cache/index.js';
-import type { ClientTransport } from '../../src/ports/index.js';
+import { OperationKind, PipelineRequestReader } from '../../src/foundation/cache-codec/index.js';
+import type { ClientTransport } from '../../src/foundation/ports/index.js';
 import type { OpenOperation } from '../history/history-record.js';
 import type { ClientRequest, WorkloadResult } from './workloads.js';
 

@@ -3,8 +3,8 @@
  * value that is current when each event is read. It rejects anything that a feed must never deliver: a gap, a
  * duplicate, or a change to an item that doesn't exist.
  */
-import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/base/index.js';
-import type { FeedReply } from '../../src/group/index.js';
+import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/foundation/base/index.js';
+import type { FeedReply } from '../../src/replication/group/index.js';
 import {
   EventKind,
   FEED_START,
@@ -12,8 +12,8 @@ import {
   Prior,
   type FeedPosition,
   type FeedResult,
-} from '../../src/kv/index.js';
-import { Item, STRING_TYPE } from '../../src/store/index.js';
+} from '../../src/shard/kv/index.js';
+import { Item, STRING_TYPE } from '../../src/shard/store/index.js';
 
 export class FeedViolation extends Error {
   override readonly name = 'FeedViolation';

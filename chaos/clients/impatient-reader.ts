@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { pulseKey, PULSE_MS } from './pulse.js';
 import { record, REPLY_MS_MAX, type ClientContext, type RespConnection } from './workers.js';
 import type { WorkloadResult } from './workloads.js';

@@ -4,7 +4,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { Watch } from '../../src/client/index.js';
 import { until } from '../processes/process-cluster.js';
 import type { Span } from '../report/outages.js';

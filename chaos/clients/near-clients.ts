@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { QuorateError, type Prng } from '../../src/base/index.js';
+import { QuorateError, type Prng } from '../../src/foundation/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { rest, type ClientContext } from './workers.js';
 

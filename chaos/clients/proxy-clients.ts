@@ -1,5 +1,5 @@
 /** The `proxy` workload: pipelines of numbered calls (chaos/workloads/numbered-calls.ts) through `quorate proxy`. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { NumberedCalls, type CallCounts, type SendCall } from '../workloads/numbered-calls.js';
 import type { RespClient } from './resp-client.js';
 import { rest, type ClientContext } from './workers.js';

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { CacheClient } from '../../src/client/index.js';
-import type { SlotRange } from '../../src/base/index.js';
+import type { SlotRange } from '../../src/foundation/base/index.js';
 import { until } from '../processes/process-cluster.js';
 import { tagsOf } from '../slot-ranges.js';
 import { askSdk } from './sdk-calls.js';

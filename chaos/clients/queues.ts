@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { HistoryStatus } from '../history/history-record.js';
 import { slotOf } from '../slot-ranges.js';
 import { missingJobs, QUEUE_KINDS, type QueueFindings, type QueueKind } from '../verdict/check-queues.js';

@@ -1,5 +1,5 @@
 /** The read consistency options that a chaos run uses: every SDK level, and several bounds for stale reads. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { Consistency } from '../../src/client/index.js';
 
 export interface ReadConsistency {

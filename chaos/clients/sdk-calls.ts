@@ -1,5 +1,5 @@
 /** Converts a history operation to an SDK call, and the SDK's result to the history's format. */
-import { QuorateError } from '../../src/base/index.js';
+import { QuorateError } from '../../src/foundation/base/index.js';
 import type { CacheClient, CallOptions } from '../../src/client/index.js';
 import { recordedValue } from './values.js';
 import type { WorkloadResult, ClientRequest } from './workloads.js';

@@ -1,5 +1,5 @@
 /** Runs the workloads in chaos/workloads over real sockets, using the Redis protocol and the SDK. */
-import { QuorateError, type Prng } from '../../src/base/index.js';
+import { QuorateError, type Prng } from '../../src/foundation/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { until } from '../processes/process-cluster.js';
 import {

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import type { CallOrder } from './call-order.js';
 import { asScript, valueInError } from './scripted-requests.js';

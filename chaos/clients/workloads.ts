@@ -21,7 +21,7 @@
  *
  * `bank`, `append`, `queue` and `proxy` have their own clients. chaos/verdict/check-sets.ts checks `set`.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../history/history-record.js';
 import type { ReadConsistency } from './read-consistency.js';
 import { largeValue, recordedValue, VALUE_BYTES_MAX } from './values.js';

@@ -12,7 +12,7 @@ import {
   createGrpcControlClient,
   loadClientCertificates,
 } from '../../src/adapters/index.js';
-import type { UsersRequest } from '../../src/ports/index.js';
+import type { UsersRequest } from '../../src/foundation/ports/index.js';
 import type { ConnectOptions } from '../../src/roots/sdk.js';
 import { RespClient } from '../clients/resp-client.js';
 import type { Sandbox } from '../processes/process-cluster.js';

@@ -7,13 +7,13 @@
 import { closeSync, existsSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 
 import { crc32 } from '../../src/adapters/index.js';
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import {
   decodeJournalHeader,
   decodeWatermarkSlot,
   findJournalBatches,
   WATERMARK_SLOT_STRIDE,
-} from '../../src/codec/index.js';
+} from '../../src/replication/codec/index.js';
 import { pathsIn, sizeOf, storeDirectories, storeLogs } from './durable-notes.js';
 
 /**

@@ -5,9 +5,14 @@ import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { META_GROUP, type Prng } from '../../src/base/index.js';
-import type { NodeStatus, ReplicaStatus } from '../../src/membership/node-status.js';
-import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
+import { META_GROUP, type Prng } from '../../src/foundation/base/index.js';
+import type { NodeStatus, ReplicaStatus } from '../../src/cluster/membership/node-status.js';
+import type {
+  ClusterResponse,
+  ControlMethod,
+  ControlMethods,
+  AdminRequest,
+} from '../../src/foundation/ports/index.js';
 import {
   nodePorts,
   readinessOf,

@@ -23,7 +23,7 @@ import {
   writeSync,
 } from 'node:fs';
 
-import { assert } from '../../src/base/index.js';
+import { assert } from '../../src/foundation/base/index.js';
 
 const LINE_BYTES = 512;
 const STORE_DIRECTORY = /^(state|entries-\d+)$/;

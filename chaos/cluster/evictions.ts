@@ -9,7 +9,7 @@ import type { Eviction } from '../history/evictions.js';
 
 /** Makes a server report what it is about to evict. */
 export const RECORD_EVICTIONS: Edit = {
-  file: 'kv/requests/internal-commands.js',
+  file: 'shard/kv/requests/internal-commands.js',
   from: 'if (goesToDisk()) {',
   to: "if (kind === 'evict' && !goesToDisk()) globalThis.noteEviction(state);\n      if (goesToDisk()) {",
 };

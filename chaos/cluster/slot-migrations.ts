@@ -1,8 +1,8 @@
 /** Chooses the splits, merges and slot moves of a chaos run, and tracks their plans. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
-import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
+import { containsSlots, type Prng, type SlotRange } from '../../src/foundation/base/index.js';
+import type { AdminRequest, PlanInfo } from '../../src/foundation/ports/index.js';
 import { QUEUE_SLOTS } from '../clients/queues.js';
 import { isEnded } from '../report/run-events.js';
 import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';

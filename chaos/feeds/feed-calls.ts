@@ -4,8 +4,8 @@
  */
 import type net from 'node:net';
 
-import type { FeedReply } from '../../src/group/index.js';
-import type { FeedPosition } from '../../src/kv/index.js';
+import type { FeedReply } from '../../src/replication/group/index.js';
+import type { FeedPosition } from '../../src/shard/kv/index.js';
 
 export type FeedRequest =
   | { readonly group: number; readonly from: FeedPosition; readonly bytesMax: number }

@@ -6,7 +6,7 @@
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { FeedCopy, FeedViolation, itemsIn } from '../clients/feed-copy.js';
 import { feedSocketPath, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
 

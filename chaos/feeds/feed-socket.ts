@@ -6,11 +6,11 @@
 import { rmSync } from 'node:fs';
 import net from 'node:net';
 
-import { ByteWriter } from '../../src/base/index.js';
-import { EventKind, FeedEvents } from '../../src/kv/index.js';
-import { Item } from '../../src/store/index.js';
-import type { FeedReader } from '../../src/group/index.js';
-import type { Node } from '../../src/node/index.js';
+import { ByteWriter } from '../../src/foundation/base/index.js';
+import { EventKind, FeedEvents } from '../../src/shard/kv/index.js';
+import { Item } from '../../src/shard/store/index.js';
+import type { FeedReader } from '../../src/replication/group/index.js';
+import type { Node } from '../../src/server/node/index.js';
 import { feedSocketPath, onLine, type FeedRequest, type FeedResponse, type FeedItem } from './feed-calls.js';
 
 const CHUNK_BYTES = 65_536;

@@ -9,7 +9,7 @@
  *
  * Times are nanoseconds since the harness started, so that a JSON number can represent them exactly.
  */
-import { assert } from '../../src/base/index.js';
+import { assert } from '../../src/foundation/base/index.js';
 
 /** `put_if_absent` is SET NX, `put_if_present` is SET XX, and `cad` is compare-and-delete. */
 export type HistoryOp =

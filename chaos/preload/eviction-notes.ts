@@ -7,7 +7,7 @@
  */
 import { appendFileSync } from 'node:fs';
 
-import type { ShardState } from '../../src/kv/state/shard-state.js';
+import type { ShardState } from '../../src/shard/kv/state/shard-state.js';
 import { recordedValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';
 

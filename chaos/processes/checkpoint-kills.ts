@@ -8,7 +8,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { createNodes, isReady, until, type Sandbox, type ServerNode } from './process-cluster.js';
 import { ReplyError, RespClient } from '../clients/resp-client.js';
 

@@ -12,7 +12,7 @@ import path from 'node:path';
 
 import { createGrpcControlClient } from '../../src/adapters/control/index.js';
 import { callControl } from '../../src/operations/cluster.js';
-import type { ControlMethod, ControlMethods } from '../../src/ports/index.js';
+import type { ControlMethod, ControlMethods } from '../../src/foundation/ports/index.js';
 import { freePorts } from './own-ports.js';
 
 export const PROGRAM = path.resolve('dist/bin/quorate.js');

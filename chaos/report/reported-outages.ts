@@ -1,5 +1,5 @@
 /** Faults and slot range outages in the report's format. */
-import type { SlotRange } from '../../src/base/index.js';
+import type { SlotRange } from '../../src/foundation/base/index.js';
 import type { Span } from './outages.js';
 import type { Leadership } from './run-events.js';
 

@@ -2,7 +2,7 @@
  * Reconstructs a run's events from the once-per-second samples: which shard owned each slot, which node led that
  * shard, and which plans (cluster changes, such as draining a node) were in progress.
  */
-import { hasSlot, META_GROUP } from '../../src/base/index.js';
+import { hasSlot, META_GROUP } from '../../src/foundation/base/index.js';
 import { ownerOf } from '../slot-ranges.js';
 import type { Sample } from '../watch.js';
 import type { Span } from './outages.js';

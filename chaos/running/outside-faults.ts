@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
-import type { AdminRequest, ClusterResponse, ManageResponse } from '../../src/ports/index.js';
+import { containsSlots, type Prng, type SlotRange } from '../../src/foundation/base/index.js';
+import type { AdminRequest, ClusterResponse, ManageResponse } from '../../src/foundation/ports/index.js';
 import type { ReportedFault } from '../report/reported-outages.js';
 import { isEnded } from '../report/run-events.js';
 import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';

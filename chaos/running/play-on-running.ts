@@ -6,10 +6,10 @@ import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { Prng, type SlotRange } from '../../src/base/index.js';
+import { Prng, type SlotRange } from '../../src/foundation/base/index.js';
 import type { ChaosFlags } from '../../src/cli/runtime/cli-deps.js';
 import type { CacheClient } from '../../src/client/index.js';
-import type { ClusterResponse } from '../../src/ports/index.js';
+import type { ClusterResponse } from '../../src/foundation/ports/index.js';
 import { connect, type ConnectOptions } from '../../src/roots/sdk.js';
 import { History } from '../history/history-record.js';
 import { NO_CPU_RECORD } from '../processes/cpu-meter.js';

@@ -10,8 +10,8 @@ import {
   loadClientCertificates,
 } from '../../src/adapters/index.js';
 import { readTlsOptions } from '../../src/client/index.js';
-import type { NodeStatus } from '../../src/membership/node-status.js';
-import type { ClusterResponse, ControlMethod, ControlMethods } from '../../src/ports/index.js';
+import type { NodeStatus } from '../../src/cluster/membership/node-status.js';
+import type { ClusterResponse, ControlMethod, ControlMethods } from '../../src/foundation/ports/index.js';
 import type { ConnectOptions } from '../../src/roots/sdk.js';
 import { RespClient } from '../clients/resp-client.js';
 import type { RespConnection } from '../clients/workers.js';

@@ -2,7 +2,7 @@
  * Checks the disks of stopped nodes. They must contain only the replicas that the cluster expects there and their
  * checkpoints, with no partly written files.
  */
-import type { ClusterResponse } from '../../src/ports/index.js';
+import type { ClusterResponse } from '../../src/foundation/ports/index.js';
 import { firstFew, type Check } from './check.js';
 
 export interface DiskContents {

@@ -2,7 +2,7 @@
  * Checks that no cross-shard transaction leaves anything behind once the cluster is healed and the clients have
  * stopped.
  */
-import type { ReplicaStatus } from '../../src/membership/node-status.js';
+import type { ReplicaStatus } from '../../src/cluster/membership/node-status.js';
 import { firstFew, type Check } from './check.js';
 
 interface Seen {

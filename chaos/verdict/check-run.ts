@@ -1,5 +1,5 @@
 /** Runs a separate checker for each property that a chaos run must verify. */
-import type { PlanInfo } from '../../src/ports/index.js';
+import type { PlanInfo } from '../../src/foundation/ports/index.js';
 import type { Evidence } from '../evidence.js';
 import { expiryBounds } from '../expiry-bounds.js';
 import { availabilityOf, type Span } from '../report/outages.js';

@@ -4,9 +4,9 @@
  * replicas must also agree with each other. That is checked here, because they hold no items for `shard verify` to
  * compare.
  */
-import { META_GROUP } from '../../src/base/index.js';
-import type { NodeStatus } from '../../src/membership/node-status.js';
-import type { ClusterResponse } from '../../src/ports/index.js';
+import { META_GROUP } from '../../src/foundation/base/index.js';
+import type { NodeStatus } from '../../src/cluster/membership/node-status.js';
+import type { ClusterResponse } from '../../src/foundation/ports/index.js';
 
 type Seen = Pick<NodeStatus, 'nodeId' | 'replicas'>;
 

@@ -14,10 +14,10 @@ import {
   systemClock,
   systemTimers,
 } from '../../src/adapters/index.js';
-import { MetricsRegistry } from '../../src/base/index.js';
-import type { Logger } from '../../src/ports/index.js';
-import { memoryPlan } from '../../src/settings/index.js';
-import { openLogStore, type LogStore } from '../../src/storage/index.js';
+import { MetricsRegistry } from '../../src/foundation/base/index.js';
+import type { Logger } from '../../src/foundation/ports/index.js';
+import { memoryPlan } from '../../src/foundation/settings/index.js';
+import { openLogStore, type LogStore } from '../../src/replication/storage/index.js';
 import type { DiskContents } from './check-disks.js';
 import { keyFileOf } from '../cluster/chaos-node.js';
 

@@ -1,5 +1,5 @@
 /** Transfers money between accounts in different shards. Every atomic read of all accounts must find the same total. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { Reply } from '../clients/resp-client.js';
 import { ConservingWorkload, type CheckedRequest } from './conserving-workload.js';
 import {

@@ -2,7 +2,7 @@
  * The base of the workloads whose writes all preserve an invariant, whether they are applied or not. The invariant can
  * therefore be checked on any atomic read, and on a restored backup.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
 import {
   describeRequest,

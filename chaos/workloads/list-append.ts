@@ -3,7 +3,7 @@
  * a history, in which chaos/history/check-list-append.ts searches for a serial order. Keys are lists, or strings in which
  * each element is followed by a space. With strings, MGET, WATCH and the SDK's transactions are tested too.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { Reply } from '../clients/resp-client.js';
 import type { ListStep, ListTransaction } from '../history/check-list-append.js';
 import {

@@ -2,7 +2,7 @@
  * Numbered INCR, LPUSH, MULTI and script calls, none of which is idempotent. A call increments a counter of its own, pushes
  * its number to a shared list, or does both. The data therefore shows how often each call ran, and what its reply had to be.
  */
-import { encodeUtf8, QuorateError, SLOT_COUNT, slotOfKey } from '../../src/base/index.js';
+import { encodeUtf8, QuorateError, SLOT_COUNT, slotOfKey } from '../../src/foundation/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
 import type { Span } from '../report/outages.js';

@@ -2,7 +2,7 @@
  * Moves tokens between keys in different shards. There are three groups of keys: lists, sets, and the names of one set
  * that is renamed. After the tokens are created, each exists exactly once in each group.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { Reply } from '../clients/resp-client.js';
 import { ConservingWorkload, replyCheck, type CheckedRequest } from './conserving-workload.js';
 import {

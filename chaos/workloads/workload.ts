@@ -6,7 +6,7 @@
  * receives their outcomes. The simulator's recorded seeds depend on the order of a workload's random draws, and on the
  * exact bytes of its requests.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { ReplyError, type Reply } from '../clients/resp-client.js';
 
 export type Command = readonly string[];

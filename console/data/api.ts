@@ -2,7 +2,7 @@
  * Sends requests to the HTTP API and handles the login. Credentials are kept only in memory, never in cookies or
  * storage.
  */
-import type { ControlMethod, ControlMethods } from '../../src/ports/index.js';
+import type { ControlMethod, ControlMethods } from '../../src/foundation/ports/index.js';
 import { Cell } from './cell.js';
 
 /** The JSON form of a control call's message, in which bytes are Base64 strings. */

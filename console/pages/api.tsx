@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 
-import type { JsonSchema } from '../../src/base/protobuf/index.js';
+import type { JsonSchema } from '../../src/foundation/base/protobuf/index.js';
 import { get, messageOf } from '../data/api.js';
 import type { Followed } from '../data/live.js';
 import { Badge, Card, Loaded, Marked, type Tone } from '../parts/basics.js';

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
 import { decodeSdkValue, type DecodedSdkValue } from '../../src/adapters/sdk/browser.js';
-import { hasEnvelope } from '../../src/codec/cache/index.js';
+import { hasEnvelope } from '../../src/foundation/cache-codec/index.js';
 import { ApiError, messageOf, send } from '../data/api.js';
 import { hexDump, textOf } from '../data/bytes.js';
 import { duration, size } from '../data/format.js';

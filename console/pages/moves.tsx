@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 
 import { isOver, planName, sentShare } from '../../src/operations/plans.js';
-import type { PlanInfo } from '../../src/ports/index.js';
+import type { PlanInfo } from '../../src/foundation/ports/index.js';
 import { count, duration, percent, sentence, time, whole } from '../data/format.js';
 import { useCluster } from '../data/live.js';
 import { Badge, Card, Empty, Loaded, Meter } from '../parts/basics.js';

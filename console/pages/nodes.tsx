@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 
 import { shardCounterOf } from '../../src/operations/health.js';
-import type { NodeInfo } from '../../src/ports/index.js';
+import type { NodeInfo } from '../../src/foundation/ports/index.js';
 import { compact, count, latency, NONE, size, whole, wholePercent } from '../data/format.js';
 import { useCluster, useLoad, type NodeLoad } from '../data/live.js';
 import { goTo, linkTo, usePlace } from '../data/place.js';

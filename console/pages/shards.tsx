@@ -1,10 +1,10 @@
 /** Shows the shards as a slot map with leaders and sizes, and the actions for the selected shard. */
 import type { VNode } from 'preact';
 
-import { hasSlots } from '../../src/base/index.js';
+import { hasSlots } from '../../src/foundation/base/index.js';
 import { isMoveFinished, isOver } from '../../src/operations/plans.js';
 import { findWeakShards, shardsWithSlots } from '../../src/operations/health.js';
-import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
+import type { ClusterResponse, ShardInfo } from '../../src/foundation/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, size, whole } from '../data/format.js';
 import { useCluster, useLoad, type Load } from '../data/live.js';

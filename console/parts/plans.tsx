@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 
 import { dangerOf, slotMigrationText, planName, sentShare } from '../../src/operations/plans.js';
-import type { AdminRequest, SlotMigrationInfo, PlanInfo } from '../../src/ports/index.js';
+import type { AdminRequest, SlotMigrationInfo, PlanInfo } from '../../src/foundation/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, duration, NONE, sentence, size, sum, whole } from '../data/format.js';
 import { goTo } from '../data/place.js';

@@ -8,8 +8,8 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { createGrpcControlClient } from '../../src/adapters/index.js';
-import type { ControlClient, ControlMethod, ControlMethods } from '../../src/ports/index.js';
-import { slotOfKey } from '../../src/base/index.js';
+import type { ControlClient, ControlMethod, ControlMethods } from '../../src/foundation/ports/index.js';
+import { slotOfKey } from '../../src/foundation/base/index.js';
 import { ReplyScanner } from './load/reply-scanner.js';
 import { median } from './results/statistics.js';
 

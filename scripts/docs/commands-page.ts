@@ -1,5 +1,5 @@
 /** Generates `docs/reference/commands.md` from the command registry. */
-import { COMMAND_TABLE } from '../../src/api/resp/commands/command-table.js';
+import { COMMAND_TABLE } from '../../src/server/api/resp/commands/command-table.js';
 import { table } from './table.js';
 
 const HEAD = `# Commands

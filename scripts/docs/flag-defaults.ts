@@ -1,5 +1,7 @@
-/** Generates `src/settings/flags/defaults.ts`, so that `--help` can show defaults without loading the schema. */
-import { nodeSettingsSchema, OPERATOR_SETTING_NAMES } from '../../src/settings/index.js';
+/**
+ * Generates `src/foundation/settings/flags/defaults.ts`, so that `--help` can show defaults without loading the schema.
+ */
+import { nodeSettingsSchema, OPERATOR_SETTING_NAMES } from '../../src/foundation/settings/index.js';
 
 export function flagDefaults(): string {
   const defaults = nodeSettingsSchema.parse({});

@@ -15,7 +15,7 @@ import { settingsPage } from './settings-page.js';
 const ROOT = path.resolve(import.meta.dirname, '..', '..');
 
 export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
-  'src/settings/flags/defaults.ts': flagDefaults,
+  'src/foundation/settings/flags/defaults.ts': flagDefaults,
   'docs/reference/commands.md': commandsPage,
   'docs/reference/settings.md': settingsPage,
   'docs/reference/limits.md': limitsPage,

@@ -1,6 +1,6 @@
 /** Generates `docs/reference/limits.md` from the table of limits. */
-import { HITS_KEPT_MS } from '../../src/api/limit-hits.js';
-import { CAPACITY_LIMITS, REQUEST_LIMITS, type RequestLimit } from '../../src/api/limit-table.js';
+import { HITS_KEPT_MS } from '../../src/server/api/limit-hits.js';
+import { CAPACITY_LIMITS, REQUEST_LIMITS, type RequestLimit } from '../../src/server/api/limit-table.js';
 import { HITS_REPORTED_MIN } from '../../src/operations/findings/usage-findings.js';
 import { defaultTextOf, sizeText } from './settings-page.js';
 import { table } from './table.js';

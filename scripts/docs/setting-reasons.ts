@@ -1,5 +1,5 @@
 /** Why an operator would change each setting. A new setting doesn't compile without a reason. */
-import type { InternalName, OperatorClusterSettingName, SettingName } from '../../src/settings/index.js';
+import type { InternalName, OperatorClusterSettingName, SettingName } from '../../src/foundation/settings/index.js';
 
 export type DocumentedName = Exclude<SettingName, InternalName> | OperatorClusterSettingName;
 

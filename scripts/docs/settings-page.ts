@@ -18,7 +18,7 @@ import {
   describeSettings,
   type ClusterSettingName,
   type SettingName,
-} from '../../src/settings/index.js';
+} from '../../src/foundation/settings/index.js';
 import { ESSENTIAL, REASONS, type DocumentedName } from './setting-reasons.js';
 import { table } from './table.js';
 

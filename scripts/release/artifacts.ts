@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { lstatSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { VERSION } from '../../src/base/index.js';
+import { VERSION } from '../../src/foundation/base/index.js';
 
 export const RELEASE_DIRECTORY = path.resolve('build', 'release');
 

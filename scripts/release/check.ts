@@ -2,7 +2,7 @@
 import { appendFileSync, readFileSync } from 'node:fs';
 import { Command } from 'commander';
 
-import { VERSION } from '../../src/base/index.js';
+import { VERSION } from '../../src/foundation/base/index.js';
 import { listPages } from '../docs/pages.js';
 import { publicationProblems, publishedImage } from './publication.js';
 import { declaredVersions, freezeProblems, versionProblems } from './versions.js';

@@ -19,7 +19,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { Command } from 'commander';
 
-import { VERSION } from '../../src/base/index.js';
+import { VERSION } from '../../src/foundation/base/index.js';
 import { apparentBytes, ARTIFACTS, installInNewProject, RELEASE_DIRECTORY } from './artifacts.js';
 import { CHART_DIRECTORY, declaredVersions, freezeProblems, versionProblems } from './versions.js';
 

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 
-import { VERSION } from '../../src/base/index.js';
+import { VERSION } from '../../src/foundation/base/index.js';
 import { readLockFile } from '../dependencies/locked-packages.js';
 
 export const CHART_DIRECTORY = 'deploy/helm/quorate';
@@ -17,7 +17,7 @@ export function declaredVersions(): Record<string, unknown> {
     'package.json': read('package.json').version,
     'package-lock.json': readLockFile().version,
     'packages/client/package.json': read('packages/client/package.json').version,
-    'src/base/node-info.ts': VERSION,
+    'src/foundation/base/node-info.ts': VERSION,
     [`${CHART_DIRECTORY}/Chart.yaml (version)`]: chart.version,
     [`${CHART_DIRECTORY}/Chart.yaml (appVersion)`]: chart.appVersion,
   };

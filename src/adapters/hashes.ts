@@ -1,7 +1,7 @@
 /** Checksums and hashes from Node.js: CRC-32, SHA-1, and password and token hashes. */
 import { createHash, scrypt } from 'node:crypto';
 import { crc32 as zlibCrc32 } from 'node:zlib';
-import type { Crc32, CreateSha1, PasswordHasher } from '../ports/index.js';
+import type { Crc32, CreateSha1, PasswordHasher } from '../foundation/ports/index.js';
 
 /** Up to this length, a loop costs less than the call into zlib. Most Raft frames without entries are this short. */
 const LOOP_CRC_BYTES_MAX = 128;

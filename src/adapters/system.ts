@@ -1,8 +1,8 @@
 /** The system's clocks, timers and random numbers. */
 import { randomFillSync } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
-import { assert } from '../base/index.js';
-import type { Clock, Entropy, Timers } from '../ports/index.js';
+import { assert } from '../foundation/base/index.js';
+import type { Clock, Entropy, Timers } from '../foundation/ports/index.js';
 
 /** The machine's clocks. The monotonic clock has sub-millisecond resolution. */
 export const systemClock: Clock = {

@@ -2,7 +2,7 @@
  * Validates and parses the public API's arguments. An INVALID_ARGUMENT error names the argument, what was expected, and
  * what was passed.
  */
-import { LONE_SURROGATE, QuorateError } from '../base/index.js';
+import { LONE_SURROGATE, QuorateError } from '../foundation/base/index.js';
 
 export function invalidArgument(name: string, given: unknown, accepted: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `${name}: expected ${accepted}, got ${describe(given)}`, {

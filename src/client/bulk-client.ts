@@ -24,7 +24,7 @@ import {
   type PiecePosition,
   type Slot,
   type SlotRange,
-} from '../base/index.js';
+} from '../foundation/base/index.js';
 import {
   CacheExpiryKind,
   CALL_OPERATION,
@@ -36,7 +36,7 @@ import {
   type PopRange,
   type PositionMessage,
   type ValueRange,
-} from '../codec/cache/index.js';
+} from '../foundation/cache-codec/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import { Call, type ReplyReader } from './calls/call.js';
 import type { ClientDeps } from './client-deps.js';
@@ -92,9 +92,9 @@ interface Staged {
 }
 
 /**
- * The contents of a key. A collection is read in pieces (base/elements.ts), and has one `KeyState` per piece. The
- * pieces arrive in order. All pieces from one read share the same `key` object. If a key is read twice, comparing these
- * objects with `===` shows which read a piece belongs to.
+ * The contents of a key. A collection is read in pieces (foundation/base/elements.ts), and has one `KeyState` per
+ * piece. The pieces arrive in order. All pieces from one read share the same `key` object. If a key is read twice,
+ * comparing these objects with `===` shows which read a piece belongs to.
  */
 export interface KeyState {
   readonly database: number;

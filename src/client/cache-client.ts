@@ -1,6 +1,6 @@
 /** The public API of `quorate/client`, the class that implements it, and `connectWith`, which builds a client. */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { QuorateError } from '../base/index.js';
+import { QuorateError } from '../foundation/base/index.js';
 import { BlockingCalls } from './blocking/blocking-calls.js';
 import { afterRejections, asOperation } from './calls/call-errors.js';
 import { CallRunner } from './calls/call-runner.js';

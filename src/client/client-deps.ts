@@ -1,5 +1,5 @@
 /** The dependencies that a client's components share. `cache-client.ts` creates them. */
-import type { ClientTracer, ValueFormats } from '../ports/index.js';
+import type { ClientTracer, ValueFormats } from '../foundation/ports/index.js';
 import type { CallRunner } from './calls/call-runner.js';
 import type { Waits } from './calls/waits.js';
 import type { ClientEvents } from './client-events.js';

@@ -1,5 +1,5 @@
 /** A client's events, for listeners and metrics, and the messages that it sends to a logger. */
-import type { QuorateError } from '../base/index.js';
+import type { QuorateError } from '../foundation/base/index.js';
 import { checkFunction, invalidArgument } from './arguments.js';
 
 /** The client's events by name, for `cache.on`. */

@@ -1,7 +1,7 @@
 /** Types, validation and defaults for the options of `connect` and of individual calls. */
-import { ANY_STALENESS_MS, decodeUtf8, isBytes, QuorateError } from '../base/index.js';
-import type { LoginOptions } from '../ports/index.js';
-import { Consistency as ConsistencyNumber, isClientName } from '../codec/cache/index.js';
+import { ANY_STALENESS_MS, decodeUtf8, isBytes, QuorateError } from '../foundation/base/index.js';
+import type { LoginOptions } from '../foundation/ports/index.js';
+import { Consistency as ConsistencyNumber, isClientName } from '../foundation/cache-codec/index.js';
 import type { AbortSource } from './calls/waits.js';
 import type { ClientLogger } from './client-events.js';
 import {

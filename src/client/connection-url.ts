@@ -1,5 +1,5 @@
 /** Parses connection URLs. A URL may contain a password, so no error message quotes any part of it. */
-import { QuorateError } from '../base/index.js';
+import { QuorateError } from '../foundation/base/index.js';
 import { parseDuration } from './arguments.js';
 import { isEndpoint, type ConnectOptions } from './client-options.js';
 

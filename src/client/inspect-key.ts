@@ -2,8 +2,8 @@
  * Collects everything that a client can find out about one key: its location, its contents, and why it is missing. It
  * is used by operations/explain.ts, and isn't part of the SDK's public API.
  */
-import type { GroupId, Slot } from '../base/index.js';
-import { MalformedMessage } from '../base/protobuf/index.js';
+import type { GroupId, Slot } from '../foundation/base/index.js';
+import { MalformedMessage } from '../foundation/base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
 import { isWrongType } from './connections/operation.js';

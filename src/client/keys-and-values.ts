@@ -16,8 +16,8 @@ import {
   slotOfKey,
   toHex,
   type Slot,
-} from '../base/index.js';
-import type { Entropy } from '../ports/index.js';
+} from '../foundation/base/index.js';
+import type { Entropy } from '../foundation/ports/index.js';
 import { invalidArgument } from './arguments.js';
 import { allocateForCall } from './call-bytes.js';
 
@@ -221,7 +221,7 @@ export function hashTagOf(slot: Slot): string {
 
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
 
-/** The server recognizes this value, and never evicts its key (base/lease-values.ts). */
+/** The server recognizes this value, and never evicts its key (foundation/base/lease-values.ts). */
 export function drawLockValue(entropy: Entropy): Uint8Array {
   return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(OWNER_DIGITS / 2)));
 }

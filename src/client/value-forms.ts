@@ -2,7 +2,7 @@
  * Converts values to stored bytes and back, by default or in the form that `as` selects
  * (docs/decisions/0119-sdk-values.md).
  */
-import { isBytes, LONE_SURROGATE, QuorateError } from '../base/index.js';
+import { isBytes, LONE_SURROGATE, QuorateError } from '../foundation/base/index.js';
 import {
   decodeBareValue,
   encodeEnvelope,
@@ -10,8 +10,8 @@ import {
   hasEnvelope,
   parseStoredNumber,
   type StoredEntry,
-} from '../codec/cache/index.js';
-import type { ValueFormats } from '../ports/index.js';
+} from '../foundation/cache-codec/index.js';
+import type { ValueFormats } from '../foundation/ports/index.js';
 import { invalidArgument, readChoice } from './arguments.js';
 import { copyForCall } from './call-bytes.js';
 import { messageOf } from './client-events.js';

@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 
-import { defaultMemoryMax, policyOfRedisName, readKeyspaceEvents } from '../settings/index.js';
+import { defaultMemoryMax, policyOfRedisName, readKeyspaceEvents } from '../foundation/settings/index.js';
 import { assessCommands, checkLibraries } from './assessment/commands.js';
 import { Concerns, DEFAULT_LIMITS, type Concern, type Support } from './assessment/concerns.js';
 import { assessKeys, type KeyCensus } from './assessment/keys.js';

@@ -2,7 +2,7 @@
  * Creates, lists and verifies backups and archives (docs/decisions/0055-backups.md and 0118-archive.md). A backup
  * captures a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
  */
-import { QuorateError } from '../base/errors/index.js';
+import { QuorateError } from '../foundation/base/errors/index.js';
 import { summaryOf, type BackupOptions, type BackupSummary } from './backups/create.js';
 import { chooseCut, cutsOf, openCut, periodsIn, type CutChoice, type Period } from './backups/cuts.js';
 import { filesOf } from './backups/manifest.js';

@@ -3,7 +3,13 @@
  * takes an `AdminClient`. The client does its I/O through `AdminPorts`, which either the CLI or a node's HTTP API
  * implements (docs/decisions/0089-operations.md).
  */
-import { AddressBook, KnownAddress, QuorateError, type ErrorReason, type NodeId } from '../base/index.js';
+import {
+  AddressBook,
+  KnownAddress,
+  QuorateError,
+  type ErrorReason,
+  type NodeId,
+} from '../foundation/base/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
 import type {
   ControlClient,
@@ -11,7 +17,7 @@ import type {
   ControlMethods,
   Entropy,
   StatusResponse,
-} from '../ports/index.js';
+} from '../foundation/ports/index.js';
 
 /**
  * Default timeouts. `backup` is how long a backup or restore retries without progress. `copy` limits each call of an

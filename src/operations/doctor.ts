@@ -2,7 +2,7 @@
  * Examines a cluster for `quorate doctor`, `quorate status` and the console: collects facts from all nodes, and reports
  * every problem with the commands that fix it. It changes nothing.
  */
-import type { ClusterResponse } from '../ports/index.js';
+import type { ClusterResponse } from '../foundation/ports/index.js';
 import type { AdminClient } from './cluster.js';
 import { findCoordinators, findInCluster } from './findings/cluster-findings.js';
 import { findIdleCores, findThrottledNodes } from './findings/cpu-findings.js';

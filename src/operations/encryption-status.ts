@@ -1,6 +1,6 @@
 /** Describes the nodes' encryption at rest, for `quorate status`, `quorate node show` and `quorate doctor`. */
-import { numbered, type EncryptionStatus, type NodeId } from '../base/index.js';
-import type { StatusResponse } from '../ports/index.js';
+import { numbered, type EncryptionStatus, type NodeId } from '../foundation/base/index.js';
+import type { StatusResponse } from '../foundation/ports/index.js';
 import { parseStatus } from './node-status.js';
 import { count } from './text.js';
 

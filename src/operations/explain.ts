@@ -3,11 +3,11 @@
  * calls then look up the cluster's nodes, the prefix rules, and the clients that may have deleted the key. If a call
  * fails because the user lacks a permission or a node is unreachable, `notes` says so.
  */
-import { QuorateError } from '../base/errors/index.js';
-import type { NodeId } from '../base/index.js';
+import { QuorateError } from '../foundation/base/errors/index.js';
+import type { NodeId } from '../foundation/base/index.js';
 import { inspectKey, type InspectedEntry, type Removal } from '../client/index.js';
-import type { DeletionRequest } from '../ports/index.js';
-import { RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
+import type { DeletionRequest } from '../foundation/ports/index.js';
+import { RULE_SETTING, rulesOf, type PrefixRule } from '../foundation/settings/rules/index.js';
 import { mapConcurrently, orFailure, withCache, type AdminClient } from './cluster.js';
 import { membersOf, type Member } from './node-status.js';
 

@@ -1,7 +1,7 @@
 /**
  * Exports keys with their values and expiry times as JSON Lines (copies/json-lines.ts), which an import can read back.
  */
-import { ALL_SLOTS, QuorateError } from '../base/index.js';
+import { ALL_SLOTS, QuorateError } from '../foundation/base/index.js';
 import { BulkClient } from '../client/index.js';
 import { withCache, type AdminClient } from './cluster.js';
 import { ExportWriter } from './copies/json-lines.js';

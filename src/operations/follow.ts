@@ -7,7 +7,7 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { QuorateError, type ErrorReason } from '../base/errors/index.js';
+import { QuorateError, type ErrorReason } from '../foundation/base/errors/index.js';
 import { BulkClient, type CacheClient } from '../client/index.js';
 import { usageError, type AdminClient } from './cluster.js';
 import {

@@ -2,8 +2,8 @@
  * Pure functions that find weak and unavailable shards in one node's response. The findings (findings/) and the web
  * console share them.
  */
-import { hasSlots, numbered } from '../base/index.js';
-import type { ClusterResponse, RestoreState, ShardInfo } from '../ports/index.js';
+import { hasSlots, numbered } from '../foundation/base/index.js';
+import type { ClusterResponse, RestoreState, ShardInfo } from '../foundation/ports/index.js';
 import { count, rangesText } from './text.js';
 
 /**

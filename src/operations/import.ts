@@ -2,10 +2,10 @@
  * Runs a one-time import from any source: checks the source, adds shards for its data, makes the cluster read-only for
  * everyone else (copies/claim.ts) and copies the keys.
  */
-import { QuorateError } from '../base/errors/index.js';
-import { NO_PLACEMENTS, SLOT_COUNT } from '../base/index.js';
+import { QuorateError } from '../foundation/base/errors/index.js';
+import { NO_PLACEMENTS, SLOT_COUNT } from '../foundation/base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
-import { chargeOf, ITEM_CHARGE_BYTES } from '../store/index.js';
+import { chargeOf, ITEM_CHARGE_BYTES } from '../shard/store/index.js';
 import type { AdminClient } from './cluster.js';
 import { Claim, claimOptionsOf, Promoted, REPORT_MS, withBulk, type CopyOptions } from './copies/claim.js';
 import { entriesOf, reportTo } from './copies/file-entries.js';

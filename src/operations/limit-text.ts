@@ -1,6 +1,6 @@
 /** Describes the limit that the cluster will reach first, for `quorate status` and the console. Pure. */
-import { describePlaced } from '../base/index.js';
-import type { LimitUsage } from '../ports/index.js';
+import { describePlaced } from '../foundation/base/index.js';
+import type { LimitUsage } from '../foundation/ports/index.js';
 import { bytesText, durationText } from './text.js';
 
 const DAY_SECONDS = 86_400;

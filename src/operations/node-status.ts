@@ -1,7 +1,12 @@
 /** Parses the JSON in a node's status, and queries several nodes at once. None of this needs a coordinator. */
-import { describeLoading, QuorateError, type LoadProgress, type NodeId } from '../base/index.js';
-import type { ClusterResponse, StatusResponse } from '../ports/index.js';
-import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
+import { describeLoading, QuorateError, type LoadProgress, type NodeId } from '../foundation/base/index.js';
+import type { ClusterResponse, StatusResponse } from '../foundation/ports/index.js';
+import {
+  describeRule,
+  sumOfReports,
+  type PrefixRule,
+  type RuleReport,
+} from '../foundation/settings/rules/index.js';
 import { isAccessError, orFailure, type AdminClient } from './cluster.js';
 
 type ParsedStatus = Readonly<Record<string, unknown>>;
@@ -27,13 +32,13 @@ export function loadingOf(node: NodeId, status: StatusResponse | null): string |
   return progress === undefined ? null : describeLoading(`node ${node}`, progress);
 }
 
-/** How often the node's disk failed its checks within a week (storage/disk-failures.ts). */
+/** How often the node's disk failed its checks within a week (replication/storage/disk-failures.ts). */
 export function diskFailuresOf(status: StatusResponse): number {
   const { diskFailures } = parseStatus(status);
   return typeof diskFailures === 'number' ? diskFailures : 0;
 }
 
-/** One message for each address at which the expected node can't be reached (membership/addresses.ts). */
+/** One message for each address at which the expected node can't be reached (cluster/membership/addresses.ts). */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {
   const { addressProblems } = parseStatus(status);
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];

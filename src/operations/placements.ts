@@ -1,7 +1,13 @@
 /** Changes key placements, and sets the rule for a job queue's prefix (docs/guides/placement.md). */
-import { QuorateError } from '../base/errors/index.js';
-import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
-import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
+import { QuorateError } from '../foundation/base/errors/index.js';
+import type { PlaceRequest, PlaceResponse } from '../foundation/ports/index.js';
+import {
+  describeRule,
+  readRule,
+  RULE_SETTING,
+  rulesOf,
+  type PrefixRule,
+} from '../foundation/settings/rules/index.js';
 import type { AdminClient } from './cluster.js';
 
 const RETRY_MS_MAX = 15_000;

@@ -2,7 +2,7 @@
  * Pure functions that describe plans for both the command line and the web console: their names, their progress and
  * what needs confirmation.
  */
-import type { AdminRequest, SlotMigrationInfo, MoveInfo, PlanInfo } from '../ports/index.js';
+import type { AdminRequest, SlotMigrationInfo, MoveInfo, PlanInfo } from '../foundation/ports/index.js';
 
 /** The warning that an administrator must confirm before the plan starts. Undefined if the request isn't dangerous. */
 export function dangerOf(request: AdminRequest): string | undefined {

@@ -7,7 +7,7 @@ import { closeSync, createReadStream, openSync, writeSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
 
-import { isError } from '../base/errors/index.js';
+import { isError } from '../foundation/base/errors/index.js';
 import {
   elementsOfPiece,
   META_GROUP,
@@ -15,9 +15,9 @@ import {
   shiftPiece,
   type CollectionType,
   type Element,
-} from '../base/index.js';
-import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../rdb/index.js';
-import { readPiece, STRING_TYPE, typeNameOf, type Item } from '../store/index.js';
+} from '../foundation/base/index.js';
+import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../shard/rdb/index.js';
+import { readPiece, STRING_TYPE, typeNameOf, type Item } from '../shard/store/index.js';
 import { BackupWriter } from './backups/backup-writer.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import { BackupKey } from './backups/encryption.js';

@@ -2,11 +2,16 @@
  * Restores a backup. It runs the checks, records the restore in the cluster, writes the keys, and finally restores the
  * settings and users (docs/decisions/0056-restores.md).
  */
-import { QuorateError, type ErrorReason } from '../base/errors/index.js';
-import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../base/index.js';
-import { chargeOf } from '../store/index.js';
-import type { MetaBackup, RestoreState } from '../ports/index.js';
-import { isClusterSettingName, isOverrideName, readClusterSetting, RULE_SETTING } from '../settings/index.js';
+import { QuorateError, type ErrorReason } from '../foundation/base/errors/index.js';
+import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../foundation/base/index.js';
+import { chargeOf } from '../shard/store/index.js';
+import type { MetaBackup, RestoreState } from '../foundation/ports/index.js';
+import {
+  isClusterSettingName,
+  isOverrideName,
+  readClusterSetting,
+  RULE_SETTING,
+} from '../foundation/settings/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import {
   chooseCut,

@@ -2,9 +2,16 @@
  * Splits a cluster's shards before a restore or an import fills them, while there are few keys to copy
  * (docs/decisions/0135-migration-slices.md#splitting-ahead). If that isn't possible, the data is loaded anyway.
  */
-import { hasSlot, META_GROUP, QuorateError, slotCountOf, type Slot, type SlotRange } from '../base/index.js';
-import type { MetaBackup } from '../ports/index.js';
-import { clusterSettingsOf, MEMORY_BYTES_MIN } from '../settings/index.js';
+import {
+  hasSlot,
+  META_GROUP,
+  QuorateError,
+  slotCountOf,
+  type Slot,
+  type SlotRange,
+} from '../foundation/base/index.js';
+import type { MetaBackup } from '../foundation/ports/index.js';
+import { clusterSettingsOf, MEMORY_BYTES_MIN } from '../foundation/settings/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import type { AdminClient } from './cluster.js';
 import { isOver, planName } from './plans.js';

@@ -2,7 +2,7 @@
  * Collects a support bundle: everything that is needed to troubleshoot a cluster remotely. It contains no cached values
  * and no secrets.
  */
-import { QuorateError, VERSION } from '../base/index.js';
+import { QuorateError, VERSION } from '../foundation/base/index.js';
 import { orFailure, type AdminClient } from './cluster.js';
 import { examineCluster, factSourcesOf } from './doctor.js';
 import { askEach, membersFor, parseStatus, type Member } from './node-status.js';

@@ -1,6 +1,6 @@
 /** An application's connection to the proxy: its buffers, its flow control, and what happens when it ends. */
-import { assert, ByteWriter } from '../base/index.js';
-import type { ByteStream, CancelTimer, StreamHandler } from '../ports/index.js';
+import { assert, ByteWriter } from '../foundation/base/index.js';
+import type { ByteStream, CancelTimer, StreamHandler } from '../foundation/ports/index.js';
 import { CommandReader } from './command-reader.js';
 import { Kind } from './commands.js';
 import { flushTo, trim } from './frames.js';

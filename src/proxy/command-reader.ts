@@ -2,9 +2,9 @@
  * Moves an application's commands into its upstream connection's queue. It uses the node's parser and passes on only
  * complete commands, so that both count the same commands.
  */
-import { Parsed, RespParser } from '../api/index.js';
-import { COMMANDS, findCommandIndex, type Command } from '../kv/index.js';
-import { hasWord, isWord, textOf } from '../protocol/index.js';
+import { Parsed, RespParser } from '../server/api/index.js';
+import { COMMANDS, findCommandIndex, type Command } from '../shard/kv/index.js';
+import { hasWord, isWord, textOf } from '../shard/protocol/index.js';
 import { clientIdAt, Kind, kindOf, optionAt, REJECTED } from './commands.js';
 import { isClientReply } from './connection-state.js';
 import { bytesOf, contentOf, elementsOf, ERROR, errorFrame, writeCommand, type Words } from './frames.js';

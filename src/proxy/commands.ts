@@ -1,7 +1,7 @@
 /** What the proxy knows about commands, and the queue of those that have no reply yet. */
-import { assert, ByteWriter } from '../base/index.js';
-import { COMMANDS } from '../kv/index.js';
-import { isWord, type Arguments } from '../protocol/index.js';
+import { assert, ByteWriter } from '../foundation/base/index.js';
+import { COMMANDS } from '../shard/kv/index.js';
+import { isWord, type Arguments } from '../shard/protocol/index.js';
 import { shrink, trim, type Words } from './frames.js';
 
 export const Kind = {

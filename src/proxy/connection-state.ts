@@ -1,5 +1,5 @@
 /** A connection's state as of its last reply, and the commands that restore it on another node. */
-import { ByteWriter } from '../base/index.js';
+import { ByteWriter } from '../foundation/base/index.js';
 import { Kind, loginOf, optionAt, REJECTED, type CommandQueue } from './commands.js';
 import {
   bytesOf,

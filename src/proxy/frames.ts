@@ -1,7 +1,7 @@
 /** Finds the boundaries of RESP frames (replies and push messages), and reads and writes the few that the proxy needs. */
-import { copyBytes, decodeLatin1, type ByteWriter } from '../base/index.js';
-import { writeArray, writeBulkBytes } from '../protocol/index.js';
-import { COPIED_WRITE_BYTES, type ByteStream } from '../ports/index.js';
+import { copyBytes, decodeLatin1, type ByteWriter } from '../foundation/base/index.js';
+import { writeArray, writeBulkBytes } from '../shard/protocol/index.js';
+import { COPIED_WRITE_BYTES, type ByteStream } from '../foundation/ports/index.js';
 
 export const ERROR = 45;
 export const PUSH = 62;

@@ -1,6 +1,6 @@
 /** One connection to a node. It batches what is written, and divides what arrives into frames. */
-import { ByteWriter } from '../base/index.js';
-import type { ByteStream, ConnectStream, OutgoingStreamHandler } from '../ports/index.js';
+import { ByteWriter } from '../foundation/base/index.js';
+import type { ByteStream, ConnectStream, OutgoingStreamHandler } from '../foundation/ports/index.js';
 import { flushTo, FrameScanner, INCOMPLETE, MALFORMED, trim, writeCommand, type Words } from './frames.js';
 import { TICK_MS } from './options.js';
 

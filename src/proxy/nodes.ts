@@ -1,5 +1,5 @@
 /** Keeps the proxy's address book current, with health checks and the nodes' own list. */
-import { AddressBook, isAddress, KnownAddress } from '../base/index.js';
+import { AddressBook, isAddress, KnownAddress } from '../foundation/base/index.js';
 import { contentOf, elementsOf, ERROR } from './frames.js';
 import { Link, NOT_RESP, type LinkListener } from './link.js';
 import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';

@@ -1,6 +1,14 @@
 /** What a proxy needs from its environment, and its settings. */
-import type { MetricsRegistry } from '../base/index.js';
-import type { Clock, ConnectStream, Crc32, CreateSha1, Entropy, Logger, Timers } from '../ports/index.js';
+import type { MetricsRegistry } from '../foundation/base/index.js';
+import type {
+  Clock,
+  ConnectStream,
+  Crc32,
+  CreateSha1,
+  Entropy,
+  Logger,
+  Timers,
+} from '../foundation/ports/index.js';
 
 export interface ProxyPorts {
   readonly clock: Clock;

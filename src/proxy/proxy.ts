@@ -1,6 +1,6 @@
 /** The proxy as a whole: its clients, the memory limit, metrics and shutdown. */
-import { TOO_MANY_CLIENTS } from '../api/index.js';
-import type { ByteStream, StreamHandler } from '../ports/index.js';
+import { TOO_MANY_CLIENTS } from '../server/api/index.js';
+import type { ByteStream, StreamHandler } from '../foundation/ports/index.js';
 import { ClientConnection, type ClientHost } from './client-connection.js';
 import { Nodes } from './nodes.js';
 import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';

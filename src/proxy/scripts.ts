@@ -2,9 +2,9 @@
  * The scripts that the proxy's applications use. Nodes keep scripts only in memory, and clients load theirs again only
  * after a broken connection. So the proxy does that for them whenever a link was lost (docs/decisions/0144-proxy.md).
  */
-import { DIGEST_LENGTH, SCRIPT_BYTES_MAX, ScriptCache } from '../api/index.js';
-import { assert, copyBytes, decodeLatin1, EMPTY_BYTES } from '../base/index.js';
-import { textOf, type Arguments } from '../protocol/index.js';
+import { DIGEST_LENGTH, SCRIPT_BYTES_MAX, ScriptCache } from '../server/api/index.js';
+import { assert, copyBytes, decodeLatin1, EMPTY_BYTES } from '../foundation/base/index.js';
+import { textOf, type Arguments } from '../shard/protocol/index.js';
 import { isSameLogin, optionAt, type Script } from './commands.js';
 import { bytesOf, contentOf, elementsOf, ERROR, hasText, type Words } from './frames.js';
 import { Link } from './link.js';

@@ -1,5 +1,5 @@
 /** Ends abandoned sessions in the background, which stops their commands and requeues their unused pops. */
-import { Backoff } from '../base/index.js';
+import { Backoff } from '../foundation/base/index.js';
 import { contentOf, ERROR, type Words } from './frames.js';
 import { Link } from './link.js';
 import { HEALTH, type KnownNode, type Nodes } from './nodes.js';

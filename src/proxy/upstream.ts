@@ -10,9 +10,9 @@
  * - Once a subscriber's link is lost, the application gets no more messages, and is closed after its commands in flight.
  * - A pop isn't acknowledged on any link until its reply has reached the application.
  */
-import { assert, ByteWriter, must, RECONNECT_BACKOFF, type Counter } from '../base/index.js';
-import { writeBulkBytes } from '../protocol/index.js';
-import type { CancelTimer } from '../ports/index.js';
+import { assert, ByteWriter, must, RECONNECT_BACKOFF, type Counter } from '../foundation/base/index.js';
+import { writeBulkBytes } from '../shard/protocol/index.js';
+import type { CancelTimer } from '../foundation/ports/index.js';
 import { CommandQueue, isSameLogin, Kind, optionAt } from './commands.js';
 import { ConnectionState, type StateListener } from './connection-state.js';
 import {

@@ -6,10 +6,10 @@
 import path from 'node:path';
 
 import { loadNodeCertificates, systemClock } from '../adapters/index.js';
-import { QuorateError, type NodeId } from '../base/index.js';
+import { QuorateError, type NodeId } from '../foundation/base/index.js';
 import { parseDuration, type Duration } from '../client/index.js';
 import { connect, type CacheClient } from './sdk.js';
-import type { LoadedSettings } from '../settings/index.js';
+import type { LoadedSettings } from '../foundation/settings/index.js';
 import { reserveAddresses } from './in-process/free-ports.js';
 import {
   InProcessNode,

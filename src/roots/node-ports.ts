@@ -39,9 +39,9 @@ import {
   type RequestLog,
 } from '../adapters/index.js';
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
-import { TOO_MANY_CLIENTS } from '../api/index.js';
-import { ClientMemory, countLimitHit, InputBudget } from '../base/index.js';
-import type { ListenerKind, NodePorts } from '../ports/index.js';
+import { TOO_MANY_CLIENTS } from '../server/api/index.js';
+import { ClientMemory, countLimitHit, InputBudget } from '../foundation/base/index.js';
+import type { ListenerKind, NodePorts } from '../foundation/ports/index.js';
 import {
   defaultMemoryMax,
   isLocalNode,
@@ -49,7 +49,7 @@ import {
   processCount,
   type ConnectionRoom,
   type NodeSettings,
-} from '../settings/index.js';
+} from '../foundation/settings/index.js';
 
 const AUDIT_FILE_BYTES_MAX = 16 * 1024 * 1024;
 

@@ -17,11 +17,11 @@ import {
   systemTimers,
   watchCertificates,
 } from '../adapters/index.js';
-import { InputBudget, MetricsRegistry } from '../base/index.js';
+import { InputBudget, MetricsRegistry } from '../foundation/base/index.js';
 import type { ProxyRequest } from '../cli/index.js';
-import type { ByteStream, HttpResponse, StreamHandler } from '../ports/index.js';
+import type { ByteStream, HttpResponse, StreamHandler } from '../foundation/ports/index.js';
 import { PROXY_DEFAULTS, RespProxy } from '../proxy/index.js';
-import { isHiddenInContainer } from '../settings/index.js';
+import { isHiddenInContainer } from '../foundation/settings/index.js';
 
 const HTTP_CONNECTIONS_MAX = 64;
 const HTTP_BYTES_MAX = 4 * 1024 * 1024;

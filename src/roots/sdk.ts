@@ -6,7 +6,7 @@ import { connectWith, optionsOfUrl } from '../client/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
 import { createSdkPorts } from './sdk-ports.js';
 
-export { QuorateError, type ErrorReason, type RetryClass } from '../base/index.js';
+export { QuorateError, type ErrorReason, type RetryClass } from '../foundation/base/index.js';
 export { BatchError } from '../client/index.js';
 export type {
   AbortSource,

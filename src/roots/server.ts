@@ -1,7 +1,7 @@
 /**
  * The composition root of a node's process. It reads the settings, creates the adapters and starts the node. It also
  * decides how the process exits: gracefully when it is asked to stop, or immediately after a fatal error, with that
- * error's exit code (base/assert.ts).
+ * error's exit code (foundation/base/assert.ts).
  */
 import {
   crc32,
@@ -47,11 +47,11 @@ import {
   systemTimers,
   withFreePorts,
 } from '../adapters/index.js';
-import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
+import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../foundation/base/index.js';
 import type { ServerRequest } from '../cli/index.js';
-import { createNode, OTHER_PROCESSES_START } from '../node/index.js';
-import { recoverMeta, type MetaRecovery } from '../replicas/index.js';
-import type { CancelTimer, Diagnostics } from '../ports/index.js';
+import { createNode, OTHER_PROCESSES_START } from '../server/node/index.js';
+import { recoverMeta, type MetaRecovery } from '../cluster/replicas/index.js';
+import type { CancelTimer, Diagnostics } from '../foundation/ports/index.js';
 import {
   checkMemory,
   connectionRoom,
@@ -64,8 +64,8 @@ import {
   withoutSecrets,
   type LoadedSettings,
   type NodeSettings,
-} from '../settings/index.js';
-import { SHARED_ARENAS } from '../store/index.js';
+} from '../foundation/settings/index.js';
+import { SHARED_ARENAS } from '../shard/store/index.js';
 import {
   createAuthenticator,
   createNodePorts,

@@ -21,8 +21,13 @@ import {
   systemClock,
   systemTimers,
 } from '../adapters/index.js';
-import { EXIT_CODES, isError, KNOWN_VERSIONS, VERSION } from '../base/index.js';
-import { encodeTokenId, formatJoinToken, SECRET_KEY_BYTES, TOKEN_NONCE_BYTES } from '../codec/index.js';
+import { EXIT_CODES, isError, KNOWN_VERSIONS, VERSION } from '../foundation/base/index.js';
+import {
+  encodeTokenId,
+  formatJoinToken,
+  SECRET_KEY_BYTES,
+  TOKEN_NONCE_BYTES,
+} from '../replication/codec/index.js';
 import {
   checkProcesses,
   clientAddresses,
@@ -33,8 +38,8 @@ import {
   tlsOfListener,
   type LoadedSettings,
   type NodeSettings,
-} from '../settings/index.js';
-import { checkFormat, readKeyring } from '../storage/index.js';
+} from '../foundation/settings/index.js';
+import { checkFormat, readKeyring } from '../replication/storage/index.js';
 import { nodesHere, processCountHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
 /** After a stop request, a process normally exits within `stopMsMaxOf`. A hung process is killed this much later. */

@@ -1,7 +1,7 @@
 /** Runs the cache stream suite on the simulated and the real transport. */
 import { afterEach } from 'vitest';
 import { createGrpcClientTransport } from '../../src/adapters/grpc/client-transport.js';
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { SimLoop } from '../sim/world/loop.js';
 import { SimNetwork } from '../sim/world/network.js';
 import { BreakableProxy } from '../support/processes/breakable-proxy.js';

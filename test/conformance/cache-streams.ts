@@ -3,7 +3,7 @@
  * (cache-streams.test.ts).
  */
 import { afterEach, describe, expect, it } from 'vitest';
-import { callFailure } from '../../src/api/index.js';
+import { callFailure } from '../../src/server/api/index.js';
 import type {
   CacheHandler,
   ClientStream,
@@ -11,7 +11,7 @@ import type {
   MessageStream,
   RpcServer,
   TransportFailure,
-} from '../../src/ports/index.js';
+} from '../../src/foundation/ports/index.js';
 import { onlyCache } from '../support/clients/rpc-handlers.js';
 import type { ConformanceWorld } from './world.js';
 

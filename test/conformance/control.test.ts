@@ -1,7 +1,7 @@
 /** Runs the control call suite on the simulated and the real transport. */
 import { createGrpcControlClient } from '../../src/adapters/grpc/control-client.js';
 import { grpcServer } from '../support/clients/rpc-handlers.js';
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { SimLoop } from '../sim/world/loop.js';
 import { SimNetwork } from '../sim/world/network.js';
 import { controlSuite } from './control.js';

@@ -12,7 +12,7 @@ import type {
   JoinResponse,
   ManageResponse,
   RpcServer,
-} from '../../src/ports/index.js';
+} from '../../src/foundation/ports/index.js';
 import { onlyControl } from '../support/clients/rpc-handlers.js';
 import type { ConformanceWorld } from './world.js';
 

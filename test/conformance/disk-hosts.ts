@@ -1,5 +1,5 @@
 /** Runs the conformance suites on the simulated disk. The event loop runs until the promise settles. */
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { SimDisk } from '../sim/world/disk.js';
 import { SimLoop } from '../sim/world/loop.js';
 

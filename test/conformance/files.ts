@@ -1,6 +1,6 @@
 /** The conformance suite for the file system port. It runs on both the simulated and the real file system. */
 import { expect, it } from 'vitest';
-import type { Files, OpenFile } from '../../src/ports/index.js';
+import type { Files, OpenFile } from '../../src/foundation/ports/index.js';
 import { skipWithout } from '../support/platforms/features.js';
 
 export interface FilesHost {

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { levelStores } from '../../src/adapters/disk/level-store.js';
 import { memoryStores } from '../../src/adapters/disk/memory-storage.js';
-import { must } from '../../src/base/index.js';
-import type { OrderedStore, StoreRecord } from '../../src/ports/index.js';
+import { must } from '../../src/foundation/base/index.js';
+import type { OrderedStore, StoreRecord } from '../../src/foundation/ports/index.js';
 import { simDiskHost } from './disk-hosts.js';
 import { orderedStoreSuite } from './ordered-store.js';
 

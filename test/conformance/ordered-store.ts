@@ -3,8 +3,13 @@
  * faithful.
  */
 import { expect, it } from 'vitest';
-import { Prng } from '../../src/base/index.js';
-import type { OpenOrderedStore, OrderedStore, StoreRange, StoreRecord } from '../../src/ports/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
+import type {
+  OpenOrderedStore,
+  OrderedStore,
+  StoreRange,
+  StoreRecord,
+} from '../../src/foundation/ports/index.js';
 
 export interface StoreHost {
   readonly open: OpenOrderedStore;

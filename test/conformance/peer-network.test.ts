@@ -1,6 +1,6 @@
 /** Runs the peer network suite on the simulated network with mild faults, on TCP, and on TLS. */
 import { crc32 } from '../../src/adapters/hashes.js';
-import { MetricsRegistry, Prng } from '../../src/base/index.js';
+import { MetricsRegistry, Prng } from '../../src/foundation/base/index.js';
 import { createSystemEntropy, systemClock, systemTimers } from '../../src/adapters/system.js';
 import { NodePort } from '../../src/adapters/peers/node-port.js';
 import { createTcpPeers, type TcpPeersOptions } from '../../src/adapters/peers/network.js';

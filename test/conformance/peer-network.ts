@@ -1,8 +1,13 @@
 /** The conformance suite for `PeerNetwork`, simulated or real. peer-network.test.ts runs it. */
 import { afterEach, describe, expect, it } from 'vitest';
-import type { NodeId, VersionRange } from '../../src/base/index.js';
-import type { PeerChannel, PeerHandlers, PeerIdentity, PeerNetwork } from '../../src/ports/index.js';
-import { PEER_CHANNELS } from '../../src/ports/index.js';
+import type { NodeId, VersionRange } from '../../src/foundation/base/index.js';
+import type {
+  PeerChannel,
+  PeerHandlers,
+  PeerIdentity,
+  PeerNetwork,
+} from '../../src/foundation/ports/index.js';
+import { PEER_CHANNELS } from '../../src/foundation/ports/index.js';
 import type { ConformanceWorld } from './world.js';
 
 export interface PeerWorld extends ConformanceWorld {

@@ -4,7 +4,7 @@ import { connect } from 'node:tls';
 import { parseAddress } from '../../src/adapters/tcp/address.js';
 import { createTcpStreams, streamOver } from '../../src/adapters/tcp/streams.js';
 import { TlsAcceptor } from '../../src/adapters/tls/tls-acceptor.js';
-import { MetricsRegistry, Prng } from '../../src/base/index.js';
+import { MetricsRegistry, Prng } from '../../src/foundation/base/index.js';
 import { certificatesOf, TestAuthority } from '../support/certificates.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { SimLoop } from '../sim/world/loop.js';

@@ -1,6 +1,11 @@
 /** The conformance suite for `StreamListeners` and its streams, simulated or real (streams.test.ts). */
 import { afterEach, describe, expect, it } from 'vitest';
-import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '../../src/ports/index.js';
+import type {
+  ByteStream,
+  CloseListener,
+  StreamHandler,
+  StreamListeners,
+} from '../../src/foundation/ports/index.js';
 import type { ConformanceWorld } from './world.js';
 
 export interface StreamWorld extends ConformanceWorld {

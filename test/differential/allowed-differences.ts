@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 
-import { formatDouble } from '../../src/compute/index.js';
+import { formatDouble } from '../../src/shard/compute/index.js';
 import { withoutEmptyNackedCount } from '../support/clients/stream-replies.js';
 import { withoutHelpDescriptions } from '../support/clients/help-replies.js';
 import type { Command } from './raw-client.js';

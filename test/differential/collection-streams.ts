@@ -1,7 +1,7 @@
 /** Random streams that fill collections of one type, operate on them, and finally read them in full. */
 import fc from 'fast-check';
 
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import {
   drawFill,
   drawKeyCommand,

@@ -1,6 +1,6 @@
 /** Sends a stream of commands to Redis and to Quorate, and returns the first reply that differs. */
 import { hashTagOf } from '../../src/client/keys-and-values.js';
-import { slotRanges } from '../../src/topology/index.js';
+import { slotRanges } from '../../src/foundation/topology/index.js';
 import { Verdict, type AllowedDifferences } from './allowed-differences.js';
 import { EVENTS_PREFIX } from './collection-streams.js';
 import type { Command } from './raw-client.js';

@@ -1,7 +1,7 @@
 /** Runs the drain workload on a Redis server, and on a Quorate node with tiny limits. Both must lose nothing. */
 import { createNodes, untilReady, type Sandbox } from '../../chaos/processes/process-cluster.js';
-import { Prng } from '../../src/base/index.js';
-import { RESULT_BYTES_MAX } from '../../src/protocol/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
+import { RESULT_BYTES_MAX } from '../../src/shard/protocol/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX } from '../support/drain-workload.js';
 import { RawClient, type Command } from './raw-client.js';
 import { holdFault } from '../support/real-time.mjs';

@@ -1,9 +1,9 @@
 /** Random command streams: single commands, transactions, scripts, and keys that expire during the stream. */
 import fc from 'fast-check';
 
-import { ByteWriter } from '../../src/base/index.js';
-import * as kv from '../../src/kv/index.js';
-import * as protocol from '../../src/protocol/index.js';
+import { ByteWriter } from '../../src/foundation/base/index.js';
+import * as kv from '../../src/shard/kv/index.js';
+import * as protocol from '../../src/shard/protocol/index.js';
 import { FUTURE_KEY, LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
 import { ANY_WORD, KEYS, LIBRARIES } from './redis-syntax.js';

@@ -69,7 +69,7 @@ function errorsOf(test: TestCase): readonly SerializedError[] {
   return result.state === 'failed' ? result.errors : [];
 }
 
-/** Shortens `test/unit/kv/x.test.ts` to `unit/kv/x`, the form that the page uses. */
+/** Shortens `test/unit/shard/kv/x.test.ts` to `unit/shard/kv/x`, the form that the page uses. */
 export function shortFile(file: string): string {
   return file
     .replaceAll('\\', '/')

@@ -1,5 +1,5 @@
 /** Sends rounds of inputs to a cluster and runs the checks. Each round is generated from one seed. */
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import {
   Bystander,
   checkGrowth,

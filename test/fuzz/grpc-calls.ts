@@ -6,7 +6,7 @@ import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { FrameFlag, FrameType, headerBlock, http2Frame, PREFACE } from '../support/clients/raw-http2.js';
 import type { Input } from './input.js';
 import { splitter } from './length-prefixed.js';

@@ -2,7 +2,7 @@
  * Inputs for every route of the HTTP API. They are generated from its OpenAPI document, so new routes are fuzzed
  * automatically.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { OpenApiClient, type Operation, type Schema } from '../support/clients/openapi-client.js';
 import type { FuzzedCluster } from './cluster.js';
 import type { Input } from './input.js';

@@ -1,5 +1,5 @@
 /** Inputs for the HTTP port, based on requests from `fetch` and on the API's routes. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { FuzzedCluster } from './cluster.js';
 import { apiInputsOf } from './http-api-inputs.js';
 import type { Input, InputSource } from './input.js';

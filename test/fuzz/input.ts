@@ -1,7 +1,7 @@
 /** An input is everything that one connection sends. It is sent in parts, and the connection ends in one of several ways. */
 import net from 'node:net';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { pace } from '../support/real-time.mjs';
 
 export interface Input {

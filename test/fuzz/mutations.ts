@@ -2,7 +2,7 @@
  * Small random mutations of bytes, strings and lists. No function modifies its argument. Strings have one character per
  * byte.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 
 const EDGE_BYTES = [
   '00',

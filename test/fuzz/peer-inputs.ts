@@ -8,12 +8,12 @@ import type { Socket } from 'node:net';
 
 import { crc32 } from '../../src/adapters/hashes.js';
 import { MAC_BYTES } from '../../src/adapters/node-auth/handshake.js';
-import { must, type Prng } from '../../src/base/index.js';
-import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/codec/index.js';
-import { ForwardKind } from '../../src/codec/peer/forward-frame.js';
-import { PIECE_HEADER_BYTES, putPiece } from '../../src/codec/peer/framing.js';
+import { must, type Prng } from '../../src/foundation/base/index.js';
+import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/replication/codec/index.js';
+import { ForwardKind } from '../../src/replication/codec/peer/forward-frame.js';
+import { PIECE_HEADER_BYTES, putPiece } from '../../src/replication/codec/peer/framing.js';
 import { connect } from '../../src/roots/sdk.js';
-import { decodeSecretFile } from '../../src/storage/secret-file.js';
+import { decodeSecretFile } from '../../src/replication/storage/secret-file.js';
 import { until, type ServerNode } from '../../chaos/processes/process-cluster.js';
 import { authenticatorOf } from '../unit/adapters/node-auth/authenticators.js';
 import type { FuzzedCluster } from './cluster.js';

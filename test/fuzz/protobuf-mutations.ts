@@ -1,5 +1,5 @@
 /** Mutates a field of a protobuf message without knowing its type, and keeps the enclosing lengths correct. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { bytesOf, EDGE_INTEGERS, mutateBytes, mutateList, mutateText } from './mutations.js';
 
 interface Field {

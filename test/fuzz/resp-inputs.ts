@@ -1,11 +1,11 @@
 /** RESP inputs, based on the recordings in `test/data/resp` and on an ioredis session. */
 import { Redis } from 'ioredis';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { ServerNode } from '../../chaos/processes/process-cluster.js';
 import { withShortTimeout } from '../support/collection-commands.js';
-import { loadRecordings, words } from '../unit/api/resp/recordings.js';
-import { multibulk } from '../unit/api/resp/resp-harness.js';
+import { loadRecordings, words } from '../unit/server/api/resp/recordings.js';
+import { multibulk } from '../unit/server/api/resp/resp-harness.js';
 import type { FuzzedCluster } from './cluster.js';
 import type { Input, InputSource } from './input.js';
 import { CHANGES_USERS, PASSWORD } from './logins.js';

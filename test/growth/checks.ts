@@ -1,5 +1,5 @@
 /** The checks of the growth run that chaos runs don't have. ../unit/growth.test.ts makes each of them fail. */
-import type { PlacementRow, ShardInfo } from '../../src/ports/index.js';
+import type { PlacementRow, ShardInfo } from '../../src/foundation/ports/index.js';
 import type { Span } from '../../chaos/report/outages.js';
 import { shardsWithSlots } from '../../chaos/slot-ranges.js';
 import { firstFew, type Check } from '../../chaos/verdict/check.js';

@@ -1,5 +1,5 @@
 /** The growth run on real processes (docs/internals/testing.md#the-growth-run). */
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { Attempts } from '../../chaos/attempts.js';
 import { Bank } from '../../chaos/clients/bank.js';
 import { RespClient, type Reply } from '../../chaos/clients/resp-client.js';

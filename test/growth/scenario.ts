@@ -1,6 +1,6 @@
 /** The course of the growth run, shared by real processes (run.ts) and the simulator (../sim/balancing/growth.test.ts). */
-import type { Plan } from '../../src/meta/index.js';
-import type { ClusterResponse, PlanInfo } from '../../src/ports/index.js';
+import type { Plan } from '../../src/cluster/meta/index.js';
+import type { ClusterResponse, PlanInfo } from '../../src/foundation/ports/index.js';
 import { isEnded } from '../../chaos/report/run-events.js';
 import { ownerOf } from '../../chaos/slot-ranges.js';
 

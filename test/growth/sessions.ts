@@ -1,5 +1,5 @@
 /** A web session store that grows. It sends the same commands as connect-redis, and compares every read with a model. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import type { Reply } from '../../chaos/clients/resp-client.js';
 import { itemsOf, type Outcome, type Round, type Workload } from '../../chaos/workloads/workload.js';
 

@@ -1,5 +1,5 @@
 /** The commands of the memory run's phases (docs/internals/testing.md#the-memory-run). They depend only on the seed. */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 
 export type Command = readonly (string | number)[];
 

@@ -9,10 +9,10 @@ import {
   type ServerNode,
 } from '../../chaos/processes/process-cluster.js';
 import { residentBytesMax } from '../../chaos/verdict/check-resources.js';
-import { Prng } from '../../src/base/index.js';
-import { chargeBytesMax } from '../../src/coordinator/memory-shares.js';
-import { residentBytesBound } from '../../src/settings/index.js';
-import { ITEM_CHARGE_BYTES } from '../../src/store/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
+import { chargeBytesMax } from '../../src/cluster/coordinator/memory-shares.js';
+import { residentBytesBound } from '../../src/foundation/settings/index.js';
+import { ITEM_CHARGE_BYTES } from '../../src/shard/store/index.js';
 import { figureOf, peakResidentBytes, residentBytes } from '../support/processes/live-node.js';
 import { Batch, poolOf, type Command } from './phases.js';
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { parseInteger } from '../../chaos/options.js';
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { inNamespaces, missingPrograms, skip } from '../support/processes/namespaces.js';
 import { runMain } from '../support/processes/run-main.js';
 import { createPool, FILE_SYSTEMS, type FileSystem } from './disks.js';

@@ -7,7 +7,7 @@
  * Leaders move, hints lag and links break, all determined by the seed.
  */
 import { expect, test } from 'vitest';
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 import { getCommand, RecordingSink, sessionOf, setCommand } from '../support/loop/commands.js';
 import { GatewayWorld, type FakeReplica, type Handed } from '../support/loop/gateway.js';
 import { seedsToPlay } from '../support/runner/run-length.js';

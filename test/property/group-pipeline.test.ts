@@ -4,11 +4,11 @@
  * plain map predicts every reply. Commands are submitted with the flags that a gateway would set. The seed determines
  * the order of turns, writes, acknowledgments and confirmations.
  */
-import { CommandFlag } from '../../src/group/index.js';
+import { CommandFlag } from '../../src/replication/group/index.js';
 import { expect, test } from 'vitest';
 import { getCommand, incrCommand, RecordingSink, setCommand } from '../support/loop/commands.js';
 import { ReplicaUnderTest } from '../support/loop/replica.js';
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 
 const CONNECTIONS = 3;
 

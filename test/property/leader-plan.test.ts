@@ -5,8 +5,8 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { Prng, type NodeId } from '../../src/base/index.js';
-import { planLeaders, type PlacedShard, type PlacementNode } from '../../src/topology/index.js';
+import { Prng, type NodeId } from '../../src/foundation/base/index.js';
+import { planLeaders, type PlacedShard, type PlacementNode } from '../../src/foundation/topology/index.js';
 import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 

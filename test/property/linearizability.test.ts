@@ -4,7 +4,7 @@
  * misses.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 import { expectEqual } from '../support/expect-equal.js';
 import {
   ABSENT,

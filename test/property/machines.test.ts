@@ -5,8 +5,12 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { MACHINE_LABEL, type NodeId } from '../../src/base/index.js';
-import { planFirstPlacement, planRelocations, type PlacementNode } from '../../src/topology/index.js';
+import { MACHINE_LABEL, type NodeId } from '../../src/foundation/base/index.js';
+import {
+  planFirstPlacement,
+  planRelocations,
+  type PlacementNode,
+} from '../../src/foundation/topology/index.js';
 
 const SHARDS = 12;
 

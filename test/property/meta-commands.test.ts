@@ -4,8 +4,8 @@
  * random commands, some repeated, on one state machine and on a twin restored from a snapshot.
  */
 import { expect, test } from 'vitest';
-import { ByteReader, Prng } from '../../src/base/index.js';
-import { encodeBootstrap, MetaMachine } from '../../src/meta/index.js';
+import { ByteReader, Prng } from '../../src/foundation/base/index.js';
+import { encodeBootstrap, MetaMachine } from '../../src/cluster/meta/index.js';
 import { expectEqual } from '../support/expect-equal.js';
 import { makeMetaEntry, makeRegistration, makeState } from '../support/loop/meta.js';
 import { seedsToPlay } from '../support/runner/run-length.js';

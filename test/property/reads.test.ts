@@ -6,9 +6,9 @@
  * leases allow.
  */
 import { expect, test } from 'vitest';
-import { Consistency, Prng } from '../../src/base/index.js';
-import { readFlags } from '../../src/group/index.js';
-import type { LeaseOptions } from '../../src/raft/index.js';
+import { Consistency, Prng } from '../../src/foundation/base/index.js';
+import { readFlags } from '../../src/replication/group/index.js';
+import type { LeaseOptions } from '../../src/replication/raft/index.js';
 import { getCommand, incrCommand, RecordingSink } from '../support/loop/commands.js';
 import { TestHosts } from '../support/loop/hosts.js';
 import { seedsToPlay } from '../support/runner/run-length.js';

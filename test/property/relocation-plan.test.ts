@@ -5,7 +5,7 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { Prng, type NodeId } from '../../src/base/index.js';
+import { Prng, type NodeId } from '../../src/foundation/base/index.js';
 import {
   planFirstPlacement,
   planRelocations,
@@ -13,7 +13,7 @@ import {
   type PlacementNode,
   type Relocation,
   type RelocationPlan,
-} from '../../src/topology/index.js';
+} from '../../src/foundation/topology/index.js';
 import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 

@@ -4,8 +4,8 @@
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { KvGateway } from '../unit/api/resp/kv-gateway.js';
-import { multibulk, RespHarness } from '../unit/api/resp/resp-harness.js';
+import { KvGateway } from '../unit/server/api/resp/kv-gateway.js';
+import { multibulk, RespHarness } from '../unit/server/api/resp/resp-harness.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
 const key = fc.integer({ min: 0, max: 12 }).map((n) => `key${n}`);

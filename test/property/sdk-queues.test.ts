@@ -11,7 +11,7 @@ import {
   Prng,
   QuorateError,
   type ErrorReason,
-} from '../../src/base/index.js';
+} from '../../src/foundation/base/index.js';
 import {
   hasUnknownKeys,
   isRead,
@@ -20,7 +20,7 @@ import {
 } from '../../src/client/connections/operation.js';
 import { NO_INDEX, Place } from '../../src/client/dispatch/operation-table.js';
 import { isUnordered, Lane, ShardQueues } from '../../src/client/dispatch/shard-queues.js';
-import { Consistency, OperationKind } from '../../src/codec/cache/index.js';
+import { Consistency, OperationKind } from '../../src/foundation/cache-codec/index.js';
 
 const KEYS = ['a', 'b', 'c', 'd'].map((key) => encodeUtf8(key));
 const SLOTS = KEYS.map((key) => NO_PLACEMENTS.slotOf(0, key));

@@ -1,7 +1,7 @@
 /** Goal: server commands reply to any arguments, and the connection stays usable. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { multibulk, RespHarness } from '../unit/api/resp/resp-harness.js';
+import { multibulk, RespHarness } from '../unit/server/api/resp/resp-harness.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
 const commands = `

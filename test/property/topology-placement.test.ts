@@ -1,8 +1,12 @@
 /** Goal: the initial placement is complete and even for every cluster size. Method: many seeded random sizes. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../src/base/index.js';
-import { SHARED_SHARDS_MAX } from '../../src/topology/copysets.js';
-import { planFirstPlacement, planRelocations, type PlacedShard } from '../../src/topology/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
+import { SHARED_SHARDS_MAX } from '../../src/foundation/topology/copysets.js';
+import {
+  planFirstPlacement,
+  planRelocations,
+  type PlacedShard,
+} from '../../src/foundation/topology/index.js';
 import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 

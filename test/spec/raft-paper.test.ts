@@ -3,8 +3,8 @@
  * version), by section. Each test puts replica 1 of three into a state and gives it one input.
  */
 import { describe, expect, test } from 'vitest';
-import { createRaft } from '../../src/raft/index.js';
-import type { Message } from '../../src/raft/index.js';
+import { createRaft } from '../../src/replication/raft/index.js';
+import type { Message } from '../../src/replication/raft/index.js';
 import {
   acknowledge,
   makeCandidate,
@@ -20,7 +20,7 @@ import {
 } from '../support/raft/builders.js';
 import { RaftCluster } from '../support/raft/cluster.js';
 import { makeConfiguration } from '../support/raft/builders.js';
-import { encodeUtf8 } from '../../src/base/index.js';
+import { encodeUtf8 } from '../../src/foundation/base/index.js';
 
 const IDS = [1, 2, 3];
 

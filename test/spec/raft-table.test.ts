@@ -4,7 +4,7 @@
  * persisting.
  */
 import { expect, test } from 'vitest';
-import type { Message, MessageType, Raft, Role } from '../../src/raft/index.js';
+import type { Message, MessageType, Raft, Role } from '../../src/replication/raft/index.js';
 import {
   MESSAGE_TYPES,
   makeCandidate,

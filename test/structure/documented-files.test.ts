@@ -1,6 +1,6 @@
 /**
- * Every file that the docs mention must exist. A name may be the end of a path: `host/host.ts` matches
- * `src/host/host.ts`.
+ * Every file that the docs mention must exist. A name may be the end of a path: `replication/host/host.ts` matches
+ * `src/replication/host/host.ts`.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { sep } from 'node:path';
@@ -28,7 +28,7 @@ const files = DIRECTORIES.flatMap((directory) =>
   .concat(readdirSync('.').map((name) => `/${name}`));
 const pages = files.filter((name) => name.endsWith('.md') && name !== '/CHANGELOG.md');
 
-/** A name in backticks: a file with its extension, or a test without it (`unit/kv/feed/feed`). */
+/** A name in backticks: a file with its extension, or a test without it (`unit/shard/kv/feed/feed`). */
 const FILE = /`(?:\.\.\/)*(\w[\w./-]*\.(?:ts|mjs|cjs|md|proto|json|yml|go))`/g;
 const TEST = /`((?:unit|property|conformance|sim|integration|structure)\/[\w./-]+)`/g;
 /** Example names, and files that are created at run time. */

@@ -15,8 +15,8 @@ const root = path.resolve(import.meta.dirname, '..', '..');
 const TITLES_ELSEWHERE: Readonly<Record<string, string>> = {
   'conformance/ordered-store': 'test/conformance/ordered-store.ts',
   'conformance/peer-network': 'test/conformance/peer-network.ts',
-  'unit/api/resp/recorded-replies': 'test/data/resp',
-  'unit/raft/scripts': 'test/data/raft',
+  'unit/server/api/resp/recorded-replies': 'test/data/resp',
+  'unit/replication/raft/scripts': 'test/data/raft',
 };
 /** A string or script heading that starts with edge case numbers: `'E67 …`, `# E18 E25: …`, `== E94 …`. */
 const TITLE = /(?:['"`]|^# |^== )((?:[A-Z]+\d+[:,]? )+)/gm;
@@ -65,6 +65,9 @@ test('detects a missing row, and a row that lists a file without a test', () => 
   const verdictOf = (text: string): readonly string[] =>
     check(readTable(text), foundTests(), { only: null, isRun: false }).problems;
   expect(verdictOf(page().replace(/^\| E20 \|.*$/m, ''))).toContain('E20 has no row');
-  const renamed = page().replace(/(^\| E20 \|.*)`unit\/raft\/election\/transfer`/m, '$1`unit/raft/nothing`');
-  expect(verdictOf(renamed)).toContain('E20: unit/raft/nothing has no test for it');
+  const renamed = page().replace(
+    /(^\| E20 \|.*)`unit\/replication\/raft\/election\/transfer`/m,
+    '$1`unit/replication/raft/nothing`',
+  );
+  expect(verdictOf(renamed)).toContain('E20: unit/replication/raft/nothing has no test for it');
 });

@@ -51,11 +51,11 @@ let report = '';
 
 beforeAll(() => {
   const tree = mkdtempSync(path.join(os.tmpdir(), 'quorate-lint-'));
-  mkdirSync(path.join(tree, 'src', 'gateway'), { recursive: true });
+  mkdirSync(path.join(tree, 'src', 'server', 'gateway'), { recursive: true });
   copyFileSync(CONFIG, path.join(tree, CONFIG));
   writeFileSync(path.join(tree, 'tsconfig.json'), JSON.stringify({ compilerOptions: { strict: true } }));
   for (const [rule, code] of Object.entries(VIOLATIONS))
-    writeFileSync(path.join(tree, 'src', 'gateway', `${rule}.ts`), code);
+    writeFileSync(path.join(tree, 'src', 'server', 'gateway', `${rule}.ts`), code);
   const tools = path.resolve('node_modules', '.bin');
   const oxlint = path.resolve('node_modules', 'oxlint', 'bin', 'oxlint');
   const { stdout, stderr } = spawnSync(process.execPath, [oxlint, '--format', 'unix'], {

@@ -20,20 +20,26 @@ function namesIn(source: string, pattern: RegExp): string[] {
 }
 
 const metaInterfaces = (): string =>
-  namesIn(sourceOf('src/meta'), /interface (?:Meta|Memory|Coordination)State\b[^{]*\{([^]*?)\n\}/g).join('');
+  namesIn(
+    sourceOf('src/cluster/meta'),
+    /interface (?:Meta|Memory|Coordination)State\b[^{]*\{([^]*?)\n\}/g,
+  ).join('');
 
 test.each([
-  ['checkpoint section', () => namesIn(sourceOf('src/kv/state/snapshot.ts'), /kind [!=]== (CHUNK_\w+)/g)],
+  [
+    'checkpoint section',
+    () => namesIn(sourceOf('src/shard/kv/state/snapshot.ts'), /kind [!=]== (CHUNK_\w+)/g),
+  ],
   [
     'part of the state hash',
-    () => namesIn(sourceOf('src/kv/state/state-hash.ts'), /\bstate\.(?!js\b)(\w+)/g),
+    () => namesIn(sourceOf('src/shard/kv/state/state-hash.ts'), /\bstate\.(?!js\b)(\w+)/g),
   ],
   ['field of the meta group', () => namesIn(metaInterfaces(), /^ {2}readonly (\w+)/gm)],
   [
     'entry of the meta group',
     () =>
       namesIn(
-        sourceOf('src/meta') + sourceOf('src/admin') + sourceOf('src/node'),
+        sourceOf('src/cluster/meta') + sourceOf('src/server/admin') + sourceOf('src/server/node'),
         /_(?:ENTRY|PREFIX) = '(\w+:\w*)'/g,
       ),
   ],

@@ -48,8 +48,8 @@ const RULES: Readonly<Record<string, Rule>> = {
       ],
       'cache-codec-mixed': [
         'cache-codec-sees-base-alone',
-        'cache-codec-users: src/codec',
-        'cache-codec-users: src/host',
+        'cache-codec-users: src/replication/codec',
+        'cache-codec-users: src/replication/host',
       ],
       'client-sees-frames': ['client-sees-cache-codec-alone'],
       'front-end-routes': ['front-ends-see-the-gateway-port'],
@@ -152,7 +152,9 @@ const RULES: Readonly<Record<string, Rule>> = {
   directories: {
     check: checkDirectories,
     about: "sibling subdirectories don't import each other in a cycle",
-    breaking: { cycle: ['src/kv/feed -> src/kv/table -> src/kv/state -> src/kv/feed'] },
+    breaking: {
+      cycle: ['src/shard/kv/feed -> src/shard/kv/table -> src/shard/kv/state -> src/shard/kv/feed'],
+    },
   },
 };
 

@@ -1,6 +1,6 @@
 /** Fake login and audit ports, for tests without a real node. */
-import { CorrelationIds, encodeUtf8, type MetricsRegistry } from '../../src/base/index.js';
-import { AccessControl, AuditTrail } from '../../src/access/index.js';
+import { CorrelationIds, encodeUtf8, type MetricsRegistry } from '../../src/foundation/base/index.js';
+import { AccessControl, AuditTrail } from '../../src/server/access/index.js';
 import { passwordHasher } from '../../src/adapters/hashes.js';
 import type {
   AuditFileName,
@@ -14,7 +14,7 @@ import type {
   PasswordHasher,
   RpcHandlers,
   Timers,
-} from '../../src/ports/index.js';
+} from '../../src/foundation/ports/index.js';
 import { silentLogger } from './silent-logger.js';
 
 export const SCRYPT_MS = 80;

@@ -1,9 +1,9 @@
 /**
  * Builds checkpoint files with known defects: truncated, bit-flipped, rearranged, or written by another version. Also
- * finds the section boundaries of a valid file. See src/codec/disk/checkpoint-file.ts for the layout.
+ * finds the section boundaries of a valid file. See src/replication/codec/disk/checkpoint-file.ts for the layout.
  */
 import { crc32 } from '../../src/adapters/hashes.js';
-import { concatBytes } from '../../src/base/index.js';
+import { concatBytes } from '../../src/foundation/base/index.js';
 import {
   decodeFrameOrFooter,
   encodeCheckpointFooter,
@@ -12,7 +12,7 @@ import {
   isFooter,
   readSectionHead,
   SECTION_HEAD_BYTES,
-} from '../../src/codec/index.js';
+} from '../../src/replication/codec/index.js';
 
 export interface Anatomy {
   readonly header: Uint8Array;

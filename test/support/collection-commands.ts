@@ -3,7 +3,7 @@
  * and elements. The collections are close to the size at which packed values become trees. Words use one character per
  * byte.
  */
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 
 export type Words = readonly string[];
 

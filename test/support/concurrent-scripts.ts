@@ -3,7 +3,7 @@
  * same replies to them, so each workload checks properties of the replies instead. Redis must pass the same checks.
  * They run in the differential test (test/differential/concurrent-runs.ts) and the simulator (script-arena.ts).
  */
-import { Prng } from '../../src/base/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
 
 /** A command's name and arguments. */
 export type Command = readonly string[];

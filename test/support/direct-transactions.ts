@@ -11,21 +11,21 @@ import {
   MetricsRegistry,
   type KeyPlacements,
   type Slot,
-} from '../../src/base/index.js';
-import { createGatewayMetrics } from '../../src/gateway/gateway-metrics.js';
-import type { ShardRange } from '../../src/gateway/index.js';
-import { fixedResultOf, type Origin } from '../../src/gateway/fan-out/division.js';
-import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
+} from '../../src/foundation/base/index.js';
+import { createGatewayMetrics } from '../../src/server/gateway/gateway-metrics.js';
+import type { ShardRange } from '../../src/server/gateway/index.js';
+import { fixedResultOf, type Origin } from '../../src/server/gateway/fan-out/division.js';
+import { isAcrossShards } from '../../src/server/gateway/transactions/batches.js';
 import {
   mayStreamAcrossShards,
   TransactionCoordinator,
   type Outcome,
   type TransactionCoordinatorDeps,
-} from '../../src/gateway/transactions/coordinator.js';
-import { planOf } from '../../src/gateway/transactions/plans.js';
-import { isSliced, isWriteOp } from '../../src/protocol/index.js';
-import type { Clock, Timers } from '../../src/ports/index.js';
-import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
+} from '../../src/server/gateway/transactions/coordinator.js';
+import { planOf } from '../../src/server/gateway/transactions/plans.js';
+import { isSliced, isWriteOp } from '../../src/shard/protocol/index.js';
+import type { Clock, Timers } from '../../src/foundation/ports/index.js';
+import { ShardMap, type ShardEntry } from '../../src/foundation/topology/index.js';
 
 type LongReplyDeps = Pick<TransactionCoordinatorDeps, 'streams' | 'memory' | 'slicedReplyBytesMax'>;
 

@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 
-import type { Prng } from '../../src/base/index.js';
+import type { Prng } from '../../src/foundation/base/index.js';
 
 export type Command = readonly string[];
 

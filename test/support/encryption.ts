@@ -1,10 +1,10 @@
 /** Master keys for tests, which refer to them by number, and a way to look inside an encrypted simulated disk. */
 import { aesGcm } from '../../src/adapters/disk/aes-gcm.js';
 import { crc32 } from '../../src/adapters/hashes.js';
-import { EMPTY_BYTES } from '../../src/base/index.js';
-import { RecordCipher } from '../../src/codec/index.js';
-import type { Encryption, Timers } from '../../src/ports/index.js';
-import { decodeKeysFile, type DataKeys } from '../../src/storage/encryption/keys-file.js';
+import { EMPTY_BYTES } from '../../src/foundation/base/index.js';
+import { RecordCipher } from '../../src/replication/codec/index.js';
+import type { Encryption, Timers } from '../../src/foundation/ports/index.js';
+import { decodeKeysFile, type DataKeys } from '../../src/replication/storage/encryption/keys-file.js';
 import type { SimDisk } from '../sim/world/disk.js';
 
 export const FIXED_ENTROPY = { bytes: (count: number) => new Uint8Array(count).fill(0xab) };

@@ -1,7 +1,7 @@
 /** Runs both sides of the handshake between nodes in memory. */
 import type { Handshake, Outcome, Send } from '../../src/adapters/node-auth/handshake.js';
-import { EMPTY_BYTES, encodeUtf8 } from '../../src/base/index.js';
-import { encodeTokenId, type JoinToken } from '../../src/codec/index.js';
+import { EMPTY_BYTES, encodeUtf8 } from '../../src/foundation/base/index.js';
+import { encodeTokenId, type JoinToken } from '../../src/replication/codec/index.js';
 
 export type Side = (send: Send) => Handshake;
 

@@ -1,6 +1,6 @@
-/** Links for tests (src/base/linked-keys.ts). */
-import type { LinkedKeys } from '../../src/base/index.js';
-import type { KeyPlacer } from '../../src/coordinator/index.js';
+/** Links for tests (src/foundation/base/linked-keys.ts). */
+import type { LinkedKeys } from '../../src/foundation/base/index.js';
+import type { KeyPlacer } from '../../src/cluster/coordinator/index.js';
 
 /** A script's link in database 0, for an unrestricted user. A part with a trailing `*` is a prefix, and any other a key. */
 export function linkOf(parts: string, rest: Partial<LinkedKeys> = {}): LinkedKeys {

@@ -8,7 +8,12 @@ import { Redis } from 'ioredis';
 
 import { until, type ServerNode } from '../../chaos/processes/process-cluster.js';
 import { lz4Compressor } from '../../src/adapters/disk/lz4.js';
-import { decodeFrameOrFooter, isFooter, readSectionHead, SECTION_HEAD_BYTES } from '../../src/codec/index.js';
+import {
+  decodeFrameOrFooter,
+  isFooter,
+  readSectionHead,
+  SECTION_HEAD_BYTES,
+} from '../../src/replication/codec/index.js';
 import { runInProcess } from './processes/run-in-process.js';
 
 export type Fate = 'dead' | 'live';

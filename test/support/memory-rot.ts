@@ -1,8 +1,8 @@
 /** Simulates memory corruption by changing a table's internal bytes directly. */
-import { assert, encodeUtf8 } from '../../src/base/index.js';
-import { Item } from '../../src/store/table/item.js';
-import type { Kv } from '../../src/kv/index.js';
-import type { ShardState } from '../../src/kv/state/shard-state.js';
+import { assert, encodeUtf8 } from '../../src/foundation/base/index.js';
+import { Item } from '../../src/shard/store/table/item.js';
+import type { Kv } from '../../src/shard/kv/index.js';
+import type { ShardState } from '../../src/shard/kv/state/shard-state.js';
 
 /** Flips the lowest bit of the value's last byte in place. A second call restores it. */
 export function flipValueBit(kv: Kv, key: string): void {

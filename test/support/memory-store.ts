@@ -1,5 +1,5 @@
 /** An in-memory backup target, which a test can make fail at any step. */
-import { concatBytes } from '../../src/base/index.js';
+import { concatBytes } from '../../src/foundation/base/index.js';
 import type { BackupStore } from '../../src/operations/backups/target.js';
 
 export class MemoryStore implements BackupStore {

@@ -1,7 +1,7 @@
 /** Helpers that represent frames between nodes, and their pieces, as single byte arrays. */
-import { ByteWriter } from '../../src/base/index.js';
-import { FrameCutter } from '../../src/codec/index.js';
-import type { Crc32 } from '../../src/ports/index.js';
+import { ByteWriter } from '../../src/foundation/base/index.js';
+import { FrameCutter } from '../../src/replication/codec/index.js';
+import type { Crc32 } from '../../src/foundation/ports/index.js';
 
 export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   const w = new ByteWriter();

@@ -1,7 +1,7 @@
 import { createSha1 } from '../../src/adapters/hashes.js';
-import { ByteWriter, fromHex } from '../../src/base/index.js';
-import { beginScript, putValue, type Script } from '../../src/protocol/index.js';
-import { CompiledScripts, ScriptRunner } from '../../src/kv/index.js';
+import { ByteWriter, fromHex } from '../../src/foundation/base/index.js';
+import { beginScript, putValue, type Script } from '../../src/shard/protocol/index.js';
+import { CompiledScripts, ScriptRunner } from '../../src/shard/kv/index.js';
 
 /** Shared by the whole process, since scripts can't see each other's state. */
 export const compiledScripts = new CompiledScripts(createSha1);

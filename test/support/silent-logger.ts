@@ -1,5 +1,5 @@
 /** A logger that discards all output. */
-import type { Logger } from '../../src/ports/index.js';
+import type { Logger } from '../../src/foundation/ports/index.js';
 
 export const silentLogger: Logger = {
   debug: () => undefined,

@@ -1,15 +1,15 @@
-/** Controls the memory that all tables in a worker share (src/store/table/arenas.ts). */
+/** Controls the memory that all tables in a worker share (src/shard/store/table/arenas.ts). */
 import {
   FramePool,
   FrameSlot,
   SHARED_ARENAS,
   SHARED_FRAMES,
   type Arenas,
-} from '../../src/store/table/arenas.js';
-import type { Holder } from '../../src/store/table/extents.js';
-import { LargeBuffer } from '../../src/store/table/large-buffers.js';
-import { reclaimFreedMemory, UNTIDY_TABLES } from '../../src/store/table/reclaim.js';
-import { Segment } from '../../src/store/table/segment-store.js';
+} from '../../src/shard/store/table/arenas.js';
+import type { Holder } from '../../src/shard/store/table/extents.js';
+import { LargeBuffer } from '../../src/shard/store/table/large-buffers.js';
+import { reclaimFreedMemory, UNTIDY_TABLES } from '../../src/shard/store/table/reclaim.js';
+import { Segment } from '../../src/shard/store/table/segment-store.js';
 
 /** Frees the memory of closed tables, as a node's periodic maintenance would. */
 export function freeClosedTables(): void {

@@ -4,11 +4,11 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { DATA_COMMAND_LIST } from '../../src/kv/index.js';
+import { DATA_COMMAND_LIST } from '../../src/shard/kv/index.js';
 import { generatorsOf, TYPE_NAMES } from '../support/collection-commands.js';
 import { AllowedDifferences, Verdict } from '../differential/allowed-differences.js';
 import { commandListsOf, streamsOf } from '../differential/streams.js';
-import { multibulk } from './api/resp/resp-harness.js';
+import { multibulk } from './server/api/resp/resp-harness.js';
 
 const CROSS_SLOT = '-CROSSSLOT no\r\n';
 const NOT_IN_SCRIPT = '-ERR This Redis command is not allowed from script\r\n';

@@ -1,8 +1,8 @@
 /** Each check of the growth run fails on the evidence that it is meant to catch. */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../src/base/index.js';
-import type { ShardInfo } from '../../src/ports/index.js';
+import { Prng } from '../../src/foundation/base/index.js';
+import type { ShardInfo } from '../../src/foundation/ports/index.js';
 import type { Reply } from '../../chaos/clients/resp-client.js';
 import type { Command, RespRequest, Round } from '../../chaos/workloads/workload.js';
 import {

@@ -8,7 +8,7 @@
  *   millisecond, which adds up to about 1 ms.
  * - `fill`: every key is written once, and the process exits.
  */
-import { slotOfKey } from '../../../src/base/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { keyName, zipfPicker } from './random.js';

@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 
-import { slotOfKey } from '../../../src/base/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import { memcachedDialect, respDialect, type Request } from './dialects.js';
 import { Meter, readConfig, type Timing } from './meter.js';
 import { openSocket } from './open-socket.js';

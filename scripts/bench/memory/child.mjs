@@ -7,10 +7,10 @@ import { readFileSync } from 'node:fs';
 import { PerformanceObserver } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { CompactTable } from '../../../dist/src/store/table/compact-table.js';
-import { Item } from '../../../dist/src/store/table/item.js';
-import { KeyHasher } from '../../../dist/src/store/table/hashing.js';
-import { reclaimFreedMemory } from '../../../dist/src/store/table/reclaim.js';
+import { CompactTable } from '../../../dist/src/shard/store/table/compact-table.js';
+import { Item } from '../../../dist/src/shard/store/table/item.js';
+import { KeyHasher } from '../../../dist/src/shard/store/table/hashing.js';
+import { reclaimFreedMemory } from '../../../dist/src/shard/store/table/reclaim.js';
 
 // Copied from cases.ts, which this process must not load.
 const KEY_BYTES = 16;

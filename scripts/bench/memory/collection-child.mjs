@@ -4,9 +4,14 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { appendCommand, beginEntry, ByteWriter, finishEntry } from '../../../dist/src/base/index.js';
-import { commandNamed, createKv, NO_FEED } from '../../../dist/src/kv/index.js';
-import { beginCall, putValue } from '../../../dist/src/protocol/index.js';
+import {
+  appendCommand,
+  beginEntry,
+  ByteWriter,
+  finishEntry,
+} from '../../../dist/src/foundation/base/index.js';
+import { commandNamed, createKv, NO_FEED } from '../../../dist/src/shard/kv/index.js';
+import { beginCall, putValue } from '../../../dist/src/shard/protocol/index.js';
 
 const ENTRY_COMMANDS = 100;
 const WARM_UP_COUNT = 30_000;

@@ -104,8 +104,8 @@ function splitKey(key: string): { name: string; module: string } {
 }
 
 /**
- * Returns a directory such as `src/group` for our code, the package name for dependencies, a name such as `node:net` for
- * Node.js modules, and `native` or `v8` for code without a file.
+ * Returns a directory such as `src/replication/group` for our code, the package name for dependencies, a name such as
+ * `node:net` for Node.js modules, and `native` or `v8` for code without a file.
  */
 export function moduleOf(functionName: string, url: string): string {
   const packaged = /\/node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(url);

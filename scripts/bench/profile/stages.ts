@@ -25,27 +25,42 @@ export type Stage = (typeof STAGES)[number];
 
 /** The first pattern that matches a function's file determines its stage. */
 const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
-  [/\/src\/(storage\/checkpoints|group\/snapshots\/snapshot-|kv\/state\/snapshot)/, 'checkpoint'],
-  [/\/src\/(kv\/usage|node\/monitor|meta\/events|api\/http|adapters\/(http|telemetry))\//, 'observe'],
+  [
+    /\/src\/(replication\/storage\/checkpoints|replication\/group\/snapshots\/snapshot-|shard\/kv\/state\/snapshot)/,
+    'checkpoint',
+  ],
+  [
+    /\/src\/(shard\/kv\/usage|server\/node\/monitor|cluster\/meta\/events|server\/api\/http|adapters\/(http|telemetry))\//,
+    'observe',
+  ],
   [
     /\/(slow-log|server-statistics|shown-arguments|command-observer|\w+-spans|command-stages)\.[jt]s$/,
     'observe',
   ],
   [/^node:(net|internal\/stream)|\/src\/adapters\/tcp\/(direct-io|streams|buffers)/, 'socket'],
-  [/^node:internal\/timers|\/src\/(adapters\/timers|host\/quiescence|raft\/tick)/, 'timers'],
   [
-    /(abstract|classic)-level|\/src\/(storage|codec\/disk|adapters\/disk\/(level|node)-|host\/persist)/,
+    /^node:internal\/timers|\/src\/(adapters\/timers|replication\/host\/quiescence|replication\/raft\/tick)/,
+    'timers',
+  ],
+  [
+    /(abstract|classic)-level|\/src\/(replication\/storage|replication\/codec\/disk|adapters\/disk\/(level|node)-|replication\/host\/persist)/,
     'log',
   ],
   [
-    /\/src\/api\/(resp\/(reply-|pending-|metrics|statistics|protocol\/re)|command-answers|stream-|grpc\/outcome)/,
+    /\/src\/server\/api\/(resp\/(reply-|pending-|metrics|statistics|protocol\/re)|command-answers|stream-|grpc\/outcome)/,
     'reply',
   ],
-  [/@grpc|\/src\/(api\/(resp|grpc)|adapters\/grpc|codec\/cache)\//, 'parse'],
-  [/\/src\/(api|topology|codec\/peer\/forward)/, 'route'],
-  [/\/src\/group\/(writes|reads\/read-(queue|index))/, 'batch'],
-  [/\/src\/(group\/(entry-applier|reads)|(kv|store|lua|compute|protocol\/resp)\/)/, 'apply'],
-  [/\/src\/(raft|codec\/peer|adapters\/tcp|host|group)\//, 'replicate'],
+  [/@grpc|\/src\/(server\/api\/(resp|grpc)|adapters\/grpc|foundation\/cache-codec)\//, 'parse'],
+  [/\/src\/(server\/api|foundation\/topology|replication\/codec\/peer\/forward)/, 'route'],
+  [/\/src\/replication\/group\/(writes|reads\/read-(queue|index))/, 'batch'],
+  [
+    /\/src\/(replication\/group\/(entry-applier|reads)|(shard\/kv|shard\/store|shard\/lua|shard\/compute|shard\/protocol\/resp)\/)/,
+    'apply',
+  ],
+  [
+    /\/src\/(replication\/raft|replication\/codec\/peer|adapters\/tcp|replication\/host|replication\/group)\//,
+    'replicate',
+  ],
 ];
 
 /** V8's names for time spent outside JavaScript. `(program)` is the event loop, which reads the sockets. */

@@ -1,5 +1,5 @@
 /** Minimal Redis clients for the scale-out benchmark, which work over real and simulated sockets. */
-import { encodeUtf8, slotOfKey } from '../../../src/base/index.js';
+import { encodeUtf8, slotOfKey } from '../../../src/foundation/base/index.js';
 import { parseReply, slotOwners, type RespValue } from '../load/resp-values.js';
 
 export interface Stream {

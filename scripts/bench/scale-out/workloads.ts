@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 
-import { encodeUtf8, slotOfKey } from '../../../src/base/index.js';
+import { encodeUtf8, slotOfKey } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { keyName, Random } from '../load/random.js';
 import { slotOwners } from '../load/resp-values.js';

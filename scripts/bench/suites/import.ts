@@ -9,8 +9,8 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 
-import { ByteWriter } from '../../../src/base/index.js';
-import { putLength, STRING_TYPE, Crc64 } from '../../../src/rdb/index.js';
+import { ByteWriter } from '../../../src/foundation/base/index.js';
+import { putLength, STRING_TYPE, Crc64 } from '../../../src/shard/rdb/index.js';
 import { numberOption, print, type BenchContext } from '../bench-context.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';
 

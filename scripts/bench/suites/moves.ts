@@ -9,8 +9,8 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
-import { slotOfKey } from '../../../src/base/index.js';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { ChangingCluster, type SdkClient } from '../systems/changing-cluster.js';
 import { CheckedLoad } from '../load/checked-load.js';

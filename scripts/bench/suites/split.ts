@@ -5,7 +5,7 @@ import { parseArgs } from 'node:util';
 
 import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
-import { SLOT_COUNT } from '../../../src/base/index.js';
+import { SLOT_COUNT } from '../../../src/foundation/base/index.js';
 import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { SteadyWrites, type WriteFigures } from '../load/steady-writes.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';

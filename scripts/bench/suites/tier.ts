@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { chargeOf } from '../../../src/store/index.js';
+import { chargeOf } from '../../../src/shard/store/index.js';
 import { loopbackAddresses, numberOption, print, type BenchContext } from '../bench-context.js';
 import type { LoadResult } from '../load/meter.js';
 import { keyName } from '../load/random.js';

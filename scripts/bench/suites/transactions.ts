@@ -3,7 +3,7 @@ import { parseArgs } from 'node:util';
 
 import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
-import { SLOT_COUNT } from '../../../src/base/index.js';
+import { SLOT_COUNT } from '../../../src/foundation/base/index.js';
 import { table } from '../../docs/table.js';
 import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { measureCuts } from '../load/measure-cuts.js';

@@ -10,7 +10,7 @@ import type {
   ControlMethods,
   AdminRequest,
   ManageResponse,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inDirectory, type BenchContext } from '../bench-context.js';
 import { until, type Child, type Children } from '../processes/children.js';

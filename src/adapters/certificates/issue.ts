@@ -19,7 +19,7 @@ import {
   X509Certificate,
   X509CertificateGenerator,
 } from '@peculiar/x509';
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 
 /** ECDSA with P-256 has small keys and fast handshakes. */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;

@@ -1,7 +1,7 @@
 /** Implements the `Cipher` port with `node:crypto`. */
 import { createCipheriv, createDecipheriv, hkdfSync } from 'node:crypto';
 
-import { CIPHER_KEY_BYTES, CIPHER_TAG_BYTES, type Cipher } from '../../ports/index.js';
+import { CIPHER_KEY_BYTES, CIPHER_TAG_BYTES, type Cipher } from '../../foundation/ports/index.js';
 
 const ALGORITHM = 'aes-256-gcm';
 

@@ -4,7 +4,7 @@
  */
 import { mkdir, open, rename, stat } from 'node:fs/promises';
 import path from 'node:path';
-import type { AuditFiles, AuditLine } from '../../ports/index.js';
+import type { AuditFiles, AuditLine } from '../../foundation/ports/index.js';
 
 export interface AuditFileOptions {
   readonly directory: string;

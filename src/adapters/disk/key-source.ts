@@ -5,8 +5,8 @@ import { realpath } from 'node:fs/promises';
 import path from 'node:path';
 import { text as textOf } from 'node:stream/consumers';
 
-import type { Encryption } from '../../ports/index.js';
-import { ENCRYPTION_KEY, type NodeSettings } from '../../settings/index.js';
+import type { Encryption } from '../../foundation/ports/index.js';
+import { ENCRYPTION_KEY, type NodeSettings } from '../../foundation/settings/index.js';
 import { aesGcm } from './aes-gcm.js';
 
 const COMMAND_MS_MAX = 30_000;

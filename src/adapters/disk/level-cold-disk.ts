@@ -10,7 +10,7 @@
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { ClassicLevel } from 'classic-level';
-import type { ColdDisk, ColdWrite, Done, OpenColdDisk } from '../../ports/index.js';
+import type { ColdDisk, ColdWrite, Done, OpenColdDisk } from '../../foundation/ports/index.js';
 import { describeLevelError } from './level-errors.js';
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>;

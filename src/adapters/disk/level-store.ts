@@ -10,7 +10,7 @@
 import { ClassicLevel } from 'classic-level';
 import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { assert } from '../../base/index.js';
+import { assert } from '../../foundation/base/index.js';
 import {
   type Done,
   type LogSizes,
@@ -20,7 +20,7 @@ import {
   type StoreBatch,
   type StoreRange,
   type StoreRecord,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { flushDriveCache } from '../platform/index.js';
 import { checkFiles, CrashLoopGuard, repairLevelStore } from './level-damage.js';
 import { describeLevelError } from './level-errors.js';

@@ -11,8 +11,8 @@
  */
 import { createRequire } from 'node:module';
 import * as lz4js from 'lz4js';
-import { equalBytes, Scratch } from '../../base/index.js';
-import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../ports/index.js';
+import { equalBytes, Scratch } from '../../foundation/base/index.js';
+import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../foundation/ports/index.js';
 
 const MAGIC = 0x184d2204;
 const VERSION_MASK = 0xc0;

@@ -1,6 +1,6 @@
-/** Implements the storage interfaces (ports/) for `--storage memory`, without a data directory. */
+/** Implements the storage interfaces (foundation/ports/) for `--storage memory`, without a data directory. */
 import { posix } from 'node:path';
-import { assert, copyBytes, toHex } from '../../base/index.js';
+import { assert, copyBytes, toHex } from '../../foundation/base/index.js';
 import type {
   AuditFiles,
   ColdDisk,
@@ -15,7 +15,7 @@ import type {
   StoreBatch,
   StoreRange,
   StoreRecord,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 
 export function createMemoryStorage(): {
   readonly files: Files;

@@ -6,8 +6,8 @@ import fs from 'node:fs';
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import path from 'node:path';
-import { isSystemFile } from '../../base/index.js';
-import type { Done, Files, OpenFile } from '../../ports/index.js';
+import { isSystemFile } from '../../foundation/base/index.js';
+import type { Done, Files, OpenFile } from '../../foundation/ports/index.js';
 import {
   HAS_FILE_OWNERS,
   readBootId,

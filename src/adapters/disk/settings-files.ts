@@ -1,6 +1,6 @@
 /**
  * Reads the settings files: quorate.yaml, and `settings.json` in the data directory. `settings.json` stores the
- * flags, some of which a later start remembers (settings/stored-flags.ts).
+ * flags, some of which a later start remembers (foundation/settings/stored-flags.ts).
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -12,7 +12,7 @@ import {
   type LoadResult,
   type SettingName,
   type SettingsText,
-} from '../../settings/index.js';
+} from '../../foundation/settings/index.js';
 import { makeDirectory, writeFiles } from '../platform/index.js';
 import { describeDenied } from './node-files.js';
 

@@ -7,7 +7,7 @@
  */
 import dns from 'node:dns';
 import { setMaxListeners } from 'node:events';
-import type { DnsProblemKind } from '../../ports/index.js';
+import type { DnsProblemKind } from '../../foundation/ports/index.js';
 import { readResolverFiles } from '../platform/resolver-files.js';
 import { localAddressesOf, queryNamesOf, sourcesOf } from './rules.js';
 

@@ -5,7 +5,7 @@
  * addresses, and the lookup continues for the connections after it.
  */
 import { isIP, type LookupFunction } from 'node:net';
-import type { DnsProblem, DnsProblemKind, Logger } from '../../ports/index.js';
+import type { DnsProblem, DnsProblemKind, Logger } from '../../foundation/ports/index.js';
 import { lookUp, type Answer } from './look-up.js';
 
 /** How long a lookup may hold up a connection that could use a known address. */

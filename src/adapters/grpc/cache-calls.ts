@@ -1,6 +1,6 @@
 /**
- * The methods of the `Cache` service, which connect gRPC calls to ports/cache-calls.ts. The server doesn't read a
- * request until the caller has been authenticated.
+ * The methods of the `Cache` service, which connect gRPC calls to foundation/ports/cache-calls.ts. The server doesn't
+ * read a request until the caller has been authenticated.
  *
  * Invariants: a stream handler's `onClose` is called exactly once, and nothing is called after it. A unary call is
  * canceled only if it has no response yet. If a stream has ended and its client doesn't read the queued messages, the
@@ -13,7 +13,7 @@ import type {
   MessageStream,
   MessageStreamHandler,
   WriteListener,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { readRequest, rejectEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
 
 /** How long a client has to read the messages that were queued when its call ended. */

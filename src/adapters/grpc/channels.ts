@@ -1,7 +1,7 @@
 /** Code shared by the gRPC clients: the `authorization` header, and explanations of connection failures. */
 import { InterceptingCall, type ClientOptions, type Interceptor } from '@grpc/grpc-js';
-import { CLIENT_NAME_HEADER } from '../../codec/cache/index.js';
-import type { LoginOptions } from '../../ports/index.js';
+import { CLIENT_NAME_HEADER } from '../../foundation/cache-codec/index.js';
+import type { LoginOptions } from '../../foundation/ports/index.js';
 
 /** Returns options that add the `authorization` and client name headers to every call. An empty value isn't sent. */
 export function withAuthorization(

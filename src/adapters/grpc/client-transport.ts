@@ -15,8 +15,8 @@ import {
   type ClientReadableStream,
   type ServiceError,
 } from '@grpc/grpc-js';
-import type { ErrorReason } from '../../base/index.js';
-import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../ports/index.js';
+import type { ErrorReason } from '../../foundation/base/index.js';
+import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import { connectionFailureText, withAuthorization } from './channels.js';

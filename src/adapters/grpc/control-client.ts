@@ -15,8 +15,13 @@ import {
   type experimental,
   type ServiceError,
 } from '@grpc/grpc-js';
-import { correlationIdOf, traceParentFor } from '../../base/index.js';
-import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
+import { correlationIdOf, traceParentFor } from '../../foundation/base/index.js';
+import type {
+  ControlClient,
+  ControlFailure,
+  ControlMethod,
+  ControlMethods,
+} from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';

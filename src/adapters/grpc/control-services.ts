@@ -1,9 +1,9 @@
 /**
  * Maps the methods of the `Control`, `Admin` and `Monitor` gRPC services (proto/quorate/v1) to the calls defined in
- * ports/control-calls.ts. One of those calls, `manage`, has many actions, and `Admin` has a separate method for each.
- * `Admin` also has some of `Control`'s methods.
+ * foundation/ports/control-calls.ts. One of those calls, `manage`, has many actions, and `Admin` has a separate method
+ * for each. `Admin` also has some of `Control`'s methods.
  */
-import type { MessageType } from '../../base/protobuf/index.js';
+import type { MessageType } from '../../foundation/base/protobuf/index.js';
 import {
   ADMIN_SERVICE,
   CONTROL_CALLS,
@@ -11,7 +11,7 @@ import {
   type AdminRequest,
   type ControlMethod,
   type ControlMethods,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 
 export const TRACE_PARENT_KEY = 'traceparent';
 export const CONTROL_MESSAGE_BYTES_MAX = 16 * 1024 * 1024;

@@ -3,9 +3,9 @@
  * client has ever watched, so this implementation is used instead. It tracks only this server's names.
  */
 import { status } from '@grpc/grpc-js';
-import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
-import { MalformedMessage } from '../../base/protobuf/index.js';
-import type { RpcHandlers } from '../../ports/index.js';
+import { must, SMALL_INPUT_BYTES } from '../../foundation/base/index.js';
+import { MalformedMessage } from '../../foundation/base/protobuf/index.js';
+import type { RpcHandlers } from '../../foundation/ports/index.js';
 import {
   HEALTH_CHECK_REQUEST as REQUEST,
   HEALTH_CHECK_RESPONSE as RESPONSE,

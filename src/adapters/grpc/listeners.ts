@@ -14,9 +14,9 @@ import {
   withCorrelationId,
   type ClientMemory,
   type MetricsRegistry,
-} from '../../base/index.js';
-import { CLIENT_NAME_HEADER, isClientName } from '../../codec/cache/index.js';
-import { MalformedMessage } from '../../base/protobuf/index.js';
+} from '../../foundation/base/index.js';
+import { CLIENT_NAME_HEADER, isClientName } from '../../foundation/cache-codec/index.js';
+import { MalformedMessage } from '../../foundation/base/protobuf/index.js';
 import type {
   Caller,
   CloseListener,
@@ -24,7 +24,7 @@ import type {
   ControlMethods,
   NodeCallServer,
   RpcServer,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { callerOf, closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
 import { boundAddress, parseAddress } from '../tcp/address.js';
 import type { NodePort } from '../peers/node-port.js';

@@ -3,8 +3,8 @@
  * limits: it keeps every frame of an incomplete message, and inflates all compressed messages concurrently.
  *
  * A message that fits within one HTTP/2 frame isn't copied. All other bytes are buffered here, and count against the
- * input budget (base/input-budget.ts). The call or the budget can pause the stream, in which case HTTP/2 flow control
- * makes the client wait while the connection's other calls continue.
+ * input budget (foundation/base/input-budget.ts). The call or the budget can pause the stream, in which case HTTP/2
+ * flow control makes the client wait while the connection's other calls continue.
  */
 import { unzip, unzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
@@ -15,7 +15,7 @@ import {
   SMALL_INPUT_BYTES,
   type InputBudget,
   type PartialInput,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import type { RequestReader } from './internals.js';
 import type { CallFailure } from './status-details.js';

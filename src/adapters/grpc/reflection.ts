@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import type { Server } from '@grpc/grpc-js';
 import type * as protoLoader from '@grpc/proto-loader';
 import type * as reflection from '@grpc/reflection';
-import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
+import { must, SMALL_INPUT_BYTES } from '../../foundation/base/index.js';
 import { toBuffer } from '../tcp/buffers.js';
 import type { Method, ServerCall } from './server-call.js';
 

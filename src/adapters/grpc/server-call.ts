@@ -6,8 +6,13 @@
  */
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { Metadata, status, type StatusObject, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
-import { EMPTY_BYTES, noteAllocation, type InputBudget } from '../../base/index.js';
-import type { Caller, CallHandlers, MessageStreamHandler, WriteListener } from '../../ports/index.js';
+import { EMPTY_BYTES, noteAllocation, type InputBudget } from '../../foundation/base/index.js';
+import type {
+  Caller,
+  CallHandlers,
+  MessageStreamHandler,
+  WriteListener,
+} from '../../foundation/ports/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import { RequestReader } from './internals.js';
 import { MessageInput, type MessageReceiver } from './message-input.js';

@@ -28,8 +28,8 @@ import {
   type InputBudget,
   type MemoryAccount,
   type MemoryConsumer,
-} from '../../base/index.js';
-import type { Caller, CallerOutput, ClientHolder } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import type { Caller, CallerOutput, ClientHolder } from '../../foundation/ports/index.js';
 import { asIs, toBuffer } from '../tcp/buffers.js';
 import { addClientHolder, pauseNativeReads, resetConnection } from '../tcp/client-holders.js';
 import { countHeaderGarbage, detachStreamHandler } from './internals.js';

@@ -3,7 +3,7 @@
  * with an `ErrorInfo`, and with a `RetryInfo` if waiting helps (docs/decisions/0190-grpc-status-details.md).
  */
 import { Metadata, status, type StatusObject } from '@grpc/grpc-js';
-import { ERROR_REASONS, retryAfterMs, type ErrorReason } from '../../base/index.js';
+import { ERROR_REASONS, retryAfterMs, type ErrorReason } from '../../foundation/base/index.js';
 import {
   EMPTY_BYTES,
   MalformedMessage,
@@ -12,8 +12,8 @@ import {
   WireWriter,
   writeString,
   writeUint64,
-} from '../../base/protobuf/index.js';
-import type { CacheFailure } from '../../ports/index.js';
+} from '../../foundation/base/protobuf/index.js';
+import type { CacheFailure } from '../../foundation/ports/index.js';
 import { toBuffer } from '../tcp/buffers.js';
 
 export type CallFailure = Pick<CacheFailure, 'code' | 'message'> & Partial<Pick<CacheFailure, 'details'>>;

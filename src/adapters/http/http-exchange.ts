@@ -1,7 +1,7 @@
 /**
  * One HTTP request and its response. The body is read only when the handler asks for it, which is after the login. The
- * body counts against the input budget (base/input-budget.ts). Responses that clients haven't read yet share one limit
- * for the whole listener.
+ * body counts against the input budget (foundation/base/input-budget.ts). Responses that clients haven't read yet share
+ * one limit for the whole listener.
  */
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -13,7 +13,7 @@ import {
   type ClientMemory,
   type InputBudget,
   type MemoryAccount,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import type {
   Caller,
   CallerOutput,
@@ -22,7 +22,7 @@ import type {
   HttpResponse,
   HttpStream,
   WriteListener,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { disconnectClient, resetConnection } from '../tcp/client-holders.js';
 
 /** Browsers must not execute, frame, cache or share these responses. The console's page has its own policy. */

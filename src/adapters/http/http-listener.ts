@@ -12,8 +12,19 @@ import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { HTTP_PIPELINED_MAX, must, type ClientMemory, type InputBudget } from '../../base/index.js';
-import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
+import {
+  HTTP_PIPELINED_MAX,
+  must,
+  type ClientMemory,
+  type InputBudget,
+} from '../../foundation/base/index.js';
+import type {
+  Caller,
+  CloseListener,
+  HttpListeners,
+  HttpRequest,
+  HttpResponse,
+} from '../../foundation/ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { addClientHolder } from '../tcp/client-holders.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
@@ -52,7 +63,7 @@ export interface HttpListenerOptions {
   /** Null or absent for plaintext. */
   readonly protect?: Protect | null;
   readonly admit?: Admit;
-  /** Called when a client hits a limit, with its name in api/limit-table.ts. */
+  /** Called when a client hits a limit, with its name in server/api/limit-table.ts. */
   readonly onLimit?: (limit: string) => void;
   /** Defaults to `BODY_MS_MAX`. */
   readonly bodyMsMax?: number;

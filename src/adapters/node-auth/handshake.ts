@@ -26,7 +26,14 @@ import {
   hkdfSync,
   timingSafeEqual,
 } from 'node:crypto';
-import { ByteReader, ByteWriter, concatBytes, EMPTY_BYTES, equalBytes, must } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  concatBytes,
+  EMPTY_BYTES,
+  equalBytes,
+  must,
+} from '../../foundation/base/index.js';
 import {
   chooseKey,
   decodeOffer,
@@ -40,8 +47,8 @@ import {
   type KeyChoice,
   type KeyOffer,
   type KeyRejection,
-} from '../../codec/index.js';
-import type { ClusterSecret, FetchedSecret } from '../../ports/index.js';
+} from '../../replication/codec/index.js';
+import type { ClusterSecret, FetchedSecret } from '../../foundation/ports/index.js';
 
 export const MAC_BYTES = 32;
 export const PUBLIC_KEY_BYTES = 32;

@@ -4,7 +4,7 @@
  * network.
  */
 import { readFileSync } from 'node:fs';
-import type { MetricsRegistry, MonoMs } from '../../base/index.js';
+import type { MetricsRegistry, MonoMs } from '../../foundation/base/index.js';
 import {
   CHALLENGE_BYTES,
   encodeTokenId,
@@ -14,7 +14,7 @@ import {
   SECRET_ID_BYTES,
   TOKEN_NONCE_BYTES,
   type JoinToken,
-} from '../../codec/index.js';
+} from '../../replication/codec/index.js';
 import type {
   Clock,
   Entropy,
@@ -22,8 +22,8 @@ import type {
   Logger,
   NodeAuthenticator,
   NodeCredentials,
-} from '../../ports/index.js';
-import { JOIN_TOKEN_VARIABLE } from '../../settings/index.js';
+} from '../../foundation/ports/index.js';
+import { JOIN_TOKEN_VARIABLE } from '../../foundation/settings/index.js';
 import {
   dialerHandshake,
   digestOf,

@@ -5,8 +5,8 @@
  */
 import { isIP, type Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import { EMPTY_BYTES } from '../../base/index.js';
-import type { FetchedSecret, NodeCredentials } from '../../ports/index.js';
+import { EMPTY_BYTES } from '../../foundation/base/index.js';
+import type { FetchedSecret, NodeCredentials } from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';

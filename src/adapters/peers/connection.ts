@@ -13,7 +13,7 @@ import {
   EMPTY_BYTES,
   type Counter,
   type MonoMs,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import {
   encodeHello,
   encodeWelcome,
@@ -27,8 +27,8 @@ import {
   putPiece,
   type Hello,
   type Welcome,
-} from '../../codec/index.js';
-import { COPIED_FRAME_BYTES_MAX, type Clock, type Crc32 } from '../../ports/index.js';
+} from '../../replication/codec/index.js';
+import { COPIED_FRAME_BYTES_MAX, type Clock, type Crc32 } from '../../foundation/ports/index.js';
 import { DnsError } from '../dns/name-resolver.js';
 import { DirectWriter, readDirectly } from '../tcp/streams.js';
 
@@ -261,8 +261,8 @@ export class SegmentPool {
  * that is passed to the socket. Small frames share segments, so that all of a turn's frames go out in one write. A
  * large frame is cut into pieces only as the socket accepts them, so the work is spread over time.
  *
- * Forward frames carry client commands and gossip, and the bulk channel carries checkpoints (ports/peer-network.ts).
- * The queue has two lanes:
+ * Forward frames carry client commands and gossip, and the bulk channel carries checkpoints
+ * (foundation/ports/peer-network.ts). The queue has two lanes:
  *   - `express` holds segments of small frames. On the bulk channel it also holds the large frames, in order.
  *   - `large` holds large Raft frames. Its frames are sent piece by piece, and only while `express` is empty. A forward
  *     frame goes into this lane if it is large, or if `express` has a backlog, so that a flood of forward frames

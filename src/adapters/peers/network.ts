@@ -1,7 +1,7 @@
 /**
- * The peer network over TCP (`node:net`). See codec/peer/framing.ts for frames, and codec/peer/handshake.ts for the
- * handshake. This file accepts connections from other nodes, maintains the links, sends keep-alives, and closes
- * connections that go silent or don't complete their handshake.
+ * The peer network over TCP (`node:net`). See replication/codec/peer/framing.ts for frames, and
+ * replication/codec/peer/handshake.ts for the handshake. This file accepts connections from other nodes, maintains the
+ * links, sends keep-alives, and closes connections that go silent or don't complete their handshake.
  *
  * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md).
  * Frames that are sent during one event loop callback (a turn) are collected. They go out in one write per connection, when
@@ -19,7 +19,7 @@ import {
   type MonoMs,
   type NodeId,
   type VersionRange,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import {
   bulkKindOf,
   decodeHello,
@@ -30,7 +30,7 @@ import {
   HandshakeGuard,
   MalformedFrame,
   PIECE_BYTES_MAX,
-} from '../../codec/index.js';
+} from '../../replication/codec/index.js';
 import {
   NO_TRACE,
   type CancelTimer,
@@ -47,7 +47,7 @@ import {
   type PeerStart,
   type Timers,
   type TraceLog,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { afterEvent } from '../system.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';

@@ -13,9 +13,9 @@
  * authentication and protocol detection) has a timeout.
  */
 import { createServer, type Server, type Socket } from 'node:net';
-import { equalBytes } from '../../base/index.js';
-import { OFFER_MAGIC } from '../../codec/index.js';
-import type { CloseListener } from '../../ports/index.js';
+import { equalBytes } from '../../foundation/base/index.js';
+import { OFFER_MAGIC } from '../../replication/codec/index.js';
+import type { CloseListener } from '../../foundation/ports/index.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';

@@ -1,7 +1,7 @@
 /** How the operating systems differ in syncing, renaming and deleting files, and in where they keep things. */
 import fs from 'node:fs';
 import path from 'node:path';
-import type { Done } from '../../ports/index.js';
+import type { Done } from '../../foundation/ports/index.js';
 import { IS_LINUX, IS_MACOS, IS_WINDOWS } from './operating-system.js';
 
 /**

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { availableParallelism, machine, release, totalmem, type } from 'node:os';
 import { posix } from 'node:path';
-import { HTTP_CONNECTIONS_MAX } from '../../base/index.js';
-import type { ProcessStats } from '../../ports/index.js';
+import { HTTP_CONNECTIONS_MAX } from '../../foundation/base/index.js';
+import type { ProcessStats } from '../../foundation/ports/index.js';
 
 const ROOT = '/sys/fs/cgroup';
 

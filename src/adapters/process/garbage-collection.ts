@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
 import { trimNativeHeap } from './native-heap.js';
 
-import type { ArenaRecycler, DroppedArena } from '../../ports/index.js';
+import type { ArenaRecycler, DroppedArena } from '../../foundation/ports/index.js';
 
 // The next two functions set how much garbage V8 leaves uncollected: little on a node with little memory, and more on
 // other nodes. Both must be called before anything is allocated, and apply for the life of the process

@@ -2,8 +2,8 @@
  * Keeps a server below its memory limit, whatever its clients do (docs/decisions/0176-clients-near-the-limit.md). Near
  * the limit, it collects garbage. If that doesn't free enough, it disconnects the clients that hold the most memory.
  */
-import { ALLOCATIONS } from '../../base/index.js';
-import { clientCeilingBytes } from '../../settings/index.js';
+import { ALLOCATIONS } from '../../foundation/base/index.js';
+import { clientCeilingBytes } from '../../foundation/settings/index.js';
 import { sampleWhileBusy } from '../system.js';
 
 const MIB = 1024 * 1024;

@@ -1,7 +1,13 @@
 /** How a node's process exits: reasons and exit codes, signals, and detecting that its parent has exited. */
 import { constants } from 'node:os';
-import { EXIT_CODES, isError, QuorateError, type Fatal, type FatalReason } from '../../base/index.js';
-import type { Logger } from '../../ports/index.js';
+import {
+  EXIT_CODES,
+  isError,
+  QuorateError,
+  type Fatal,
+  type FatalReason,
+} from '../../foundation/base/index.js';
+import type { Logger } from '../../foundation/ports/index.js';
 import { describeDenied } from '../disk/node-files.js';
 import { RELOAD_SIGNAL, STOP_SIGNALS } from '../platform/index.js';
 

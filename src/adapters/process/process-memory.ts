@@ -1,5 +1,5 @@
 /** Measures a server's memory, and keeps it below its limit. */
-import type { Logger, ProcessMemory } from '../../ports/index.js';
+import type { Logger, ProcessMemory } from '../../foundation/ports/index.js';
 import {
   countClosedSockets,
   groupCountsSockets,

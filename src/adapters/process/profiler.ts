@@ -6,7 +6,7 @@
  */
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
-import type { Diagnostics } from '../../ports/index.js';
+import type { Diagnostics } from '../../foundation/ports/index.js';
 
 /** V8 has one profiler per process. */
 let isRunning = false;

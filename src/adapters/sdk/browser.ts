@@ -1,12 +1,15 @@
 /** Decodes the SDK's values for display in the console. It uses only APIs that browsers have. */
-import { concatBytes } from '../../base/index.js';
-import { decodeBareValue, decodeEntry, EntryKind, hasEnvelope } from '../../codec/cache/index.js';
+import { concatBytes } from '../../foundation/base/index.js';
+import { decodeBareValue, decodeEntry, EntryKind, hasEnvelope } from '../../foundation/cache-codec/index.js';
 import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-formats.js';
 
 export interface DecodedSdkValue {
   /** `nothing` is a cached miss. `lease` is the placeholder that a client stores while it loads the value. */
   readonly kind: 'value' | 'nothing' | 'lease';
-  /** Whether the value is stored with the SDK's metadata, instead of as bare text (codec/cache/stored-value.ts). */
+  /**
+   * Whether the value is stored with the SDK's metadata, instead of as bare text
+   * (foundation/cache-codec/stored-value.ts).
+   */
   readonly hasEnvelope: boolean;
   /** The name of the value's codec. Empty if `hasEnvelope` is false. */
   readonly codec: string;

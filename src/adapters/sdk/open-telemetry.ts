@@ -2,8 +2,8 @@
  * Creates the SDK's spans through the OpenTelemetry API. The application configures how they are recorded and exported.
  * Attributes follow the semantic conventions for databases, and never include keys or values.
  */
-import { isError, QuorateError } from '../../base/index.js';
-import type { ClientTracer } from '../../ports/index.js';
+import { isError, QuorateError } from '../../foundation/base/index.js';
+import type { ClientTracer } from '../../foundation/ports/index.js';
 
 /** Imports the API on demand, because only clients with `tracing` need it. */
 export async function loadTracer(): Promise<ClientTracer> {

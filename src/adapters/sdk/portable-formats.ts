@@ -1,8 +1,8 @@
 /** The serialization formats that work in both Node.js and browsers: `devalue` for structured values, and MessagePack. */
 import { decode, encode } from '@msgpack/msgpack';
 import { DevalueError, parse, stringify } from 'devalue';
-import { isBytes } from '../../base/index.js';
-import type { ValueFormat } from '../../ports/index.js';
+import { isBytes } from '../../foundation/base/index.js';
+import type { ValueFormat } from '../../foundation/ports/index.js';
 
 export const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
 

@@ -1,6 +1,6 @@
 /** The serialization formats of SDK values in Node.js: those that also work in browsers, plus DEFLATE. */
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
-import type { ValueFormats } from '../../ports/index.js';
+import type { ValueFormats } from '../../foundation/ports/index.js';
 import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-formats.js';
 
 /** The fastest level, because compression runs on the application's event loop. */

@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 
-import type { NodeSettings } from '../../settings/index.js';
+import type { NodeSettings } from '../../foundation/settings/index.js';
 import { adoptConnection } from '../tcp/listen.js';
 
 /** Set in the environment of a process that a supervisor started. */

@@ -6,7 +6,7 @@
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 
-import { processDirectory } from '../../settings/index.js';
+import { processDirectory } from '../../foundation/settings/index.js';
 import { makeDirectory, writeFiles } from '../platform/index.js';
 
 const MACHINE_ID = /^[0-9a-f]{12}$/;

@@ -7,9 +7,9 @@
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
-import { EXIT_CODES } from '../../base/index.js';
-import type { CancelTimer, Clock, Logger, Timers } from '../../ports/index.js';
-import { clientAddresses } from '../../settings/index.js';
+import { EXIT_CODES } from '../../foundation/base/index.js';
+import type { CancelTimer, Clock, Logger, Timers } from '../../foundation/ports/index.js';
+import { clientAddresses } from '../../foundation/settings/index.js';
 import { requestStop, SHARING_OUTPUT } from '../platform/index.js';
 import { parseAddress } from '../tcp/address.js';
 import { listenOn } from '../tcp/listen.js';

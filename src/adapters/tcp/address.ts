@@ -1,6 +1,6 @@
 /** Parses and formats `HOST:PORT`. An IPv6 host is in brackets. */
 import type { AddressInfo } from 'node:net';
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 
 export interface HostPort {
   readonly host: string;

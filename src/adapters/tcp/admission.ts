@@ -1,8 +1,8 @@
 /** Decides whether to accept a new client connection, based on its network and the number of open connections. */
 import { BlockList, type Socket } from 'node:net';
-import { noteAllocation, type MetricsRegistry } from '../../base/index.js';
-import type { AllowLists, Clock, ListenerKind, Logger, Network } from '../../ports/index.js';
-import type { ConnectionRoom } from '../../settings/index.js';
+import { noteAllocation, type MetricsRegistry } from '../../foundation/base/index.js';
+import type { AllowLists, Clock, ListenerKind, Logger, Network } from '../../foundation/ports/index.js';
+import type { ConnectionRoom } from '../../foundation/settings/index.js';
 
 const WARN_EVERY_MS = 60_000;
 const ANY_PORT = 0;

@@ -4,7 +4,7 @@
  */
 import { fstatSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import type { ClientHolder } from '../../ports/index.js';
+import type { ClientHolder } from '../../foundation/ports/index.js';
 import { loadGlibcFunction, type GlibcFunction } from '../platform/glibc.js';
 
 /** A connection that holds less is never disconnected. The limit on connections leaves room for all of them. */

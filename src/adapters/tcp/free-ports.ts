@@ -3,7 +3,7 @@
  * its addresses before it listens on all of them.
  */
 import { createServer, type Server } from 'node:net';
-import type { NodeSettings } from '../../settings/index.js';
+import type { NodeSettings } from '../../foundation/settings/index.js';
 import { boundAddress, parseAddress } from './address.js';
 import { listenOn } from './listen.js';
 

@@ -4,7 +4,7 @@
  */
 import { isIP, type Server, type Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import type { Caller } from '../../ports/index.js';
+import type { Caller } from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import { formatAddress } from './address.js';
 

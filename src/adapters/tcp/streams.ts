@@ -2,7 +2,7 @@
  * Byte streams over `node:net` for RESP connections, both incoming and outgoing. This file also has the fast socket I/O
  * that these streams and the peer links use.
  */
-import { noteAllocation, Slab } from '../../base/index.js';
+import { noteAllocation, Slab } from '../../foundation/base/index.js';
 import fs from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import {
@@ -11,7 +11,7 @@ import {
   type CloseListener,
   type StreamHandler,
   type StreamListeners,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { plainBytes } from './buffers.js';
 import { addClientHolder, resetConnection } from './client-holders.js';

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { lstatSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
-import type { ByteStream, StreamHandler } from '../../ports/index.js';
+import type { ByteStream, StreamHandler } from '../../foundation/ports/index.js';
 import { serveStream } from './streams.js';
 
 /** The lowest limit among the operating systems. A longer path would be truncated silently. */

@@ -1,5 +1,5 @@
 /** Metrics that show whether a server would benefit from more processes or a higher CPU quota. */
-import type { MetricsRegistry } from '../../base/index.js';
+import type { MetricsRegistry } from '../../foundation/base/index.js';
 import {
   idleCoresBetween,
   readCpuThrottling,

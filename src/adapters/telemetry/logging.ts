@@ -9,7 +9,7 @@
  */
 import { isatty } from 'node:tty';
 import { pino, destination } from 'pino';
-import { decodeUtf8, shownKeyName, type MonoMs } from '../../base/index.js';
+import { decodeUtf8, shownKeyName, type MonoMs } from '../../foundation/base/index.js';
 import {
   LOG_COMPONENTS,
   LOG_LEVELS,
@@ -24,7 +24,7 @@ import {
   type TracedCommand,
   type TracedCommands,
   type TraceLog,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { systemClock, systemTimers } from '../system.js';
 import type { EndedRequest, RequestWatcher } from './tracer.js';
 

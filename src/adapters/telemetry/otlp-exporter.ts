@@ -5,8 +5,8 @@
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { unescape } from 'node:querystring';
-import { VERSION, type MonoMs } from '../../base/index.js';
-import type { Clock, SpanAttributes } from '../../ports/index.js';
+import { VERSION, type MonoMs } from '../../foundation/base/index.js';
+import type { Clock, SpanAttributes } from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import type { EndedSpan, ExportSpans } from './tracer.js';
 

@@ -11,7 +11,7 @@ import {
   type Labels,
   type MetricFamily,
   type MetricsRegistry,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import { sampleWhileBusy } from '../system.js';
 
 const PREFIX = 'quorate_';

@@ -13,8 +13,16 @@ import {
   type Counter,
   type MetricsRegistry,
   type MonoMs,
-} from '../../base/index.js';
-import type { Clock, Entropy, Logger, Span, SpanAttributes, Timers, Tracer } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import type {
+  Clock,
+  Entropy,
+  Logger,
+  Span,
+  SpanAttributes,
+  Timers,
+  Tracer,
+} from '../../foundation/ports/index.js';
 
 const REQUESTS_PER_SECOND_MAX = 100;
 

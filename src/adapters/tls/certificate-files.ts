@@ -6,7 +6,7 @@ import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
-import { count, isError } from '../../base/index.js';
+import { count, isError } from '../../foundation/base/index.js';
 
 /** Each field is a path, PEM content (if it starts with `-----BEGIN`), or '' for none. */
 export interface CertificateFiles {

@@ -1,15 +1,15 @@
 /** A node's TLS setup for its listeners and its calls to other nodes, built from the `tls.*` settings. */
 import { duplexPair } from 'node:stream';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import { QuorateError, type MetricsRegistry } from '../../base/index.js';
-import type { Clock, ControlMethod, Logger } from '../../ports/index.js';
+import { QuorateError, type MetricsRegistry } from '../../foundation/base/index.js';
+import type { Clock, ControlMethod, Logger } from '../../foundation/ports/index.js';
 import {
   splitAddress,
   tlsOfListener,
   tlsOfResp,
   type ListenerTls,
   type NodeSettings,
-} from '../../settings/index.js';
+} from '../../foundation/settings/index.js';
 import type { Protect } from '../tcp/listen.js';
 import { hasPurpose, isNodeCertificate, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
 import { Certificates, tlsFilesOf, watchCertificates, type CertificateWatch } from './certificates.js';

@@ -1,7 +1,7 @@
 /** Opens byte streams to nodes' Redis ports, with or without TLS. */
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import type { ConnectStream } from '../../ports/index.js';
+import type { ConnectStream } from '../../foundation/ports/index.js';
 import type { NameResolver } from '../dns/name-resolver.js';
 import { parseAddress } from '../tcp/address.js';
 import { streamOver } from '../tcp/streams.js';

@@ -11,9 +11,9 @@
  */
 import type { Socket } from 'node:net';
 import { createServer, type TLSSocket } from 'node:tls';
-import type { MetricsRegistry } from '../../base/index.js';
-import type { Logger } from '../../ports/index.js';
-import { isLoopback } from '../../settings/index.js';
+import type { MetricsRegistry } from '../../foundation/base/index.js';
+import type { Logger } from '../../foundation/ports/index.js';
+import { isLoopback } from '../../foundation/settings/index.js';
 import { peekFirstBytes } from '../tcp/listen.js';
 import { isNodeCertificate } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';

@@ -5,7 +5,7 @@ import type { Assessment } from '../../operations/assess.js';
 import { lineOf } from '../../operations/bytes-text.js';
 import { usageError } from '../../operations/cluster.js';
 import { bytesText, count, durationText, shellWord } from '../../operations/text.js';
-import { parseByteSize } from '../../settings/flags/index.js';
+import { parseByteSize } from '../../foundation/settings/flags/index.js';
 import { indent } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CliDeps } from '../runtime/cli-deps.js';
@@ -74,7 +74,7 @@ async function runAssess(deps: CliDeps, url: string, flags: AssessFlags): Promis
   if ((server.database ?? 0) !== 0)
     throw usageError('an assessment covers all databases', 'remove the database from the URL');
   const { assess } = await import('../../operations/assess.js');
-  const { SUPPORT } = await import('../../api/index.js');
+  const { SUPPORT } = await import('../../server/api/index.js');
   const assessment = await assess({
     ...server,
     names: await deps.createResolver(),

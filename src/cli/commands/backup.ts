@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import type {
   ArchiveOptions,
   BackupListing,
@@ -21,8 +21,8 @@ import {
 import { ARCHIVE_DEFAULTS_MS, BACKUP_RATE, CUT_PAUSE_MS, RATE_MIN } from '../../operations/progress.js';
 import type { RestoreOptions, RestoreResult } from '../../operations/restore.js';
 import { bytesText, count, durationText, rateText, shellWord, timeText } from '../../operations/text.js';
-import { CUT_PAUSE_MS_MAX } from '../../ports/index.js';
-import { parseByteSize } from '../../settings/flags/index.js';
+import { CUT_PAUSE_MS_MAX } from '../../foundation/ports/index.js';
+import { parseByteSize } from '../../foundation/settings/flags/index.js';
 import { alignColumns } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CliDeps } from '../runtime/cli-deps.js';

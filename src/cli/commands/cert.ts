@@ -8,7 +8,7 @@ import { isIP } from 'node:net';
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { countBetween } from '../runtime/arguments.js';
 import type { KeyAndCertificate, Platform } from '../runtime/cli-deps.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';

@@ -4,7 +4,7 @@
  */
 import type { Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import type { ChaosFlags } from '../runtime/cli-deps.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 
 import { count } from '../../operations/text.js';
-import type { ConfigRequest, ConfigResponse } from '../../ports/index.js';
+import type { ConfigRequest, ConfigResponse } from '../../foundation/ports/index.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
@@ -114,7 +114,7 @@ async function lossOfItems(
   { action, name, value }: ConfigRequest,
 ): Promise<string | null> {
   if (action === 'reset') return null;
-  const { parseByteSize, readClusterSetting } = await import('../../settings/index.js');
+  const { parseByteSize, readClusterSetting } = await import('../../foundation/settings/index.js');
   const wanted = readClusterSetting(name, value);
   // An item count can be parsed like a byte count.
   const limit = wanted.ok ? parseByteSize(wanted.value) : null;

@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { alignColumns } from '../output/tables.js';
 import {
   endpoints,

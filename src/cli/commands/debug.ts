@@ -3,7 +3,7 @@ import { open, rm } from 'node:fs/promises';
 import { gunzipSync } from 'node:zlib';
 import { Option, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { askEach, membersFor } from '../../operations/node-status.js';
@@ -15,7 +15,7 @@ import {
   PROFILE_MS_MAX,
   type ComponentLevel,
   type TracedCommand,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { timeText } from '../output/tables.js';
 import { countBetween, durationMs, idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';

@@ -1,9 +1,9 @@
 /** `quorate erase`: erases deleted values from the files of all nodes now. */
 import type { Command } from 'commander';
 
-import { count, numbered, QuorateError, toHex } from '../../base/index.js';
+import { count, numbered, QuorateError, toHex } from '../../foundation/base/index.js';
 import { Interrupt, isAccessError, orFailure } from '../../operations/cluster.js';
-import type { NodeErasure } from '../../ports/index.js';
+import type { NodeErasure } from '../../foundation/ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -2,8 +2,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 
-import { QuorateError, type NodeAddresses } from '../../base/index.js';
-import type { InitResponse } from '../../ports/index.js';
+import { QuorateError, type NodeAddresses } from '../../foundation/base/index.js';
+import type { InitResponse } from '../../foundation/ports/index.js';
 import { Interrupt, orFailure, usageError } from '../../operations/cluster.js';
 import { count, durationText } from '../../operations/text.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';

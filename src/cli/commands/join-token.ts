@@ -8,9 +8,9 @@ import {
   SECRET_KEY_BYTES,
   TOKEN_NONCE_BYTES,
   TOKEN_VALID_MS_MAX,
-} from '../../codec/index.js';
-import type { ControlMethods } from '../../ports/index.js';
-import { parseDurationMs } from '../../settings/index.js';
+} from '../../replication/codec/index.js';
+import type { ControlMethods } from '../../foundation/ports/index.js';
+import { parseDurationMs } from '../../foundation/settings/index.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 

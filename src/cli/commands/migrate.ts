@@ -15,8 +15,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Option, type Command } from 'commander';
 
-import { isAddress } from '../../base/addresses/index.js';
-import { isError, QuorateError } from '../../base/errors/index.js';
+import { isAddress } from '../../foundation/base/addresses/index.js';
+import { isError, QuorateError } from '../../foundation/base/errors/index.js';
 import type { CacheClient, ClientTlsOptions } from '../../client/index.js';
 import { TIMEOUTS_MS, usageError } from '../../operations/cluster.js';
 import { exportKeys, type ExportOptions } from '../../operations/export.js';
@@ -36,7 +36,7 @@ import {
 import { BACKUP_RATE, type OnProgress } from '../../operations/progress.js';
 import type { RdbExportOptions } from '../../operations/rdb-export.js';
 import { bytesText, count, durationText, keysText, timeText } from '../../operations/text.js';
-import type { LoginOptions } from '../../ports/index.js';
+import type { LoginOptions } from '../../foundation/ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
 import type { TlsFiles } from '../runtime/cli-deps.js';

@@ -1,7 +1,7 @@
 /** `quorate events`, `clients` and `slowlog`: show what the nodes have recorded. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { count, durationText } from '../../operations/text.js';
@@ -11,7 +11,7 @@ import {
   type ClusterEvent,
   type EventsResponse,
   type SlowCommandInfo,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { alignColumns, cellOf, silentNodeLines, timeText } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';

@@ -1,7 +1,7 @@
 /** `quorate node`: manages a cluster's nodes, from admission to removal. */
 import type { Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { usageError } from '../../operations/cluster.js';
 import { parseStatus } from '../../operations/node-status.js';
 import { describeNodes, describeStatus, wholeStatus } from '../output/cluster-text.js';

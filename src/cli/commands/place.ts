@@ -1,17 +1,17 @@
 /** `quorate place`: keeps the keys of a prefix, a database or a job queue in one shard (docs/guides/placement.md). */
 import { Argument, InvalidArgumentError, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
   areSameKeys,
   describeAutomatic,
   describePlaced,
   PLACEMENT_PRESETS,
   type PlacedKeys,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import { ruleArguments } from '../../operations/node-status.js';
 import { place, protectQueue } from '../../operations/placements.js';
-import type { PlaceRequest, PlaceResponse } from '../../ports/index.js';
+import type { PlaceRequest, PlaceResponse } from '../../foundation/ports/index.js';
 import { outcomeLine } from '../output/cluster-text.js';
 import { alignColumns } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';

@@ -1,10 +1,10 @@
 /** `quorate plan` shows and controls the coordinator's plans. `quorate rebalance` requests a new plan. */
 import type { Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { isOver, sentShare } from '../../operations/plans.js';
 import { count } from '../../operations/text.js';
-import type { PlanInfo } from '../../ports/index.js';
+import type { PlanInfo } from '../../foundation/ports/index.js';
 import { describePlan, planData } from '../output/cluster-text.js';
 import { alignColumns } from '../output/tables.js';
 import { idNumber } from '../runtime/arguments.js';

@@ -1,8 +1,8 @@
 /** `quorate proxy`: runs the sidecar that keeps Redis clients connected when their node fails (docs/guides/proxy.md). */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
-import { isAddress } from '../../base/addresses/index.js';
-import { QuorateError } from '../../base/errors/index.js';
+import { isAddress } from '../../foundation/base/addresses/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
   countBetween,
   durationMs,

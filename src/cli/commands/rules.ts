@@ -1,12 +1,12 @@
 /** `quorate rules`: sets, lists and removes rules by key prefix (docs/guides/rules.md). */
 import type { Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { orFailure } from '../../operations/cluster.js';
 import { shardsWithSlots } from '../../operations/health.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
 import { bytesText, count } from '../../operations/text.js';
-import type { StatusResponse } from '../../ports/index.js';
+import type { StatusResponse } from '../../foundation/ports/index.js';
 import {
   describeDurationMs,
   describeRule,
@@ -15,7 +15,7 @@ import {
   rulesOf,
   type PrefixRule,
   type RuleReport,
-} from '../../settings/rules/index.js';
+} from '../../foundation/settings/rules/index.js';
 import { alignColumns } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -10,7 +10,7 @@ import {
   SETTING_NAMES,
   SETTINGS,
   type SettingName,
-} from '../../settings/flags/index.js';
+} from '../../foundation/settings/flags/index.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 
 const EXAMPLES = [
@@ -70,8 +70,8 @@ export function define(server: Command, { deps, setExitCode }: CommandSetup): vo
 }
 
 /**
- * Creates a setting's flag. Its value stays a string, because src/settings parses flags, environment variables and the
- * settings file by the same rules.
+ * Creates a setting's flag. Its value stays a string, because src/foundation/settings parses flags, environment
+ * variables and the settings file by the same rules.
  */
 function optionOf(name: SettingName): Option {
   const { kind, argument, help } = SETTINGS[name];

@@ -1,7 +1,7 @@
 /** `quorate shard`: shows where shards are and which nodes lead them, and operates on individual shards. */
 import { InvalidArgumentError, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { unlessInterrupted } from '../../operations/cluster.js';
 import { shardsWithSlots } from '../../operations/health.js';
 import { parseStatus } from '../../operations/node-status.js';
@@ -12,7 +12,7 @@ import type {
   ReplicaVerdict,
   ShardInfo,
   VerifyResponse,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { describeShards } from '../output/cluster-text.js';
 import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, idNumber } from '../runtime/arguments.js';

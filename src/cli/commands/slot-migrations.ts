@@ -4,10 +4,15 @@
  */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
-import { SLOT_COUNT, type SlotRange } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { SLOT_COUNT, type SlotRange } from '../../foundation/base/index.js';
 import { usageError } from '../../operations/cluster.js';
-import { SPLIT_PARTS_MAX, type AdminRequest, type ManageResponse, type PlanInfo } from '../../ports/index.js';
+import {
+  SPLIT_PARTS_MAX,
+  type AdminRequest,
+  type ManageResponse,
+  type PlanInfo,
+} from '../../foundation/ports/index.js';
 import { describePlan, outcomeLine, planData, previewLine } from '../output/cluster-text.js';
 import { countBetween, idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';

@@ -1,14 +1,14 @@
 /** `quorate status`: shows the verdict on the cluster's health, its problems, nodes, shards and running plans. */
 import type { Command } from 'commander';
 
-import { isInMemory } from '../../base/index.js';
+import { isInMemory } from '../../foundation/base/index.js';
 import { examineCluster, factSourcesOf, type Examination } from '../../operations/doctor.js';
 import { describeClusterEncryption, encryptionOf } from '../../operations/encryption-status.js';
 import { shardsWithSlots } from '../../operations/health.js';
 import { describeLimit } from '../../operations/limit-text.js';
 import { isOver } from '../../operations/plans.js';
 import { count, durationText } from '../../operations/text.js';
-import type { ClusterResponse } from '../../ports/index.js';
+import type { ClusterResponse } from '../../foundation/ports/index.js';
 import {
   describeNodes,
   describeOutage,

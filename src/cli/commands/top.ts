@@ -4,7 +4,7 @@
  */
 import type { Command } from 'commander';
 
-import type { NodeId } from '../../base/index.js';
+import type { NodeId } from '../../foundation/base/index.js';
 import { fieldOf, lineOf } from '../../operations/bytes-text.js';
 import { problemsKnownTo } from '../../operations/doctor.js';
 import { shardCounterOf } from '../../operations/health.js';
@@ -12,7 +12,7 @@ import { MetricsPage } from '../../operations/metrics-page.js';
 import { metricsPageAt } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
-import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../ports/index.js';
+import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../foundation/ports/index.js';
 import { planData, progressLine } from '../output/cluster-text.js';
 import { alignColumns, silentNodeLines } from '../output/tables.js';
 import { countBetween } from '../runtime/arguments.js';

@@ -1,9 +1,9 @@
 /** `quorate upgrade`: shows the progress of a rolling upgrade, and finalizes it. */
 import type { Command } from 'commander';
 
-import { describeVersions, QuorateError, type GroupId, type NodeId } from '../../base/index.js';
+import { describeVersions, QuorateError, type GroupId, type NodeId } from '../../foundation/base/index.js';
 import { parseStatus } from '../../operations/node-status.js';
-import type { StatusResponse, UpgradeResponse } from '../../ports/index.js';
+import type { StatusResponse, UpgradeResponse } from '../../foundation/ports/index.js';
 import { alignColumns } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -3,10 +3,10 @@
  */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { orFailure } from '../../operations/cluster.js';
 import { count } from '../../operations/text.js';
-import type { UsersRequest, UsersResponse } from '../../ports/index.js';
+import type { UsersRequest, UsersResponse } from '../../foundation/ports/index.js';
 import { alignColumns } from '../output/tables.js';
 import { durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
@@ -365,13 +365,13 @@ async function rulesOf({ read = [], write = [], channel = [], rules = [] }: Righ
     ...channel.map((name) => `&${name}`),
   ];
   if (patterns.length === 0) return [...rules];
-  const { DATA_COMMANDS } = await import('../../access/index.js');
+  const { DATA_COMMANDS } = await import('../../server/access/index.js');
   return ['resetkeys', 'resetchannels', '-@all', ...patterns, ...DATA_COMMANDS, ...rules];
 }
 
 /** One line per user or role. Omits rules that grant nothing, and abbreviates the usual set of data commands. */
 async function linesOf(all: readonly { name: string; rules: readonly string[] }[]): Promise<string[]> {
-  const { DATA_COMMANDS } = await import('../../access/index.js');
+  const { DATA_COMMANDS } = await import('../../server/access/index.js');
   const describe = (rules: readonly string[]): string =>
     rules
       .filter((rule) => rule !== 'resetchannels' && rule !== '-@all')

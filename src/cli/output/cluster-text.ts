@@ -1,5 +1,5 @@
 /** Formats nodes, shards and plans as text. */
-import { describeVersions, hasSlots, slotCountOf } from '../../base/index.js';
+import { describeVersions, hasSlots, slotCountOf } from '../../foundation/base/index.js';
 import { shardCounterOf, type Outage } from '../../operations/health.js';
 import {
   addressProblemsOf,
@@ -24,7 +24,7 @@ import type {
   NodeInfo,
   PlanInfo,
   StatusResponse,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { alignColumns, indent } from './tables.js';
 import { describeEncryption, encryptionOf, hasKey } from '../../operations/encryption-status.js';
 

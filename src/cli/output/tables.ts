@@ -1,5 +1,5 @@
 /** Tables and their cells, fitted to the width of the terminal. */
-import type { NodeId, WallMs } from '../../base/index.js';
+import type { NodeId, WallMs } from '../../foundation/base/index.js';
 import { lineOf } from '../../operations/bytes-text.js';
 
 export function alignColumns(rows: readonly (readonly string[])[]): string[] {

@@ -3,7 +3,7 @@
  * was expected. No option takes a secret, because other users can read command lines.
  */
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { isAddress } from '../../base/addresses/index.js';
+import { isAddress } from '../../foundation/base/addresses/index.js';
 import type { TlsFiles } from './cli-deps.js';
 
 const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };

@@ -3,13 +3,13 @@
  * `quorate.ts` passes the real implementations, and tests pass their own.
  */
 import type { ChildProcess, SpawnOptions } from 'node:child_process';
-import type { NodeId } from '../../base/index.js';
+import type { NodeId } from '../../foundation/base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
 import type { BackupAdapters } from '../../operations/backup.js';
 import type { HostNames } from '../../operations/import.js';
-import type { ControlClient, Entropy, LoginOptions } from '../../ports/index.js';
+import type { ControlClient, Entropy, LoginOptions } from '../../foundation/ports/index.js';
 import type { ProxyOptions } from '../../proxy/index.js';
-import type { LoadResult, SettingName } from '../../settings/index.js';
+import type { LoadResult, SettingName } from '../../foundation/settings/index.js';
 
 /** The arguments of `quorate server`. */
 export interface ServerRequest {

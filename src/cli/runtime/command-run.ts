@@ -2,7 +2,7 @@
  * Runs a command against a cluster, either once or repeatedly with `--watch`. Results go to standard output, and
  * everything else goes to standard error.
  */
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { AdminClient, Interrupt } from '../../operations/cluster.js';
 import { fitLines } from '../output/tables.js';
 import { tlsFilesOf, type LoginFlags, type TlsOptions } from './arguments.js';

@@ -8,8 +8,8 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { QuorateError } from '../../base/errors/index.js';
-import type { ControlClient } from '../../ports/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import type { ControlClient } from '../../foundation/ports/index.js';
 import type { Platform, TlsFiles } from './cli-deps.js';
 import type { LoginFlags } from './arguments.js';
 import { fileErrorOf } from './failures.js';

@@ -1,4 +1,7 @@
-/** Exit codes of the commands that connect to a cluster. `quorate server` and `dev` have their own (base/assert.ts). */
+/**
+ * Exit codes of the commands that connect to a cluster. `quorate server` and `dev` have their own
+ * (foundation/base/assert.ts).
+ */
 import type { Verdict } from '../../operations/verdict.js';
 
 export const EXIT = { done: 0, failed: 1, usage: 2, rejected: 3, unknown: 4, unreachable: 5 } as const;

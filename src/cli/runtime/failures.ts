@@ -1,7 +1,7 @@
 /** Maps a command's failure to an exit code, and prints it as text or JSON. */
 import { CommanderError } from 'commander';
 
-import { isError, QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { isError, QuorateError, type ErrorReason } from '../../foundation/base/errors/index.js';
 import type { CliDeps } from './cli-deps.js';
 import { EXIT } from './exit-codes.js';
 

@@ -1,7 +1,7 @@
 /** Finds out whether the servers at a command's endpoints belong to a cluster. This needs no login and no quorum. */
-import { DEFAULT_WEIGHT, KNOWN_VERSIONS, QuorateError } from '../../base/index.js';
+import { DEFAULT_WEIGHT, KNOWN_VERSIONS, QuorateError } from '../../foundation/base/index.js';
 import { callControl, mapConcurrently, orFailure } from '../../operations/cluster.js';
-import type { HelloRequest } from '../../ports/index.js';
+import type { HelloRequest } from '../../foundation/ports/index.js';
 import type { CommandRun } from './command-run.js';
 
 const CALL_MS = 5_000;

@@ -3,11 +3,11 @@
  * (docs/decisions/0122-orchestrators.md). Each step is derived from the cluster's current state, so the command can be
  * interrupted and repeated at any point.
  */
-import { count, machineOf, QuorateError, type NodeId } from '../../base/index.js';
+import { count, machineOf, QuorateError, type NodeId } from '../../foundation/base/index.js';
 import { Interrupt, orFailure } from '../../operations/cluster.js';
 import { isMoveFinished, isOver, planName } from '../../operations/plans.js';
-import type { ClusterResponse, NodeInfo, PlanInfo } from '../../ports/index.js';
-import { splitAddress } from '../../settings/index.js';
+import type { ClusterResponse, NodeInfo, PlanInfo } from '../../foundation/ports/index.js';
+import { splitAddress } from '../../foundation/settings/index.js';
 import type { CommandRun } from './command-run.js';
 import { clusterIdAtEndpoints } from './membership-probe.js';
 import { mayPollAgain, SILENCE_MS_MAX } from './plans.js';

@@ -3,11 +3,11 @@
  * to the cluster, such as draining a node. It runs independently of the command. If the wait stops early, the error
  * explains how to find the plan again.
  */
-import { Backoff } from '../../base/index.js';
-import { QuorateError } from '../../base/errors/index.js';
+import { Backoff } from '../../foundation/base/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { dangerOf, isMoveFinished, isOver, planName, sentShare } from '../../operations/plans.js';
-import type { AdminRequest, ManageResponse, PlanInfo } from '../../ports/index.js';
+import type { AdminRequest, ManageResponse, PlanInfo } from '../../foundation/ports/index.js';
 import { describePlan, outcomeLine, planData, progressLine } from '../output/cluster-text.js';
 import type { CommandRun } from './command-run.js';
 import { EXIT } from './exit-codes.js';

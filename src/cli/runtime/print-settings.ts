@@ -1,6 +1,6 @@
 /** Prints the settings that a node started here would use, in quorate.yaml syntax, with the origin of each value. */
-import { QuorateError } from '../../base/errors/index.js';
-import { describeSettings } from '../../settings/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { describeSettings } from '../../foundation/settings/index.js';
 import { alignColumns } from '../output/tables.js';
 import type { CliDeps, ServerRequest } from './cli-deps.js';
 

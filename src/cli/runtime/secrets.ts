@@ -1,8 +1,8 @@
 /** Reads passwords and tokens from files, the environment or the terminal. */
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
-import { QuorateError } from '../../base/errors/index.js';
-import type { LoginOptions } from '../../ports/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import type { LoginOptions } from '../../foundation/ports/index.js';
 import type { LoginFlags } from './arguments.js';
 import type { Tty } from './cli-deps.js';
 

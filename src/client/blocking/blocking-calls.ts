@@ -7,14 +7,14 @@
  * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
  * queues.
  */
-import { copyBytes, isTransient, QuorateError, toHex, type MonoMs } from '../../base/index.js';
+import { copyBytes, isTransient, QuorateError, toHex, type MonoMs } from '../../foundation/base/index.js';
 import {
   decodeReply,
   errorOfReply,
   MalformedMessage,
   OperationKind,
   type DecodedReply,
-} from '../../codec/cache/index.js';
+} from '../../foundation/cache-codec/index.js';
 import { Call } from '../calls/call.js';
 import { KeyedQueue, Polling } from '../calls/multi-step.js';
 import { isFull } from '../calls/shard-breakers.js';

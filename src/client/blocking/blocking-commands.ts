@@ -2,8 +2,8 @@
  * Recognizes the commands that block. They don't go through the dispatcher, so the client has to know them before it
  * sends anything (docs/decisions/0097-generic-call.md). A test compares this file with the server's registry.
  */
-import { copyBytes, decodeUtf8, encodeUtf8 } from '../../base/index.js';
-import { CALL_OPERATION, type DecodedReply } from '../../codec/cache/index.js';
+import { copyBytes, decodeUtf8, encodeUtf8 } from '../../foundation/base/index.js';
+import { CALL_OPERATION, type DecodedReply } from '../../foundation/cache-codec/index.js';
 
 export interface BlockingCommand {
   /** A `pop` is undone unless the client confirms it. A `write` (a move or a consumer group read) is never undone. */

@@ -5,7 +5,7 @@
  * A blocked call gets no response for a long time. So while calls are pending, the stream sends probes to check that
  * the node still responds.
  */
-import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
+import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../foundation/base/index.js';
 import {
   MalformedMessage,
   OperationKind,
@@ -14,8 +14,13 @@ import {
   PipelineResponseReader,
   type RequestHeader,
   type SessionMessage,
-} from '../../codec/cache/index.js';
-import type { CancelTimer, ClientStream, ClientStreamHandler, TransportFailure } from '../../ports/index.js';
+} from '../../foundation/cache-codec/index.js';
+import type {
+  CancelTimer,
+  ClientStream,
+  ClientStreamHandler,
+  TransportFailure,
+} from '../../foundation/ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { SILENT_MS_MAX, SLOW_LINK_BYTES_PER_MS } from '../connections/link-pool.js';
 import { ReplyParts } from '../connections/reply-parts.js';

@@ -13,9 +13,9 @@ import {
   recognizeInAllCopies,
   type ErrorReason,
   type GroupId,
-} from '../../base/index.js';
-import { OperationKind } from '../../codec/cache/index.js';
-import type { Clock, Timers } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import { OperationKind } from '../../foundation/cache-codec/index.js';
+import type { Clock, Timers } from '../../foundation/ports/index.js';
 import { notSentInTime } from '../connections/operation.js';
 import type { RouteTable } from '../connections/routing.js';
 import { hashOfKey } from '../dispatch/key-index.js';

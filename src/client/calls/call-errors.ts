@@ -1,5 +1,5 @@
 /** Gives a call's error the name of its operation and the stack of its caller, at no cost to calls that succeed. */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import type { AbortSource } from './waits.js';
 
 type Abortable = { readonly signal?: AbortSource | null | undefined } | undefined;

@@ -5,9 +5,9 @@
  * Closures are created in separate methods to keep the common path cheap. V8 allocates a closure's scope whenever the
  * enclosing function is called, even if the closure isn't created.
  */
-import { QuorateError } from '../../base/index.js';
-import { OperationKind } from '../../codec/cache/index.js';
-import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
+import { OperationKind } from '../../foundation/cache-codec/index.js';
+import type { ClientSpan, ClientTracer, Clock, Timers } from '../../foundation/ports/index.js';
 import type { ClientEvents } from '../client-events.js';
 import {
   DEADLINE_MS_MAX,

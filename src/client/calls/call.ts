@@ -1,11 +1,11 @@
 /** One call of the public API: the operation for the dispatcher, and the promise that its response settles. */
-import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
+import { EMPTY_BYTES, QuorateError } from '../../foundation/base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
   Consistency,
   type OperationKind,
-} from '../../codec/cache/index.js';
+} from '../../foundation/cache-codec/index.js';
 import { rejectInCaller } from './call-errors.js';
 import type { AbortSignals, AbortSource } from './waits.js';
 import { NO_KEYS, type ClientOperation, type OperationReply } from '../connections/operation.js';

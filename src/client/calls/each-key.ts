@@ -1,5 +1,5 @@
 /** Runs a multi-step operation for each of many keys, and reports results and errors as a batch call does. */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import { checkFunction } from '../arguments.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ManyOptions } from '../client-options.js';

@@ -1,5 +1,5 @@
 /** Building blocks for calls that take several steps: a shared deadline, polling with backoff, and a queue per key. */
-import { Backoff } from '../../base/index.js';
+import { Backoff } from '../../foundation/base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { callOptionsOf, DEFAULT_DEADLINE, readSignal, type CallOptions } from '../client-options.js';
 import { deadlinePassed } from '../connections/operation.js';

@@ -16,9 +16,9 @@ import {
   QuorateError,
   type GroupId,
   type MonoMs,
-} from '../../base/index.js';
-import { Consistency, OperationKind } from '../../codec/cache/index.js';
-import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import { Consistency, OperationKind } from '../../foundation/cache-codec/index.js';
+import type { CancelTimer, Clock, Timers } from '../../foundation/ports/index.js';
 import type { ClientEvents } from '../client-events.js';
 import { NO_SHARD } from '../connections/routing.js';
 import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';

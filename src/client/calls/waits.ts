@@ -2,7 +2,7 @@
  * A client's timers, waits and abort signals. All waits end when the client is closed, so nothing keeps the process
  * running.
  */
-import type { CancelTimer, Timers } from '../../ports/index.js';
+import type { CancelTimer, Timers } from '../../foundation/ports/index.js';
 import { clientIsClosed } from '../connections/operation.js';
 
 /**

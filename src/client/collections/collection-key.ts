@@ -4,8 +4,8 @@
  * collection's methods know each command's keys and whether it writes. So their reads are retried like any other read,
  * and each call stays in order with all other calls on its keys.
  */
-import { equalBytes, must, QuorateError } from '../../base/index.js';
-import type { DecodedReply } from '../../codec/cache/index.js';
+import { equalBytes, must, QuorateError } from '../../foundation/base/index.js';
+import type { DecodedReply } from '../../foundation/cache-codec/index.js';
 import {
   checkOptions,
   invalidArgument,

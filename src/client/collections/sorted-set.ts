@@ -1,5 +1,5 @@
 /** `cache.sortedSet(key)`: the methods for a Redis sorted set. */
-import type { DecodedReply } from '../../codec/cache/index.js';
+import type { DecodedReply } from '../../foundation/cache-codec/index.js';
 import { invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import {

@@ -1,6 +1,6 @@
 /** `cache.stream(key)`: the methods for a Redis stream and its consumer groups. */
-import { QuorateError } from '../../base/index.js';
-import type { DecodedReply } from '../../codec/cache/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
+import type { DecodedReply } from '../../foundation/cache-codec/index.js';
 import { invalidArgument, parseDuration, readFlag, readInteger, type Duration } from '../arguments.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import type { CommandArgument } from '../keys/command-calls.js';

@@ -5,7 +5,7 @@
  * The address book decides which address is next. If a stream hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also
  * tries the one after it. It keeps retrying the preferred address in the background.
  */
-import type { AddressBook, GroupId, MonoMs } from '../../base/index.js';
+import type { AddressBook, GroupId, MonoMs } from '../../foundation/base/index.js';
 import { NodeLink, type NodeLinkOwner, type NodeLinkPorts } from './node-link.js';
 import type { RouteTable } from './routing.js';
 

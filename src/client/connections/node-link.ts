@@ -5,9 +5,9 @@
  * Nothing is written before the stream is open. So an operation that was written to the stream may have arrived, and
  * any other operation definitely didn't.
  */
-import type { AddressBook, KnownAddress, MonoMs } from '../../base/index.js';
-import { Order, PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
-import type { ClientStream, ClientTransport, Clock, Entropy } from '../../ports/index.js';
+import type { AddressBook, KnownAddress, MonoMs } from '../../foundation/base/index.js';
+import { Order, PipelineRequestWriter, type SessionMessage } from '../../foundation/cache-codec/index.js';
+import type { ClientStream, ClientTransport, Clock, Entropy } from '../../foundation/ports/index.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
 import { ReplyParts } from './reply-parts.js';
 import { SendWindows, type InFlight } from './send-windows.js';

@@ -10,7 +10,7 @@ import {
   QuorateError,
   reasonFromNumber,
   type ErrorReason,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import {
   isReadKind,
   isShardKind,
@@ -20,7 +20,7 @@ import {
   Consistency,
   type ErrorMessage,
   type PipelineRequestWriter,
-} from '../../codec/cache/index.js';
+} from '../../foundation/cache-codec/index.js';
 
 /** The response to an operation. It is a view of the response message, and is valid only during `onReply`. */
 export interface OperationReply {

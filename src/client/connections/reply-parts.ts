@@ -1,6 +1,6 @@
 /** Joins the parts of the long replies that arrive on one stream (`OperationResult.part` in cache.proto). */
-import { copyBytes } from '../../base/index.js';
-import type { PipelineResponseReader } from '../../codec/cache/index.js';
+import { copyBytes } from '../../foundation/base/index.js';
+import type { PipelineResponseReader } from '../../foundation/cache-codec/index.js';
 
 export class ReplyParts {
   /** The operations whose long replies have been announced, and haven't ended. */

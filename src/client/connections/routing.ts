@@ -17,15 +17,15 @@ import {
   type NodeId,
   type Slot,
   type Term,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import {
   decodeMapMessage,
   MalformedMessage,
   placementsIn,
   type MapMessage,
   type MapShardMessage,
-} from '../../codec/cache/index.js';
-import type { CancelTimer, ClientTransport, Timers } from '../../ports/index.js';
+} from '../../foundation/cache-codec/index.js';
+import type { CancelTimer, ClientTransport, Timers } from '../../foundation/ports/index.js';
 
 /** The shard ID returned for a slot that has no known shard. That includes all slots until the first map arrives. */
 export const NO_SHARD: GroupId = -1;

@@ -6,7 +6,7 @@
  * half of that, and only requests of up to the other half share them. A larger request is *on trial*: it is sent alone on a
  * stream of its own. So is one that is larger than all that an endpoint has carried.
  */
-import { QuorateError, type MonoMs } from '../../base/index.js';
+import { QuorateError, type MonoMs } from '../../foundation/base/index.js';
 import { BATCH_BYTES_MAX, type NodeLink } from './node-link.js';
 import { isRead, operationBytes, type ClientOperation } from './operation.js';
 

@@ -1,5 +1,5 @@
 /** Leader election. The leader holds a lock whose value also contains the leader's name and fencing token. */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import { readName, checkOptions, parseDuration, type Duration } from '../arguments.js';
 import { asOperation } from '../calls/call-errors.js';
 import { Polling } from '../calls/multi-step.js';

@@ -2,7 +2,7 @@
  * Runs a function once per key across the cluster, and returns its result to every caller that uses the key. While the
  * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically.
  */
-import { copyBytes, isLockValue, QuorateError } from '../../base/index.js';
+import { copyBytes, isLockValue, QuorateError } from '../../foundation/base/index.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';

@@ -3,8 +3,8 @@
  * fencing token.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { copyBytes, equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
-import type { CancelTimer } from '../../ports/index.js';
+import { copyBytes, equalBytes, QuorateError, type MonoMs } from '../../foundation/base/index.js';
+import type { CancelTimer } from '../../foundation/ports/index.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
 import { runCallback } from '../calls/call-errors.js';
 import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';

@@ -2,7 +2,7 @@
  * A semaphore with N permits is N locks. Their keys share a hash slot, so they always stay in one shard, and their
  * fencing tokens come from one sequence.
  */
-import { encodeUtf8, QuorateError, slotOfKey } from '../../base/index.js';
+import { encodeUtf8, QuorateError, slotOfKey } from '../../foundation/base/index.js';
 import {
   checkFunction,
   checkOptions,

@@ -2,8 +2,8 @@
  * Optimistic transactions. The application's function reads keys and queues writes. The cluster then applies all writes
  * atomically, provided that none of the keys that were read have changed. Otherwise the function runs again.
  */
-import { QuorateError, toHex } from '../../base/index.js';
-import { EntryKind, type StoredEntry } from '../../codec/cache/index.js';
+import { QuorateError, toHex } from '../../foundation/base/index.js';
+import { EntryKind, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { Call } from '../calls/call.js';
 import {

@@ -6,9 +6,9 @@
  *
  * A write keeps its session while its outcome is unknown. It waits if there is no session yet, or if its shard has no room.
  */
-import { SequenceWindow } from '../../base/index.js';
-import type { MonoMs } from '../../base/index.js';
-import type { SessionMessage } from '../../codec/cache/index.js';
+import { SequenceWindow } from '../../foundation/base/index.js';
+import type { MonoMs } from '../../foundation/base/index.js';
+import type { SessionMessage } from '../../foundation/cache-codec/index.js';
 
 /**
  * How many replies a shard stores for a session. The window starts at the oldest write that is still pending.

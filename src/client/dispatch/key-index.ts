@@ -6,7 +6,7 @@
  * No lookup is needed while a client only reads or only writes, and its operations are answered in order. So new operations
  * are kept in a plain list, and their keys are hashed only when a lookup needs them.
  */
-import { equalBytes } from '../../base/index.js';
+import { equalBytes } from '../../foundation/base/index.js';
 
 const NONE = -1;
 const BUCKETS_MIN = 1024;

@@ -5,7 +5,7 @@
  * An operation's ID on the wire is a 32-bit counter, which repeats only after four billion operations. A late result
  * matches no operation's ID, and is dropped.
  */
-import { assert, QuorateError, type MonoMs } from '../../base/index.js';
+import { assert, QuorateError, type MonoMs } from '../../foundation/base/index.js';
 import { isRead, orderedKeysOf, type ClientOperation } from '../connections/operation.js';
 import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations, type Relation } from './key-index.js';

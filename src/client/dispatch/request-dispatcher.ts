@@ -19,9 +19,14 @@ import {
   QuorateError,
   reasonFromNumber,
   type MonoMs,
-} from '../../base/index.js';
-import { MalformedMessage, Order, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
-import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import {
+  MalformedMessage,
+  Order,
+  PipelineResponseReader,
+  type MapMessage,
+} from '../../foundation/cache-codec/index.js';
+import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../foundation/ports/index.js';
 import { LinkPool } from '../connections/link-pool.js';
 import type { NodeLink } from '../connections/node-link.js';
 import {

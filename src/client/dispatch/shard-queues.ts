@@ -37,8 +37,8 @@ import {
   type MonoMs,
   type QuorateError,
   type Slot,
-} from '../../base/index.js';
-import { OperationKind } from '../../codec/cache/index.js';
+} from '../../foundation/base/index.js';
+import { OperationKind } from '../../foundation/cache-codec/index.js';
 import { DEADLINE_MS_DEFAULT } from '../client-options.js';
 import {
   clusterWasReplaced,

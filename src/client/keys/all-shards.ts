@@ -1,6 +1,12 @@
 /** Calls that visit all shards: scanning, deleting by prefix, and clearing. */
-import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange, isLockValue } from '../../base/index.js';
-import { RangeScan, type RangeQuery } from '../../codec/cache/index.js';
+import {
+  ALL_SLOTS,
+  EMPTY_BYTES,
+  QuorateError,
+  type SlotRange,
+  isLockValue,
+} from '../../foundation/base/index.js';
+import { RangeScan, type RangeQuery } from '../../foundation/cache-codec/index.js';
 import { BatchError } from '../calls/batch-call.js';
 import type { ReplyReader } from '../calls/call.js';
 import { Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';

@@ -5,7 +5,14 @@
  * lists the command, the client guesses that the first argument is that key. If it isn't, the server runs nothing and
  * returns the key's position, and the client sends the call again. Blocking commands take another path (blocking/).
  */
-import { copyBytes, EMPTY_BYTES, equalBytes, hashBytes, isBytes, QuorateError } from '../../base/index.js';
+import {
+  copyBytes,
+  EMPTY_BYTES,
+  equalBytes,
+  hashBytes,
+  isBytes,
+  QuorateError,
+} from '../../foundation/base/index.js';
 import {
   CALL_OPERATION,
   decodeReply,
@@ -13,7 +20,7 @@ import {
   MalformedMessage,
   OperationKind,
   type DecodedReply,
-} from '../../codec/cache/index.js';
+} from '../../foundation/cache-codec/index.js';
 import { checkOptions, invalidArgument, listOf, readChoice, readFlag } from '../arguments.js';
 import type { BlockingCalls } from '../blocking/blocking-calls.js';
 import { blockingCommandOf } from '../blocking/blocking-commands.js';

@@ -1,5 +1,5 @@
 /** Implements the client's key-value methods, which key-client.ts documents. */
-import { CacheSetCondition } from '../../codec/cache/index.js';
+import { CacheSetCondition } from '../../foundation/cache-codec/index.js';
 import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
 import { BatchError, type ItemResult } from '../calls/batch-call.js';
 import type { CallRunner } from '../calls/call-runner.js';

@@ -3,8 +3,8 @@
  * loaded, a cached miss, a stale value, and a value with an invalidated tag. The client's own methods and its
  * namespaces share this rule, so they agree on which keys are missing.
  */
-import { copyBytes } from '../../base/index.js';
-import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../codec/cache/index.js';
+import { copyBytes } from '../../foundation/base/index.js';
+import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import type { Call, ReplyReader } from '../calls/call.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';

@@ -8,7 +8,7 @@ import {
   UNPLACED,
   type ScanRange,
   type Slot,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -23,7 +23,7 @@ import {
   type Comparison,
   type ScanOperation,
   type ScanPage,
-} from '../../codec/cache/index.js';
+} from '../../foundation/cache-codec/index.js';
 import { invalidArgument, parseDuration, type Duration } from '../arguments.js';
 import { Call, type ReplyReader } from '../calls/call.js';
 import {

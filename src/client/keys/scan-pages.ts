@@ -15,7 +15,7 @@ import {
   type KeyPlacements,
   type ScanRange,
   type SlotRange,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import { Polling } from '../calls/multi-step.js';
 import { readSignal } from '../client-options.js';
 import type { ClientDeps } from '../client-deps.js';

@@ -7,8 +7,8 @@
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
  * holds anything but a number also invalidates its entries, which is always safe.
  */
-import { encodeUtf8 } from '../../base/index.js';
-import type { StoredTag } from '../../codec/cache/index.js';
+import { encodeUtf8 } from '../../foundation/base/index.js';
+import type { StoredTag } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions, type ReadOptions } from '../client-options.js';
 import { readName, checkOptions, readFlag } from '../arguments.js';

@@ -1,5 +1,5 @@
 /** Implements the `Namespace` interface of namespace.ts, and keeps a client's namespaces by name. */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import {
   readName,
   checkFunction,

@@ -2,8 +2,8 @@
  * Reads and writes one namespace's entries in the cluster, and keeps the namespace's near cache (its in-process copies)
  * in sync. loading.ts builds on this.
  */
-import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
-import type { Comparison } from '../../codec/cache/index.js';
+import { EMPTY_BYTES, equalBytes } from '../../foundation/base/index.js';
+import type { Comparison } from '../../foundation/cache-codec/index.js';
 import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from '../calls/multi-step.js';

@@ -2,8 +2,8 @@
  * What the loaders of different processes share through the cluster: leases (docs/decisions/0049-namespaces.md), and the
  * outcomes of loads that stored nothing (docs/decisions/0189-shared-outcomes.md).
  */
-import { hashBytes, QuorateError, type MonoMs, type Slot } from '../../base/index.js';
-import type { Comparison } from '../../codec/cache/index.js';
+import { hashBytes, QuorateError, type MonoMs, type Slot } from '../../foundation/base/index.js';
+import type { Comparison } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
 import { encodeKey, hashTagOf } from '../keys-and-values.js';

@@ -1,6 +1,6 @@
 /** Calls the application's loaders, for one key or for many: timeouts, counters, events and the circuit breaker. */
-import { QuorateError, type MonoMs } from '../../base/index.js';
-import type { CancelTimer } from '../../ports/index.js';
+import { QuorateError, type MonoMs } from '../../foundation/base/index.js';
+import type { CancelTimer } from '../../foundation/ports/index.js';
 import { checkOptions, invalidArgument } from '../arguments.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { PlatformSignal } from '../calls/waits.js';

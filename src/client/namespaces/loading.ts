@@ -15,7 +15,7 @@
  * loaded value would undo the write. If the `getOrLoad` still needs a value, it calls its loader without storing the
  * result.
  */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import { Polling } from '../calls/multi-step.js';
 import { isFull, isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';

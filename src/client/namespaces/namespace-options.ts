@@ -1,7 +1,7 @@
 /**
  * Validates the options of namespaces and their calls, and fills in defaults. Invalid options throw INVALID_ARGUMENT.
  */
-import { LONE_SURROGATE } from '../../base/index.js';
+import { LONE_SURROGATE } from '../../foundation/base/index.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import type { AbortSource } from '../calls/waits.js';
 import {

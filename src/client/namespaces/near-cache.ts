@@ -19,9 +19,9 @@ import {
   type MapVersion,
   type MonoMs,
   type QuorateError,
-} from '../../base/index.js';
-import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
-import type { CancelTimer } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import { EventType, type ShardChangesMessage } from '../../foundation/cache-codec/index.js';
+import type { CancelTimer } from '../../foundation/ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { lossyTextOf } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';

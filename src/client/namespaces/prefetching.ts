@@ -2,7 +2,7 @@
  * Reads keys into a near cache before the application asks for them: the keys that are related to a key it has read,
  * and the cluster's hot keys (docs/decisions/0157-sdk-prefetching.md).
  */
-import { encodeUtf8 } from '../../base/index.js';
+import { encodeUtf8 } from '../../foundation/base/index.js';
 import { checkOptions, invalidArgument, readInteger } from '../arguments.js';
 import { beforeDeadline, Polling, sharedDeadline } from '../calls/multi-step.js';
 import type { AbortSource } from '../calls/waits.js';

@@ -1,13 +1,18 @@
 /** Converts a namespace's values to bytes and back, applying its schema, codec and compression. */
-import { isBytes, QuorateError } from '../../base/index.js';
-import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../codec/cache/index.js';
-import type { ValueFormat, ValueFormats } from '../../ports/index.js';
+import { isBytes, QuorateError } from '../../foundation/base/index.js';
+import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../foundation/cache-codec/index.js';
+import type { ValueFormat, ValueFormats } from '../../foundation/ports/index.js';
 import { messageOf } from '../client-events.js';
 import { checked, decodeJson, encodeJson, isJsonLeaf, isPlainObject, kindOf } from '../keys-and-values.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
 import { decodeInForm, encodeByType, type CodedValue } from '../value-forms.js';
 
-export { decodeEntry, EntryKind, type StoredEntry, type StoredTag } from '../../codec/cache/index.js';
+export {
+  decodeEntry,
+  EntryKind,
+  type StoredEntry,
+  type StoredTag,
+} from '../../foundation/cache-codec/index.js';
 export { encodeEntry, type CodedValue } from '../value-forms.js';
 
 export const LOADING: StoredEntry = { ...STORED_ENTRY.create(), kind: EntryKind.loading };

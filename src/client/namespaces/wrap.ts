@@ -2,7 +2,7 @@
  * `wrap`: a proxy that puts a cache in front of an object. Read methods go through `getOrLoad`, with a key built from
  * the method's name and arguments. Write methods call the object, and then invalidate the results that they changed.
  */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import { messageOf } from '../client-events.js';
 import { checkFunction, checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import { isPlainObject } from '../keys-and-values.js';

@@ -5,7 +5,14 @@
  * cluster. Once the loop has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { copyBytes, EMPTY_BYTES, QuorateError, toHex, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  copyBytes,
+  EMPTY_BYTES,
+  QuorateError,
+  toHex,
+  type GroupId,
+  type MonoMs,
+} from '../../foundation/base/index.js';
 import {
   decodeEntry,
   EntryKind,
@@ -16,7 +23,7 @@ import {
   type PositionMessage,
   type ShardChangesMessage,
   type StoredEntry,
-} from '../../codec/cache/index.js';
+} from '../../foundation/cache-codec/index.js';
 import { checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';

@@ -5,7 +5,13 @@
  * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
  * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.
  */
-import { AddressRounds, isTransient, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  AddressRounds,
+  isTransient,
+  QuorateError,
+  type GroupId,
+  type MonoMs,
+} from '../../foundation/base/index.js';
 import {
   MalformedMessage,
   WATCH_REQUEST,
@@ -13,8 +19,8 @@ import {
   type PositionMessage,
   type ShardChangesMessage,
   type WatchResponse,
-} from '../../codec/cache/index.js';
-import type { CancelTimer, ClientStream, TransportFailure } from '../../ports/index.js';
+} from '../../foundation/cache-codec/index.js';
+import type { CancelTimer, ClientStream, TransportFailure } from '../../foundation/ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 
 const PROBE_MS = 2000;

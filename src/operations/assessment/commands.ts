@@ -1,8 +1,8 @@
 /** Checks the commands and scripts that a Redis server has run, using its statistics, its slow log and its libraries. */
 import { createHash } from 'node:crypto';
 
-import { compileScript, functionsOfLibrary } from '../../lua/index.js';
-import { FUNCTION_TABLE_BYTES_MAX } from '../../meta/index.js';
+import { compileScript, functionsOfLibrary } from '../../shard/lua/index.js';
+import { FUNCTION_TABLE_BYTES_MAX } from '../../cluster/meta/index.js';
 import { lineOf } from '../bytes-text.js';
 import { listOf, textOf, type RedisConnection, type Reply } from '../copies/redis/redis-connection.js';
 import type { SourceLibraries } from '../copies/libraries.js';

@@ -1,11 +1,11 @@
 /** Collects what an assessment finds. Only names and numbers may be passed in, never a value or a command's arguments. */
-import { nodeSettingsSchema } from '../../settings/index.js';
+import { nodeSettingsSchema } from '../../foundation/settings/index.js';
 
 const EXAMPLES_MAX = 20;
 
 export const DEFAULT_LIMITS = nodeSettingsSchema.parse({}).limits;
 
-/** What this build supports. The caller supplies it, because the tables belong to a higher layer (api/). */
+/** What this build supports. The caller supplies it, because the tables belong to a higher layer (server/api/). */
 export interface Support {
   /** `name` is in lower case, and `container|name` for a subcommand. */
   isServed(name: string): boolean;

@@ -1,8 +1,8 @@
 /** Checks the types and sizes of a sample of a Redis server's keys. */
-import { isCollectionType, type CollectionType, type Element } from '../../base/index.js';
-import { chargeOf, estimateValueCharge, SHARD_BYTES_MAX } from '../../store/index.js';
-import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX, RESULT_BYTES_MAX } from '../../protocol/index.js';
-import { REPLY_ELEMENTS_MAX } from '../../kv/index.js';
+import { isCollectionType, type CollectionType, type Element } from '../../foundation/base/index.js';
+import { chargeOf, estimateValueCharge, SHARD_BYTES_MAX } from '../../shard/store/index.js';
+import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX, RESULT_BYTES_MAX } from '../../shard/protocol/index.js';
+import { REPLY_ELEMENTS_MAX } from '../../shard/kv/index.js';
 import { lineOf } from '../bytes-text.js';
 import {
   ErrorReply,

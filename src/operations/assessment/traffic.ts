@@ -1,7 +1,7 @@
 /** Watches a Redis server with MONITOR, and applies a node's own size checks to each command. */
-import { ByteWriter } from '../../base/index.js';
-import { ARGUMENTS_MAX, EncodedArguments, textOf } from '../../protocol/index.js';
-import { COMMANDS, isRedisCommand, scriptErrorOf, validateData } from '../../kv/index.js';
+import { ByteWriter } from '../../foundation/base/index.js';
+import { ARGUMENTS_MAX, EncodedArguments, textOf } from '../../shard/protocol/index.js';
+import { COMMANDS, isRedisCommand, scriptErrorOf, validateData } from '../../shard/kv/index.js';
 import type { RedisConnection } from '../copies/redis/redis-connection.js';
 import { checkName, checkScript, scriptNameOf } from './commands.js';
 import { DEFAULT_LIMITS, type Concerns } from './concerns.js';

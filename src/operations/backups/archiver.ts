@@ -3,8 +3,8 @@
  * (docs/decisions/0118-archive.md). A cut is one log index per shard, which together form a consistent state that can
  * be restored.
  */
-import { QuorateError } from '../../base/errors/index.js';
-import { Backoff, META_GROUP } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { Backoff, META_GROUP } from '../../foundation/base/index.js';
 import { isAccessError, orFailure, type AdminClient } from '../cluster.js';
 import type { OnProgress } from '../progress.js';
 import { lostFile, type BackupWriter } from './backup-writer.js';

@@ -4,7 +4,7 @@
  * backup, called an archive, then keeps adding cuts (docs/decisions/0055-backups.md and 0118-archive.md). No other
  * writer ever adds to the same directory.
  */
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
   concatBytes,
   copyBytes,
@@ -13,8 +13,13 @@ import {
   META_GROUP,
   VERSION,
   type GroupId,
-} from '../../base/index.js';
-import { META_BACKUP, type ControlMethods, type CutShard, type LogPosition } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import {
+  META_BACKUP,
+  type ControlMethods,
+  type CutShard,
+  type LogPosition,
+} from '../../foundation/ports/index.js';
 import { callControl } from '../cluster.js';
 import type { Pace } from '../progress.js';
 import { asChunks, joinChunks } from './chunk-reader.js';

@@ -1,5 +1,5 @@
 /** Reads exact numbers of bytes from a stream of arbitrarily sized chunks. */
-import { concatBytes } from '../../base/index.js';
+import { concatBytes } from '../../foundation/base/index.js';
 
 export class ChunkReader {
   private readonly chunks: AsyncIterator<Uint8Array>;

@@ -2,7 +2,7 @@
  * Sends backup and restore calls to the nodes that host a group. When nodes fail or replicas move, the work is retried
  * with a fresh cluster map, until it has made no progress for the client's timeout.
  */
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
   Backoff,
   KeyPlacements,
@@ -11,8 +11,13 @@ import {
   toHex,
   type GroupId,
   type NodeId,
-} from '../../base/index.js';
-import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import type {
+  ClusterResponse,
+  ControlMethod,
+  ControlMethods,
+  ShardInfo,
+} from '../../foundation/ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './errors.js';
 

@@ -1,7 +1,7 @@
 /** Reads a shard's checkpoint and log from the nodes, switching to another replica if one fails. */
-import { QuorateError } from '../../base/errors/index.js';
-import type { GroupId } from '../../base/index.js';
-import type { ControlMethods, CutShard, LogPosition } from '../../ports/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import type { GroupId } from '../../foundation/base/index.js';
+import type { ControlMethods, CutShard, LogPosition } from '../../foundation/ports/index.js';
 import type { Pace } from '../progress.js';
 import { isTransient, type ClusterCalls } from './cluster-calls.js';
 import type { BackupKey } from './encryption.js';

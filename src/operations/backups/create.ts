@@ -2,8 +2,8 @@
  * Creates one backup, records it in the cluster, and removes old backups (docs/decisions/0055-backups.md). A backup
  * captures a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
  */
-import { QuorateError } from '../../base/errors/index.js';
-import { META_GROUP } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { META_GROUP } from '../../foundation/base/index.js';
 import type { AdminClient } from '../cluster.js';
 import { CUT_PAUSE_MS, Pace, type OnProgress } from '../progress.js';
 import { BackupWriter, lostFile, type WrittenCut } from './backup-writer.js';

@@ -3,7 +3,7 @@
  * works out which cuts a target has, which one the user means, and which files that cut needs
  * (docs/decisions/0118-archive.md).
  */
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import { mapConcurrently } from '../cluster.js';
 import { timeText } from '../text.js';
 import type { BackupKey } from './encryption.js';

@@ -4,8 +4,8 @@ import {
   UnknownSnapshotFormat,
   UnknownVersionError,
   type ErrorReason,
-} from '../../base/index.js';
-import { UnknownCheckpointVersion } from '../../codec/index.js';
+} from '../../foundation/base/index.js';
+import { UnknownCheckpointVersion } from '../../replication/codec/index.js';
 
 /** A problem with the target or its files. Unlike errors from the cluster, it isn't worth retrying. */
 export class TargetError extends QuorateError {

@@ -3,8 +3,8 @@
  * requested during the restore waits for the restore to end. If one was requested earlier, the restore waits for it
  * (docs/decisions/0115-changing-shards.md).
  */
-import { META_GROUP, QuorateError } from '../../base/index.js';
-import type { ControlMethods } from '../../ports/index.js';
+import { META_GROUP, QuorateError } from '../../foundation/base/index.js';
+import type { ControlMethods } from '../../foundation/ports/index.js';
 import type { OnProgress } from '../progress.js';
 import type { ClusterCalls } from './cluster-calls.js';
 

@@ -5,8 +5,8 @@
  * parts. In every format version, a manifest's last field is the CRC of the bytes before it, so corruption isn't
  * mistaken for a different format.
  */
-import { SLOT_COUNT } from '../../base/index.js';
-import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../ports/index.js';
+import { SLOT_COUNT } from '../../foundation/base/index.js';
+import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../foundation/ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
 import { corrupt, newerVersionError, olderFormatError } from './errors.js';
 

@@ -1,5 +1,5 @@
 /** Selects the keys to restore, determines their names and TTLs, and sends them to the leaders in batches. */
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
   ByteWriter,
   copyBytes,
@@ -11,7 +11,7 @@ import {
   type GroupId,
   type KeyPlacements,
   type Slot,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import { hashTagOf } from '../../client/index.js';
 import {
   KEY_RECORD_HEAD_BYTES,
@@ -21,10 +21,10 @@ import {
   viewOfPiece,
   type KeyView,
   type ValueView,
-} from '../../codec/index.js';
-import { endMsOf, Item, keepItem, readPiece, releaseKept, STRING_TYPE } from '../../store/index.js';
-import { KEY_BYTES_MAX } from '../../protocol/index.js';
-import type { ControlMethods } from '../../ports/index.js';
+} from '../../replication/codec/index.js';
+import { endMsOf, Item, keepItem, readPiece, releaseKept, STRING_TYPE } from '../../shard/store/index.js';
+import { KEY_BYTES_MAX } from '../../shard/protocol/index.js';
+import type { ControlMethods } from '../../foundation/ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
 export interface SelectionOptions {

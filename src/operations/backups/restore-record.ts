@@ -2,9 +2,9 @@
  * The cluster's record of an unfinished restore (docs/decisions/0056-restores.md). Only one run of `quorate restore`
  * owns the record at a time.
  */
-import { QuorateError } from '../../base/errors/index.js';
-import { EMPTY_BYTES, META_GROUP } from '../../base/index.js';
-import type { RestoreState } from '../../ports/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { EMPTY_BYTES, META_GROUP } from '../../foundation/base/index.js';
+import type { RestoreState } from '../../foundation/ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
 /**

@@ -12,7 +12,7 @@ import {
   aheadOfWallMsOf,
   shiftExpiry,
   withWallOffset,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import {
   decodeCheckpointHeader,
   decodeFrameOrFooter,
@@ -23,12 +23,19 @@ import {
   readEntryRecordHead,
   readSectionHead,
   SECTION_HEAD_BYTES,
-} from '../../codec/index.js';
-import { APPLY_VALUE_BYTES_MAX, encodeFinish } from '../../protocol/index.js';
-import { CompiledScripts, createKv, NO_FEED, ScriptRunner, SnapshotReader, type Kv } from '../../kv/index.js';
-import { SLICE_STEPS } from '../../compute/index.js';
-import type { Item } from '../../store/index.js';
-import type { SnapshotLoader } from '../../ports/index.js';
+} from '../../replication/codec/index.js';
+import { APPLY_VALUE_BYTES_MAX, encodeFinish } from '../../shard/protocol/index.js';
+import {
+  CompiledScripts,
+  createKv,
+  NO_FEED,
+  ScriptRunner,
+  SnapshotReader,
+  type Kv,
+} from '../../shard/kv/index.js';
+import { SLICE_STEPS } from '../../shard/compute/index.js';
+import type { Item } from '../../shard/store/index.js';
+import type { SnapshotLoader } from '../../foundation/ports/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
 import { asCorruptFileError, corrupt, decoding } from './errors.js';

@@ -2,8 +2,8 @@
  * The place where backups are stored. Lists and selects backups, and writes and reads their files with CRCs and
  * encryption.
  */
-import { QuorateError } from '../../base/errors/index.js';
-import { KNOWN_VERSIONS } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { KNOWN_VERSIONS } from '../../foundation/base/index.js';
 import {
   META_BACKUP,
   type ColdStore,
@@ -11,7 +11,7 @@ import {
   type Crc32,
   type CreateSha1,
   type MetaBackup,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
 import { BackupKey } from './encryption.js';
 import { asTargetError, corrupt, decoding, newerVersionError, TargetError } from './errors.js';

@@ -7,9 +7,9 @@
  * claim is revoked when another command stores its own token, or when the cluster is promoted (made writable again).
  */
 import { bytesText, count, timeText } from '../text.js';
-import { ALL_SLOTS, QuorateError } from '../../base/index.js';
+import { ALL_SLOTS, QuorateError } from '../../foundation/base/index.js';
 import { BulkClient } from '../../client/index.js';
-import type { ReadOnlySetting } from '../../settings/index.js';
+import type { ReadOnlySetting } from '../../foundation/settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
 import { KeySample } from './key-sample.js';
 import {

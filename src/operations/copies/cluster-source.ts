@@ -6,7 +6,7 @@
  * copy, a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no slot
  * migration, the copy is complete. Otherwise another copy is made, this time of all slots.
  */
-import { ALL_SLOTS, SLOT_COUNT, type KeyPlacements, type SlotRange } from '../../base/index.js';
+import { ALL_SLOTS, SLOT_COUNT, type KeyPlacements, type SlotRange } from '../../foundation/base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
 import { lineOf } from '../bytes-text.js';
 import { dataBySlot, type ExpectedData } from '../split-ahead.js';

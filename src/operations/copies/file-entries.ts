@@ -1,8 +1,8 @@
 /** Reads the keys from an RDB file or an export, and detects files that contain only part of a server's data. */
-import { isError, QuorateError } from '../../base/errors/index.js';
-import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import { isError, QuorateError } from '../../foundation/base/errors/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../foundation/base/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../client/index.js';
-import { MalformedRdb, RdbReader } from '../../rdb/index.js';
+import { MalformedRdb, RdbReader } from '../../shard/rdb/index.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { ExportReader, MalformedExport } from './json-lines.js';
 import type { SourceLibraries } from './libraries.js';

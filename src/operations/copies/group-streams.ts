@@ -5,7 +5,7 @@
  */
 import { createHash } from 'node:crypto';
 
-import { elementsOfPiece, typeOfPiece, wordOf } from '../../base/index.js';
+import { elementsOfPiece, typeOfPiece, wordOf } from '../../foundation/base/index.js';
 import type { SourceEntry } from './copy-counts.js';
 import type { KeyPage } from './target.js';
 

@@ -22,9 +22,9 @@ import {
   typeOfPiece,
   type CollectionType,
   type Element,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../../client/index.js';
-import { Crc64 } from '../../rdb/index.js';
+import { Crc64 } from '../../shard/rdb/index.js';
 import { fieldOf, jsonLineOf } from '../bytes-text.js';
 
 const FORMAT = 'quorate-export';

@@ -12,7 +12,7 @@ import {
   wordOf,
   type CollectionType,
   type Element,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import type { BulkClient, KeyState } from '../../client/index.js';
 import { keyIdOf, keyOfId } from './copy-counts.js';
 
@@ -144,7 +144,7 @@ function mix(hash: number): number {
   return product ^ (product >>> 13);
 }
 
-/** Where each kind of stream element has IDs and numbers (base/elements.ts). */
+/** Where each kind of stream element has IDs and numbers (foundation/base/elements.ts). */
 const NUMBER_POSITIONS = new Map([
   ['entry', [1]],
   ['stream', [1, 2, 3]],

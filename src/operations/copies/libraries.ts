@@ -1,6 +1,6 @@
 /** Reads a cluster's function libraries. Copies represent each library by its source code. */
-import { QuorateError } from '../../base/errors/index.js';
-import { readDumpedLibraries } from '../../rdb/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
+import { readDumpedLibraries } from '../../shard/rdb/index.js';
 import type { BulkClient } from '../../client/index.js';
 
 /** A source's libraries, or why they can't be read. */

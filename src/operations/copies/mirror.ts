@@ -10,7 +10,7 @@
  * changed large collection doesn't advance `applied`, the position up to which the target is up to date. Streams
  * whose consumer groups may have changed are read on the same schedule.
  */
-import type { SlotRange } from '../../base/index.js';
+import type { SlotRange } from '../../foundation/base/index.js';
 import { GroupStreams, nameOf } from './group-streams.js';
 import type { SourceEntry } from './copy-counts.js';
 import type { KeyPage, Target } from './target.js';

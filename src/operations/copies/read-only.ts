@@ -5,9 +5,9 @@
  */
 import { randomInt } from 'node:crypto';
 
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import type { BulkClient } from '../../client/index.js';
-import { parseReadOnly, readOnlyText, type ReadOnlySetting } from '../../settings/index.js';
+import { parseReadOnly, readOnlyText, type ReadOnlySetting } from '../../foundation/settings/index.js';
 import type { AdminClient } from '../cluster.js';
 
 const NAME = 'readOnly';

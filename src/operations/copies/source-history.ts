@@ -2,7 +2,7 @@
  * A source's *history* is a line of text that identifies the writes that it has had. A copy continues only from a source
  * that still has them, because it would otherwise repeat the source's loss (docs/decisions/0058-import-and-follow.md).
  */
-import { QuorateError } from '../../base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 
 /** Replaces the stored history once a follower has stopped. */
 export const LOST_HISTORY = 'lost';

@@ -6,14 +6,14 @@ import {
   shiftPiece,
   slotOfKey,
   type SlotRange,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
-import { DATABASE_COUNT, KEY_BYTES_MAX } from '../../protocol/index.js';
-import { EXPIRY_MS_MAX } from '../../kv/index.js';
+import { DATABASE_COUNT, KEY_BYTES_MAX } from '../../shard/protocol/index.js';
+import { EXPIRY_MS_MAX } from '../../shard/kv/index.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { skippedLibrariesText, type SourceLibraries } from './libraries.js';
-import { FUNCTION_TABLE_BYTES_MAX } from '../../meta/index.js';
+import { FUNCTION_TABLE_BYTES_MAX } from '../../cluster/meta/index.js';
 
 export const DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 

@@ -3,7 +3,7 @@
  * unacknowledged:
  * its elements are in none of the keys, and may not have reached a client (docs/decisions/0126-state-in-copies.md).
  */
-import { EMPTY_BYTES, slotOfKey } from '../../base/index.js';
+import { EMPTY_BYTES, slotOfKey } from '../../foundation/base/index.js';
 import type { BulkClient, KeyState } from '../../client/index.js';
 
 /** A healthy node acknowledges a pop within this time. */

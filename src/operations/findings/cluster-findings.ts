@@ -1,7 +1,14 @@
 /** Findings about the cluster as a whole: its coordinator, members, plans, versions and settings. */
-import { countMachines, machineOf, META_GROUP, numbered, zoneOf, type NodeId } from '../../base/index.js';
-import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
-import { describeUnknownZones, leaderZonesOf } from '../../settings/index.js';
+import {
+  countMachines,
+  machineOf,
+  META_GROUP,
+  numbered,
+  zoneOf,
+  type NodeId,
+} from '../../foundation/base/index.js';
+import type { ClusterResponse, NodeInfo } from '../../foundation/ports/index.js';
+import { describeUnknownZones, leaderZonesOf } from '../../foundation/settings/index.js';
 import { findWeakShards, namesOf, WAIT_FOR_LOADING, withoutWaitingShards } from '../health.js';
 import { loadingOf, parseStatus } from '../node-status.js';
 import { STUCK_MS } from '../plans.js';

@@ -1,5 +1,5 @@
 /** Finds servers that their CPU quota throttles, or whose processes are busy while their machines have idle cores. */
-import { machineOf } from '../../base/index.js';
+import { machineOf } from '../../foundation/base/index.js';
 import { count } from '../text.js';
 import { nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';

@@ -1,5 +1,5 @@
 /** The finding about slow or failing DNS (docs/decisions/0175-name-resolution.md). */
-import type { DnsProblem } from '../../ports/index.js';
+import type { DnsProblem } from '../../foundation/ports/index.js';
 import { dnsProblemIn } from '../cluster.js';
 import { membersKnownTo } from '../node-status.js';
 import { isExpectedNode, nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';

@@ -12,7 +12,7 @@ import {
   type PauseReport,
   type RecentCounts,
   type SlotRange,
-} from '../../base/index.js';
+} from '../../foundation/base/index.js';
 import type {
   Advice,
   ClusterResponse,
@@ -20,7 +20,7 @@ import type {
   LimitUsage,
   StatusResponse,
   StuckTransaction,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import { isAccessError, isStillResolving, orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
 import {
@@ -45,7 +45,7 @@ export interface NodeFacts {
   readonly metrics: MetricsPage | null;
 }
 
-/** The parts of a member's status that exist for `quorate doctor` (node/status.ts). */
+/** The parts of a member's status that exist for `quorate doctor` (server/node/status.ts). */
 export interface NodeReport {
   readonly electionTimeoutMs?: number;
   readonly recent?: RecentCounts;

@@ -1,5 +1,5 @@
 /** Findings about the network between running nodes. Each kind is reported once, however many links it affects. */
-import { INTERRUPTIONS_WINDOW_MS, LATE_FRAME_MS, type NodeId } from '../../base/index.js';
+import { INTERRUPTIONS_WINDOW_MS, LATE_FRAME_MS, type NodeId } from '../../foundation/base/index.js';
 import { count } from '../text.js';
 import { isThrottled } from './cpu-findings.js';
 import { isExpectedNode, nodesText, reportOf, type Facts, type NodeFacts, type NodeReport } from './facts.js';

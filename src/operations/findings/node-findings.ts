@@ -1,10 +1,15 @@
 /**
  * The checks that `quorate doctor` runs on individual nodes: their replicas, clocks, disks, memory and certificates.
  * Each problem or notice that it reports is a finding. The thresholds match the alerts
- * (docs/reference/metrics.md). Counts cover only the recent past (base/recent-activity.ts).
+ * (docs/reference/metrics.md). Counts cover only the recent past (foundation/base/recent-activity.ts).
  */
-import { SLOW_LOG_WRITE_MS, CLOCK_AGREEMENT_MS, type NodeId, type RecentCounts } from '../../base/index.js';
-import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
+import {
+  SLOW_LOG_WRITE_MS,
+  CLOCK_AGREEMENT_MS,
+  type NodeId,
+  type RecentCounts,
+} from '../../foundation/base/index.js';
+import type { ClusterResponse, NodeInfo } from '../../foundation/ports/index.js';
 import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
 import {

@@ -1,6 +1,6 @@
 /** Findings about shards that are unavailable or under-replicated. */
-import { hasSlots, areSameSlots, META_GROUP } from '../../base/index.js';
-import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
+import { hasSlots, areSameSlots, META_GROUP } from '../../foundation/base/index.js';
+import type { ClusterResponse, ShardInfo } from '../../foundation/ports/index.js';
 import { count } from '../text.js';
 import { findWeakShards, namesOf } from '../health.js';
 import { nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';

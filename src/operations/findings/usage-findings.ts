@@ -6,9 +6,9 @@ import {
   type CommandFailure,
   type LimitHit,
   type NodeId,
-} from '../../base/index.js';
-import type { StuckTransaction } from '../../ports/index.js';
-import { parseReadOnly, RESTART_REASONS } from '../../settings/index.js';
+} from '../../foundation/base/index.js';
+import type { StuckTransaction } from '../../foundation/ports/index.js';
+import { parseReadOnly, RESTART_REASONS } from '../../foundation/settings/index.js';
 import { lineOf } from '../bytes-text.js';
 import { LOST_HISTORY, lostHistoryChoices } from '../copies/source-history.js';
 import { continueRestore, describeRestore } from '../health.js';
@@ -17,7 +17,7 @@ import { bytesText, count, durationText, shellWord } from '../text.js';
 import { nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { FINDING_KINDS, notice, problem, type Finding } from './finding.js';
 
-/** `AccessStatus` of admin/access/node-access.ts. */
+/** `AccessStatus` of server/admin/access/node-access.ts. */
 interface Reported {
   readonly hasUsers: boolean;
   readonly isOpen: boolean;
@@ -355,7 +355,8 @@ function lockedKeysText(parts: readonly StuckTransaction[]): string {
 }
 
 /**
- * Converts the cluster's advice (monitor/advice.ts) to findings. Kinds that only a newer build knows are omitted.
+ * Converts the cluster's advice (server/monitor/advice.ts) to findings. Kinds that only a newer build knows are
+ * omitted.
  */
 export function findAdvice({ advice }: Facts): Finding[] {
   return advice.flatMap(({ kind, subject, what, next, commands }) => {

@@ -1,8 +1,8 @@
 /**
  * One node of a test cluster. It keeps its data directory, addresses and side of a network partition when it restarts.
  */
-import { META_GROUP, type GroupId, type NodeId, type QuorateError } from '../../base/index.js';
-import type { NodeStatus } from '../../membership/index.js';
+import { META_GROUP, type GroupId, type NodeId, type QuorateError } from '../../foundation/base/index.js';
+import type { NodeStatus } from '../../cluster/membership/index.js';
 import type {
   Clock,
   ControlClient,
@@ -11,8 +11,8 @@ import type {
   ReplicaObserver,
   RoutingMap,
   Timers,
-} from '../../ports/index.js';
-import type { LoadedSettings } from '../../settings/index.js';
+} from '../../foundation/ports/index.js';
+import type { LoadedSettings } from '../../foundation/settings/index.js';
 import { InProcessNode } from './in-process-node.js';
 import { urlsOf } from './node-settings.js';
 import type { LogEntry, NodeUrls } from './options.js';

@@ -9,8 +9,8 @@
 import { randomInt } from 'node:crypto';
 import { createServer, type Server } from 'node:net';
 
-import { QuorateError } from '../../base/index.js';
-import { LISTENERS, type ListenerName } from '../../settings/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
+import { LISTENERS, type ListenerName } from '../../foundation/settings/index.js';
 
 const HOST = '127.0.0.1';
 const PORT_MIN = 61_000;

@@ -22,17 +22,17 @@ import {
   VERSION,
   type ErrorReason,
   type FatalReason,
-} from '../../base/index.js';
-import { reclaimFreedMemory } from '../../store/index.js';
-import { createNode, type Node } from '../../node/index.js';
-import { type NodeStatus } from '../../membership/index.js';
-import type { Clock, LogFields, Logger, NodePorts } from '../../ports/index.js';
+} from '../../foundation/base/index.js';
+import { reclaimFreedMemory } from '../../shard/store/index.js';
+import { createNode, type Node } from '../../server/node/index.js';
+import { type NodeStatus } from '../../cluster/membership/index.js';
+import type { Clock, LogFields, Logger, NodePorts } from '../../foundation/ports/index.js';
 import {
   copySettings,
   JOIN_TOKEN_VARIABLE,
   type LoadedSettings,
   type NodeSettings,
-} from '../../settings/index.js';
+} from '../../foundation/settings/index.js';
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
 import { guardPorts, Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';

@@ -22,7 +22,7 @@ import type {
   PeerNetwork,
   RpcHandlers,
   Timers,
-} from '../../ports/index.js';
+} from '../../foundation/ports/index.js';
 import type { RealNodePorts } from '../node-ports.js';
 
 type Callback<Results extends unknown[]> = (...results: Results) => void;

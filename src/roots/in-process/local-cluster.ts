@@ -12,9 +12,9 @@ import {
   systemClock,
   systemTimers,
 } from '../../adapters/index.js';
-import { encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import { encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../foundation/base/index.js';
 import { connectWith, parseDuration, type CacheClient, type Key } from '../../client/index.js';
-import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import type { CancelTimer, Clock, Timers } from '../../foundation/ports/index.js';
 import { createSdkPorts } from '../sdk-ports.js';
 import { ClusterMember, findLeaders, groupsOf } from './cluster-member.js';
 import { reserveAddresses, type ReservedAddresses } from './free-ports.js';
@@ -295,9 +295,9 @@ interface ClientTimer {
  * A test cluster's clock. It advances in real time, and a test can skip ahead.
  *
  * Nodes and clients experience a skip differently. On nodes, only items and sessions age (`skippedMs` in
- * ports/clock.ts), so leaders don't change. A client behaves as if its process had been suspended: both of its clocks
- * jump, and due timers fire. So if a client caches something from the cluster for a limited time, the copy ages as much
- * as the original.
+ * foundation/ports/clock.ts), so leaders don't change. A client behaves as if its process had been suspended: both of
+ * its clocks jump, and due timers fire. So if a client caches something from the cluster for a limited time, the copy
+ * ages as much as the original.
  */
 class SkippingClock {
   private readonly nodeClock = {

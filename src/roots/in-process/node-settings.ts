@@ -3,7 +3,7 @@
  * are ignored, because they may be meant for another node. Unlike a server's flags, these settings aren't stored in the
  * data directory.
  */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import {
   flattenSettings,
   loadSettings,
@@ -12,8 +12,8 @@ import {
   type LoadedSettings,
   type NodeSettings,
   type RespRouting,
-} from '../../settings/index.js';
-import { advertisedAddress } from '../../membership/index.js';
+} from '../../foundation/settings/index.js';
+import { advertisedAddress } from '../../cluster/membership/index.js';
 import type { NodeUrls, Settings } from './options.js';
 
 /** Later layers override earlier ones. Throws INVALID_ARGUMENT with a list of all problems. */

@@ -2,8 +2,8 @@
 import { elementsOf, RawClient, type Command } from '../../differential/raw-client.js';
 import { startRedis } from '../../differential/servers.js';
 import type { Sandbox } from '../../../chaos/processes/process-cluster.js';
-import { KvGateway } from '../../unit/api/resp/kv-gateway.js';
-import { multibulk, RespHarness } from '../../unit/api/resp/resp-harness.js';
+import { KvGateway } from '../../unit/server/api/resp/kv-gateway.js';
+import { multibulk, RespHarness } from '../../unit/server/api/resp/resp-harness.js';
 import { printable, type Mode } from './mode.js';
 import { ARGUMENTS, END_MARK, generateProgram, KEYS, prelude } from './programs.js';
 

@@ -5,7 +5,7 @@
  * and `$name` stands for another rule. If there is a rule `nameLeaf`, it replaces `name` more often the deeper the nesting
  * is, which keeps programs finite.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 
 export type Rules = Readonly<Record<string, string | ((expander: Expander) => string)>>;
 

@@ -1,8 +1,8 @@
 /**
  * Random Lua programs that try to crash the interpreter, exceed its budget, or leave state behind for the next script.
  */
-import { Prng } from '../../../src/base/index.js';
-import { WORK_LIMITS } from '../../../src/compute/work-budget.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { WORK_LIMITS } from '../../../src/shard/compute/work-budget.js';
 import { bytesOf, mutateBytes, mutateText } from '../mutations.js';
 import { Expander, repeated, type Rules } from './grammar.js';
 import { prelude, PROGRAM_RULES } from './programs.js';

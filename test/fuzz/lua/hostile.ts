@@ -7,7 +7,7 @@ import v8 from 'node:v8';
 import vm from 'node:vm';
 
 import { createSha1 } from '../../../src/adapters/hashes.js';
-import { ByteWriter, Prng } from '../../../src/base/index.js';
+import { ByteWriter, Prng } from '../../../src/foundation/base/index.js';
 import {
   putArray,
   putBytes,
@@ -16,15 +16,15 @@ import {
   putNil,
   putOk,
   putString,
-} from '../../../src/protocol/result.js';
-import { compileScript, runScript, type CompiledScript } from '../../../src/lua/engine.js';
-import type { ScriptHost } from '../../../src/lua/host.js';
+} from '../../../src/shard/protocol/result.js';
+import { compileScript, runScript, type CompiledScript } from '../../../src/shard/lua/engine.js';
+import type { ScriptHost } from '../../../src/shard/lua/host.js';
 import {
   BudgetExceededError,
   SLICE_STEPS,
   WorkBudget,
   type Pausable,
-} from '../../../src/compute/work-budget.js';
+} from '../../../src/shard/compute/work-budget.js';
 import { elementsOf } from '../../differential/raw-client.js';
 import { bytesOf } from '../mutations.js';
 import { generateHostileProgram, LARGE_STEPS, limitsOf, PROBE, type Limits } from './hostile-programs.js';

@@ -2,7 +2,7 @@
  * Random Lua programs that terminate, and whose replies must be the same in Redis and Quorate. They pass many
  * intermediate values to `T`, and return that trace.
  */
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { Expander, repeated, type Rules } from './grammar.js';
 import { LANGUAGE_RULES } from './language-rules.js';
 import { LIBRARY_RULES } from './library-rules.js';

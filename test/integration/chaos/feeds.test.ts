@@ -2,7 +2,7 @@
 import net from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { feedSocketPath, type FeedResponse } from '../../../chaos/feeds/feed-calls.js';
 import { makeFeedBuild } from '../../../chaos/feeds/feed-build.js';
 import { FeedReaderOfShard, FeedReaders } from '../../../chaos/feeds/feed-readers.js';

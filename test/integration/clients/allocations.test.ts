@@ -3,8 +3,8 @@
  * tests share a process, where other tests affect how V8 compiles the commands.
  */
 import { expect, test } from 'vitest';
-import { ByteWriter } from '../../../src/base/index.js';
-import { call, cmd, encodeEntry, KvDriver } from '../../unit/kv/kv-driver.js';
+import { ByteWriter } from '../../../src/foundation/base/index.js';
+import { call, cmd, encodeEntry, KvDriver } from '../../unit/shard/kv/kv-driver.js';
 
 const KEYS = 1000;
 const READS = 20_000;

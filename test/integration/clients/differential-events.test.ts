@@ -2,11 +2,11 @@
 import { expect, it } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
-import { COMMANDS } from '../../../src/kv/index.js';
+import { COMMANDS } from '../../../src/shard/kv/index.js';
 import { RawClient, type Command } from '../../differential/raw-client.js';
 import { hasRedis, NO_REDIS, startRedis } from '../../differential/servers.js';
-import { KvGateway } from '../../unit/api/resp/kv-gateway.js';
-import { multibulk, RespHarness } from '../../unit/api/resp/resp-harness.js';
+import { KvGateway } from '../../unit/server/api/resp/kv-gateway.js';
+import { multibulk, RespHarness } from '../../unit/server/api/resp/resp-harness.js';
 
 const CLASSES = 'EAmnoc';
 const linesOf = (text: string): string[][] =>

@@ -2,11 +2,11 @@
 import { expect, it, type TestContext } from 'vitest';
 
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
-import { COMMANDS, REDIS_VERSION } from '../../../src/kv/index.js';
+import { COMMANDS, REDIS_VERSION } from '../../../src/shard/kv/index.js';
 import { RawClient } from '../../differential/raw-client.js';
 import { readVersions } from '../../differential/redis-syntax.js';
 import { ask, hasRedis, NO_REDIS, startRedis } from '../../differential/servers.js';
-import { multibulk, RespHarness } from '../../unit/api/resp/resp-harness.js';
+import { multibulk, RespHarness } from '../../unit/server/api/resp/resp-harness.js';
 
 /** Modules are optional, and the commands of the other two groups operate Redis itself, as MIGRATE does. */
 const IGNORED_GROUPS = ['module', 'server', 'cluster'];

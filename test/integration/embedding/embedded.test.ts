@@ -8,8 +8,8 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
-import { TurnLoop } from '../../../src/host/turn-loop.js';
-import { SHARED_ARENAS, SHARED_FRAMES } from '../../../src/store/table/arenas.js';
+import { TurnLoop } from '../../../src/replication/host/turn-loop.js';
+import { SHARED_ARENAS, SHARED_FRAMES } from '../../../src/shard/store/table/arenas.js';
 import {
   startNode,
   type EmbeddedNode,

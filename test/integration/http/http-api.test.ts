@@ -4,8 +4,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { NODE_ONLY_CALLS } from '../../../src/admin/call-filters.js';
-import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
+import { NODE_ONLY_CALLS } from '../../../src/server/admin/call-filters.js';
+import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/foundation/ports/index.js';
 import { OpenApiClient, type Reply, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {
   createNodes,

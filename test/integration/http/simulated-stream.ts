@@ -1,8 +1,8 @@
 /**
  * Simulates what `/v1/live` would send for a cluster that is too large, or a period that is too long, to run in a test.
  */
-import type { Load } from '../../../src/api/http/cluster-load.js';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import type { Load } from '../../../src/server/api/http/cluster-load.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 
 const RATES = {
   requestsPerSecond: 1000,

@@ -27,7 +27,7 @@ async function isHalted(node: ServerNode): Promise<boolean> {
 }
 
 it('a request that throws on every replica stops only its shard, until the command from doctor skips it', async () => {
-  const edit = { file: 'kv/state/shard-state.js', from: LOOKUP, to: `${BUG} ${LOOKUP}` };
+  const edit = { file: 'shard/kv/state/shard-state.js', from: LOOKUP, to: `${BUG} ${LOOKUP}` };
   const program = makeEditedBuild(sandbox.path('planted'), edit);
   const nodes = await createNodes(sandbox, 3);
   for (const node of nodes) node.program = program;

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
-import { isHiddenInContainer } from '../../../src/settings/index.js';
+import { isHiddenInContainer } from '../../../src/foundation/settings/index.js';
 
 const IN_CONTAINER = { container: 'oci', KUBERNETES_SERVICE_HOST: undefined };
 

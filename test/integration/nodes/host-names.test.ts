@@ -2,7 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { nodePorts, Sandbox, until, type Running } from '../../../chaos/processes/process-cluster.js';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { DnsServer } from '../../support/processes/dns-server.js';
 
 const NAMES = ['n0.test', 'n1.test', 'n2.test'];

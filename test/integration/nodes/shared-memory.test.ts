@@ -5,17 +5,17 @@
  * This file needs its own process, because unit tests share modules and leave tables in the pool that it measures.
  */
 import { describe, expect, test } from 'vitest';
-import { CompactTable } from '../../../src/store/table/compact-table.js';
-import { Digest, KeyHasher } from '../../../src/store/table/hashing.js';
-import { Item } from '../../../src/store/table/item.js';
+import { CompactTable } from '../../../src/shard/store/table/compact-table.js';
+import { Digest, KeyHasher } from '../../../src/shard/store/table/hashing.js';
+import { Item } from '../../../src/shard/store/table/item.js';
 import {
   FramePool,
   FrameSlot,
   Arenas,
   SHARED_FRAMES,
   type FrameOwner,
-} from '../../../src/store/table/arenas.js';
-import { SegmentStore } from '../../../src/store/table/segment-store.js';
+} from '../../../src/shard/store/table/arenas.js';
+import { SegmentStore } from '../../../src/shard/store/table/segment-store.js';
 
 /** Free frames that the pool keeps: two slots' worth. */
 const FREE_FRAMES_MAX = 32;

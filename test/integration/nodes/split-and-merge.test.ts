@@ -22,8 +22,8 @@ import { RunningCluster } from '../../../chaos/running/running-cluster.js';
 import { shardsWithSlots } from '../../../chaos/slot-ranges.js';
 import { checkDisks } from '../../../chaos/verdict/check-disks.js';
 import { readDisk } from '../../../chaos/verdict/read-disks.js';
-import { slotCountOf } from '../../../src/base/index.js';
-import type { AdminRequest, ClusterResponse } from '../../../src/ports/index.js';
+import { slotCountOf } from '../../../src/foundation/base/index.js';
+import type { AdminRequest, ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { connect } from '../../../src/roots/sdk.js';
 import { IS_LONG } from '../../support/runner/run-length.js';
 

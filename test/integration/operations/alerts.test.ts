@@ -10,7 +10,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 
-import { NODE_ALERTS } from '../../../src/monitor/event-sources.js';
+import { NODE_ALERTS } from '../../../src/server/monitor/event-sources.js';
 import { hasTool } from '../../../chaos/processes/process-cluster.js';
 
 const RULES = path.resolve('deploy/prometheus/alerts.yml');

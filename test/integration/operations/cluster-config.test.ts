@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { connect } from '../../../src/roots/sdk.js';
-import { CLUSTER_SETTING_NAMES } from '../../../src/settings/index.js';
+import { CLUSTER_SETTING_NAMES } from '../../../src/foundation/settings/index.js';
 import {
   createNodes,
   Sandbox,

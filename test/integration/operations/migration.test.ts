@@ -11,7 +11,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } 
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
-import { RdbReader } from '../../../src/rdb/index.js';
+import { RdbReader } from '../../../src/shard/rdb/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
 import { BulkClient } from '../../../src/client/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';

@@ -11,9 +11,9 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { hasTool, PROGRAM, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 import { openFilesPlan } from '../../../src/adapters/platform/resources.js';
-import { EXIT_CODES } from '../../../src/base/index.js';
+import { EXIT_CODES } from '../../../src/foundation/base/index.js';
 import { stopMsMaxOf } from '../../../src/roots/node-ports.js';
-import { loadSettings } from '../../../src/settings/index.js';
+import { loadSettings } from '../../../src/foundation/settings/index.js';
 import { TestAuthority } from '../../support/certificates.js';
 
 const UNIT = 'deploy/systemd/quorate.service';

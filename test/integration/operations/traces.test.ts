@@ -11,9 +11,9 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
 
 import { asIs, toBuffer } from '../../../src/adapters/tcp/buffers.js';
-import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
+import { UNARY_REQUESTS } from '../../../src/foundation/cache-codec/index.js';
 import { connect } from '../../../src/roots/sdk.js';
-import { loadSettings } from '../../../src/settings/index.js';
+import { loadSettings } from '../../../src/foundation/settings/index.js';
 import { OtlpReceiver } from '../../support/clients/otlp-receiver.js';
 import { startSingle } from '../../support/processes/live-node.js';
 import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';

@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { connect, QuorateError, type CacheClient } from '../../../src/roots/sdk.js';
 import { makeNewerBuild, NEXT_VERSION } from '../../support/processes/newer-build.js';
 import {

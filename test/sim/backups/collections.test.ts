@@ -1,7 +1,7 @@
 /** Backups and restores of lists, hashes, sets, sorted sets and streams, small and large. */
 import { expect, test } from 'vitest';
 
-import type { ControlMethods } from '../../../src/ports/index.js';
+import type { ControlMethods } from '../../../src/foundation/ports/index.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
 const RESTORE = 'restore backups';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
-import type { ControlMethods } from '../../../src/ports/index.js';
+import type { ControlMethods } from '../../../src/foundation/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 

@@ -4,12 +4,12 @@
  */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { must } from '../../../src/base/index.js';
-import { RdbReader } from '../../../src/rdb/index.js';
-import { TransactionResolver } from '../../../src/gateway/transactions/resolver.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { RdbReader } from '../../../src/shard/rdb/index.js';
+import { TransactionResolver } from '../../../src/server/gateway/transactions/resolver.js';
 import { Target, verifyBackup } from '../../../src/operations/backup.js';
 import type { Manifest } from '../../../src/operations/backups/manifest.js';
-import type { ControlFailure, ControlMethods } from '../../../src/ports/index.js';
+import type { ControlFailure, ControlMethods } from '../../../src/foundation/ports/index.js';
 import { PoisonedKey } from '../bugs/poisoned-key.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

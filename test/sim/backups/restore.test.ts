@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
-import type { ControlMethods, RestoreState } from '../../../src/ports/index.js';
+import type { ControlMethods, RestoreState } from '../../../src/foundation/ports/index.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
 const RESTORE = 'restore backups';

@@ -3,8 +3,8 @@
  * are low.
  */
 import { expect, test } from 'vitest';
-import { hasSlot, hasSlots, must, slotOfKey } from '../../../src/base/index.js';
-import type { MetaShard } from '../../../src/meta/index.js';
+import { hasSlot, hasSlots, must, slotOfKey } from '../../../src/foundation/base/index.js';
+import type { MetaShard } from '../../../src/cluster/meta/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const WINDOW_MS = 3000;

@@ -1,6 +1,6 @@
 /** Fifty nodes under a skewed load that shifts: the real policy and planner spread it, and then leave the cluster alone. */
 import { expect, test } from 'vitest';
-import { Prng, SLOT_COUNT } from '../../../src/base/index.js';
+import { Prng, SLOT_COUNT } from '../../../src/foundation/base/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { LoadModel, type ModelOptions } from './load-model.js';
 

@@ -1,8 +1,8 @@
 /** The short version of `npm run growth`, with the same stages and with imitations of the queue libraries. */
 import { expect, test } from 'vitest';
 
-import { must, NO_PLACEMENTS, Prng } from '../../../src/base/index.js';
-import type { ClusterResponse, PlacementRow } from '../../../src/ports/index.js';
+import { must, NO_PLACEMENTS, Prng } from '../../../src/foundation/base/index.js';
+import type { ClusterResponse, PlacementRow } from '../../../src/foundation/ports/index.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
 import { checkPlans } from '../../../chaos/verdict/check-run.js';
 import type { Check } from '../../../chaos/verdict/check.js';

@@ -2,7 +2,7 @@
  * Models a cluster of any size for the real balancer, planner and meta group, without Raft or data. A test gives each
  * slot a load and a size. Load reports include the key sampler's sampling error, and each plan takes a minute.
  */
-import { MemoryAllocator } from '../../../src/coordinator/memory-allocator.js';
+import { MemoryAllocator } from '../../../src/cluster/coordinator/memory-allocator.js';
 import {
   hasSlots,
   MetricsRegistry,
@@ -14,10 +14,10 @@ import {
   type LinkedKeys,
   type NodeId,
   type SlotRange,
-} from '../../../src/base/index.js';
-import { Balancer } from '../../../src/coordinator/balancing/balancer.js';
-import { planGenesis, splitPointOf } from '../../../src/coordinator/index.js';
-import { neededLeaders, neededPlans } from '../../../src/coordinator/planning/planner.js';
+} from '../../../src/foundation/base/index.js';
+import { Balancer } from '../../../src/cluster/coordinator/balancing/balancer.js';
+import { planGenesis, splitPointOf } from '../../../src/cluster/coordinator/index.js';
+import { neededLeaders, neededPlans } from '../../../src/cluster/coordinator/planning/planner.js';
 import {
   applyMetaCommand,
   encodeBeginPlan,
@@ -31,8 +31,8 @@ import {
   type MetaState,
   type Move,
   type Plan,
-} from '../../../src/meta/index.js';
-import type { ShardUsage } from '../../../src/ports/index.js';
+} from '../../../src/cluster/meta/index.js';
+import type { ShardUsage } from '../../../src/foundation/ports/index.js';
 import { makeInstance } from '../../support/loop/meta.js';
 import { quietLogger } from '../../support/loop/world.js';
 import { NO_PLACER } from '../../support/links.js';

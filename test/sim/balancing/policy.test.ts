@@ -1,16 +1,16 @@
 /** What the balancing policy changes and what it leaves alone, in small modeled clusters. */
 import { expect, test } from 'vitest';
-import { must, SLOT_COUNT } from '../../../src/base/index.js';
-import { planSlotMigrations } from '../../../src/coordinator/planning/slot-migration-requests.js';
-import { planToMigrate } from '../../../src/coordinator/index.js';
-import { areLeadersByLoad } from '../../../src/coordinator/planning/planner.js';
+import { must, SLOT_COUNT } from '../../../src/foundation/base/index.js';
+import { planSlotMigrations } from '../../../src/cluster/coordinator/planning/slot-migration-requests.js';
+import { planToMigrate } from '../../../src/cluster/coordinator/index.js';
+import { areLeadersByLoad } from '../../../src/cluster/coordinator/planning/planner.js';
 import {
   encodeBeginSlotMigration,
   encodeBeginPlan,
   encodePlanAction,
   encodeSetting,
   holdName,
-} from '../../../src/meta/index.js';
+} from '../../../src/cluster/meta/index.js';
 import { LoadModel, type ModelOptions } from './load-model.js';
 import { linkOf } from '../../support/links.js';
 

@@ -7,7 +7,14 @@
  * - `read_without_quorum`: a leader serves reads without confirming them, so a deposed leader returns stale values.
  * - `write_skips_holder`: a leader commits without waiting for lease holders, so a holder returns stale values.
  */
-import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../../../src/base/index.js';
+import type {
+  LogIndex,
+  MonoMs,
+  NodeId,
+  ReadyNumber,
+  ReplicaId,
+  Term,
+} from '../../../src/foundation/base/index.js';
 import type {
   ChangeResult,
   Configuration,
@@ -24,7 +31,7 @@ import type {
   Ready,
   Role,
   StepVerdict,
-} from '../../../src/raft/index.js';
+} from '../../../src/replication/raft/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
 

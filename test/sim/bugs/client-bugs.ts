@@ -7,9 +7,9 @@
  * - `old_version`: a response sometimes has the previous version, which doesn't match the value that was read.
  * - `lost_reply`: a response is sometimes dropped, so the call never settles.
  */
-import { Prng, QuorateError } from '../../../src/base/index.js';
+import { Prng, QuorateError } from '../../../src/foundation/base/index.js';
 import { RequestDispatcher, type ClientOperation, type OperationReply } from '../../../src/client/index.js';
-import type { Clock } from '../../../src/ports/index.js';
+import type { Clock } from '../../../src/foundation/ports/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { CreateEngine, SdkEngine } from '../clients/sdk-client.js';
 

@@ -6,11 +6,22 @@
  * - `keep_half_scripts`: the writes of a failed script aren't rolled back.
  * - `misplace_elements`: a long list inserts an element one position too early, on all replicas.
  */
-import { appendCommand, beginEntry, ByteReader, ByteWriter, finishEntry } from '../../../src/base/index.js';
-import { appendWithoutSession, hasSession, isWriteOp, putDatabase } from '../../../src/protocol/index.js';
-import { createKv, type Kv, type KvOptions } from '../../../src/kv/index.js';
-import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import { List } from '../../../src/store/types/list.js';
+import {
+  appendCommand,
+  beginEntry,
+  ByteReader,
+  ByteWriter,
+  finishEntry,
+} from '../../../src/foundation/base/index.js';
+import {
+  appendWithoutSession,
+  hasSession,
+  isWriteOp,
+  putDatabase,
+} from '../../../src/shard/protocol/index.js';
+import { createKv, type Kv, type KvOptions } from '../../../src/shard/kv/index.js';
+import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
+import { List } from '../../../src/shard/store/types/list.js';
 import type { Swarm } from '../random-runs/swarm.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 

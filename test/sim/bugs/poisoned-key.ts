@@ -1,6 +1,6 @@
 /** A planted bug: on chosen nodes, the state machine throws when a command touches a key that contains `poison`. */
-import type { Kv } from '../../../src/kv/index.js';
-import { ShardState } from '../../../src/kv/state/shard-state.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import { ShardState } from '../../../src/shard/kv/state/shard-state.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 

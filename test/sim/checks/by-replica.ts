@@ -1,5 +1,5 @@
 /** A value for each replica. The checks look one up for every entry, which would be slow with a string as the key. */
-import type { GroupId, NodeId, ReplicaId } from '../../../src/base/index.js';
+import type { GroupId, NodeId, ReplicaId } from '../../../src/foundation/base/index.js';
 
 export class ByReplica<T> {
   private readonly nodes = new Map<NodeId, Map<GroupId, Map<ReplicaId, T>>>();

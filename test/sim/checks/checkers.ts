@@ -27,11 +27,11 @@ import {
   type NodeId,
   type ReplicaId,
   type Term,
-} from '../../../src/base/index.js';
-import { REPLICA_ID_GAP } from '../../../src/meta/index.js';
-import { toShardMap } from '../../../src/membership/cluster-view.js';
-import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
-import { EntryKind } from '../../../src/raft/index.js';
+} from '../../../src/foundation/base/index.js';
+import { REPLICA_ID_GAP } from '../../../src/cluster/meta/index.js';
+import { toShardMap } from '../../../src/cluster/membership/cluster-view.js';
+import type { ReplicaObserver, RoutingMap } from '../../../src/foundation/ports/index.js';
+import { EntryKind } from '../../../src/replication/raft/index.js';
 import { ByReplica } from './by-replica.js';
 import { ClusterTruth } from './cluster-truth.js';
 import { factsOf, KeyOwners } from './key-owners.js';

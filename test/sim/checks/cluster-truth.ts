@@ -2,10 +2,10 @@
  * The meta group's state as of the newest entry that any of its replicas has applied. A separate state machine replays
  * the entries, so it is at least as current as every node.
  */
-import type { GroupId, LogIndex, NodeId, ReplicaId } from '../../../src/base/index.js';
-import { MetaMachine, REPLICA_ID_GAP, type MetaState } from '../../../src/meta/index.js';
-import type { ReplicaObserver } from '../../../src/ports/index.js';
-import { EntryKind } from '../../../src/raft/index.js';
+import type { GroupId, LogIndex, NodeId, ReplicaId } from '../../../src/foundation/base/index.js';
+import { MetaMachine, REPLICA_ID_GAP, type MetaState } from '../../../src/cluster/meta/index.js';
+import type { ReplicaObserver } from '../../../src/foundation/ports/index.js';
+import { EntryKind } from '../../../src/replication/raft/index.js';
 
 export class ClusterTruth {
   /** The highest id of any shard that has ever existed. */

@@ -5,8 +5,8 @@
  * been replaced, and removed replicas have been deleted along with their files. Permanently excluded machines are
  * ignored. When idle, every group quiesces.
  */
-import { must } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import type { Machine, SimCluster } from '../world/cluster.js';
 
 interface Found {

@@ -5,14 +5,14 @@
  * table. An item that is already missing, or has expired by the log's time, doesn't count as evicted. The history check
  * therefore still catches a bug that drops items other than those listed in the log.
  */
-import { assert, ByteReader, decodeUtf8 } from '../../../src/base/index.js';
-import { Item } from '../../../src/store/index.js';
-import { Op } from '../../../src/protocol/index.js';
-import type { Kv } from '../../../src/kv/index.js';
-import { COMMAND_HEADER_BYTES } from '../../../src/protocol/command-encoding.js';
+import { assert, ByteReader, decodeUtf8 } from '../../../src/foundation/base/index.js';
+import { Item } from '../../../src/shard/store/index.js';
+import { Op } from '../../../src/shard/protocol/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import { COMMAND_HEADER_BYTES } from '../../../src/shard/protocol/command-encoding.js';
 import { toOperation } from '../../../chaos/history/evictions.js';
 import type { History, RecordedOperation } from '../../../chaos/history/history-record.js';
-import type { ShardState } from '../../../src/kv/state/shard-state.js';
+import type { ShardState } from '../../../src/shard/kv/state/shard-state.js';
 import { nowNs } from '../clients/clients.js';
 import { nameOf } from '../clients/workload.js';
 import type { SimLoop } from '../world/loop.js';

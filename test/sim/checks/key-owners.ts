@@ -12,8 +12,8 @@ import {
   type LogIndex,
   type OwnedKeys,
   type Ownership,
-} from '../../../src/base/index.js';
-import type { ShardState } from '../../../src/kv/state/shard-state.js';
+} from '../../../src/foundation/base/index.js';
+import type { ShardState } from '../../../src/shard/kv/state/shard-state.js';
 
 /** The key suffixes that are tested for each placement. They hash to slots across the whole range. */
 const PROBES = Array.from({ length: 32 }, (_, i) => `~${i}`);

@@ -4,8 +4,8 @@
  *
  * Whole maps are compared as text whenever a node adopts one. The newest `VERSIONS` versions are kept.
  */
-import { SLOT_COUNT, type MapVersion } from '../../../src/base/index.js';
-import type { RoutingMap } from '../../../src/ports/index.js';
+import { SLOT_COUNT, type MapVersion } from '../../../src/foundation/base/index.js';
+import type { RoutingMap } from '../../../src/foundation/ports/index.js';
 
 const VERSIONS = 2_000;
 

@@ -5,9 +5,16 @@
  *
  * To add a mark, name it in `MARKS`, hit it below, and leave it out of `NOT_REQUIRED`.
  */
-import type { GroupId, LogIndex, MetricsRegistry, NodeId, ReplicaId, Term } from '../../../src/base/index.js';
-import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
-import type { Configuration, Raft, Ready } from '../../../src/raft/index.js';
+import type {
+  GroupId,
+  LogIndex,
+  MetricsRegistry,
+  NodeId,
+  ReplicaId,
+  Term,
+} from '../../../src/foundation/base/index.js';
+import type { ReplicaObserver, RoutingMap } from '../../../src/foundation/ports/index.js';
+import type { Configuration, Raft, Ready } from '../../../src/replication/raft/index.js';
 import { STEPS } from '../slot-migrations/steps.js';
 import type { ClusterMarks } from '../world/cluster.js';
 import { ByReplica } from './by-replica.js';

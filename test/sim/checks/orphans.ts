@@ -9,15 +9,15 @@
  * Time counts only while cleanup can proceed uninterrupted: the node, the group's leader and the coordinator are
  * running, connected and unchanged. The check runs a few times per simulated second.
  */
-import type { GroupId, NodeId } from '../../../src/base/index.js';
+import type { GroupId, NodeId } from '../../../src/foundation/base/index.js';
 import {
   isMoveFinished,
   isPlanFinished,
   membersOf,
   type MetaState,
   type Move,
-} from '../../../src/meta/index.js';
-import type { NodeStatus } from '../../../src/membership/node-status.js';
+} from '../../../src/cluster/meta/index.js';
+import type { NodeStatus } from '../../../src/cluster/membership/node-status.js';
 import { SafetyViolation } from './checkers.js';
 import type { ClusterTruth } from './cluster-truth.js';
 import type { Machine, SimCluster } from '../world/cluster.js';

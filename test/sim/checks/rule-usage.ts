@@ -2,11 +2,11 @@
  * Checks a shard's prefix rules against its items. Each rule's usage and index must match its items, and no item may live
  * longer than its rule allows.
  */
-import { decodeLatin1, EMPTY_BYTES } from '../../../src/base/index.js';
-import { chargeOf, Item, LifetimeCharges, lifetimeOf } from '../../../src/store/index.js';
-import { DATABASE_COUNT } from '../../../src/protocol/index.js';
-import type { Kv, Rule } from '../../../src/kv/index.js';
-import type { ShardState } from '../../../src/kv/state/shard-state.js';
+import { decodeLatin1, EMPTY_BYTES } from '../../../src/foundation/base/index.js';
+import { chargeOf, Item, LifetimeCharges, lifetimeOf } from '../../../src/shard/store/index.js';
+import { DATABASE_COUNT } from '../../../src/shard/protocol/index.js';
+import type { Kv, Rule } from '../../../src/shard/kv/index.js';
+import type { ShardState } from '../../../src/shard/kv/state/shard-state.js';
 
 /** An incorrect count stays incorrect, so there is no need to check after every entry. */
 const CHECKED_EVERY = 16;

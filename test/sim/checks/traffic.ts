@@ -1,7 +1,7 @@
 /** Counts what a cluster's nodes send each other, by kind. */
-import { ByteReader } from '../../../src/base/index.js';
-import { BusTopic } from '../../../src/bus/index.js';
-import { ForwardKind } from '../../../src/codec/index.js';
+import { ByteReader } from '../../../src/foundation/base/index.js';
+import { BusTopic } from '../../../src/cluster/bus/index.js';
+import { ForwardKind } from '../../../src/replication/codec/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 
 const namesOf = (numbers: Record<string, number>): Map<number, string> =>

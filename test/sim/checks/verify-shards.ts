@@ -2,8 +2,8 @@
  * Runs `quorate shard verify` on every shard at the end of a run. All replicas must be equal, and their memory must be
  * intact.
  */
-import { must, type GroupId } from '../../../src/base/index.js';
-import type { ControlMethods } from '../../../src/ports/index.js';
+import { must, type GroupId } from '../../../src/foundation/base/index.js';
+import type { ControlMethods } from '../../../src/foundation/ports/index.js';
 import type { SimCluster } from '../world/cluster.js';
 
 type Verified = ControlMethods['verify']['response'];

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 
-import type { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { SIM_LOG_SIZES } from '../world/disk.js';
 import type { Machine } from '../world/cluster.js';
 import type { Owner } from '../world/loop.js';

@@ -6,8 +6,8 @@
  * its open requests become unknown and it moves to another node. A queue waits longer after a definite failure, so that
  * outages don't dominate the history.
  */
-import { must, type Prng } from '../../../src/base/index.js';
-import type { ByteStream, StreamHandler } from '../../../src/ports/index.js';
+import { must, type Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream, StreamHandler } from '../../../src/foundation/ports/index.js';
 import type {
   History,
   HistoryStatus,

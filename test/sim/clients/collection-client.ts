@@ -6,8 +6,8 @@
  * A write whose outcome is unknown may still be applied at any time, so the client then continues with new keys. At the
  * end, it reads all keys that it ever used. They must match the state either before or after that write.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { Marks } from '../checks/marks.js';
 import type { Owner } from '../world/loop.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';

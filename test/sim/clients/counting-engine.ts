@@ -4,13 +4,13 @@
  *
  * acknowledged <= total <= acknowledged + increments with an unknown outcome
  */
-import { encodeUtf8, QuorateError } from '../../../src/base/index.js';
+import { encodeUtf8, QuorateError } from '../../../src/foundation/base/index.js';
 import {
   Consistency,
   CacheExpiryKind,
   CacheSetCondition,
   OperationKind,
-} from '../../../src/codec/cache/index.js';
+} from '../../../src/foundation/cache-codec/index.js';
 import {
   RequestDispatcher,
   type RequestDispatcherOptions,

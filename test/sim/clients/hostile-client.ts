@@ -5,8 +5,8 @@
  * - no request sees a part of another one;
  * - no acknowledged increment is lost, and none is applied twice.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { TransactionViolation } from '../../../chaos/workloads/workload.js';
 import type { Marks } from '../checks/marks.js';
 import type { Owner } from '../world/loop.js';

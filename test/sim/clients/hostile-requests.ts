@@ -6,8 +6,8 @@
  * - a key that only requests that must fail create.
  */
 import { createHash } from 'node:crypto';
-import type { Prng } from '../../../src/base/index.js';
-import { SMALL_BYTES_MAX } from '../../../src/store/table/segment-store.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import { SMALL_BYTES_MAX } from '../../../src/shard/store/table/segment-store.js';
 
 export type Command = readonly string[];
 

@@ -1,5 +1,5 @@
 /** Sends INCRs for one key over one connection in a closed loop, and records the replies and latencies. */
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies } from './resp-replies.js';
 

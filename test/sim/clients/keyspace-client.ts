@@ -6,8 +6,8 @@
  * unknown may still be applied at any time. Such a SET leaves its key in doubt forever, and after such a FLUSHDB the
  * client switches databases.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { Marks } from '../checks/marks.js';
 import type { Owner } from '../world/loop.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';

@@ -1,5 +1,5 @@
 /** Clients that receive push messages: subscribers, and caches that get invalidations. */
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';

@@ -1,5 +1,5 @@
 /** A Redis connection that stays open, and receives invalidations. */
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { show } from './resp-call.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';

@@ -3,7 +3,7 @@
  * the run compares the replicas' hashes and checks each rule's usage (checks/rule-usage.ts). The other clients must be
  * unaffected.
  */
-import { must, type Prng } from '../../../src/base/index.js';
+import { must, type Prng } from '../../../src/foundation/base/index.js';
 import type { SimCluster } from '../world/cluster.js';
 import type { Owner } from '../world/loop.js';
 import type { ClientWorld } from './clients.js';

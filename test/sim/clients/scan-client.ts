@@ -6,8 +6,8 @@
  * began, regardless of faults. A failed page is retried with the same cursor, through any node. Between pages, the
  * client adds more keys, up to a limit.
  */
-import { must, type Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import { must, type Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import { isRuledKey } from './rule-client.js';

@@ -11,14 +11,14 @@
  * - A version that a comparison expected is never issued again.
  * - Every failure is explained by a fault. A write's outcome is unknown only at its deadline, or if its session is gone.
  */
-import { must, type Prng, type QuorateError } from '../../../src/base/index.js';
-import { Consistency } from '../../../src/codec/cache/index.js';
+import { must, type Prng, type QuorateError } from '../../../src/foundation/base/index.js';
+import { Consistency } from '../../../src/foundation/cache-codec/index.js';
 import type {
   RequestDispatcherOptions,
   RequestDispatcherPorts,
   ClientOperation,
 } from '../../../src/client/index.js';
-import type { ClientTransport } from '../../../src/ports/index.js';
+import type { ClientTransport } from '../../../src/foundation/ports/index.js';
 import type { History, HistoryStatus, OpenOperation } from '../../../chaos/history/history-record.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import { nowNs } from './clients.js';

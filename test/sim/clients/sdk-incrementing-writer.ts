@@ -1,12 +1,12 @@
 /** Increments one key through the SDK's engine in a closed loop, and records the results and latencies. */
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { RequestDispatcher, type ClientOperation } from '../../../src/client/index.js';
 import {
   Consistency,
   CacheExpiryKind,
   CacheSetCondition,
   OperationKind,
-} from '../../../src/codec/cache/index.js';
+} from '../../../src/foundation/cache-codec/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { NodeClock, NodeTimers, SeededEntropy } from '../world/ports.js';
 

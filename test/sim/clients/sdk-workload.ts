@@ -11,14 +11,14 @@ import {
   encodeUtf8,
   type Prng,
   type QuorateError,
-} from '../../../src/base/index.js';
+} from '../../../src/foundation/base/index.js';
 import type { ClientOperation, OperationReply } from '../../../src/client/index.js';
 import {
   Consistency,
   CacheExpiryKind,
   CacheSetCondition,
   OperationKind,
-} from '../../../src/codec/cache/index.js';
+} from '../../../src/foundation/cache-codec/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../../../chaos/history/history-record.js';
 import { uniqueValue } from '../checks/checkers.js';
 import { COUNTERS, EXPIRING, HOT, PADDING_BYTES_MAX, REGISTERS } from './workload.js';

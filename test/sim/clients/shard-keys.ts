@@ -1,6 +1,6 @@
 /** Writes keys to one shard and later reads them at every node, to check that the shard is intact after a move. */
 import { expect } from 'vitest';
-import { slotOfKey } from '../../../src/base/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 

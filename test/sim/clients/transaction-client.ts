@@ -8,8 +8,8 @@
  * Every counter is at least the number of acknowledged increments, and at most the number that may have been applied.
  * Lost, partial and repeated transactions are therefore all detected.
  */
-import { must, type Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import { must, type Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { TransactionViolation } from '../../../chaos/workloads/workload.js';
 import type { Owner } from '../world/loop.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';

@@ -4,10 +4,10 @@
  * There are few keys, and one is hot, so that operations conflict. The keys form three separate ranges: `r*` registers,
  * `n*` counters and `x*` expiring values. Every written value is unique, so a read identifies the write that it saw.
  */
-import { slotOfKey, type Prng } from '../../../src/base/index.js';
+import { slotOfKey, type Prng } from '../../../src/foundation/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../../../chaos/history/history-record.js';
 import { asScript, valueInError } from '../../../chaos/clients/scripted-requests.js';
-import { slotRanges } from '../../../src/topology/index.js';
+import { slotRanges } from '../../../src/foundation/topology/index.js';
 import { uniqueValue } from '../checks/checkers.js';
 import type { RespReply } from './resp-replies.js';
 

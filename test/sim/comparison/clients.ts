@@ -1,5 +1,5 @@
 /** The clients of a comparison. Each one exists on both sides. */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import { Connection, type Side } from './connection.js';
 import { Model, QUEUES, step, type Sizes, type Step } from './workload.js';
 

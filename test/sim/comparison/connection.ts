@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { ResumableWorld } from '../resumable/resumable-world.js';

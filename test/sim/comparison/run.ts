@@ -5,12 +5,12 @@
  */
 import assert from 'node:assert/strict';
 
-import { Prng } from '../../../src/base/index.js';
-import type { Host } from '../../../src/host/index.js';
-import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import { SessionState, type Session } from '../../../src/kv/sessions/session.js';
-import { isPlanFinished } from '../../../src/meta/index.js';
-import { SessionKind } from '../../../src/protocol/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { Host } from '../../../src/replication/host/index.js';
+import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
+import { SessionState, type Session } from '../../../src/shard/kv/sessions/session.js';
+import { isPlanFinished } from '../../../src/cluster/meta/index.js';
+import { SessionKind } from '../../../src/shard/protocol/index.js';
 import { beginFault, moveKeys, startLossyProxy, type LossyProxy } from '../resumable/faults.js';
 import { ResumableWorld } from '../resumable/resumable-world.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,5 +1,5 @@
 /** Generates commands, with the replies that they get if none of them fails. */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 
 const KEYS = 3;
 export const COUNTER = 'counter';

@@ -1,6 +1,6 @@
 /** The `readOnly` setting and the writer that it exempts, on real nodes in simulated time. */
 import { expect, test } from 'vitest';
-import { encodeUtf8 } from '../../../src/base/index.js';
+import { encodeUtf8 } from '../../../src/foundation/base/index.js';
 import { BulkClient, type KeyState } from '../../../src/client/index.js';
 import { playing, type CacheWorld } from '../worlds/cache-world.js';
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 
 import type { CacheClient } from '../../../src/client/index.js';
-import { readOnlyText } from '../../../src/settings/index.js';
+import { readOnlyText } from '../../../src/foundation/settings/index.js';
 import { popWithoutReading, UNREAD } from '../clients/unread-pops.js';
 import type { CacheWorld } from '../worlds/cache-world.js';
 import { FollowingWorld, type SimulatedCommand } from '../worlds/following-world.js';

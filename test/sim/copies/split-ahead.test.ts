@@ -5,7 +5,7 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
-import { ALL_SLOTS, QuorateError } from '../../../src/base/index.js';
+import { ALL_SLOTS, QuorateError } from '../../../src/foundation/base/index.js';
 import { BulkClient } from '../../../src/client/index.js';
 import { ExportWriter } from '../../../src/operations/copies/json-lines.js';
 import { splitSlotsOf } from '../../../src/operations/split-ahead.js';

@@ -1,6 +1,6 @@
 /** A node whose cold tier disk is slow, full or corrupt. */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import type { SimColdDisk } from '../world/cold-disk.js';
 import { askRedis } from '../clients/resp-call.js';
 import { startTier } from '../clients/rule-client.js';

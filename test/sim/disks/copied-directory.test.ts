@@ -3,8 +3,8 @@
  * exits with a specific error at every start, and neither the node nor its clients are affected.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
-import type { ReplicaObserver } from '../../../src/ports/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { ReplicaObserver } from '../../../src/foundation/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { PlainWorld } from '../worlds/plain-world.js';

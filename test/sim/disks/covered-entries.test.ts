@@ -1,7 +1,7 @@
 /** Startup doesn't read the log entries that a checkpoint covers, so their corruption shows only when a follower lags. */
 import { expect, test } from 'vitest';
 
-import { equalBytes, readU32 } from '../../../src/base/index.js';
+import { equalBytes, readU32 } from '../../../src/foundation/base/index.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { Marks } from '../checks/marks.js';
 import { LogDamage } from '../faults/log-damage.js';

@@ -4,8 +4,8 @@
  * end.
  */
 import { expect, test } from 'vitest';
-import { META_GROUP, Prng } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import { META_GROUP, Prng } from '../../../src/foundation/base/index.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { LogDamage } from '../faults/log-damage.js';

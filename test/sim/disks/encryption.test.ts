@@ -1,7 +1,7 @@
 /** Crashes during a key change, and corruption of encrypted files (docs/decisions/0152-encryption-at-rest.md). */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { contentsOf, dataKeysOn } from '../../support/encryption.js';
 import { IS_LONG } from '../../support/runner/run-length.js';
 import { LogDamage } from '../faults/log-damage.js';

@@ -1,8 +1,8 @@
 /** Erasure under crashes and delays. The tests search the simulated disks for markers. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Eraser } from '../../../src/admin/erasure/eraser.js';
-import { LINK_KEPT_MS, must } from '../../../src/base/index.js';
-import { NodeLogStore } from '../../../src/storage/log/log-store.js';
+import { Eraser } from '../../../src/server/admin/erasure/eraser.js';
+import { LINK_KEPT_MS, must } from '../../../src/foundation/base/index.js';
+import { NodeLogStore } from '../../../src/replication/storage/log/log-store.js';
 import {
   allMarkers,
   EVICTED_KEY,

@@ -3,8 +3,8 @@
  * other nodes can take its replicas.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { LogDamage } from '../faults/log-damage.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';

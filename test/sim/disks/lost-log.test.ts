@@ -4,7 +4,7 @@
  * (docs/decisions/0024-log-loss.md).
  */
 import { describe, expect, test } from 'vitest';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { LogDamage, STATE } from '../faults/log-damage.js';
 import { PlainWorld } from '../worlds/plain-world.js';

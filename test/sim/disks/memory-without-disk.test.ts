@@ -1,8 +1,8 @@
 /** What a node with `--storage memory` holds besides its tables, and what still works without checkpoints. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Prng, toHex } from '../../../src/base/index.js';
-import { ReplicaCheckpoints } from '../../../src/group/snapshots/replica-checkpoints.js';
-import { inMemoryLogBytes, memoryPlan } from '../../../src/settings/index.js';
+import { Prng, toHex } from '../../../src/foundation/base/index.js';
+import { ReplicaCheckpoints } from '../../../src/replication/group/snapshots/replica-checkpoints.js';
+import { inMemoryLogBytes, memoryPlan } from '../../../src/foundation/settings/index.js';
 import type { Machine } from '../world/cluster.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { MemoryWorld } from '../worlds/memory-world.js';

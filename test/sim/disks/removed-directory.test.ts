@@ -3,7 +3,7 @@
  * within a second. A supervisor restarts it.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';

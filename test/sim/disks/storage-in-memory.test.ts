@@ -1,6 +1,6 @@
 /** Nodes with `--storage memory` lose everything when they restart, and their cluster recovers automatically. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
 import { MemoryWorld } from '../worlds/memory-world.js';

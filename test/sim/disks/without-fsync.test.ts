@@ -4,7 +4,7 @@
  * the remaining data (docs/decisions/0034-without-fsync.md).
  */
 import { describe, expect, test } from 'vitest';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

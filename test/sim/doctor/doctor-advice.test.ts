@@ -1,6 +1,6 @@
 /** `quorate doctor` advice under a simulated load, and whether following it has the predicted effect. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 const ROUND_KEYS = 200;

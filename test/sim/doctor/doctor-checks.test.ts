@@ -1,6 +1,6 @@
 /** `quorate doctor` findings about corrupt replicas, and whether the advice fixes them. */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { flipValueBit } from '../../support/memory-rot.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';

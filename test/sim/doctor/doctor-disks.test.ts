@@ -3,8 +3,8 @@
  * advice.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
-import { RecordKind } from '../../../src/codec/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { RecordKind } from '../../../src/replication/codec/index.js';
 import { LogDamage, STATE } from '../faults/log-damage.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';

@@ -6,10 +6,10 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 
 import { FAULTS, type FaultName } from '../../../chaos/faults.js';
 import { OUTSIDE_FAULTS, type OutsideFault } from '../../../chaos/running/outside-faults.js';
-import { must } from '../../../src/base/index.js';
-import { RecordKind } from '../../../src/codec/index.js';
-import { SessionClock } from '../../../src/host/session-clock.js';
-import type { Clock } from '../../../src/ports/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { RecordKind } from '../../../src/replication/codec/index.js';
+import { SessionClock } from '../../../src/replication/host/session-clock.js';
+import type { Clock } from '../../../src/foundation/ports/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import { LogDamage, STATE } from '../faults/log-damage.js';
 import { LOAD_PHASES, restartSlowly } from '../faults/slow-restart.js';

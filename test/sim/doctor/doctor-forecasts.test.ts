@@ -1,7 +1,7 @@
 /** What `quorate doctor` and `quorate status` say about limits that lie ahead, and about unused cores. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { encodeUtf8, slotOfKey } from '../../../src/base/index.js';
-import type { LimitUsage } from '../../../src/ports/index.js';
+import { encodeUtf8, slotOfKey } from '../../../src/foundation/base/index.js';
+import type { LimitUsage } from '../../../src/foundation/ports/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());

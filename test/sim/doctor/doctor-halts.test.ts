@@ -1,6 +1,6 @@
 /** `quorate doctor` findings when applying an entry throws, and whether the advice fixes them. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { PoisonedKey } from '../bugs/poisoned-key.js';
 import { askRedis } from '../clients/resp-call.js';
 import {

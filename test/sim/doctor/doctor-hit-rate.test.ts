@@ -1,6 +1,6 @@
 /** The hit rates that `quorate doctor` predicts for more memory, compared with those that the memory brings. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 const ITEMS = 1000;

@@ -1,7 +1,7 @@
 /** Ordered indexes as an operator sees them: with too little memory, and across crashes and restores. */
 import { expect, test } from 'vitest';
-import type { Kv } from '../../../src/kv/index.js';
-import type { RuleReport } from '../../../src/settings/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import type { RuleReport } from '../../../src/foundation/settings/index.js';
 import { checkRuleUsage } from '../checks/rule-usage.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 

@@ -1,7 +1,7 @@
 /** The `quorate doctor` finding for a command or script that keeps hitting a limit. */
 import { expect, test } from 'vitest';
 
-import { HITS_KEPT_MS } from '../../../src/api/limit-hits.js';
+import { HITS_KEPT_MS } from '../../../src/server/api/limit-hits.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 const SCRIPT = "for i = 1, 1500000 do end return redis.call('INCR', KEYS[1])";

@@ -1,6 +1,6 @@
 /** `quorate doctor` findings about nodes. Each test causes the problem and then follows the advice. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';

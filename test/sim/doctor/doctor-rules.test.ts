@@ -1,6 +1,6 @@
 /** `quorate rules` against a simulated cluster, and the `quorate doctor` finding for a full prefix. */
 import { expect, test } from 'vitest';
-import type { RuleReport } from '../../../src/settings/index.js';
+import type { RuleReport } from '../../../src/foundation/settings/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 const rules = (world: DoctorWorld, words: string): ReturnType<DoctorWorld['type']> =>

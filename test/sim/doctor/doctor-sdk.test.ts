@@ -1,8 +1,8 @@
 /** The verdict covers the calls of SDK and gRPC clients, which set their own deadlines. */
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { QuorateError } from '../../../src/base/index.js';
-import { CommandRouter } from '../../../src/gateway/routing/command-router.js';
+import { QuorateError } from '../../../src/foundation/base/index.js';
+import { CommandRouter } from '../../../src/server/gateway/routing/command-router.js';
 import { examineCluster, type FactSources } from '../../../src/operations/doctor.js';
 import { playing, type CacheWorld } from '../worlds/cache-world.js';
 

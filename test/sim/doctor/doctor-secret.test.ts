@@ -1,6 +1,6 @@
 /** The `quorate doctor` finding for a node without the cluster secret, and whether the advice fixes it. */
 import { expect, test } from 'vitest';
-import { parseJoinToken } from '../../../src/codec/index.js';
+import { parseJoinToken } from '../../../src/replication/codec/index.js';
 import { foundingToken } from '../../support/handshakes.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import { GuardedNetwork } from '../worlds/guarded-network.js';

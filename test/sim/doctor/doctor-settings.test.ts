@@ -3,8 +3,8 @@
  * advice.
  */
 import { expect, test } from 'vitest';
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
-import { createNode } from '../../../src/node/index.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import { createNode } from '../../../src/server/node/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 /** Writes `keys` keys, and returns how many were rejected. */

@@ -1,8 +1,8 @@
 /** How stuck or conflicting cross-shard transactions appear to operators, and whether following the advice helps. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { encodeRequest } from '../clients/resp-replies.js';
-import { hasSlot, must, slotOfKey } from '../../../src/base/index.js';
-import type { TransactionsResponse } from '../../../src/ports/index.js';
+import { hasSlot, must, slotOfKey } from '../../../src/foundation/base/index.js';
+import type { TransactionsResponse } from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import { HttpWorld } from '../worlds/http-world.js';

@@ -1,8 +1,8 @@
 /** `quorate status` and `quorate doctor` give the same verdict, and call a cluster healthy only if they know that it is. */
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { must, QuorateError } from '../../../src/base/index.js';
-import { CommandRouter } from '../../../src/gateway/routing/command-router.js';
+import { must, QuorateError } from '../../../src/foundation/base/index.js';
+import { CommandRouter } from '../../../src/server/gateway/routing/command-router.js';
 import { askRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { DiagnosisWorld } from '../worlds/diagnosis-world.js';

@@ -3,7 +3,7 @@
  * 0031).
  */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';

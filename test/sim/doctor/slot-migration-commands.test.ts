@@ -3,7 +3,7 @@
  */
 import { expect, test } from 'vitest';
 
-import type { SlotMigrationInfo, PlanInfo } from '../../../src/ports/index.js';
+import type { SlotMigrationInfo, PlanInfo } from '../../../src/foundation/ports/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 type Reply = {

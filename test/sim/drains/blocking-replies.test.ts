@@ -1,7 +1,7 @@
 /** A blocking command's reply may be as large as that of any other command (docs/internals/spec.md, C8). */
 import { expect, test } from 'vitest';
 
-import { WRITE_GRACE_MS } from '../../../src/base/index.js';
+import { WRITE_GRACE_MS } from '../../../src/foundation/base/index.js';
 import { OUTPUT_BYTES_MAX } from '../../support/drain-workload.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { gauge, TinyWorld } from './run.js';

@@ -1,7 +1,7 @@
 /** The memory budget for clients holds, and never leaves a client waiting for itself (docs/internals/spec.md, B16). */
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { ClientMemory } from '../../../src/base/index.js';
+import { ClientMemory } from '../../../src/foundation/base/index.js';
 import type { Command } from '../../support/drain-workload.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';

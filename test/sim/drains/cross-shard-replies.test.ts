@@ -1,10 +1,10 @@
 /** A request with keys in several shards has the same limits on its reply as in one shard (docs/internals/spec.md, C8). */
 import { expect, test } from 'vitest';
 
-import { UNUSED_MS_MAX } from '../../../src/gateway/streams/result-sources.js';
-import { REROUTE_GRACE_MS } from '../../../src/gateway/routing/shard-route.js';
-import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
-import type { Host } from '../../../src/host/index.js';
+import { UNUSED_MS_MAX } from '../../../src/server/gateway/streams/result-sources.js';
+import { REROUTE_GRACE_MS } from '../../../src/server/gateway/routing/shard-route.js';
+import { RESOLVE_AFTER_MS } from '../../../src/server/gateway/transactions/resolver.js';
+import type { Host } from '../../../src/replication/host/index.js';
 import { OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';

@@ -6,15 +6,20 @@
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
 
-import { EMPTY_BYTES, encodeUtf8, QuorateError, reasonFromNumber } from '../../../src/base/index.js';
+import {
+  EMPTY_BYTES,
+  encodeUtf8,
+  QuorateError,
+  reasonFromNumber,
+} from '../../../src/foundation/base/index.js';
 import {
   CALL_OPERATION,
   OperationKind,
   PipelineRequestWriter,
   PipelineResponseReader,
-} from '../../../src/codec/cache/index.js';
-import { LONG_REPLY_STORED_MS } from '../../../src/kv/sessions/sessions.js';
-import type { HttpListeners } from '../../../src/ports/index.js';
+} from '../../../src/foundation/cache-codec/index.js';
+import { LONG_REPLY_STORED_MS } from '../../../src/shard/kv/sessions/sessions.js';
+import type { HttpListeners } from '../../../src/foundation/ports/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';

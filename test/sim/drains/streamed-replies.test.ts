@@ -1,7 +1,7 @@
 /** Long replies arrive whole and consistent, through any node and front end (docs/internals/spec.md, C8). */
 import { describe, expect, test } from 'vitest';
 
-import { UNUSED_MS_MAX } from '../../../src/gateway/streams/result-sources.js';
+import { UNUSED_MS_MAX } from '../../../src/server/gateway/streams/result-sources.js';
 import { OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';

@@ -6,8 +6,8 @@
  * move, the old addresses, or one seed per node. After later changes, a node may have missed an earlier change, so each
  * node that moves is given the addresses of all other nodes.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { NodeSettings } from '../../../src/settings/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { NodeSettings } from '../../../src/foundation/settings/index.js';
 import type { FaultWorld } from './fault-world.js';
 import type { Machine } from '../world/cluster.js';
 

@@ -3,8 +3,8 @@
  * resume and abort plans, and request rebalancing. Many requests are rejected, which is expected. At the end they leave
  * no node draining and no plan paused, so that the cluster can settle.
  */
-import type { NodeId, Prng } from '../../../src/base/index.js';
-import type { AdminRequest, ManageRequest } from '../../../src/ports/index.js';
+import type { NodeId, Prng } from '../../../src/foundation/base/index.js';
+import type { AdminRequest, ManageRequest } from '../../../src/foundation/ports/index.js';
 import type { FaultWorld } from './fault-world.js';
 import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';

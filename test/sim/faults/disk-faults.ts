@@ -6,7 +6,7 @@
  * must be detected: a replica that may have lost acknowledged entries stops participating permanently, or its node
  * exits.
  */
-import { assert, type Prng } from '../../../src/base/index.js';
+import { assert, type Prng } from '../../../src/foundation/base/index.js';
 import type { FaultKind } from './fault-plan.js';
 import type { FaultWorld } from './fault-world.js';
 import { LogDamage } from './log-damage.js';

@@ -3,7 +3,7 @@
  * generator, so any subset replays the same faults at the same times. Shrinking relies on this, and `--faults 3,17`
  * reproduces a failure with only the faults that it needs.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 
 /** Faults that lose or corrupt synced data. They may affect only a minority of a group's replicas. */
 export const DAMAGE_KINDS = [

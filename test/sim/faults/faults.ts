@@ -6,7 +6,7 @@
  * docs/internals/testing.md. The action must use only its own generator, and either undo itself or be undone by
  * `repair`. Disk faults are in disk-faults.ts, and precisely timed faults are in strikes.ts.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import { Administrators } from './administrators.js';
 import { DiskFaults } from './disk-faults.js';
 import type { ClockStep } from './expiry-bounds.js';

@@ -3,10 +3,16 @@
  * coordinator's commands indefinitely, but rarely does so at the critical moment, so this module submits them directly
  * to the leaders.
  */
-import { ByteReader, equalBytes, META_GROUP, type GroupId, type Prng } from '../../../src/base/index.js';
-import type { Host } from '../../../src/host/index.js';
-import { Op } from '../../../src/protocol/index.js';
-import { encodeSlotMigrationStep, openSlotMigration } from '../../../src/meta/index.js';
+import {
+  ByteReader,
+  equalBytes,
+  META_GROUP,
+  type GroupId,
+  type Prng,
+} from '../../../src/foundation/base/index.js';
+import type { Host } from '../../../src/replication/host/index.js';
+import { Op } from '../../../src/shard/protocol/index.js';
+import { encodeSlotMigrationStep, openSlotMigration } from '../../../src/cluster/meta/index.js';
 import { WORLD } from '../world/loop.js';
 import type { FaultWorld } from './fault-world.js';
 

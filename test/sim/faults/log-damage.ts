@@ -5,7 +5,13 @@
  * looks exactly like a crash before their fsync (see docs/internals/formats.md), so no node could detect it.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
-import { EMPTY_BYTES, equalBytes, readU32, type BatchNumber, type Prng } from '../../../src/base/index.js';
+import {
+  EMPTY_BYTES,
+  equalBytes,
+  readU32,
+  type BatchNumber,
+  type Prng,
+} from '../../../src/foundation/base/index.js';
 import {
   decodeJournalHeader,
   decodeWatermarkSlot,
@@ -15,10 +21,10 @@ import {
   RecordReader,
   WATERMARK_SLOT_BYTES,
   WATERMARK_SLOT_STRIDE,
-} from '../../../src/codec/index.js';
+} from '../../../src/replication/codec/index.js';
 import type { SimDisk } from '../world/disk.js';
-import type { StoreRecord } from '../../../src/ports/index.js';
-import { decryptRecord } from '../../../src/storage/encryption/encrypted-stores.js';
+import type { StoreRecord } from '../../../src/foundation/ports/index.js';
+import { decryptRecord } from '../../../src/replication/storage/encryption/encrypted-stores.js';
 import { dataCipherOn } from '../../support/encryption.js';
 
 const LOG = '/data/log';

@@ -4,8 +4,8 @@
  * each other. The voter count never drops below the replica count, so that a disk that loses data stays in the
  * minority.
  */
-import type { NodeId, Prng, ReplicaId } from '../../../src/base/index.js';
-import type { Configuration, MembershipChange } from '../../../src/raft/index.js';
+import type { NodeId, Prng, ReplicaId } from '../../../src/foundation/base/index.js';
+import type { Configuration, MembershipChange } from '../../../src/replication/raft/index.js';
 import type { FaultWorld } from './fault-world.js';
 
 const LEARNERS_MAX = 2;

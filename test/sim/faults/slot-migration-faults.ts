@@ -2,9 +2,9 @@
  * Starts random slot migrations and injects faults at specific steps. Most steps last a few milliseconds, so a fault at
  * a random time would hardly ever hit one.
  */
-import { hasSlots, slotCountOf, type Prng } from '../../../src/base/index.js';
-import { openSlotMigration, placementsOf, type MetaState } from '../../../src/meta/index.js';
-import type { AdminRequest, PlaceRequest } from '../../../src/ports/index.js';
+import { hasSlots, slotCountOf, type Prng } from '../../../src/foundation/base/index.js';
+import { openSlotMigration, placementsOf, type MetaState } from '../../../src/cluster/meta/index.js';
+import type { AdminRequest, PlaceRequest } from '../../../src/foundation/ports/index.js';
 import { merging, movingSlots, splitting } from '../slot-migrations/requests.js';
 import { currentStep, machinesOf, PARTICIPANTS, STEPS, type Step } from '../slot-migrations/steps.js';
 import type { Machine } from '../world/cluster.js';

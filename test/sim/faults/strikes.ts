@@ -8,7 +8,7 @@
  * - `acknowledgement`: The followers' disks are slow under load, and then all machines lose power at once. All restart
  *   except one leader. A follower that acknowledged before its fsync now lacks entries that the leader committed.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import type { FaultWorld } from './fault-world.js';
 import type { Swarm } from '../random-runs/swarm.js';

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 
-import { Prng, slotOfKey } from '../../../src/base/index.js';
-import type { AdminRequest } from '../../../src/ports/index.js';
+import { Prng, slotOfKey } from '../../../src/foundation/base/index.js';
+import type { AdminRequest } from '../../../src/foundation/ports/index.js';
 import { splitting } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import { Connection, ReadWorld } from './read-world.js';

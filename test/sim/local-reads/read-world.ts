@@ -1,7 +1,7 @@
 /** A cluster with one node in each zone, and Redis connections whose timing a test controls. */
-import { must } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
-import type { Raft } from '../../../src/raft/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
+import type { Raft } from '../../../src/replication/raft/index.js';
 import { show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';

@@ -3,7 +3,7 @@
  * of the two histories is discarded, and every node adopts the other.
  */
 import { expect, test } from 'vitest';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { recoverMetaOf } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';

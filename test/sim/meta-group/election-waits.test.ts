@@ -1,7 +1,7 @@
 /** An administrator's request waits for an election in every protocol, but not for a lost quorum or past its deadline. */
 import { expect, test } from 'vitest';
-import { META_GROUP } from '../../../src/base/index.js';
-import type { ControlMethod, ControlMethods } from '../../../src/ports/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
+import type { ControlMethod, ControlMethods } from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 

@@ -4,8 +4,8 @@
  * member of its group.
  */
 import { expect, test } from 'vitest';
-import { EMPTY_META, membersOf, type GroupMembers } from '../../../src/meta/index.js';
-import type { ControlFailure } from '../../../src/ports/index.js';
+import { EMPTY_META, membersOf, type GroupMembers } from '../../../src/cluster/meta/index.js';
+import type { ControlFailure } from '../../../src/foundation/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const GROUP = 1;

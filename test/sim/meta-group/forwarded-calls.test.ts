@@ -1,6 +1,6 @@
 /** A node forwards cluster state changes that it can't make itself to the meta group's leader, at most once. */
 import { expect, test } from 'vitest';
-import type { ControlFailure } from '../../../src/ports/index.js';
+import type { ControlFailure } from '../../../src/foundation/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 test('two nodes that each consider the other the meta group leader do not forward a call in a loop', () => {

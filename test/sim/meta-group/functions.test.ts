@@ -1,7 +1,7 @@
 /** Function libraries in a cluster and in its copies (docs/decisions/0146-functions.md). */
 import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
-import { META_GROUP } from '../../../src/base/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
 import { ExportWriter } from '../../../src/operations/copies/json-lines.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';

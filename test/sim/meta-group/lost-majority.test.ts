@@ -3,8 +3,8 @@
  * The real coordinator orders the recovery and restores the shard's replica count.
  */
 import { expect, test } from 'vitest';
-import type { MetaRecovery } from '../../../src/replicas/index.js';
-import type { ManageResponse, ShardInfo } from '../../../src/ports/index.js';
+import type { MetaRecovery } from '../../../src/cluster/replicas/index.js';
+import type { ManageResponse, ShardInfo } from '../../../src/foundation/ports/index.js';
 import { makeSuspect, recoverMetaOf } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';

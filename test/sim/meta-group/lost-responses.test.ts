@@ -4,7 +4,7 @@
  * not applied.
  */
 import { expect, test } from 'vitest';
-import { ERROR_REASONS, type ErrorReason } from '../../../src/base/index.js';
+import { ERROR_REASONS, type ErrorReason } from '../../../src/foundation/base/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 

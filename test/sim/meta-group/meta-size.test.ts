@@ -3,7 +3,7 @@
  * always up.
  */
 import { expect, test } from 'vitest';
-import type { Configuration } from '../../../src/raft/index.js';
+import type { Configuration } from '../../../src/replication/raft/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { WORLD } from '../world/loop.js';
 

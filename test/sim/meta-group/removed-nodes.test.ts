@@ -3,7 +3,7 @@
  * former peers. It is rejected with a specific error at every start, and does no harm.
  */
 import { expect, test } from 'vitest';
-import { META_GROUP } from '../../../src/base/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 

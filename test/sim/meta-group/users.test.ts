@@ -1,8 +1,8 @@
 /** The cluster's user table: changes from several nodes, propagation to all nodes, and node failures. */
 import { expect, test } from 'vitest';
 import { authorizationOf } from '../../../src/adapters/index.js';
-import { META_GROUP } from '../../../src/base/index.js';
-import type { ControlMethod, ControlMethods, UsersRequest } from '../../../src/ports/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
+import type { ControlMethod, ControlMethods, UsersRequest } from '../../../src/foundation/ports/index.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';

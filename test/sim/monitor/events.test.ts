@@ -1,7 +1,7 @@
 /** Cluster events in a simulated cluster: what is recorded, that it is recorded only once, and what recording costs. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { META_GROUP } from '../../../src/base/index.js';
-import type { ClusterEvent, EventsResponse } from '../../../src/ports/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
+import type { ClusterEvent, EventsResponse } from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 

@@ -1,8 +1,8 @@
 /** Hot keys, big keys, slot load, slow commands and clients in a simulated cluster, and who may see key names. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { decodeUtf8, encodeUtf8, slotOfKey, type Counter } from '../../../src/base/index.js';
-import type { ControlMethod, ControlMethods } from '../../../src/ports/index.js';
-import { readClusterSetting } from '../../../src/settings/index.js';
+import { decodeUtf8, encodeUtf8, slotOfKey, type Counter } from '../../../src/foundation/base/index.js';
+import type { ControlMethod, ControlMethods } from '../../../src/foundation/ports/index.js';
+import { readClusterSetting } from '../../../src/foundation/settings/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());

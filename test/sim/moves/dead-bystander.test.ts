@@ -1,6 +1,6 @@
 /** A shard moves while an uninvolved node is permanently down and its machine keeps refusing connections. */
 import { expect, test } from 'vitest';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { fill, GROUP, holdersOf, SHARDS } from '../worlds/witnessed-moves.js';
 

@@ -3,9 +3,9 @@
  * the shard's leader at each step of the joint consensus change.
  */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import type { ClusterResponse } from '../../../src/ports/index.js';
-import type { Configuration, Raft } from '../../../src/raft/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
+import type { Configuration, Raft } from '../../../src/replication/raft/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import {
   SHARDS,

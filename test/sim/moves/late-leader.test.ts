@@ -3,7 +3,7 @@
  * follower must accept it, although the snapshot's configuration doesn't include the sender.
  */
 import { expect, test } from 'vitest';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { fill, GROUP, holdersOf, KEY, SHARDS } from '../worlds/witnessed-moves.js';

@@ -1,7 +1,7 @@
 /** Nodes that are processes of the same server count as one machine, share its memory, and can be added and removed. */
 import { expect, test } from 'vitest';
-import { MACHINE_LABEL } from '../../../src/base/index.js';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import { MACHINE_LABEL } from '../../../src/foundation/base/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

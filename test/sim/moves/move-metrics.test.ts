@@ -3,7 +3,7 @@
  * that new replicas received.
  */
 import { expect, test } from 'vitest';
-import type { ClusterResponse, PlanInfo } from '../../../src/ports/index.js';
+import type { ClusterResponse, PlanInfo } from '../../../src/foundation/ports/index.js';
 import { CountingWorld } from '../worlds/counting-world.js';
 import type { Machine } from '../world/cluster.js';
 

@@ -6,8 +6,8 @@
  * an earlier reply.
  */
 import { expect, test } from 'vitest';
-import type { MovePhase } from '../../../src/meta/index.js';
-import type { ClusterResponse } from '../../../src/ports/index.js';
+import type { MovePhase } from '../../../src/cluster/meta/index.js';
+import type { ClusterResponse } from '../../../src/foundation/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import {

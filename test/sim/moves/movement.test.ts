@@ -3,7 +3,7 @@
  * write, and the coordinator may fail in any phase.
  */
 import { expect, test } from 'vitest';
-import type { ClusterResponse, ManageResponse } from '../../../src/ports/index.js';
+import type { ClusterResponse, ManageResponse } from '../../../src/foundation/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARDS = 4;

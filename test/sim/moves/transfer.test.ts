@@ -3,7 +3,7 @@
  * simulated time.
  */
 import { expect, test } from 'vitest';
-import { slotOfKey } from '../../../src/base/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 

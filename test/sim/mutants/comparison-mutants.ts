@@ -2,7 +2,7 @@
 import type { Mutant } from './mutant.js';
 
 const arena = { kind: 'comparison' } as const;
-const TABLE = 'src/kv/sessions/sessions.ts';
+const TABLE = 'src/shard/kv/sessions/sessions.ts';
 const NO_TICK = 'if (ticks === 0 || this.latestMs <= this.floorMs) return;';
 
 export const COMPARISON_MUTANTS: readonly Mutant[] = [
@@ -10,7 +10,7 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'sessions-follow-wall-clock',
     rule: 'new sessions work after the clocks are corrected',
     arena,
-    file: 'src/host/session-clock.ts',
+    file: 'src/replication/host/session-clock.ts',
     find: 'return this.observe(this.clock.wallMs());',
     replace: 'return this.clock.wallMs();',
     without: [
@@ -29,7 +29,7 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'closed-clients-keep-sessions',
     rule: "a client that has left doesn't use up its user's sessions",
     arena,
-    file: 'src/gateway/sessions/connection-sessions.ts',
+    file: 'src/server/gateway/sessions/connection-sessions.ts',
     find: 'this.closer.close(shard, SessionKind.connection, this.tag, this.isSettled);',
     replace: '',
   },
@@ -45,7 +45,7 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'failed-command-moves-connection',
     rule: "a command for a shard without a quorum doesn't affect its connection",
     arena,
-    file: 'src/api/resp/resumable.ts',
+    file: 'src/server/api/resp/resumable.ts',
     find: 'this.deps.health.isWorseThanOthers()',
     replace: 'true',
   },
@@ -53,7 +53,7 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'large-reply-moves-connection',
     rule: "a large reply doesn't close a resumable connection",
     arena,
-    file: 'src/api/resp/connection/command-runner.ts',
+    file: 'src/server/api/resp/connection/command-runner.ts',
     find: '!this.client.resumable.onResult(bytes, start)',
     replace: '(!this.client.resumable.onResult(bytes, start) || end - start > 5000)',
   },
@@ -61,7 +61,7 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'unread-reply-fails-own-user',
     rule: "a command waits while its user's other connections have the room for its reply",
     arena,
-    file: 'src/gateway/sessions/connection-shard.ts',
+    file: 'src/server/gateway/sessions/connection-shard.ts',
     find: ' || this.retryAtMs < this.roomDueMs',
     replace: '',
   },
@@ -69,7 +69,7 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'lost-shard-fails-whole-line',
     rule: "a command doesn't time out behind a transaction that needs a lost shard",
     arena,
-    file: 'src/gateway/routing/dispatcher.ts',
+    file: 'src/server/gateway/routing/dispatcher.ts',
     find: 'this.sequencer.sweep();',
     replace: '',
   },

@@ -2,9 +2,9 @@
  * Tests the log store against its model, on a disk that crashes and is sometimes corrupted. A replica that isn't
  * suspect must have the state from some flush that is no older than the last acknowledged flush.
  */
-import { Prng } from '../../../src/base/index.js';
-import { damageBatch, generationsOf, JOURNAL, STORE } from '../../unit/storage/harness.js';
-import { LogModel, playCrashes, tinyWorld } from '../../unit/storage/log-model.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { damageBatch, generationsOf, JOURNAL, STORE } from '../../unit/replication/storage/harness.js';
+import { LogModel, playCrashes, tinyWorld } from '../../unit/replication/storage/log-model.js';
 
 /** Longer than the maximum time between the watermark's fsyncs. */
 const WATERMARK_SYNC_MS = 1_100;

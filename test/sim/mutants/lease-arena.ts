@@ -3,8 +3,8 @@
  * with a stale read if one condition is missing. Random schedules rarely produce these orders of events. The checkers
  * are those of the `core` arena. In every scenario, replica 1 starts as the leader.
  */
-import { assert, must } from '../../../src/base/index.js';
-import type { MembershipChange } from '../../../src/raft/index.js';
+import { assert, must } from '../../../src/foundation/base/index.js';
+import type { MembershipChange } from '../../../src/replication/raft/index.js';
 import {
   HEARTBEAT_MS,
   isType,

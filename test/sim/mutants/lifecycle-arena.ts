@@ -4,15 +4,15 @@
  * rules and the log store are real, while hosts and replicas are stubs. A removed id must never be created again, and a
  * replica that the meta group lists as a member must never be deleted.
  */
-import { Counter, must, Prng, type ReplicaId } from '../../../src/base/index.js';
-import type { Replica } from '../../../src/group/index.js';
-import type { Host } from '../../../src/host/index.js';
-import { EMPTY_META, membersOf, type GroupMembers, type MetaState } from '../../../src/meta/index.js';
-import { Lifecycle } from '../../../src/replicas/lifecycle.js';
-import type { Configuration } from '../../../src/raft/index.js';
-import type { LogStore, RecoveredGroup } from '../../../src/storage/index.js';
+import { Counter, must, Prng, type ReplicaId } from '../../../src/foundation/base/index.js';
+import type { Replica } from '../../../src/replication/group/index.js';
+import type { Host } from '../../../src/replication/host/index.js';
+import { EMPTY_META, membersOf, type GroupMembers, type MetaState } from '../../../src/cluster/meta/index.js';
+import { Lifecycle } from '../../../src/cluster/replicas/lifecycle.js';
+import type { Configuration } from '../../../src/replication/raft/index.js';
+import type { LogStore, RecoveredGroup } from '../../../src/replication/storage/index.js';
 import { makeMessage } from '../../support/raft/builders.js';
-import { StorageWorld } from '../../unit/storage/harness.js';
+import { StorageWorld } from '../../unit/replication/storage/harness.js';
 
 const GROUP = 1;
 const LIVES = 5;

@@ -7,11 +7,11 @@ const arenaOf = (scenario: keyof typeof LOCAL_READ_SCENARIOS): ArenaOptions => (
   scenario,
 });
 
-const CHANGED_KEYS = 'src/kv/requests/changed-keys.ts';
-const UNAPPLIED = 'src/group/reads/unapplied-writes.ts';
-const EXECUTOR = 'src/group/reads/read-executor.ts';
-const LOCAL_READS = 'src/gateway/routing/local-reads.ts';
-const ROUTER = 'src/gateway/routing/command-router.ts';
+const CHANGED_KEYS = 'src/shard/kv/requests/changed-keys.ts';
+const UNAPPLIED = 'src/replication/group/reads/unapplied-writes.ts';
+const EXECUTOR = 'src/replication/group/reads/read-executor.ts';
+const LOCAL_READS = 'src/server/gateway/routing/local-reads.ts';
+const ROUTER = 'src/server/gateway/routing/command-router.ts';
 
 export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
   {
@@ -202,7 +202,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'quorum-read-uses-lease',
     rule: 'a `quorum` read relies on no lease',
     arena: arenaOf('quorumReadAtHolder'),
-    file: 'src/group/reads/read-queue.ts',
+    file: 'src/replication/group/reads/read-queue.ts',
     find: '    if (needsQuorum) batch.needsQuorum = true;\n',
     replace: '',
   },
@@ -210,7 +210,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'lease-read-passes-quorum-read',
     rule: 'a read under a lease follows earlier reads that need a quorum',
     arena: arenaOf('mixedLevelsAtHolder'),
-    file: 'src/group/reads/read-index.ts',
+    file: 'src/replication/group/reads/read-index.ts',
     find: '    if (reads.oldestRequested(source) !== null) return false;\n',
     replace: '',
   },

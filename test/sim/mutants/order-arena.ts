@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { show } from '../clients/resp-call.js';
 import { Connection } from '../clients/resp-connection.js';
 import type { RespReply } from '../clients/resp-replies.js';

@@ -2,11 +2,11 @@
 import type { Mutant } from './mutant.js';
 
 const kind = 'resumable';
-const SHARD = 'src/kv/sessions/connection-sessions.ts';
-const TABLE = 'src/kv/sessions/sessions.ts';
-const GATEWAY = 'src/gateway/sessions/connection-sessions.ts';
-const IN_SHARD = 'src/gateway/sessions/connection-shard.ts';
-const FRONT_END = 'src/api/resp/resumable.ts';
+const SHARD = 'src/shard/kv/sessions/connection-sessions.ts';
+const TABLE = 'src/shard/kv/sessions/sessions.ts';
+const GATEWAY = 'src/server/gateway/sessions/connection-sessions.ts';
+const IN_SHARD = 'src/server/gateway/sessions/connection-shard.ts';
+const FRONT_END = 'src/server/api/resp/resumable.ts';
 const ROUND_CHECK = 'levelOf(tag.attempt, tag.round) < session.level';
 
 export const RESUMABLE_MUTANTS: readonly Mutant[] = [
@@ -23,7 +23,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     name: 'fences-not-inherited',
     rule: 'a shard that takes over keys takes over their fences',
     arena: { kind, scenario: 'oldNodeFollowsKeys' },
-    file: 'src/kv/requests/slot-migration-commands.ts',
+    file: 'src/shard/kv/requests/slot-migration-commands.ts',
     find: 'state.connections.inherit(fences);',
     replace: '',
   },
@@ -31,7 +31,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     name: 'decide-ignores-fence',
     rule: "an earlier attempt's cross-shard transaction doesn't commit",
     arena: { kind, scenario: 'oldNodeContinues' },
-    file: 'src/kv/transactions/parts.ts',
+    file: 'src/shard/kv/transactions/parts.ts',
     find: 'this.storeConnectionReplies())) return;',
     replace: 'this.storeConnectionReplies())) out.length -= 2;',
   },
@@ -55,7 +55,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     name: 'reads-without-stored-replies',
     rule: 'a read among writes gets its original reply',
     arena: { kind: 'comparison' },
-    file: 'src/kv/requests/request-runner.ts',
+    file: 'src/shard/kv/requests/request-runner.ts',
     find: 'if (this.tagged !== null) this.storeTaggedReply();',
     replace: "if (this.tagged !== null && this.tagged !== 'read') this.storeTaggedReply();",
     without: [{ file: IN_SHARD, find: 'tag.previous = this.lastSent;', replace: 'tag.previous = 0;' }],
@@ -136,7 +136,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     name: 'stored-replies-merged-away',
     rule: 'a merged shard is kept while it has stored replies',
     arena: { kind, scenario: 'storedRepliesStayBehind' },
-    file: 'src/kv/requests/slot-migration-commands.ts',
+    file: 'src/shard/kv/requests/slot-migration-commands.ts',
     find: ' + state.connections.storedReplies',
     replace: '',
   },
@@ -184,7 +184,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     name: 'floor-retired-with-shard',
     rule: "a merged shard's expired sessions can't be resumed once it is deleted",
     arena: { kind, scenario: 'abandonedRepliesExpire' },
-    file: 'src/coordinator/slot-migrations/slot-migration-driver.ts',
+    file: 'src/cluster/coordinator/slot-migrations/slot-migration-driver.ts',
     find: 'this.passOnFloor(state, status.sessionFloorMs,',
     replace: 'this.passOnFloor(state, 0,',
   },
@@ -200,7 +200,7 @@ export const RESUMABLE_MUTANTS: readonly Mutant[] = [
     name: 'session-clock-not-shared',
     rule: 'a node dates its sessions after those in shards that it has no replica of',
     arena: { kind, scenario: 'clocksStep' },
-    file: 'src/host/host.ts',
+    file: 'src/replication/host/host.ts',
     find: 'header.wallMs + header.sessionAheadMs',
     replace: 'header.wallMs',
   },

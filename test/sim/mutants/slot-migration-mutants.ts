@@ -28,12 +28,12 @@ const SLOW: ArenaOptions = {
   },
 };
 
-const COMMANDS = 'src/kv/requests/slot-migration-commands.ts';
-const STATE = 'src/kv/state/shard-state.ts';
+const COMMANDS = 'src/shard/kv/requests/slot-migration-commands.ts';
+const STATE = 'src/shard/kv/state/shard-state.ts';
 
 /** Removes the coordinator's comparison, which would detect an incorrect copy and start another attempt. */
 const COMPARISON: Edit = {
-  file: 'src/coordinator/slot-migrations/attempt.ts',
+  file: 'src/cluster/coordinator/slot-migrations/attempt.ts',
   find: 'if (received.equals(sent)) return',
   replace: 'if (received !== sent) return',
 };
@@ -51,7 +51,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'old-attempt-commits',
     rule: 'only the current attempt of a slot migration can commit',
     arena: BUSY,
-    file: 'src/meta/slot-migrations.ts',
+    file: 'src/cluster/meta/slot-migrations.ts',
     find: 'plan.slotMigration.epoch === epoch ?',
     replace: 'plan.slotMigration.epoch >= epoch ?',
   },
@@ -59,7 +59,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'change-behind-cursor-lost',
     rule: 'a key that changes after it was copied is sent again',
     arena: BUSY,
-    file: 'src/kv/state/key-sender.ts',
+    file: 'src/shard/kv/state/key-sender.ts',
     find: '    this.queue.push(database, hash, shard.lastVersion, keyBytes, keyStart, keyEnd);\n',
     replace: '',
     without: [COMPARISON],
@@ -73,7 +73,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     replace: 'slotMigration.versionFloor = 0;',
     without: [
       {
-        file: 'src/kv/state/snapshot.ts',
+        file: 'src/shard/kv/state/snapshot.ts',
         find: '(item.version > state.lastVersion && !state.slotMigration.mayHaveOrphans)',
         replace: 'false',
       },
@@ -83,7 +83,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'orphans-are-listed',
     rule: 'SCAN and KEYS hide orphaned keys',
     arena: SLOW,
-    file: 'src/kv/commands/keyspace.ts',
+    file: 'src/shard/kv/commands/keyspace.ts',
     find: 'isWanted && !state.isOrphaned(database, found) &&',
     replace: 'isWanted &&',
   },
@@ -91,7 +91,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'orphans-are-counted',
     rule: 'DBSIZE excludes orphaned keys',
     arena: SLOW,
-    file: 'src/kv/commands/keyspace.ts',
+    file: 'src/shard/kv/commands/keyspace.ts',
     find: ' - c.state.slotMigration.orphans.keysIn(c.state.database)',
     replace: '',
   },
@@ -124,7 +124,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'flush-leaves-copy',
     rule: 'flushing keys that were already copied aborts the attempt',
     arena: SLOW,
-    file: 'src/kv/state/key-sender.ts',
+    file: 'src/shard/kv/state/key-sender.ts',
     find: '    if (this.isInvolved[database] === true) this.close();\n',
     replace: '',
     without: [COMPARISON],
@@ -133,7 +133,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'kept-keys-listed-once',
     rule: 'kept keys are checked for deletions after the scan',
     arena: { kind: 'placement' },
-    file: 'src/coordinator/slot-migrations/attempt.ts',
+    file: 'src/cluster/coordinator/slot-migrations/attempt.ts',
     find: 'for (const target of this.targets) target.listCursor = 0;',
     replace: '',
     without: [COMPARISON],
@@ -142,7 +142,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     name: 'offer-matches-by-name',
     rule: 'a kept key matches an offer only with the same version and digest',
     arena: { kind: 'placement' },
-    file: 'src/kv/state/kept-copy.ts',
+    file: 'src/shard/kv/state/kept-copy.ts',
     find: 'item.version === r.u64()\n    ) {',
     replace: 'true\n    ) { return;',
     without: [COMPARISON],

@@ -2,14 +2,14 @@
 import type { Mutant } from './mutant.js';
 
 const kind = 'subscribers';
-const CHECKS = 'src/bus/subscriber-checks.ts';
+const CHECKS = 'src/cluster/bus/subscriber-checks.ts';
 
 export const SUBSCRIBER_MUTANTS: readonly Mutant[] = [
   {
     name: 'permit-dies-with-sender',
     rule: 'a majority notes that a node is skipped',
     arena: { kind, scenario: 'senderDiesAfterSkipping' },
-    file: 'src/bus/skip-permits.ts',
+    file: 'src/cluster/bus/skip-permits.ts',
     find: 'this.note(r.u32(), from, r.u64(), r.u64());',
     replace: '',
   },
@@ -25,7 +25,7 @@ export const SUBSCRIBER_MUTANTS: readonly Mutant[] = [
     name: 'subscription-confirmed-early',
     rule: 'a subscription is confirmed only when no node can believe that there is none',
     arena: { kind, scenario: 'subscribesBehindCut' },
-    file: 'src/api/resp/pubsub/cluster-messages.ts',
+    file: 'src/server/api/resp/pubsub/cluster-messages.ts',
     find: 'checks.isCovered && shardMessages.positions.hasStarted',
     replace: 'true',
   },
@@ -33,7 +33,7 @@ export const SUBSCRIBER_MUTANTS: readonly Mutant[] = [
     name: 'tail-gap-unnoticed',
     rule: "a leader's announcement reveals that its last messages are missing",
     arena: { kind, scenario: 'tailIsLost' },
-    file: 'src/bus/shard-messages.ts',
+    file: 'src/cluster/bus/shard-messages.ts',
     find: 'last + (isAnnouncement ? 0 : 1)',
     replace: 'last + (isAnnouncement ? Infinity : 1)',
   },
@@ -41,7 +41,7 @@ export const SUBSCRIBER_MUTANTS: readonly Mutant[] = [
     name: 'resent-message-repeated',
     rule: 'a node delivers a resent message only once',
     arena: { kind, scenario: 'publisherMoves' },
-    file: 'src/api/resp/pubsub/resent-messages.ts',
+    file: 'src/server/api/resp/pubsub/resent-messages.ts',
     find: 'return before.count;',
     replace: 'return before;',
   },

@@ -29,15 +29,15 @@ function scenario(name: keyof typeof TRANSACTION_SCENARIOS): ArenaOptions {
   return { kind: 'transaction', scenario: name };
 }
 
-const LOCK_TABLE = 'src/kv/lock-table.ts';
-const PARTS = 'src/kv/transactions/parts.ts';
-const FOOTPRINT = 'src/kv/transactions/footprint.ts';
-const COORDINATOR = 'src/gateway/transactions/coordinator.ts';
-const RUNNER = 'src/gateway/transactions/transaction-runner.ts';
-const RESOLVER = 'src/gateway/transactions/resolver.ts';
-const SLOT_MIGRATION_COMMANDS = 'src/kv/requests/slot-migration-commands.ts';
-const CUT_TAKER = 'src/admin/backup/cut-taker.ts';
-const WRITE_PAUSES = 'src/admin/backup/write-pauses.ts';
+const LOCK_TABLE = 'src/shard/kv/lock-table.ts';
+const PARTS = 'src/shard/kv/transactions/parts.ts';
+const FOOTPRINT = 'src/shard/kv/transactions/footprint.ts';
+const COORDINATOR = 'src/server/gateway/transactions/coordinator.ts';
+const RUNNER = 'src/server/gateway/transactions/transaction-runner.ts';
+const RESOLVER = 'src/server/gateway/transactions/resolver.ts';
+const SLOT_MIGRATION_COMMANDS = 'src/shard/kv/requests/slot-migration-commands.ts';
+const CUT_TAKER = 'src/server/admin/backup/cut-taker.ts';
+const WRITE_PAUSES = 'src/server/admin/backup/write-pauses.ts';
 const BLOCKS = { file: LOCK_TABLE, find: 'return holders >= (isRead ? WRITER : 1);' };
 
 /**
@@ -76,7 +76,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'apply-ignores-locks',
     rule: "apply checks locks, for the keys that a script doesn't declare",
     arena: BUSY,
-    file: 'src/kv/commands/command-context.ts',
+    file: 'src/shard/kv/commands/command-context.ts',
     find: 'else if (state.transactions.hasLocks) this.checkLock(bytes, start, end);',
     replace: '',
   },
@@ -84,7 +84,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'connection-queue-overtakes',
     rule: 'a command that waits for a lock delays later commands on its connection',
     arena: scenario('othersPass'),
-    file: 'src/group/lock-queue.ts',
+    file: 'src/replication/group/lock-queue.ts',
     find: 'if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);',
     replace: '',
   },
@@ -135,7 +135,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'aborted-waiter-locks',
     rule: "a waiting `prepare` takes no lock after its transaction's `finish`",
     arena: scenario('waiterOutlastsItsBatch'),
-    file: 'src/group/lock-queue.ts',
+    file: 'src/replication/group/lock-queue.ts',
     find: 'queued.isPrepare && isFinishOf(',
     replace: 'false && isFinishOf(',
   },
@@ -193,7 +193,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'batch-shares-keys',
     rule: "a script can't use a key that only another script of its batch declares",
     arena: scenario('failingMembers'),
-    file: 'src/kv/transactions/remote-keys.ts',
+    file: 'src/shard/kv/transactions/remote-keys.ts',
     find: 'keys.keys = yield* declaredKeysOf(c, script, all);',
     replace: '',
   },
@@ -225,12 +225,12 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'locked-key-evicted',
     rule: 'expiry and eviction skip locked keys',
     arena: { kind: 'node', ...TRANSACTION_RUNS.full },
-    file: 'src/kv/state/shard-state.ts',
+    file: 'src/shard/kv/state/shard-state.ts',
     find: 'if (this.transactions.isLocked(item.hash)) return false;',
     replace: '',
     without: [
       {
-        file: 'src/kv/requests/internal-commands.ts',
+        file: 'src/shard/kv/requests/internal-commands.ts',
         find: '!state.transactions.isLocked(found.hash) &&',
         replace: '',
       },

@@ -6,7 +6,7 @@ function scenario(name: keyof typeof WAIT_SCENARIOS): ArenaOptions {
   return { kind: 'transaction', scenario: name };
 }
 
-const ADMISSION = 'src/group/writes/write-admission.ts';
+const ADMISSION = 'src/replication/group/writes/write-admission.ts';
 
 export const WAIT_MUTANTS: readonly Mutant[] = [
   {
@@ -37,7 +37,7 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     name: 'lock-wait-is-fixed',
     rule: "the wait for a lock follows the request's timeout",
     arena: scenario('lockWaitFollowsTimeout'),
-    file: 'src/group/lock-queue.ts',
+    file: 'src/replication/group/lock-queue.ts',
     find: 'sink.deadlineOf?.(token) ?? ',
     replace: '',
   },
@@ -45,7 +45,7 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     name: 'forwarded-lock-wait-is-too-long',
     rule: 'a forwarded command stops waiting for a lock before its deadline',
     arena: scenario('lockWaitFollowsTimeout'),
-    file: 'src/gateway/forwarding/forward-server.ts',
+    file: 'src/server/gateway/forwarding/forward-server.ts',
     find: 'replies.remainingMs = request.remainingMs;',
     replace: 'replies.remainingMs = 5000;',
   },
@@ -53,7 +53,7 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     name: 'new-target-waits-for-all',
     rule: 'a change of target waits only for the commands of the same client',
     arena: scenario('othersPassLockWaiterAtUnknownLeader'),
-    file: 'src/gateway/routing/shard-route.ts',
+    file: 'src/server/gateway/routing/shard-route.ts',
     find: 'this.pending > 0 && target !== 0;',
     replace: 'this.pending > 0 && target === this.target;',
   },

@@ -7,8 +7,8 @@
  */
 import assert from 'node:assert/strict';
 
-import { must } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';

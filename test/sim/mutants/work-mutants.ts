@@ -12,7 +12,7 @@ function hostile(...faults: FaultKind[]): ArenaOptions {
 }
 
 const BETWEEN_ENTRIES_ASSERTION: Edit = {
-  file: 'src/kv/kv.ts',
+  file: 'src/shard/kv/kv.ts',
   find: "assert(this.entry === null, 'the shard is read while an entry is partly applied');",
   replace: '',
 };
@@ -22,7 +22,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'reads-while-paused',
     rule: 'no read sees a partly applied request',
     arena: hostile('transfer'),
-    file: 'src/group/entry-applier.ts',
+    file: 'src/replication/group/entry-applier.ts',
     find: '    if (this.entry !== null) return !replica.isInstalling;\n',
     replace: `    if (this.entry !== null) {
       if (!replica.isInstalling) reads.run(untilMonoMs);
@@ -33,7 +33,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
       BETWEEN_ENTRIES_ASSERTION,
       {
         // The read finishes at once and leaves the paused request's budget alone, so only clients can notice.
-        file: 'src/kv/kv.ts',
+        file: 'src/shard/kv/kv.ts',
         find: '    return this.endReadSlice(reads.start(bytes, start, end, null, out), appliedMs);\n',
         replace: `    const work = { ...state.work };
     let isDone = reads.start(bytes, start, end, null, out);
@@ -43,12 +43,12 @@ export const WORK_MUTANTS: readonly Mutant[] = [
 `,
       },
       {
-        file: 'src/kv/requests/request-runner.ts',
+        file: 'src/shard/kv/requests/request-runner.ts',
         find: '    while (!state.commit()) yield;\n',
         replace: '    while (this.context.local === null && !state.commit()) yield;\n',
       },
       {
-        file: 'src/kv/requests/request-runner.ts',
+        file: 'src/shard/kv/requests/request-runner.ts',
         find: 'if (state.canRollBack) ',
         replace: 'if (this.context.local === null && state.canRollBack) ',
       },
@@ -58,13 +58,13 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'checkpoint-while-paused',
     rule: 'checkpoints are taken only between entries',
     arena: hostile('crash', 'long_crash'),
-    file: 'src/group/entry-applier.ts',
+    file: 'src/replication/group/entry-applier.ts',
     find: '    if (replica.machine.isPaused === true) return;\n',
     replace: '    if (replica.machine.isPaused === true) return checkpoints.start();\n',
     without: [
       BETWEEN_ENTRIES_ASSERTION,
       {
-        file: 'src/group/snapshots/replica-checkpoints.ts',
+        file: 'src/replication/group/snapshots/replica-checkpoints.ts',
         find: 'this.replica.betweenEntries(() => this.write(finished));',
         replace: 'this.write(finished);',
       },
@@ -74,7 +74,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'local-clock-offset-in-apply',
     rule: "a write gets the wall clock from its entry, not from the replica's own clock",
     arena: hostile('clocks_step', 'clock'),
-    file: 'src/kv/kv.ts',
+    file: 'src/shard/kv/kv.ts',
     find: 'this.writes.context.aheadOfWallMs = aheadOfWallMs;',
     replace: 'this.writes.context.aheadOfWallMs = this.aheadOfWallMs;',
   },
@@ -82,7 +82,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'cold-compile-is-charged',
     rule: "a request's cost doesn't depend on the replica's caches",
     arena: hostile('crash'),
-    file: 'src/kv/scripts/script-runner.ts',
+    file: 'src/shard/kv/scripts/script-runner.ts',
     find: 'budget.shortenSlice(COMPILE_STEPS_PER_BYTE',
     replace: 'budget.spend(COMPILE_STEPS_PER_BYTE',
   },
@@ -90,7 +90,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'no-rollback',
     rule: 'a request that exceeds its budget changes nothing',
     arena: hostile('transfer'),
-    file: 'src/kv/requests/request-runner.ts',
+    file: 'src/shard/kv/requests/request-runner.ts',
     find: 'if (state.canRollBack) ',
     replace: 'if (false) ',
   },
@@ -98,7 +98,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'edit-not-undone',
     rule: 'a rollback restores the bytes that were overwritten in place',
     arena: hostile('transfer'),
-    file: 'src/kv/state/undo-journal.ts',
+    file: 'src/shard/kv/state/undo-journal.ts',
     find: 'item.valueBytes, item.valueStart, item.valueEnd, length);',
     replace: 'item.valueBytes, 0, 0, length);',
   },
@@ -106,7 +106,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'flush-not-undone',
     rule: 'a rollback restores a database that was flushed',
     arena: hostile('transfer'),
-    file: 'src/kv/state/shard-state.ts',
+    file: 'src/shard/kv/state/shard-state.ts',
     find: 'else undoSteps.push(databases.detach(database));',
     replace: 'else databases.detach(database);',
   },

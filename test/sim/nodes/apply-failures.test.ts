@@ -1,6 +1,6 @@
 /** A planted bug makes the state machine throw: nodes keep running, and the shard is rebuilt or the request is skipped. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { must, Prng } from '../../../src/base/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
 import { PoisonedKey } from '../bugs/poisoned-key.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { askRedis } from '../clients/resp-call.js';

@@ -1,11 +1,11 @@
 /** Automatic placement on real nodes in simulated time (docs/decisions/0136-automatic-placement.md). */
 import { expect, test } from 'vitest';
 
-import { USER_MOVES_MAX } from '../../../src/admin/automatic-placements.js';
-import { describePlaced, LINK_KEPT_MS, META_GROUP } from '../../../src/base/index.js';
-import { SHARED_PLACEMENTS_MAX } from '../../../src/coordinator/planning/key-placement.js';
-import { TRIALS } from '../../../src/gateway/routing/script-trials.js';
-import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/meta/index.js';
+import { USER_MOVES_MAX } from '../../../src/server/admin/automatic-placements.js';
+import { describePlaced, LINK_KEPT_MS, META_GROUP } from '../../../src/foundation/base/index.js';
+import { SHARED_PLACEMENTS_MAX } from '../../../src/cluster/coordinator/planning/key-placement.js';
+import { TRIALS } from '../../../src/server/gateway/routing/script-trials.js';
+import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/cluster/meta/index.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { playing } from '../worlds/cache-world.js';

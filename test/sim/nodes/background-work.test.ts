@@ -1,9 +1,9 @@
 /** A leader's cleanup keeps up when the other nodes are far away (docs/decisions/0167-background-work.md). */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import type { Kv } from '../../../src/kv/index.js';
-import type { CompactTable } from '../../../src/store/index.js';
-import { stateOf } from '../../unit/kv/types/types-driver.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import type { CompactTable } from '../../../src/shard/store/index.js';
+import { stateOf } from '../../unit/shard/kv/types/types-driver.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { show } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';

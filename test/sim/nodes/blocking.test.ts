@@ -1,10 +1,10 @@
 /** Blocking commands on real nodes in simulated time: order across nodes, outages, idle clients, and shutdown. */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
-import { CLAIM_MS } from '../../../src/gateway/blocking/wait-queues.js';
-import { HOLD_MS_MAX } from '../../../src/gateway/blocking/waiters-first.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { CLAIM_MS } from '../../../src/server/gateway/blocking/wait-queues.js';
+import { HOLD_MS_MAX } from '../../../src/server/gateway/blocking/waiters-first.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { whatIsAwake } from '../checks/converge.js';
 import { askRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

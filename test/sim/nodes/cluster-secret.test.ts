@@ -1,8 +1,8 @@
 /** How nodes agree on one cluster secret, and which servers are rejected (docs/decisions/0046-cluster-secret.md). */
 import { expect, test } from 'vitest';
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
-import { parseJoinToken, type JoinToken } from '../../../src/codec/index.js';
-import type { ControlMethod, ControlMethods, Instance } from '../../../src/ports/index.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import { parseJoinToken, type JoinToken } from '../../../src/replication/codec/index.js';
+import type { ControlMethod, ControlMethods, Instance } from '../../../src/foundation/ports/index.js';
 import { foundingToken } from '../../support/handshakes.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';

@@ -5,8 +5,8 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { encodeEventBatch, encodeMetaState } from '../../../src/meta/index.js';
-import type { ControlFailure, ControlMethod, ControlMethods } from '../../../src/ports/index.js';
+import { encodeEventBatch, encodeMetaState } from '../../../src/cluster/meta/index.js';
+import type { ControlFailure, ControlMethod, ControlMethods } from '../../../src/foundation/ports/index.js';
 import { makeInstance, makeState } from '../../support/loop/meta.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { keysOf, ShardKeys } from '../clients/shard-keys.js';

@@ -1,8 +1,8 @@
 /** Every data command, and FCALL, leaves the replicas of real nodes equal, also when they replay their logs later. */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
-import { DATA_COMMAND_LIST } from '../../../src/kv/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { DATA_COMMAND_LIST } from '../../../src/shard/kv/index.js';
 import {
   drawFill,
   generatorsOf,
@@ -11,7 +11,7 @@ import {
   withShortTimeout,
   type Words,
 } from '../../support/collection-commands.js';
-import { EXAMPLES, GARBAGE } from '../../unit/api/resp/recorded-calls.js';
+import { EXAMPLES, GARBAGE } from '../../unit/server/api/resp/recorded-calls.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { ShardVerification } from '../checks/verify-shards.js';
 import { sendForReplies, show } from '../clients/resp-call.js';

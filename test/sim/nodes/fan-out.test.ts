@@ -1,7 +1,7 @@
 /** No ordinary request does work for every shard or node (docs/decisions/0170-fan-out.md). */
 import { expect, test } from 'vitest';
 
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { Traffic } from '../checks/traffic.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { ResumableWorld, SessionClient } from '../resumable/resumable-world.js';

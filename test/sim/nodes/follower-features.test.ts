@@ -1,8 +1,8 @@
 /** What users rely on still holds when a follower serves their reads (docs/decisions/0187-local-reads.md). */
 import { describe, expect, test } from 'vitest';
-import { encodeUtf8, must } from '../../../src/base/index.js';
-import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
-import type { RpcHandlers, RpcServer } from '../../../src/ports/index.js';
+import { encodeUtf8, must } from '../../../src/foundation/base/index.js';
+import { UNARY_REQUESTS } from '../../../src/foundation/cache-codec/index.js';
+import type { RpcHandlers, RpcServer } from '../../../src/foundation/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 import { show } from '../clients/resp-call.js';
 import { Connection } from '../clients/resp-connection.js';

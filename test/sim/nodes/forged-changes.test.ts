@@ -3,11 +3,11 @@
  * continue afterward.
  */
 import { expect, test } from 'vitest';
-import { ByteWriter, encodeUtf8, must, type Prng } from '../../../src/base/index.js';
-import { ForwardRequestWriter, ForwardResponseWriter } from '../../../src/codec/index.js';
-import { ForwardKind } from '../../../src/codec/peer/forward-frame.js';
-import { encodeChanges } from '../../../src/kv/index.js';
-import { Tag } from '../../../src/protocol/index.js';
+import { ByteWriter, encodeUtf8, must, type Prng } from '../../../src/foundation/base/index.js';
+import { ForwardRequestWriter, ForwardResponseWriter } from '../../../src/replication/codec/index.js';
+import { ForwardKind } from '../../../src/replication/codec/peer/forward-frame.js';
+import { encodeChanges } from '../../../src/shard/kv/index.js';
+import { Tag } from '../../../src/shard/protocol/index.js';
 import { playing, type CacheWorld } from '../worlds/cache-world.js';
 
 const SHARDS = 4;

@@ -3,9 +3,9 @@
  * permanently harmed, and no acknowledged write is lost.
  */
 import { expect, test } from 'vitest';
-import { must, Prng } from '../../../src/base/index.js';
-import { RaftFrameWriter } from '../../../src/codec/index.js';
-import type { Message } from '../../../src/raft/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
+import { RaftFrameWriter } from '../../../src/replication/codec/index.js';
+import type { Message } from '../../../src/replication/raft/index.js';
 import { makeMessage } from '../../support/raft/builders.js';
 import { FrameForger } from '../worlds/frame-forger.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';

@@ -1,7 +1,7 @@
 /** A node zeroes freed memory even if none of its shards has requests or ticks. */
 import { expect, test } from 'vitest';
-import { SHARED_ARENAS } from '../../../src/store/table/arenas.js';
-import { LargeBuffer } from '../../../src/store/table/large-buffers.js';
+import { SHARED_ARENAS } from '../../../src/shard/store/table/arenas.js';
+import { LargeBuffer } from '../../../src/shard/store/table/large-buffers.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 test('a node whose shards are quiesced still zeroes freed memory, and gives it back', () => {

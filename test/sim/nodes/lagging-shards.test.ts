@@ -3,10 +3,10 @@
  * (docs/decisions/0038-wrong-clocks.md).
  */
 import { expect, test } from 'vitest';
-import { encodeUtf8, LINK_KEPT_MS, META_GROUP, must, slotOfKey } from '../../../src/base/index.js';
-import { openSlotMigration } from '../../../src/meta/index.js';
+import { encodeUtf8, LINK_KEPT_MS, META_GROUP, must, slotOfKey } from '../../../src/foundation/base/index.js';
+import { openSlotMigration } from '../../../src/cluster/meta/index.js';
 import { timeText } from '../../../src/operations/text.js';
-import { RdbReader } from '../../../src/rdb/index.js';
+import { RdbReader } from '../../../src/shard/rdb/index.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { HOUR_MS, newWorld, SHARDS, type ClockWorld } from '../worlds/clock-world.js';

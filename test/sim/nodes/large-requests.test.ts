@@ -1,7 +1,7 @@
 /** Requests with large arguments on complete nodes: how they are copied, their order, and failovers. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { BUFFER_SLICE_BYTES, LargeBuffers, slotOfKey } from '../../../src/base/index.js';
+import { BUFFER_SLICE_BYTES, LargeBuffers, slotOfKey } from '../../../src/foundation/base/index.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -45,7 +45,7 @@ function recordSlowCopies(): string[] {
     )
       return;
     const frames = (new Error('copy').stack ?? '').replaceAll('\\', '/').split('\n').slice(2);
-    const place = frames.find((frame) => !frame.includes('/src/base/')) ?? '';
+    const place = frames.find((frame) => !frame.includes('/src/foundation/base/')) ?? '';
     if (place.includes('/src/')) places.push(place);
   };
   onTestFinished(() => {

@@ -1,8 +1,8 @@
 /** Scripts and transactions that pause across turns, while elections, snapshots and other requests happen. */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import { TRIALS } from '../../../src/gateway/routing/script-trials.js';
-import { SCRIPT_KEPT_MS, type Kv } from '../../../src/kv/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { TRIALS } from '../../../src/server/gateway/routing/script-trials.js';
+import { SCRIPT_KEPT_MS, type Kv } from '../../../src/shard/kv/index.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';

@@ -1,7 +1,7 @@
 /** In a full cache, memory moves to the shards whose keys are worth most (docs/decisions/0181-memory-shares.md). */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
-import type { Kv } from '../../../src/kv/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';

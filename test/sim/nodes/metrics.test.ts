@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 
 import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
-import { slotOfKey } from '../../../src/base/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import { CountingWorld, type Figures } from '../worlds/counting-world.js';
 
 /** The number of replicas per shard. Each writes an entry once. */

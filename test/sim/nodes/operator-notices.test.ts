@@ -1,7 +1,7 @@
 /** What an operator is told before clients are locked out or a setting is ignored, and what the audit trail hides. */
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { ScriptedClient } from '../worlds/proxy-world.js';

@@ -1,10 +1,10 @@
 /** `quorate place` on real nodes in simulated time: the command, crashes in each step, memory, and backups. */
 import { expect, test } from 'vitest';
 
-import { META_GROUP } from '../../../src/base/index.js';
-import type { Kv } from '../../../src/kv/index.js';
-import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/meta/index.js';
-import type { PlaceRequest } from '../../../src/ports/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/cluster/meta/index.js';
+import type { PlaceRequest } from '../../../src/foundation/ports/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

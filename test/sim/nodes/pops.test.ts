@@ -1,9 +1,9 @@
 /** A popped element is never lost inside the cluster, whichever leader, node or client fails (docs/internals/spec.md, "Popped elements"). */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
-import { REDELIVER_AFTER_MS } from '../../../src/group/writes/redelivery.js';
-import type { Kv } from '../../../src/kv/index.js';
-import type { LocalState } from '../../../src/kv/commands/command-context.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { REDELIVER_AFTER_MS } from '../../../src/replication/group/writes/redelivery.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';

@@ -3,7 +3,7 @@
  * majorities, elections, restarts, moves and broken connections.
  */
 import { expect, test } from 'vitest';
-import type { NodeStatus } from '../../../src/membership/node-status.js';
+import type { NodeStatus } from '../../../src/cluster/membership/node-status.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 

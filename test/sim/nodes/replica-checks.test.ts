@@ -1,8 +1,8 @@
 /** Replicas check each other automatically. A bit flip in a table is detected, and the replica is rebuilt. */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import type { Kv } from '../../../src/kv/index.js';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import { flipValueBit } from '../../support/memory-rot.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,10 +1,10 @@
 /** Redis clients while shards split and merge: no errors, no change of order, and nothing applied twice. */
 import { expect, test } from 'vitest';
 
-import { ByteReader, ByteWriter, META_GROUP, Prng } from '../../../src/base/index.js';
-import { encodeRouteStatus, readRouteStatus, type Kv } from '../../../src/kv/index.js';
-import { EMPTY_META, openSlotMigration } from '../../../src/meta/index.js';
-import type { AdminRequest, ByteStream } from '../../../src/ports/index.js';
+import { ByteReader, ByteWriter, META_GROUP, Prng } from '../../../src/foundation/base/index.js';
+import { encodeRouteStatus, readRouteStatus, type Kv } from '../../../src/shard/kv/index.js';
+import { EMPTY_META, openSlotMigration } from '../../../src/cluster/meta/index.js';
+import type { AdminRequest, ByteStream } from '../../../src/foundation/ports/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

@@ -3,9 +3,9 @@
  * changes. Divergent, corrupt and unreachable replicas are identified.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
-import { createKv, type Kv } from '../../../src/kv/index.js';
-import { createNode } from '../../../src/node/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import { createKv, type Kv } from '../../../src/shard/kv/index.js';
+import { createNode } from '../../../src/server/node/index.js';
 import type {
   ByteStream,
   ControlFailure,
@@ -13,8 +13,8 @@ import type {
   ReplicaObserver,
   ReplicaVerdict,
   Verdict,
-} from '../../../src/ports/index.js';
-import { createRaft } from '../../../src/raft/index.js';
+} from '../../../src/foundation/ports/index.js';
+import { createRaft } from '../../../src/replication/raft/index.js';
 import { flipValueBit } from '../../support/memory-rot.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

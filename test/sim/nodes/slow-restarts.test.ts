@@ -1,8 +1,8 @@
 /** What clients and operators are told while nodes load their data (docs/decisions/0166-restarts.md). */
 import { describe, expect, test } from 'vitest';
 
-import { must } from '../../../src/base/index.js';
-import type { NodeStatus } from '../../../src/membership/node-status.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { NodeStatus } from '../../../src/cluster/membership/node-status.js';
 import { outageOf } from '../../../src/operations/health.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { LOAD_PHASES, restartSlowly } from '../faults/slow-restart.js';

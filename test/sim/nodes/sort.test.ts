@@ -1,8 +1,8 @@
 /** SORT with keys in several shards, on real nodes in simulated time (docs/decisions/0145-hyperloglog-geo-sort.md). */
 import { expect, test } from 'vitest';
 
-import { describePlaced } from '../../../src/base/index.js';
-import { EMPTY_META, placementsOf } from '../../../src/meta/index.js';
+import { describePlaced } from '../../../src/foundation/base/index.js';
+import { EMPTY_META, placementsOf } from '../../../src/cluster/meta/index.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 

@@ -1,6 +1,6 @@
 /** A shard that has used up its share gets the memory that the node's other shards don't use. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { MemoryAllocator } from '../../../src/coordinator/index.js';
+import { MemoryAllocator } from '../../../src/cluster/coordinator/index.js';
 import { playing } from '../worlds/cache-world.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 

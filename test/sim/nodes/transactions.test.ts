@@ -1,6 +1,6 @@
 /** Leaders fail while clients send transactions. Each transaction is applied atomically and at most once. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { History } from '../../../chaos/history/history-record.js';
 import { SimTransactionClient, TransactionCounts } from '../clients/transaction-client.js';
 import { PlainWorld } from '../worlds/plain-world.js';

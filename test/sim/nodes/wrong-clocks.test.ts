@@ -1,6 +1,6 @@
 /** A wrong clock on a minority of the machines never expires a key early (docs/decisions/0038-wrong-clocks.md). */
 import { describe, expect, test } from 'vitest';
-import { MACHINE_LABEL } from '../../../src/base/index.js';
+import { MACHINE_LABEL } from '../../../src/foundation/base/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { ClockWorld, EARLY_MS_MAX, HOUR_MS, newWorld, OUTAGE_MS, SHARDS } from '../worlds/clock-world.js';

@@ -1,7 +1,7 @@
 /** A server restarts at its old address with an empty data directory, and no operator intervenes. */
 import { expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import { groupOn, replacementsOf, type MetaState } from '../../../src/meta/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { groupOn, replacementsOf, type MetaState } from '../../../src/cluster/meta/index.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 

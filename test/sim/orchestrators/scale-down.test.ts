@@ -1,6 +1,6 @@
 /** `node drain --all-except` and `node remove --all-except`, as an orchestrator runs them around a scale-down. */
 import { expect, test } from 'vitest';
-import type { AdminRequest } from '../../../src/ports/index.js';
+import type { AdminRequest } from '../../../src/foundation/ports/index.js';
 import { WORLD } from '../world/loop.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 

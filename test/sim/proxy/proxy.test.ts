@@ -1,10 +1,10 @@
 /** What an application sees through `quorate proxy` while nodes fail (decision 0144). */
 import { describe, expect, it } from 'vitest';
 
-import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import type { Kv } from '../../../src/kv/index.js';
-import { SessionState } from '../../../src/kv/sessions/session.js';
-import { SessionKind } from '../../../src/protocol/index.js';
+import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import { SessionState } from '../../../src/shard/kv/sessions/session.js';
+import { SessionKind } from '../../../src/shard/protocol/index.js';
 import { BALANCER, ProxyWorld } from '../worlds/proxy-world.js';
 import { PROXY_SCENARIOS } from './scenarios.js';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { startSimProxy } from '../world/proxy.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 import { BALANCER, ProxyWorld, ScriptedClient } from '../worlds/proxy-world.js';

@@ -1,7 +1,7 @@
 /** A pipeline gets the same bytes through the proxy as on a direct connection. */
 import { expect, it } from 'vitest';
 
-import { loadRecordings } from '../../unit/api/resp/recordings.js';
+import { loadRecordings } from '../../unit/server/api/resp/recordings.js';
 import { encodeRequest } from '../clients/resp-replies.js';
 import { ProxyWorld } from '../worlds/proxy-world.js';
 

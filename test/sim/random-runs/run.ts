@@ -4,7 +4,7 @@
  * client must then write, every shard must serve a write and a read, and the cluster must converge. Finally, the
  * history must be linearizable. Runs are deterministic: the same options give the same trace hash.
  */
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { RequestDispatcher } from '../../../src/client/index.js';
 import { checkHistory } from '../../../chaos/history/check-history.js';
 import {

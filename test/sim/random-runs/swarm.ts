@@ -3,7 +3,7 @@
  * clocks, limits, fault kinds and fault rate. Disabling some fault kinds lets the others go deeper, and exposes bugs
  * that a mix of everything would hide. The configuration is printed with the seed.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import {
   DAMAGE_KINDS,
   FAULT_KINDS,

@@ -1,6 +1,6 @@
 /** Random faults that leave every shard its majority, and slot migrations, for the runs with a proxy. */
-import { META_GROUP } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { ProxyOptions } from '../../../src/proxy/index.js';
 import { merging, splitting } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,11 +1,11 @@
 /** A cluster whose clients speak the protocol of resumable connections by hand. */
 import assert from 'node:assert/strict';
 
-import { copyBytes, must } from '../../../src/base/index.js';
-import type { Host } from '../../../src/host/index.js';
-import { hasTag } from '../../../src/protocol/index.js';
+import { copyBytes, must } from '../../../src/foundation/base/index.js';
+import type { Host } from '../../../src/replication/host/index.js';
+import { hasTag } from '../../../src/shard/protocol/index.js';
 import { submitTo } from '../faults/late-commands.js';
-import type { ShardLimits } from '../../../src/kv/state/shard-state.js';
+import type { ShardLimits } from '../../../src/shard/kv/state/shard-state.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

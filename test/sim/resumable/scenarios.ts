@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 
-import { ByteWriter, must } from '../../../src/base/index.js';
-import { SESSION_LIFETIME_MS } from '../../../src/protocol/index.js';
-import { encodeRecovered } from '../../../src/kv/index.js';
+import { ByteWriter, must } from '../../../src/foundation/base/index.js';
+import { SESSION_LIFETIME_MS } from '../../../src/shard/protocol/index.js';
+import { encodeRecovered } from '../../../src/shard/kv/index.js';
 import { askRedis } from '../clients/resp-call.js';
 import { submitTo } from '../faults/late-commands.js';
 import { merging, splitting } from '../slot-migrations/requests.js';

@@ -1,8 +1,8 @@
 /** WATCH under random faults (watch-run.ts), and the life of its markers (decision 0158). */
 import { expect, test } from 'vitest';
 
-import { MARKER_LEASE_MS } from '../../../src/kv/index.js';
-import type { ShardState } from '../../../src/kv/state/shard-state.js';
+import { MARKER_LEASE_MS } from '../../../src/shard/kv/index.js';
+import type { ShardState } from '../../../src/shard/kv/state/shard-state.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { ProxyWorld } from '../worlds/proxy-world.js';
 import { runWatches } from './watch-run.js';

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict';
 
 import { faultsExcusing } from '../../../chaos/verdict/excuses.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { beginFault, moveKeys, startLossyProxy } from './faults.js';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 
-import { encodeUtf8, META_GROUP, must } from '../../../src/base/index.js';
+import { encodeUtf8, META_GROUP, must } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import {
   CALL_OPERATION,
@@ -13,10 +13,10 @@ import {
   PipelineRequestWriter,
   PipelineResponseReader,
   type RequestHeader,
-} from '../../../src/codec/cache/index.js';
-import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import type { Kv } from '../../../src/kv/index.js';
-import { SessionKind } from '../../../src/protocol/index.js';
+} from '../../../src/foundation/cache-codec/index.js';
+import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import { SessionKind } from '../../../src/shard/protocol/index.js';
 import { splitting } from '../slot-migrations/requests.js';
 import { A, INCREMENT, NEAR_A, TransactionWorld } from '../transactions/transaction-world.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,6 +1,6 @@
 /** `has` and `ttl` don't transfer the value. */
 import { expect, test } from 'vitest';
-import type { ClientTransport } from '../../../src/ports/index.js';
+import type { ClientTransport } from '../../../src/foundation/ports/index.js';
 import { playing } from '../worlds/cache-world.js';
 
 const LARGE = 'x'.repeat(200_000);

@@ -4,7 +4,7 @@
  * first.
  */
 import { describe, expect, test } from 'vitest';
-import { encodeUtf8, must } from '../../../src/base/index.js';
+import { encodeUtf8, must } from '../../../src/foundation/base/index.js';
 import { BulkClient, type CacheClient } from '../../../src/client/index.js';
 import { whatIsAwake } from '../checks/converge.js';
 import { playing, type CacheWorld } from '../worlds/cache-world.js';

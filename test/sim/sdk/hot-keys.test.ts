@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import type { Reply } from '../../../chaos/clients/resp-client.js';
 import { NumberedCalls, sendWithSdk } from '../../../chaos/workloads/numbered-calls.js';
-import { META_GROUP } from '../../../src/base/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
 import { splitting } from '../slot-migrations/requests.js';
 import { currentStep } from '../slot-migrations/steps.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,8 +1,8 @@
 /** The near cache, on real nodes in simulated time. It serves most reads, and no read is staler than its bound. */
 import { describe, expect, test } from 'vitest';
-import { encodeUtf8 } from '../../../src/base/index.js';
+import { encodeUtf8 } from '../../../src/foundation/base/index.js';
 import type { ClientPorts } from '../../../src/client/index.js';
-import { WATCH_RESPONSE } from '../../../src/codec/cache/index.js';
+import { WATCH_RESPONSE } from '../../../src/foundation/cache-codec/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 

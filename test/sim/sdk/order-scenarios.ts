@@ -1,7 +1,7 @@
 /** What an SDK client's reads wait for, and what they don't (docs/decisions/0178-independent-reads.md). */
 import assert from 'node:assert/strict';
 
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { CacheWorld } from '../worlds/cache-world.js';

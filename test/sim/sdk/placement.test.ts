@@ -1,9 +1,9 @@
 /** The SDK while keys are placed: routing, calls on whole shards, fencing tokens, watches, and bulk copies. */
 import { expect, test } from 'vitest';
 
-import { META_GROUP } from '../../../src/base/index.js';
+import { META_GROUP } from '../../../src/foundation/base/index.js';
 import { BulkClient } from '../../../src/client/index.js';
-import type { PlaceRequest } from '../../../src/ports/index.js';
+import type { PlaceRequest } from '../../../src/foundation/ports/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { all, playing, type CacheWorld } from '../worlds/cache-world.js';
 

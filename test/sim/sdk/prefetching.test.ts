@@ -1,6 +1,6 @@
 /** Prefetching, warming and statistics, on real nodes in simulated time. */
 import { describe, expect, test } from 'vitest';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import type { Namespace } from '../../../src/client/index.js';
 import { gate, playing } from '../worlds/cache-world.js';
 

@@ -1,7 +1,7 @@
 /** The SDK's range scans and their cost, on real nodes in simulated time. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { ShardState } from '../../../src/kv/state/shard-state.js';
-import { TreeReader } from '../../../src/store/table/tree.js';
+import { ShardState } from '../../../src/shard/kv/state/shard-state.js';
+import { TreeReader } from '../../../src/shard/store/table/tree.js';
 import { all, playing } from '../worlds/cache-world.js';
 
 const direction = 'descending';

@@ -1,9 +1,13 @@
 /** Every kind of stream finds another node within one bound (docs/decisions/0188-reaching-a-node.md). */
 import { describe, expect, test } from 'vitest';
 
-import { must, type QuorateError } from '../../../src/base/index.js';
+import { must, type QuorateError } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
-import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../../src/ports/index.js';
+import type {
+  ClientStream,
+  ClientStreamHandler,
+  ClientTransport,
+} from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld, gate } from '../worlds/cache-world.js';
 

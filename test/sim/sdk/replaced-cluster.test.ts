@@ -1,7 +1,7 @@
 /** A client whose cluster is replaced by another one at the same addresses, as after a restore, in simulated time. */
 import { describe, expect, test } from 'vitest';
 import { BulkClient, type CacheClient, type WatchEvent } from '../../../src/client/index.js';
-import type { ClientTransport } from '../../../src/ports/index.js';
+import type { ClientTransport } from '../../../src/foundation/ports/index.js';
 import { WORLD } from '../world/loop.js';
 import { all, CacheWorld, gate } from '../worlds/cache-world.js';
 

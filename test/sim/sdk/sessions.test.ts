@@ -1,9 +1,9 @@
 /** The SDK's sessions on real nodes (decision 0012). */
 import { expect, test } from 'vitest';
 
-import type { LocalState } from '../../../src/kv/commands/command-context.js';
-import type { Kv } from '../../../src/kv/index.js';
-import { SessionKind } from '../../../src/protocol/index.js';
+import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
+import { SessionKind } from '../../../src/shard/protocol/index.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 
 function sessionsOf(world: CacheWorld): LocalState['state']['sessions'] {

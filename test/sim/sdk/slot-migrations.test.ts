@@ -1,11 +1,17 @@
 /** The SDK and all scans while shards split, merge and get placements. */
 import { describe, expect, test } from 'vitest';
 
-import { ALL_SLOTS, decodeUtf8, EMPTY_BYTES, hasSlots, META_GROUP } from '../../../src/base/index.js';
+import {
+  ALL_SLOTS,
+  decodeUtf8,
+  EMPTY_BYTES,
+  hasSlots,
+  META_GROUP,
+} from '../../../src/foundation/base/index.js';
 import { ConnectedClient } from '../../../src/client/cache-client.js';
 import { BulkClient, type CacheClient } from '../../../src/client/index.js';
 import { scanPages } from '../../../src/client/keys/scan-pages.js';
-import type { AdminRequest, PlaceRequest } from '../../../src/ports/index.js';
+import type { AdminRequest, PlaceRequest } from '../../../src/foundation/ports/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import { merging, movingSlots, splitting } from '../slot-migrations/requests.js';

@@ -1,7 +1,7 @@
 /** The SDK rejects data that it can't store or return unchanged, and keeps what a failed decode has removed. */
 import { expect, test } from 'vitest';
 
-import type { QuorateError } from '../../../src/base/index.js';
+import type { QuorateError } from '../../../src/foundation/base/index.js';
 import { keysOf } from '../../../src/roots/stores/prefixed-keys.js';
 import { all, playing } from '../worlds/cache-world.js';
 

@@ -1,6 +1,6 @@
 /** `cache.watch` on real nodes in simulated time. A watch reports every change once and in order, or emits `resync`. */
 import { expect, test } from 'vitest';
-import type { ErrorReason, QuorateError } from '../../../src/base/index.js';
+import type { ErrorReason, QuorateError } from '../../../src/foundation/base/index.js';
 import type { CacheClient, Watch, WatchEvent } from '../../../src/client/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';

@@ -1,7 +1,7 @@
 /** An SDK client and a proxy that know their zone (docs/guides/zones.md). Node 1 is in zone z1, and so on. */
 import { expect, test } from 'vitest';
 
-import { Counter, must } from '../../../src/base/index.js';
+import { Counter, must } from '../../../src/foundation/base/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import type { PlainWorld } from '../worlds/plain-world.js';

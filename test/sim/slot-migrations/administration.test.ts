@@ -1,10 +1,10 @@
 /** What administrators and clients may do to a cluster during and between slot migrations. */
 import { expect, test } from 'vitest';
 
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
-import { createKv, type Kv } from '../../../src/kv/index.js';
-import { createNode } from '../../../src/node/index.js';
-import { createRaft } from '../../../src/raft/index.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import { createKv, type Kv } from '../../../src/shard/kv/index.js';
+import { createNode } from '../../../src/server/node/index.js';
+import { createRaft } from '../../../src/replication/raft/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 import { NEXT_VERSION } from '../worlds/upgrade-cluster.js';

@@ -1,7 +1,7 @@
 /** Backups and restores in a cluster whose shards split and merge (docs/decisions/0115-changing-shards.md). */
 import { expect, test } from 'vitest';
 
-import type { RestoreState } from '../../../src/ports/index.js';
+import type { RestoreState } from '../../../src/foundation/ports/index.js';
 import type { Manifest } from '../../../src/operations/backups/manifest.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 import { merging, splitting } from './requests.js';

@@ -3,8 +3,8 @@
  * migrations.
  */
 import { describe, expect, test } from 'vitest';
-import { must, Prng } from '../../../src/base/index.js';
-import type { AdminRequest } from '../../../src/ports/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
+import type { AdminRequest } from '../../../src/foundation/ports/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { ChainedWriter } from '../clients/chained-writer.js';

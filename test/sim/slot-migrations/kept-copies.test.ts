@@ -1,10 +1,10 @@
 /** An interrupted placement change keeps its copy (docs/decisions/0135-migration-slices.md). */
 import { expect, test } from 'vitest';
 
-import { META_GROUP, must } from '../../../src/base/index.js';
-import { Op } from '../../../src/protocol/index.js';
-import { openSlotMigration } from '../../../src/meta/index.js';
-import type { PlaceRequest } from '../../../src/ports/index.js';
+import { META_GROUP, must } from '../../../src/foundation/base/index.js';
+import { Op } from '../../../src/shard/protocol/index.js';
+import { openSlotMigration } from '../../../src/cluster/meta/index.js';
+import type { PlaceRequest } from '../../../src/foundation/ports/index.js';
 import { commandsOf } from '../faults/late-commands.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 import { runPlacement } from './placement-run.js';

@@ -1,8 +1,8 @@
 /** Interrupts a placement change at random, under writes of all types. The model is a single shard without faults. */
 import assert from 'node:assert/strict';
 
-import { META_GROUP, must, Prng } from '../../../src/base/index.js';
-import { openSlotMigration } from '../../../src/meta/index.js';
+import { META_GROUP, must, Prng } from '../../../src/foundation/base/index.js';
+import { openSlotMigration } from '../../../src/cluster/meta/index.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 const KEY_COUNT = 600;

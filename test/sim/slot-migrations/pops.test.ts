@@ -1,8 +1,8 @@
 /** Popped elements are requeued even if their key has moved to another shard (docs/internals/spec.md, Z6). */
 import { expect, test } from 'vitest';
 
-import { must } from '../../../src/base/index.js';
-import { REDELIVER_AFTER_MS } from '../../../src/group/writes/redelivery.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { REDELIVER_AFTER_MS } from '../../../src/replication/group/writes/redelivery.js';
 import { askRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';

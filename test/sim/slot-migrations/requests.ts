@@ -1,5 +1,5 @@
 /** Builds slot migration requests for the `manage` call. */
-import type { AdminRequest } from '../../../src/ports/index.js';
+import type { AdminRequest } from '../../../src/foundation/ports/index.js';
 
 /** If `at` is 0, the cluster chooses the slot. */
 export function splitting(group: number, at = 0): AdminRequest {

@@ -1,6 +1,6 @@
 /** Watches, scans and locks on complete SDK clients, during random slot migrations with targeted faults. */
 import { expect, test } from 'vitest';
-import { QuorateError } from '../../../src/base/index.js';
+import { QuorateError } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { Marks } from '../checks/marks.js';

@@ -1,8 +1,8 @@
 /** A slot migration commits in slices, and keeps them (docs/decisions/0135-migration-slices.md). */
 import { expect, test } from 'vitest';
 
-import { must, slotCountOf } from '../../../src/base/index.js';
-import { openSlotMigration, type SlotMigration } from '../../../src/meta/index.js';
+import { must, slotCountOf } from '../../../src/foundation/base/index.js';
+import { openSlotMigration, type SlotMigration } from '../../../src/cluster/meta/index.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 import { merging, movingSlots, splitting } from './requests.js';
 import { machinesOf, whatIsLeftOver } from './steps.js';

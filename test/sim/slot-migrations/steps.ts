@@ -1,6 +1,6 @@
 /** The current slot migration's step and participants, which the simulator sees before any node does. */
-import { hasSlots, META_GROUP, type GroupId } from '../../../src/base/index.js';
-import { openSlotMigration, type MetaState } from '../../../src/meta/index.js';
+import { hasSlots, META_GROUP, type GroupId } from '../../../src/foundation/base/index.js';
+import { openSlotMigration, type MetaState } from '../../../src/cluster/meta/index.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import type { ShardFacts } from '../checks/key-owners.js';
 import type { Machine, SimCluster } from '../world/cluster.js';

@@ -5,11 +5,11 @@ import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { encodeUtf8, must, slotOfKey } from '../../../src/base/index.js';
+import { encodeUtf8, must, slotOfKey } from '../../../src/foundation/base/index.js';
 import type { CacheClient, Watch } from '../../../src/client/index.js';
-import { WATCH_RESPONSE } from '../../../src/codec/cache/index.js';
-import { isPlanFinished } from '../../../src/meta/index.js';
-import type { AdminRequest } from '../../../src/ports/index.js';
+import { WATCH_RESPONSE } from '../../../src/foundation/cache-codec/index.js';
+import { isPlanFinished } from '../../../src/cluster/meta/index.js';
+import type { AdminRequest } from '../../../src/foundation/ports/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

@@ -1,7 +1,7 @@
 /** Faults after which a subscriber must have every message or be closed, and faults that must close nobody (decision 0159). */
 import assert from 'node:assert/strict';
 
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { LogDamage } from '../faults/log-damage.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';

@@ -1,8 +1,8 @@
 /** A cluster and a proxy with publishers and subscribers of every kind, and the checker of what the subscribers get. */
 import assert from 'node:assert/strict';
 
-import { DEFAULT_FEED } from '../../../src/kv/kv.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import { DEFAULT_FEED } from '../../../src/shard/kv/kv.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { ProxyWorld } from '../worlds/proxy-world.js';

@@ -2,7 +2,7 @@
  * Formats the core's trace events as JSON lines for the trace validator of etcd's Raft model. The timestamp is the
  * event's number. It only has to increase, and it has a fixed width because these files are sorted as text.
  */
-import type { TracedMessage, TraceEvent } from '../../../src/raft/index.js';
+import type { TracedMessage, TraceEvent } from '../../../src/replication/raft/index.js';
 
 const FIRST_SECOND = 1_000_000_000;
 const EVENTS_PER_SECOND = 1000;

@@ -8,9 +8,15 @@
  * pending Ready, no message is duplicated, and the group starts with one committed entry of term 1 for each initial
  * voter.
  */
-import { must, Prng } from '../../../src/base/index.js';
-import type { Entry, MembershipChange, Message, Raft, TraceEvent } from '../../../src/raft/index.js';
-import { EntryKind } from '../../../src/raft/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
+import type {
+  Entry,
+  MembershipChange,
+  Message,
+  Raft,
+  TraceEvent,
+} from '../../../src/replication/raft/index.js';
+import { EntryKind } from '../../../src/replication/raft/index.js';
 import { makeConfiguration, makeOptions } from '../../support/raft/builders.js';
 import { RaftCluster, type ReplicaDisk } from '../../support/raft/cluster.js';
 import { formatEvent } from './format.js';

@@ -4,7 +4,7 @@
  * restored lists are added to the history as one more read. A cut therefore forms a cycle if it has an effect without
  * its cause, or lacks a write that was acknowledged before the cut.
  */
-import { must, Prng } from '../../../src/base/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
 import { timeText } from '../../../src/operations/text.js';
 import { History } from '../../../chaos/history/history-record.js';
 import type { Round } from '../../../chaos/workloads/workload.js';

@@ -1,7 +1,7 @@
 /** Many clients' cross-shard requests on one node, which share batches (docs/decisions/0138-transaction-batches.md). */
 import assert from 'node:assert/strict';
-import { must } from '../../../src/base/index.js';
-import { isBatch, Op } from '../../../src/protocol/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { isBatch, Op } from '../../../src/shard/protocol/index.js';
 import { multi, script, type RespRequest } from '../../../chaos/workloads/workload.js';
 import { askRedis, sendRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

@@ -2,8 +2,8 @@
  * A simulated RESP client that runs a workload's rounds (chaos/workloads/workload.ts). It handles connections and
  * timeouts. It has no SDK.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import { ReplyError, type Reply } from '../../../chaos/clients/resp-client.js';
 import {
   isSdkRequest,

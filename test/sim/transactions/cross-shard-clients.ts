@@ -1,5 +1,5 @@
 /** A run's cross-shard transaction clients, and their final checks. */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import { checkListAppend } from '../../../chaos/history/check-list-append.js';
 import { BankWorkload } from '../../../chaos/workloads/bank.js';
 import { ListAppendWorkload } from '../../../chaos/workloads/list-append.js';

@@ -4,9 +4,9 @@
  * `transaction` arena runs them on mutants.
  */
 import assert from 'node:assert/strict';
-import { must } from '../../../src/base/index.js';
-import { RESOLVE_AFTER_MS } from '../../../src/gateway/transactions/resolver.js';
-import { Op } from '../../../src/protocol/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { RESOLVE_AFTER_MS } from '../../../src/server/gateway/transactions/resolver.js';
+import { Op } from '../../../src/shard/protocol/index.js';
 import { multi, script, type RespRequest } from '../../../chaos/workloads/workload.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';

@@ -3,7 +3,7 @@
  * interact with the SDK's reads and versions, and with expiry and eviction. The linearizability check verifies
  * the result.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import type { OpenOperation } from '../../../chaos/history/history-record.js';
 import { itemsOf, multi, UnexpectedReply, type Round } from '../../../chaos/workloads/workload.js';
 import { nowNs, type ClientWorld } from '../clients/clients.js';

@@ -1,6 +1,6 @@
 /** A cluster of three shards, with keys in each, that can stop a cross-shard transaction at a chosen step. */
 import assert from 'node:assert/strict';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { multi, type RespRequest } from '../../../chaos/workloads/workload.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';

@@ -1,5 +1,5 @@
 /** Three keys, alone in their database, that are always equal or all absent. */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import type { Reply } from '../../../chaos/clients/resp-client.js';
 import {
   ConservingWorkload,

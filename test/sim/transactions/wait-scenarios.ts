@@ -1,8 +1,8 @@
 /** A command that waits for a lock or for memory holds up only its own client (docs/decisions/0179-waits.md). */
 import assert from 'node:assert/strict';
 import { multi } from '../../../chaos/workloads/workload.js';
-import { must } from '../../../src/base/index.js';
-import { MemoryAllocator } from '../../../src/coordinator/index.js';
+import { must } from '../../../src/foundation/base/index.js';
+import { MemoryAllocator } from '../../../src/cluster/coordinator/index.js';
 import { askRedis, sendRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { keysOf } from '../clients/shard-keys.js';

@@ -17,10 +17,10 @@ import {
   type GroupId,
   type NodeId,
   type Prng,
-} from '../../../src/base/index.js';
-import type { FeedLimits, Kv, KvOptions } from '../../../src/kv/index.js';
-import type { Node } from '../../../src/node/api.js';
-import type { NodeStatus } from '../../../src/membership/node-status.js';
+} from '../../../src/foundation/base/index.js';
+import type { FeedLimits, Kv, KvOptions } from '../../../src/shard/kv/index.js';
+import type { Node } from '../../../src/server/node/api.js';
+import type { NodeStatus } from '../../../src/cluster/membership/node-status.js';
 import type {
   ControlClient,
   ControlFailure,
@@ -31,9 +31,13 @@ import type {
   NodePorts,
   ProcessStats,
   ReplicaObserver,
-} from '../../../src/ports/index.js';
-import type { Raft } from '../../../src/raft/index.js';
-import { copySettings, nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
+} from '../../../src/foundation/ports/index.js';
+import type { Raft } from '../../../src/replication/raft/index.js';
+import {
+  copySettings,
+  nodeSettingsSchema,
+  type NodeSettings,
+} from '../../../src/foundation/settings/index.js';
 import type { ClusterTruth } from '../checks/cluster-truth.js';
 import { SimColdDisk } from './cold-disk.js';
 import { SIM_LOG_SIZES, SimDisk } from './disk.js';

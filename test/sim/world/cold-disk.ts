@@ -2,8 +2,8 @@
  * A simulated disk for a node's cold tier, implemented as a map whose writes take time. Its data is lost when the node
  * exits.
  */
-import { assert, copyBytes, toHex, type Prng } from '../../../src/base/index.js';
-import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/ports/index.js';
+import { assert, copyBytes, toHex, type Prng } from '../../../src/foundation/base/index.js';
+import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/foundation/ports/index.js';
 
 export class SimColdDisk implements ColdDisk {
   /** Keyed by hex strings, which sort like the bytes. Tests corrupt these records. */

@@ -4,7 +4,7 @@
  * garbage in the other sectors, even in bytes that the write didn't cover. Each unsynced name change is either kept or
  * dropped.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 
 class Content {
   private buffer = new Uint8Array(64);

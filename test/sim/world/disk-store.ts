@@ -4,8 +4,8 @@
  * the store moves everything into the tables. A lost or misdirected write stays visible to the process that made it,
  * and is gone when the store is reopened.
  */
-import { decodeLatin1, type Prng } from '../../../src/base/index.js';
-import type { StoreRange, StoreRecord } from '../../../src/ports/index.js';
+import { decodeLatin1, type Prng } from '../../../src/foundation/base/index.js';
+import type { StoreRange, StoreRecord } from '../../../src/foundation/ports/index.js';
 
 /** Shared by tables, log and index, so that a flipped bit is seen everywhere. */
 interface Stored {

@@ -6,7 +6,7 @@
  * end a life, call `loop.kill(owner)` and then `crash()` (power loss) or `processCrash()` (kill -9). Each operation in
  * flight is then randomly applied or dropped, and never completes.
  */
-import { assert, type Prng } from '../../../src/base/index.js';
+import { assert, type Prng } from '../../../src/foundation/base/index.js';
 import type {
   Done,
   Files,
@@ -17,7 +17,7 @@ import type {
   StoreBatch,
   StoreRange,
   StoreRecord,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import { FileTree, directoryOf, type Inode } from './disk-files.js';
 import { SimBatch, StoreImage } from './disk-store.js';
 import type { Owner, SimLoop } from './loop.js';

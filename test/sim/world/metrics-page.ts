@@ -1,5 +1,5 @@
 /** A simulated node's `/metrics`. The real renderer is asynchronous, so the simulator can't use it. */
-import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
+import { Counter, type MetricsRegistry } from '../../../src/foundation/base/index.js';
 
 /** Formats counters, gauges and histogram buckets in the Prometheus text format. */
 export function pageOf(metrics: MetricsRegistry): string {

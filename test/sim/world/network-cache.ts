@@ -17,7 +17,7 @@ import {
   encodeUtf8,
   readU32,
   type ErrorReason,
-} from '../../../src/base/index.js';
+} from '../../../src/foundation/base/index.js';
 import type {
   ByteStream,
   CacheFailure,
@@ -29,7 +29,7 @@ import type {
   RpcHandlers,
   StreamHandler,
   WriteListener,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import type { Owner } from './loop.js';
 import type { SimStreamWorld } from './network-streams.js';
 import { FakeCaller } from '../../support/access.js';

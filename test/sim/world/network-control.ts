@@ -3,7 +3,7 @@
  * network-cache.ts. A lost request or response, or a server that never replies, gives `OUTCOME_UNKNOWN` at the
  * deadline. An address without a listener gives `UNAVAILABLE` immediately.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import type {
   ControlClient,
   ControlFailure,
@@ -13,8 +13,8 @@ import type {
   NodeCallServer,
   RpcHandlers,
   RpcServer,
-} from '../../../src/ports/index.js';
-import { rejectUninitialized } from '../../../src/api/index.js';
+} from '../../../src/foundation/ports/index.js';
+import { rejectUninitialized } from '../../../src/server/api/index.js';
 import { WORLD, type Owner } from './loop.js';
 import { listenForCache } from './network-cache.js';
 import type { SimStreamWorld } from './network-streams.js';

@@ -1,6 +1,11 @@
 /** Simulated HTTP: one request and one response, each after a delay. */
-import type { Prng } from '../../../src/base/index.js';
-import type { CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type {
+  CloseListener,
+  HttpListeners,
+  HttpRequest,
+  HttpResponse,
+} from '../../../src/foundation/ports/index.js';
 import { WORLD, type Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 import { FakeCaller } from '../../support/access.js';

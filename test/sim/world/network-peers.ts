@@ -18,7 +18,7 @@ import {
   type NodeId,
   type Prng,
   type VersionRange,
-} from '../../../src/base/index.js';
+} from '../../../src/foundation/base/index.js';
 import {
   decodeHello,
   decodeWelcome,
@@ -27,7 +27,7 @@ import {
   framedBytes,
   HandshakeGuard,
   type Welcome,
-} from '../../../src/codec/index.js';
+} from '../../../src/replication/codec/index.js';
 import {
   COPIED_FRAME_BYTES_MAX,
   PEER_CHANNELS,
@@ -36,7 +36,7 @@ import {
   type PeerIdentity,
   type PeerNetwork,
   type PeerStart,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import { WORLD, type Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 import { joinBytes } from '../../support/pieces.js';

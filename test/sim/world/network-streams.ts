@@ -4,14 +4,14 @@
  * stream closes on `end` (once all written data has arrived), `destroy`, a random reset, or the death of either
  * process. While a side is partitioned, everything in flight waits, including a close, because TCP would retransmit it.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import {
   COPIED_WRITE_BYTES,
   type ByteStream,
   type CloseListener,
   type StreamHandler,
   type StreamListeners,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import type { Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 

@@ -1,5 +1,5 @@
 /** The options, counters and network interface that all kinds of simulated traffic share. */
-import type { NodeId, Prng } from '../../../src/base/index.js';
+import type { NodeId, Prng } from '../../../src/foundation/base/index.js';
 import type { Owner, SimLoop } from './loop.js';
 
 export interface SimNetworkOptions {

@@ -9,7 +9,7 @@
  * In a crash, `loop.kill(owner)` drops the process's events, and `network.nodeDown(owner)` closes its listeners and
  * connections.
  */
-import type { NodeId, Prng } from '../../../src/base/index.js';
+import type { NodeId, Prng } from '../../../src/foundation/base/index.js';
 import type {
   ByteStream,
   ClientTransport,
@@ -21,7 +21,7 @@ import type {
   RpcServer,
   StreamHandler,
   StreamListeners,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import type { Owner, SimLoop } from './loop.js';
 import { SimCacheTransport } from './network-cache.js';
 import { SimControl } from './network-control.js';

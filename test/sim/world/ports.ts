@@ -2,8 +2,15 @@
  * A node's clock, timers, entropy and logger, built on the loop. Each node has its own clocks, with an offset and a
  * rate error that survive crashes, as on a real machine. No node ever sees the loop's true time.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { Clock, Compressor, Entropy, LogFields, Logger, Timers } from '../../../src/ports/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type {
+  Clock,
+  Compressor,
+  Entropy,
+  LogFields,
+  Logger,
+  Timers,
+} from '../../../src/foundation/ports/index.js';
 import type { Owner, SimLoop } from './loop.js';
 
 /** The start of simulated wall-clock time. The value is arbitrary. */

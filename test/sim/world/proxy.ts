@@ -1,7 +1,7 @@
 /** Runs `quorate proxy` as a process of a simulated world. */
 import { crc32, createSha1 } from '../../../src/adapters/hashes.js';
-import { MetricsRegistry, Prng } from '../../../src/base/index.js';
-import type { ConnectStream } from '../../../src/ports/index.js';
+import { MetricsRegistry, Prng } from '../../../src/foundation/base/index.js';
+import type { ConnectStream } from '../../../src/foundation/ports/index.js';
 import { PROXY_DEFAULTS, RespProxy, type ProxyOptions } from '../../../src/proxy/index.js';
 import type { Owner, SimLoop } from './loop.js';
 import type { SimNetwork } from './network.js';

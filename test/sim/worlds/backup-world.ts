@@ -3,7 +3,7 @@
  * at any step.
  */
 import { createSha1, crc32, openColdStore } from '../../../src/adapters/disk/backup/index.js';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import type { ArchivedCutSummary } from '../../../src/operations/backup.js';
 import { MemoryStore } from '../../support/memory-store.js';
 import { plainCompressor, SeededEntropy } from '../world/ports.js';

@@ -4,7 +4,7 @@
  * depends only on its seed.
  */
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { encodeUtf8, Prng, slotOfKey } from '../../../src/base/index.js';
+import { encodeUtf8, Prng, slotOfKey } from '../../../src/foundation/base/index.js';
 import {
   connectWith,
   type CacheClient,

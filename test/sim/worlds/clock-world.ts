@@ -1,6 +1,6 @@
 /** A simulated cluster whose clocks a test sets, with checks that its keys keep their remaining time. */
 import { expect } from 'vitest';
-import { must } from '../../../src/base/index.js';
+import { must } from '../../../src/foundation/base/index.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,5 +1,5 @@
 /** A world that runs commands one at a time, and reads its nodes' metrics as a scrape would. */
-import { Counter, type MetricFamily, slotOfKey } from '../../../src/base/index.js';
+import { Counter, type MetricFamily, slotOfKey } from '../../../src/foundation/base/index.js';
 import { PlainWorld } from './plain-world.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,9 +1,9 @@
 /** A cluster under a light load and with synchronized clocks, in which tests check everything that `quorate doctor` says. */
 import { expect } from 'vitest';
 
-import { must, Prng } from '../../../src/base/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
 import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
-import type { ClusterEvent } from '../../../src/ports/index.js';
+import type { ClusterEvent } from '../../../src/foundation/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
 import { DoctorWorld } from './doctor-world.js';

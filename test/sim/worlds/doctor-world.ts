@@ -5,9 +5,9 @@
 import { authorizationOf } from '../../../src/adapters/grpc/channels.js';
 import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';
-import type { NodeStatus } from '../../../src/membership/node-status.js';
-import type { ControlClient, ControlMethod } from '../../../src/ports/index.js';
-import type { NodeSettings } from '../../../src/settings/index.js';
+import type { NodeStatus } from '../../../src/cluster/membership/node-status.js';
+import type { ControlClient, ControlMethod } from '../../../src/foundation/ports/index.js';
+import type { NodeSettings } from '../../../src/foundation/settings/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';

@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 
-import { must, Prng } from '../../../src/base/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
 import { whatIsMissing } from '../checks/converge.js';
 import type { Mark, Marks } from '../checks/marks.js';
 import { ChainedWriter } from '../clients/chained-writer.js';

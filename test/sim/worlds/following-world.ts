@@ -1,7 +1,7 @@
 /** Two simulated clusters that share a clock. The real CLI makes the target cluster follow the source cluster. */
 import type { CliDeps } from '../../../src/cli/index.js';
 import { BulkClient, type CacheClient, type KeyState } from '../../../src/client/index.js';
-import type { ControlClient } from '../../../src/ports/index.js';
+import type { ControlClient } from '../../../src/foundation/ports/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { keysOfCluster } from '../../support/clients/cluster-keys.js';
 import { CacheWorld } from './cache-world.js';

@@ -2,7 +2,7 @@
  * Generates frames that no Quorate node would send: random bytes, real frames with some bytes changed, and well-formed
  * frames with the cluster's ids and numbers that are nearly correct or extreme.
  */
-import { ByteWriter, type Prng } from '../../../src/base/index.js';
+import { ByteWriter, type Prng } from '../../../src/foundation/base/index.js';
 import {
   encodeBulkFrame,
   encodeReachability,
@@ -10,9 +10,9 @@ import {
   encodeMapRequest,
   GossipWriter,
   RaftFrameWriter,
-} from '../../../src/codec/index.js';
-import type { PeerChannel } from '../../../src/ports/index.js';
-import type { Message, SnapshotMeta } from '../../../src/raft/index.js';
+} from '../../../src/replication/codec/index.js';
+import type { PeerChannel } from '../../../src/foundation/ports/index.js';
+import type { Message, SnapshotMeta } from '../../../src/replication/raft/index.js';
 import { makeConfiguration, makeMessage, MESSAGE_TYPES } from '../../support/raft/builders.js';
 
 export interface ForgedFrame {

@@ -4,15 +4,15 @@
  */
 import type { Outcome } from '../../../src/adapters/node-auth/handshake.js';
 import { Keyring } from '../../../src/adapters/node-auth/keyring.js';
-import { toHex, type NodeId } from '../../../src/base/index.js';
-import type { JoinToken } from '../../../src/codec/index.js';
+import { toHex, type NodeId } from '../../../src/foundation/base/index.js';
+import type { JoinToken } from '../../../src/replication/codec/index.js';
 import type {
   ControlClient,
   FetchedSecret,
   NodeCredentials,
   NodePorts,
   PeerNetwork,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import { shakeHands } from '../../support/handshakes.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { nodeUnderTest } from './node-under-test.js';

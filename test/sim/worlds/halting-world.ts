@@ -1,7 +1,7 @@
 /** Helpers for tests in which a planted bug halts the replicas of one of two shards. */
 import { expect } from 'vitest';
-import { must } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
 import type { PoisonedKey } from '../bugs/poisoned-key.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,8 +1,8 @@
 /** A simulated cluster whose nodes serve the HTTP API, and a client that can disconnect during a request. */
 // Nodes load this file on first use. Load it now, so that little simulated time passes while they do.
-import '../../../src/api/http/operations.js';
-import { createNode } from '../../../src/node/index.js';
-import type { HttpListeners, HttpResponse } from '../../../src/ports/index.js';
+import '../../../src/server/api/http/operations.js';
+import { createNode } from '../../../src/server/node/index.js';
+import type { HttpListeners, HttpResponse } from '../../../src/foundation/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';

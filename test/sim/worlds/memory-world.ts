@@ -1,7 +1,7 @@
 /** A cluster with `--storage memory`. A node always starts with an empty disk, and `init` is never called. */
-import { Prng } from '../../../src/base/index.js';
-import type { ReplicaObserver } from '../../../src/ports/index.js';
-import type { NodeSettings } from '../../../src/settings/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { ReplicaObserver } from '../../../src/foundation/ports/index.js';
+import type { NodeSettings } from '../../../src/foundation/settings/index.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';

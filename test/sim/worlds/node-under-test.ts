@@ -1,7 +1,7 @@
 /** Builds the real node as the server does, optionally with a planted bug in its consensus core or state machine. */
-import { createKv } from '../../../src/kv/index.js';
-import { createNode, type CreateNodeOptions } from '../../../src/node/index.js';
-import { createRaft } from '../../../src/raft/index.js';
+import { createKv } from '../../../src/shard/kv/index.js';
+import { createNode, type CreateNodeOptions } from '../../../src/server/node/index.js';
+import { createRaft } from '../../../src/replication/raft/index.js';
 import { breakRaft, type BreakRule } from '../bugs/break-rules.js';
 import { brokenKv, isKvBug, type KvBug } from '../bugs/kv-bugs.js';
 import type { CreateSimNode } from '../world/cluster.js';

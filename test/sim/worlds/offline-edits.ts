@@ -1,8 +1,8 @@
 /** Changes to the files of a simulated machine that is down. */
 import { crc32 } from '../../../src/adapters/hashes.js';
-import { MetricsRegistry, Prng } from '../../../src/base/index.js';
-import { recoverMeta, type MetaRecovery } from '../../../src/replicas/index.js';
-import { openLogStore, type LogStore } from '../../../src/storage/index.js';
+import { MetricsRegistry, Prng } from '../../../src/foundation/base/index.js';
+import { recoverMeta, type MetaRecovery } from '../../../src/cluster/replicas/index.js';
+import { openLogStore, type LogStore } from '../../../src/replication/storage/index.js';
 import { encryptionWith } from '../../support/encryption.js';
 import type { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';

@@ -4,11 +4,11 @@
  * Virtual time doesn't pass while code runs, so a node would normally finish a paused request before anything else
  * could happen. Here, a paused request runs only a few slices per turn, and those turns take simulated time.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { Kv, KvOptions } from '../../../src/kv/index.js';
-import { WORK_LIMITS } from '../../../src/compute/work-budget.js';
-import type { Clock, Timers } from '../../../src/ports/index.js';
-import type { NodeSettings } from '../../../src/settings/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { Kv, KvOptions } from '../../../src/shard/kv/index.js';
+import { WORK_LIMITS } from '../../../src/shard/compute/work-budget.js';
+import type { Clock, Timers } from '../../../src/foundation/ports/index.js';
+import type { NodeSettings } from '../../../src/foundation/settings/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
 
 /** The requests of ordinary clients fit into `freeSteps`, even if their keys are on disk. */

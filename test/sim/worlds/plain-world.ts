@@ -5,9 +5,14 @@
  */
 import assert from 'node:assert/strict';
 
-import { must, Prng } from '../../../src/base/index.js';
-import { isPlanFinished, type Plan } from '../../../src/meta/index.js';
-import type { AdminRequest, ClusterResponse, ManageResponse, ShardInfo } from '../../../src/ports/index.js';
+import { must, Prng } from '../../../src/foundation/base/index.js';
+import { isPlanFinished, type Plan } from '../../../src/cluster/meta/index.js';
+import type {
+  AdminRequest,
+  ClusterResponse,
+  ManageResponse,
+  ShardInfo,
+} from '../../../src/foundation/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { SafetyCheckers } from '../checks/checkers.js';

@@ -1,7 +1,7 @@
 /** A cluster (of three nodes by default) behind a proxy, with scripted clients and control over the proxy's connections. */
-import { TOO_MANY_CLIENTS } from '../../../src/api/resp/server.js';
-import { must } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
+import { TOO_MANY_CLIENTS } from '../../../src/server/api/resp/server.js';
+import { must } from '../../../src/foundation/base/index.js';
+import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { ProxyOptions } from '../../../src/proxy/index.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { ClusterOptions, Machine } from '../world/cluster.js';

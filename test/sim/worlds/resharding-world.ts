@@ -1,5 +1,5 @@
 /** A simulated cluster with backups, and helpers for slot migrations that need many keys or certain nodes. */
-import type { MetaState } from '../../../src/meta/index.js';
+import type { MetaState } from '../../../src/cluster/meta/index.js';
 import { BackupWorld } from './backup-world.js';
 
 export class ReshardingWorld extends BackupWorld {

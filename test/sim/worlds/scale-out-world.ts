@@ -1,7 +1,7 @@
 /** Runs the workloads of `npm run bench -- scale-out` on a simulated cluster without faults. */
 import type { Measurement, NodeTotals } from '../../../scripts/bench/scale-out/counts.js';
 import { measureAll, type CountedCluster, type Load } from '../../../scripts/bench/scale-out/workloads.js';
-import { Histogram, must } from '../../../src/base/index.js';
+import { Histogram, must } from '../../../src/foundation/base/index.js';
 import { whatIsAwake } from '../checks/converge.js';
 import type { Machine } from '../world/cluster.js';
 import { startSimProxy } from '../world/proxy.js';

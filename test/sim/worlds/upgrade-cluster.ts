@@ -3,10 +3,10 @@
  * After one or two restarts, it also supports a synthetic next cluster version, and repeatedly requests that the
  * upgrade be finished.
  */
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
-import { createKv, type Kv } from '../../../src/kv/index.js';
-import { createNode } from '../../../src/node/index.js';
-import { createRaft } from '../../../src/raft/index.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import { createKv, type Kv } from '../../../src/shard/kv/index.js';
+import { createNode } from '../../../src/server/node/index.js';
+import { createRaft } from '../../../src/replication/raft/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import { runSimulation, type RunOptions } from '../random-runs/run.js';
 import type { CreateSimNode } from '../world/cluster.js';

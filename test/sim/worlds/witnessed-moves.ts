@@ -3,8 +3,8 @@
  * and no read may be older than an earlier reply.
  */
 import { expect } from 'vitest';
-import type { ReplicaStatus } from '../../../src/membership/node-status.js';
-import type { ByteStream, ClusterResponse, AdminRequest } from '../../../src/ports/index.js';
+import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';
+import type { ByteStream, ClusterResponse, AdminRequest } from '../../../src/foundation/ports/index.js';
 import type { PlainWorld } from './plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import { keysOf, ShardKeys } from '../clients/shard-keys.js';

@@ -1,6 +1,6 @@
 /** A cluster whose nodes have zone labels. Node 1 is in the first zone of the list, and so on. */
-import { must, type GroupId, type NodeId } from '../../../src/base/index.js';
-import type { ClusterEvent } from '../../../src/ports/index.js';
+import { must, type GroupId, type NodeId } from '../../../src/foundation/base/index.js';
+import type { ClusterEvent } from '../../../src/foundation/ports/index.js';
 import { DoctorWorld } from './doctor-world.js';
 
 /** Longer than a leader's tenure, a restarted node's warm-up and the transfers together. */

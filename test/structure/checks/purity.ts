@@ -15,7 +15,7 @@ const COMPILER = 'node_modules/typescript-native/bin/tsc';
 
 export function checkPurity(tree: string): CheckResult {
   const { include } = JSON.parse(readFileSync(PURE_CONFIG, 'utf8')) as { include: string[] };
-  const directories = include.map((pattern) => pattern.split('/')[1] ?? '');
+  const directories = include.map((pattern) => pattern.slice('src/'.length, pattern.indexOf('/**')));
   const files = sourceFiles(tree, directories).map((file) => path.resolve(tree, file));
   if (files.length === 0) return { files: 0, problems: [] };
   const project = mkdtempSync(path.join(os.tmpdir(), 'quorate-pure-'));

@@ -8,7 +8,7 @@ import ts from 'typescript';
 
 import { sourceFiles, syntaxOf, type CheckResult } from './tree.js';
 
-const PORT = 'src/gateway/port.ts';
+const PORT = 'src/server/gateway/port.ts';
 /** Each name that only the gateway may use, and what it allows. */
 const GATEWAY_NAMES = new Map([
   ['ResultStreams', 'opens and discards results'],
@@ -23,8 +23,8 @@ const GATEWAY_NAMES = new Map([
 ]);
 
 export function checkReplies(tree: string): CheckResult {
-  const files = sourceFiles(tree, ['api', 'gateway']).filter(
-    (file) => file.startsWith('src/api/') || file === PORT,
+  const files = sourceFiles(tree, ['server/api', 'server/gateway']).filter(
+    (file) => file.startsWith('src/server/api/') || file === PORT,
   );
   const problems: string[] = [];
   for (const file of files) {

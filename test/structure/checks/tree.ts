@@ -34,10 +34,11 @@ export function sourceFiles(tree: string, directories: readonly string[] = [''])
     .sort();
 }
 
-/** The top-level directory in `src/` that contains the file, or '' for a file directly in `src/`. */
-export function directoryOf(file: string): string {
-  const parts = file.split('/');
-  return parts.length > 2 ? (parts[1] ?? '') : '';
+/** Whether the file is in one of these directories of `src/`. '' stands for the files directly in `src/`. */
+export function isIn(file: string, directories: readonly string[]): boolean {
+  return directories.some((directory) =>
+    directory === '' ? path.posix.dirname(file) === 'src' : file.startsWith(`src/${directory}/`),
+  );
 }
 
 const syntaxTrees = new Map<string, ts.SourceFile>();

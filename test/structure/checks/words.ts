@@ -9,42 +9,42 @@ import path from 'node:path';
 import ts from 'typescript';
 
 import type { CheckResult } from './tree.js';
-import { directoryOf, sourceFiles, syntaxOf } from './tree.js';
+import { isIn, sourceFiles, syntaxOf } from './tree.js';
 
 /** The directories that do I/O. '' stands for the entry points of the program and the SDK, which are in no directory. */
 const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
 /** The directories that may use promises. */
-const MAY_PROMISE = [...EDGES, 'access', 'api', 'client'];
+const MAY_PROMISE = [...EDGES, 'server/access', 'server/api', 'client'];
 /** Replicated state and the rules it follows. */
 const DETERMINISTIC = [
-  'base',
-  'raft',
-  'compute',
-  'rdb',
-  'protocol',
-  'store',
-  'lua',
-  'kv',
-  'meta',
-  'topology',
+  'foundation/base',
+  'replication/raft',
+  'shard/compute',
+  'shard/rdb',
+  'shard/protocol',
+  'shard/store',
+  'shard/lua',
+  'shard/kv',
+  'cluster/meta',
+  'foundation/topology',
 ];
 
 interface Ban {
   readonly instead: string;
-  readonly appliesTo: (directory: string) => boolean;
+  readonly appliesTo: (file: string) => boolean;
 }
 
 const beyondTheEdge: Ban = {
-  instead: 'take it from ports/ (Clock, Timers, Entropy)',
-  appliesTo: (directory) => !EDGES.includes(directory),
+  instead: 'take it from foundation/ports/ (Clock, Timers, Entropy)',
+  appliesTo: (file) => !isIn(file, EDGES),
 };
 const inState: Ban = {
   instead: 'replicas must be deterministic: use values from the log entry, and an explicit order',
-  appliesTo: (directory) => DETERMINISTIC.includes(directory),
+  appliesTo: (file) => isIn(file, DETERMINISTIC),
 };
 const promises: Ban = {
   instead: 'outside the edge folders, use the callbacks of ports instead',
-  appliesTo: (directory) => !MAY_PROMISE.includes(directory),
+  appliesTo: (file) => !isIn(file, MAY_PROMISE),
 };
 
 const GLOBALS: Readonly<Record<string, Ban>> = {
@@ -79,12 +79,11 @@ export function checkWords(tree: string): CheckResult {
 }
 
 function checkFile(tree: string, file: string): string[] {
-  const directory = directoryOf(file);
   const problems: string[] = [];
   const text = readFileSync(path.join(tree, file), 'utf8');
   const source = syntaxOf(file, text);
   const complain = (node: ts.Node, word: string, ban: Ban | undefined): void => {
-    if (!ban?.appliesTo(directory)) return;
+    if (!ban?.appliesTo(file)) return;
     const { line } = source.getLineAndCharacterOfPosition(node.getStart());
     problems.push(`${file}:${line + 1}: ${word}: ${ban.instead}`);
   };

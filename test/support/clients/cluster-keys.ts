@@ -1,5 +1,5 @@
 /** All keys of a cluster in one object, so that two copies can be compared. */
-import { elementsOfPiece, parseScore, printScore, typeOfPiece } from '../../../src/base/index.js';
+import { elementsOfPiece, parseScore, printScore, typeOfPiece } from '../../../src/foundation/base/index.js';
 import type { BulkClient, KeyState } from '../../../src/client/index.js';
 
 const latin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');

@@ -8,7 +8,7 @@ import type {
   MoveInfo,
   NodeInfo,
   PlanInfo,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 
 export function makeNode(id: number, more: Partial<NodeInfo> = {}): NodeInfo {
   const addresses = {

@@ -4,8 +4,8 @@ import { randomBytes } from 'node:crypto';
 import * as platform from '../../../src/adapters/platform/index.js';
 import { NameResolver } from '../../../src/adapters/dns/name-resolver.js';
 import { runCommandLine, type Tty, type CliDeps } from '../../../src/cli/index.js';
-import type { ControlClient } from '../../../src/ports/index.js';
-import { loadSettings } from '../../../src/settings/index.js';
+import type { ControlClient } from '../../../src/foundation/ports/index.js';
+import { loadSettings } from '../../../src/foundation/settings/index.js';
 
 export interface RanCommand {
   readonly code: number;

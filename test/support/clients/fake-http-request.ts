@@ -1,5 +1,5 @@
 /** A fake HTTP request that needs no socket. By default, it is a GET with no headers. */
-import type { HttpRequest } from '../../../src/ports/index.js';
+import type { HttpRequest } from '../../../src/foundation/ports/index.js';
 
 export function fakeHttpRequest(
   given: Pick<HttpRequest, 'path' | 'caller'> & Partial<HttpRequest>,

@@ -3,10 +3,10 @@
  * full state only when the feed requires it. It reads only after a notification, so a missed notification leaves it
  * behind.
  */
-import { ALL_SLOTS, ByteWriter, KNOWN_VERSIONS } from '../../../src/base/index.js';
-import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/group/index.js';
-import { createKv, type FeedPosition } from '../../../src/kv/index.js';
-import type { SnapshotSource } from '../../../src/ports/index.js';
+import { ALL_SLOTS, ByteWriter, KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/replication/group/index.js';
+import { createKv, type FeedPosition } from '../../../src/shard/kv/index.js';
+import type { SnapshotSource } from '../../../src/foundation/ports/index.js';
 import { FeedCopy, FeedViolation, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
 
 const CHUNK_BYTES = 65_536;

@@ -9,8 +9,8 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
-import { multibulk } from '../../unit/api/resp/resp-harness.js';
-import { unescapeText, words } from '../../unit/api/resp/recordings.js';
+import { multibulk } from '../../unit/server/api/resp/resp-harness.js';
+import { unescapeText, words } from '../../unit/server/api/resp/recordings.js';
 import { withoutHelpDescriptions } from './help-replies.js';
 
 /** A reply may arrive in pieces. It is considered complete after this much silence. */

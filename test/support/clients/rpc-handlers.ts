@@ -1,8 +1,13 @@
 /** Helpers for gRPC listeners in tests: production or custom limits, and handlers that serve only one kind of call. */
 import { createGrpcServer, type GrpcServerLimits } from '../../../src/adapters/grpc/listeners.js';
-import { rejectUninitialized } from '../../../src/api/index.js';
-import { InputBudget, MetricsRegistry } from '../../../src/base/index.js';
-import type { CacheHandler, ControlHandler, RpcHandlers, RpcServer } from '../../../src/ports/index.js';
+import { rejectUninitialized } from '../../../src/server/api/index.js';
+import { InputBudget, MetricsRegistry } from '../../../src/foundation/base/index.js';
+import type {
+  CacheHandler,
+  ControlHandler,
+  RpcHandlers,
+  RpcServer,
+} from '../../../src/foundation/ports/index.js';
 import { withoutLogins } from '../access.js';
 
 export const GRPC_LIMITS: GrpcServerLimits = {

@@ -1,7 +1,7 @@
 /** Nodes that have only a cluster bus and in-memory links, for testing the bus and the code that uses it. */
-import { ClusterBus } from '../../../src/bus/cluster-bus.js';
-import { MetricsRegistry, type NodeId } from '../../../src/base/index.js';
-import { decodeForwardFrame, type ForwardVisitor } from '../../../src/codec/index.js';
+import { ClusterBus } from '../../../src/cluster/bus/cluster-bus.js';
+import { MetricsRegistry, type NodeId } from '../../../src/foundation/base/index.js';
+import { decodeForwardFrame, type ForwardVisitor } from '../../../src/replication/codec/index.js';
 import { MemoryPeers } from './peers.js';
 import { LoopWorld } from './world.js';
 

@@ -1,6 +1,11 @@
 /** Command builders for tests, a sink that records their outcomes, and text formatting for results. */
-import { ByteReader, ByteWriter, reasonFromNumber, type ErrorReason } from '../../../src/base/index.js';
-import { ClientQueue, type GatewayClient } from '../../../src/gateway/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  reasonFromNumber,
+  type ErrorReason,
+} from '../../../src/foundation/base/index.js';
+import { ClientQueue, type GatewayClient } from '../../../src/server/gateway/index.js';
 import {
   beginCall,
   EncodedArguments,
@@ -14,8 +19,8 @@ import {
   SessionFieldsSlot,
   Tag,
   textOf,
-} from '../../../src/protocol/index.js';
-import { commandNamed, DATA_COMMAND_LIST } from '../../../src/kv/index.js';
+} from '../../../src/shard/protocol/index.js';
+import { commandNamed, DATA_COMMAND_LIST } from '../../../src/shard/kv/index.js';
 
 export type Argument = string | number | bigint | Uint8Array;
 

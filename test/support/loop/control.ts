@@ -9,17 +9,17 @@ import type {
   ControlMethod,
   ControlMethods,
   Instance,
-} from '../../../src/ports/index.js';
-import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
-import { AddressProblems } from '../../../src/membership/addresses.js';
-import { UninitializedNode, type OwnCluster } from '../../../src/membership/bootstrap.js';
+} from '../../../src/foundation/ports/index.js';
+import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/foundation/base/index.js';
+import { AddressProblems } from '../../../src/cluster/membership/addresses.js';
+import { UninitializedNode, type OwnCluster } from '../../../src/cluster/membership/bootstrap.js';
 import {
   applyMetaCommand,
   decodeMetaState,
   encodeMetaState,
   encodeRegister,
   type MetaState,
-} from '../../../src/meta/index.js';
+} from '../../../src/cluster/meta/index.js';
 import { makeInstance } from './meta.js';
 import { quietLogger, type LoopWorld } from './world.js';
 
@@ -85,7 +85,7 @@ export interface Membership {
   readonly state: MetaState;
 }
 
-/** A server that waits to join a cluster, and then responds like src/node/listeners/control-service.ts. */
+/** A server that waits to join a cluster, and then responds like src/server/node/listeners/control-service.ts. */
 export class TestServer {
   readonly self: Instance;
   readonly waiting: UninitializedNode;

@@ -2,8 +2,8 @@
  * The fixture for coordinator tests. The meta group commits immediately or on demand, and the test controls the groups'
  * responses.
  */
-import { MetricsRegistry, type GroupId, type NodeId } from '../../../src/base/index.js';
-import type { CoordinatorSettings, CoordinatorPorts } from '../../../src/coordinator/index.js';
+import { MetricsRegistry, type GroupId, type NodeId } from '../../../src/foundation/base/index.js';
+import type { CoordinatorSettings, CoordinatorPorts } from '../../../src/cluster/coordinator/index.js';
 import {
   applyMetaCommand,
   encodeBeginPlan,
@@ -12,8 +12,8 @@ import {
   type Move,
   type NewPlan,
   type PlanAction,
-} from '../../../src/meta/index.js';
-import type { ControlFailure, OrderResponse } from '../../../src/ports/index.js';
+} from '../../../src/cluster/meta/index.js';
+import type { ControlFailure, OrderResponse } from '../../../src/foundation/ports/index.js';
 import { quietLogger } from './world.js';
 
 /** Every copy fits, and its source is empty. */

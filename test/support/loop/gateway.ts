@@ -9,16 +9,16 @@ import {
   type ErrorReason,
   type GroupId,
   type NodeId,
-} from '../../../src/base/index.js';
-import { ResultSources } from '../../../src/gateway/streams/result-sources.js';
-import { ResultStreams } from '../../../src/gateway/streams/result-streams.js';
-import { ForwardServer } from '../../../src/gateway/forwarding/forward-server.js';
-import { Relays } from '../../../src/gateway/forwarding/relays.js';
-import { createGatewayMetrics } from '../../../src/gateway/gateway-metrics.js';
-import { Request } from '../../../src/gateway/request.js';
-import { Dispatcher } from '../../../src/gateway/routing/dispatcher.js';
-import { SessionClock } from '../../../src/host/session-clock.js';
-import { SessionGrants } from '../../../src/gateway/sessions/sessions.js';
+} from '../../../src/foundation/base/index.js';
+import { ResultSources } from '../../../src/server/gateway/streams/result-sources.js';
+import { ResultStreams } from '../../../src/server/gateway/streams/result-streams.js';
+import { ForwardServer } from '../../../src/server/gateway/forwarding/forward-server.js';
+import { Relays } from '../../../src/server/gateway/forwarding/relays.js';
+import { createGatewayMetrics } from '../../../src/server/gateway/gateway-metrics.js';
+import { Request } from '../../../src/server/gateway/request.js';
+import { Dispatcher } from '../../../src/server/gateway/routing/dispatcher.js';
+import { SessionClock } from '../../../src/replication/host/session-clock.js';
+import { SessionGrants } from '../../../src/server/gateway/sessions/sessions.js';
 import {
   CommandFlag,
   consistencyOf,
@@ -26,12 +26,12 @@ import {
   maxStalenessMsOf,
   readFlags,
   type CommandSink,
-} from '../../../src/group/index.js';
-import type { Host } from '../../../src/host/index.js';
-import { KvError, putFailed, Tag } from '../../../src/protocol/index.js';
-import { LeaderHints, ShardMap, type ShardEntry } from '../../../src/topology/index.js';
-import type { MetaState } from '../../../src/meta/index.js';
-import { ForwardFrames, type ForwardFramesDeps } from '../../../src/node/listeners/peer-events.js';
+} from '../../../src/replication/group/index.js';
+import type { Host } from '../../../src/replication/host/index.js';
+import { KvError, putFailed, Tag } from '../../../src/shard/protocol/index.js';
+import { LeaderHints, ShardMap, type ShardEntry } from '../../../src/foundation/topology/index.js';
+import type { MetaState } from '../../../src/cluster/meta/index.js';
+import { ForwardFrames, type ForwardFramesDeps } from '../../../src/server/node/listeners/peer-events.js';
 import { describeCommand, type RecordingSink } from './commands.js';
 import { makeState } from './meta.js';
 import { MemoryPeers } from './peers.js';

@@ -12,9 +12,9 @@
  *  lag         scripted: a follower with a slow disk is asked for a key while it can apply only an older write to it
  *  sleep       almost no load, and nodes that crash and restart while the group is quiesced
  */
-import { encodeUtf8, must, Prng } from '../../../src/base/index.js';
-import { CommandFlag } from '../../../src/group/index.js';
-import type { MembershipChange } from '../../../src/raft/index.js';
+import { encodeUtf8, must, Prng } from '../../../src/foundation/base/index.js';
+import { CommandFlag } from '../../../src/replication/group/index.js';
+import type { MembershipChange } from '../../../src/replication/raft/index.js';
 import { checkHistory } from '../../../chaos/history/check-history.js';
 import { History, type OpenOperation } from '../../../chaos/history/history-record.js';
 import { getCommand, RecordingSink, setCommand } from './commands.js';

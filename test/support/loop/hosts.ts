@@ -1,11 +1,11 @@
 /**
  * Nodes with a real host and real replicas of some groups, connected in memory. Only the sockets and disks are fake.
  */
-import { MetricsRegistry, type GroupId } from '../../../src/base/index.js';
-import { Replica } from '../../../src/group/index.js';
-import { Host, type HostOptions } from '../../../src/host/index.js';
-import { createKv, type Kv } from '../../../src/kv/index.js';
-import { createRaft, type RaftOptions, type RoleChange } from '../../../src/raft/index.js';
+import { MetricsRegistry, type GroupId } from '../../../src/foundation/base/index.js';
+import { Replica } from '../../../src/replication/group/index.js';
+import { Host, type HostOptions } from '../../../src/replication/host/index.js';
+import { createKv, type Kv } from '../../../src/shard/kv/index.js';
+import { createRaft, type RaftOptions, type RoleChange } from '../../../src/replication/raft/index.js';
 import { MemoryPeers } from './peers.js';
 import { MemoryCheckpointStore, MemoryLogStore } from './stores.js';
 import { LoopWorld, quietLogger } from './world.js';

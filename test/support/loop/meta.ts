@@ -6,11 +6,11 @@ import {
   finishEntry,
   KNOWN_VERSIONS,
   DEFAULT_WEIGHT,
-} from '../../../src/base/index.js';
-import { planGenesis } from '../../../src/coordinator/index.js';
-import { encodeRegister, type MetaState } from '../../../src/meta/index.js';
-import type { NodeAddresses } from '../../../src/base/index.js';
-import type { Instance } from '../../../src/ports/index.js';
+} from '../../../src/foundation/base/index.js';
+import { planGenesis } from '../../../src/cluster/coordinator/index.js';
+import { encodeRegister, type MetaState } from '../../../src/cluster/meta/index.js';
+import type { NodeAddresses } from '../../../src/foundation/base/index.js';
+import type { Instance } from '../../../src/foundation/ports/index.js';
 
 export function makeAddresses(i: number, host = '127.0.0.1'): NodeAddresses {
   return {

@@ -1,14 +1,14 @@
 /**
  * An in-memory network. Frames arrive in order after a delay. Links can be cut, and reject frames when they are full.
  */
-import type { NodeId } from '../../../src/base/index.js';
+import type { NodeId } from '../../../src/foundation/base/index.js';
 import {
   COPIED_FRAME_BYTES_MAX,
   PEER_CHANNELS,
   type PeerChannel,
   type PeerHandlers,
   type PeerNetwork,
-} from '../../../src/ports/index.js';
+} from '../../../src/foundation/ports/index.js';
 import type { SimLoop } from '../../sim/world/loop.js';
 import { joinBytes } from '../pieces.js';
 

@@ -2,8 +2,13 @@
  * One real replica (Raft core and state machine) on a manual host. The test runs each turn and decides when writes
  * become durable.
  */
-import { LargeBuffers, MetricsRegistry, TimeSource, type MemoryPressure } from '../../../src/base/index.js';
-import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
+import {
+  LargeBuffers,
+  MetricsRegistry,
+  TimeSource,
+  type MemoryPressure,
+} from '../../../src/foundation/base/index.js';
+import { decodeBulkFrame, type BulkFrame } from '../../../src/replication/codec/index.js';
 import {
   createGroupMetrics,
   LargeRequestSlot,
@@ -12,9 +17,14 @@ import {
   type GroupMetrics,
   type Machine,
   type ReplicaHost,
-} from '../../../src/group/index.js';
-import { createKv, type Kv } from '../../../src/kv/index.js';
-import { createRaft, type Message, type RaftOptions, type RoleChange } from '../../../src/raft/index.js';
+} from '../../../src/replication/group/index.js';
+import { createKv, type Kv } from '../../../src/shard/kv/index.js';
+import {
+  createRaft,
+  type Message,
+  type RaftOptions,
+  type RoleChange,
+} from '../../../src/replication/raft/index.js';
 import { LoopWorld, quietLogger, throwingFatal } from './world.js';
 import { MemoryCheckpointStore, MemoryLogStore } from './stores.js';
 import { makeInitial, makeMessage, makeOptions } from '../raft/builders.js';

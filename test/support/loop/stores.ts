@@ -1,11 +1,11 @@
 /**
  * In-memory storage fakes: appends are visible immediately, and flushes take time. They follow the rules of
- * src/storage/api.ts (one write in flight, completions from the event loop) and fail a test that breaks them. Crashes
- * and data loss are left to the simulator.
+ * src/replication/storage/api.ts (one write in flight, completions from the event loop) and fail a test that breaks
+ * them. Crashes and data loss are left to the simulator.
  */
-import { ByteReader, ByteWriter, concatBytes, encodeUtf8 } from '../../../src/base/index.js';
-import type { Done, SnapshotLoader, SnapshotSource } from '../../../src/ports/index.js';
-import type { Configuration, Entry, HardState, SnapshotMeta } from '../../../src/raft/index.js';
+import { ByteReader, ByteWriter, concatBytes, encodeUtf8 } from '../../../src/foundation/base/index.js';
+import type { Done, SnapshotLoader, SnapshotSource } from '../../../src/foundation/ports/index.js';
+import type { Configuration, Entry, HardState, SnapshotMeta } from '../../../src/replication/raft/index.js';
 import type {
   CheckpointMeta,
   CheckpointPointer,
@@ -15,9 +15,9 @@ import type {
   LogStore,
   RecoveredNode,
   TransferIdentity,
-} from '../../../src/storage/index.js';
-import { DiskFailures } from '../../../src/storage/disk-failures.js';
-import { LostReplicas } from '../../../src/storage/log/lost-replicas.js';
+} from '../../../src/replication/storage/index.js';
+import { DiskFailures } from '../../../src/replication/storage/disk-failures.js';
+import { LostReplicas } from '../../../src/replication/storage/log/lost-replicas.js';
 
 /** Defers a callback, using either the event loop's `soon` or a test's own queue. */
 export type Later = (run: () => void) => void;

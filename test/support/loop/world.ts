@@ -2,8 +2,8 @@
  * A fixture for turn loop and gateway tests. It provides virtual time, a node's clock and timers, a quiet logger, and a
  * `fatal` that throws. Nothing runs until the test advances time with `run`.
  */
-import { MetricsRegistry, Prng, type Fatal } from '../../../src/base/index.js';
-import type { Entropy, Logger } from '../../../src/ports/index.js';
+import { MetricsRegistry, Prng, type Fatal } from '../../../src/foundation/base/index.js';
+import type { Entropy, Logger } from '../../../src/foundation/ports/index.js';
 import { SimLoop } from '../../sim/world/loop.js';
 import { NodeClock, NodeTimers, SeededEntropy } from '../../sim/world/ports.js';
 

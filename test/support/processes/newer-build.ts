@@ -5,7 +5,7 @@
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 

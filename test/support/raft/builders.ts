@@ -1,7 +1,7 @@
 /** Builders for the consensus core's tests: options, configurations, entries and messages with defaults. */
-import { EMPTY_BYTES, encodeUtf8 } from '../../../src/base/index.js';
-import { configurationEntries } from '../../../src/codec/index.js';
-import { EntryKind, createRaft } from '../../../src/raft/index.js';
+import { EMPTY_BYTES, encodeUtf8 } from '../../../src/foundation/base/index.js';
+import { configurationEntries } from '../../../src/replication/codec/index.js';
+import { EntryKind, createRaft } from '../../../src/replication/raft/index.js';
 import type {
   Configuration,
   Entry,
@@ -12,7 +12,7 @@ import type {
   RaftOptions,
   Ready,
   TermRun,
-} from '../../../src/raft/index.js';
+} from '../../../src/replication/raft/index.js';
 
 export function makeOptions(id: number, changes: Partial<RaftOptions> = {}): RaftOptions {
   return {

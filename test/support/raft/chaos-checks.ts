@@ -2,7 +2,7 @@
  * Checks the invariants of every replica's log, commit index and role after each step of a random schedule (Raft paper,
  * figure 3), using their disks and the history of commits. chaos-messages.ts checks the messages.
  */
-import type { Configuration, Entry, Raft, Ready } from '../../../src/raft/index.js';
+import type { Configuration, Entry, Raft, Ready } from '../../../src/replication/raft/index.js';
 import type { RaftCluster, TestReplica } from './cluster.js';
 import { RaftViolation } from './violation.js';
 

@@ -2,8 +2,8 @@
  * The clocks, settings and readers of a random schedule with leases. Each replica's clock has its own rate, as far from
  * the others as leases allow. A replica draws a new promise duration whenever it starts.
  */
-import type { Prng } from '../../../src/base/index.js';
-import type { LeaseOptions } from '../../../src/raft/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
+import type { LeaseOptions } from '../../../src/replication/raft/index.js';
 import type { ChaosChecks } from './chaos-checks.js';
 import type { RaftCluster } from './cluster.js';
 

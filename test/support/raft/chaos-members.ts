@@ -3,7 +3,7 @@
  * running (the worst case) until a majority of the new configuration has stored it durably, which is when their node
  * would get confirmation.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 import {
   EntryKind,
   isJoint,
@@ -12,7 +12,7 @@ import {
   type Configuration,
   type Entry,
   type MembershipChange,
-} from '../../../src/raft/index.js';
+} from '../../../src/replication/raft/index.js';
 import type { ChaosChecks } from './chaos-checks.js';
 import type { RaftCluster, TestReplica } from './cluster.js';
 

@@ -3,7 +3,7 @@
  * acknowledges or votes in an older term than before, even after disk loss. A prevote candidate has everything that was
  * committed when it asked. Non-members have no effect, and followers accept their leader's messages.
  */
-import { isMember, type Message, type Ready } from '../../../src/raft/index.js';
+import { isMember, type Message, type Ready } from '../../../src/replication/raft/index.js';
 import type { ChaosChecks } from './chaos-checks.js';
 import type { RaftCluster, TestReplica } from './cluster.js';
 

@@ -2,7 +2,7 @@
  * The action weights for the random schedules of chaos.ts. Some bugs need an event order that a uniform mix rarely
  * produces, so each profile makes one kind of order common.
  */
-import type { Prng } from '../../../src/base/index.js';
+import type { Prng } from '../../../src/foundation/base/index.js';
 
 /**
  *  all         a mix of everything; some fault types are disabled in some runs

@@ -3,8 +3,14 @@
  * unpersisted data, cut links, compaction, snapshots, transfers and membership changes. Raft's guarantees (paper,
  * figure 3) and read linearizability are checked after every step. `heal` then requires the cluster to recover.
  */
-import { Prng, encodeUtf8 } from '../../../src/base/index.js';
-import { isJoint, membersOf, type Message, type Raft, type RaftOptions } from '../../../src/raft/index.js';
+import { Prng, encodeUtf8 } from '../../../src/foundation/base/index.js';
+import {
+  isJoint,
+  membersOf,
+  type Message,
+  type Raft,
+  type RaftOptions,
+} from '../../../src/replication/raft/index.js';
 import { makeConfiguration } from './builders.js';
 import { ChaosChecks } from './chaos-checks.js';
 import { ChaosLeases } from './chaos-leases.js';

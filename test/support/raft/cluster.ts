@@ -2,7 +2,7 @@
  * Several consensus cores on an in-memory network, with disks that keep durable data separate from pending writes.
  * Nothing happens automatically. The test takes Readys, persists them and delivers messages in any order.
  */
-import { createRaft, EntryKind, NO_CONFIGURATION } from '../../../src/raft/index.js';
+import { createRaft, EntryKind, NO_CONFIGURATION } from '../../../src/replication/raft/index.js';
 import type {
   Configuration,
   Entry,
@@ -13,7 +13,7 @@ import type {
   ReadOutcome,
   Ready,
   SnapshotMeta,
-} from '../../../src/raft/index.js';
+} from '../../../src/replication/raft/index.js';
 import { makeOptions, runsOf } from './builders.js';
 
 /** What survives a crash. */

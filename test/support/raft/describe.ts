@@ -1,5 +1,9 @@
 /** Formats Readys and replicas as text, which the scripted tests compare. */
-import { describeConfiguration, describeEntries, describeMessage } from '../../../src/raft/index.js';
+import {
+  describeConfiguration,
+  describeEntries,
+  describeMessage,
+} from '../../../src/replication/raft/index.js';
 import type {
   FetchRequest,
   HardState,
@@ -7,7 +11,7 @@ import type {
   ReadOutcome,
   Ready,
   RoleChange,
-} from '../../../src/raft/index.js';
+} from '../../../src/replication/raft/index.js';
 
 function describeHardState(hardState: HardState): string {
   return `term=${hardState.term} vote=${hardState.vote} commit=${hardState.commit}`;

@@ -1,5 +1,5 @@
 /** Builds a Raft frame header with default values. */
-import type { RaftFrameHeader } from '../../../src/codec/index.js';
+import type { RaftFrameHeader } from '../../../src/replication/codec/index.js';
 
 export function raftHeader(told: Partial<RaftFrameHeader> & { readonly node: number }): RaftFrameHeader {
   return {

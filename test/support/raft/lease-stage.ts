@@ -3,8 +3,8 @@
  * clock. After every event, the stage checks Raft's invariants and serves a read from the lease of each replica in
  * `readers`. Messages and disk writes take no time unless the scenario says otherwise.
  */
-import { assert, encodeUtf8, Prng } from '../../../src/base/index.js';
-import type { Message, Raft, RaftOptions } from '../../../src/raft/index.js';
+import { assert, encodeUtf8, Prng } from '../../../src/foundation/base/index.js';
+import type { Message, Raft, RaftOptions } from '../../../src/replication/raft/index.js';
 import { makeConfiguration } from './builders.js';
 import { ChaosChecks } from './chaos-checks.js';
 import { RaftCluster } from './cluster.js';

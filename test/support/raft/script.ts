@@ -14,9 +14,9 @@
  *   crash ID | start ID | compact ID INDEX | stream FROM TO [fail] | unreachable ID TO
  *   status [ID…] | log [ID…] | network | show all|messages|nothing
  */
-import { encodeUtf8 } from '../../../src/base/index.js';
-import { describeEntries, describeMessage } from '../../../src/raft/index.js';
-import type { Message, RaftOptions, SnapshotMeta } from '../../../src/raft/index.js';
+import { encodeUtf8 } from '../../../src/foundation/base/index.js';
+import { describeEntries, describeMessage } from '../../../src/replication/raft/index.js';
+import type { Message, RaftOptions, SnapshotMeta } from '../../../src/replication/raft/index.js';
 import { describeReady, describeStatus } from './describe.js';
 import { makeConfiguration, makeEntries } from './builders.js';
 import { RaftCluster } from './cluster.js';

@@ -78,7 +78,7 @@ export const COVERED_IN_CI_BY: Readonly<Record<string, string>> = {
   'integration/operations/rules': 'sim/random-runs/rules',
   'integration/operations/shard-verify': 'sim/nodes/shard-verify',
   'integration/operations/upgrade': 'sim/random-runs/upgrade',
-  'libraries/cluster-clients': 'unit/api/resp/commands/cluster-commands',
+  'libraries/cluster-clients': 'unit/server/api/resp/commands/cluster-commands',
   'libraries/lost-leader': 'sim/nodes/rerouting',
   'libraries/sentinel/failover': 'sim/nodes/sentinel',
 };

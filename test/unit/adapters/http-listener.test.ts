@@ -13,8 +13,13 @@ import {
 } from '../../../src/adapters/http/http-exchange.js';
 import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
-import { ClientMemory, HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
-import type { CloseListener } from '../../../src/ports/index.js';
+import {
+  ClientMemory,
+  HTTP_PIPELINED_MAX,
+  InputBudget,
+  QuorateError,
+} from '../../../src/foundation/base/index.js';
+import type { CloseListener } from '../../../src/foundation/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 
 const CONNECTIONS_MAX = 8;

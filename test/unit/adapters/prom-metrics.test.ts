@@ -2,7 +2,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { createPromRenderer, registerProcessMetrics } from '../../../src/adapters/telemetry/prom-metrics.js';
-import { MetricsRegistry } from '../../../src/base/index.js';
+import { MetricsRegistry } from '../../../src/foundation/base/index.js';
 
 function render(metrics: MetricsRegistry): Promise<string> {
   return new Promise((resolve) => createPromRenderer(metrics)((text) => resolve(text)));

@@ -15,8 +15,8 @@ import {
   type PinoLoggerOptions,
   type ServerLogger,
 } from '../../../src/adapters/telemetry/logging.js';
-import { encodeUtf8, MetricsRegistry, must } from '../../../src/base/index.js';
-import type { Clock, LogFields, Tracer } from '../../../src/ports/index.js';
+import { encodeUtf8, MetricsRegistry, must } from '../../../src/foundation/base/index.js';
+import type { Clock, LogFields, Tracer } from '../../../src/foundation/ports/index.js';
 
 const TRACE_ID = 'a'.repeat(32);
 

@@ -5,7 +5,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { afterEvent, createSystemEntropy, systemClock, systemTimers } from '../../../src/adapters/system.js';
 import { createFatal, fatalReasonOf } from '../../../src/adapters/process/process-end.js';
-import { QuorateError } from '../../../src/base/index.js';
+import { QuorateError } from '../../../src/foundation/base/index.js';
 
 describe('entropy', () => {
   it('is uniform below a limit, and rejects invalid limits', () => {

@@ -12,12 +12,12 @@ import {
   type EndedSpan,
   type TracerOptions,
 } from '../../../src/adapters/telemetry/tracer.js';
-import { MetricsRegistry, Prng, type Counter } from '../../../src/base/index.js';
-import type { Logger } from '../../../src/ports/index.js';
-import { loadSettings } from '../../../src/settings/index.js';
+import { MetricsRegistry, Prng, type Counter } from '../../../src/foundation/base/index.js';
+import type { Logger } from '../../../src/foundation/ports/index.js';
+import { loadSettings } from '../../../src/foundation/settings/index.js';
 import { SeededEntropy } from '../../sim/world/ports.js';
 import { OtlpReceiver } from '../../support/clients/otlp-receiver.js';
-import { ManualTime } from '../api/resp/resp-harness.js';
+import { ManualTime } from '../server/api/resp/resp-harness.js';
 
 const TRACE_ID = '0af7651916cd43dd8448eb211c80319c';
 const SPAN_ID = 'b7ad6b7169203331';

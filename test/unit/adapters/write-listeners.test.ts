@@ -4,8 +4,8 @@ import { connect as connectHttp2, constants } from 'node:http2';
 import { connect } from 'node:net';
 import { afterEach, expect, it } from 'vitest';
 import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
-import { InputBudget, MetricsRegistry } from '../../../src/base/index.js';
-import type { CacheHandler, CloseListener, WriteListener } from '../../../src/ports/index.js';
+import { InputBudget, MetricsRegistry } from '../../../src/foundation/base/index.js';
+import type { CacheHandler, CloseListener, WriteListener } from '../../../src/foundation/ports/index.js';
 import { grpcServer, onlyCache } from '../../support/clients/rpc-handlers.js';
 
 /** More than a connection's buffers can hold. */

@@ -15,8 +15,8 @@ const frame = (id: number, functionName: string, url: string): CpuProfile['nodes
 const PROFILE: CpuProfile = {
   nodes: [
     frame(1, '(idle)', ''),
-    frame(2, 'apply', 'file:///x/dist/src/kv/kv.js'),
-    frame(3, 'apply', 'file:///x/dist/src/kv/kv.js'), // the same function, called from elsewhere
+    frame(2, 'apply', 'file:///x/dist/src/shard/kv/kv.js'),
+    frame(3, 'apply', 'file:///x/dist/src/shard/kv/kv.js'), // the same function, called from elsewhere
     frame(4, 'writev', ''),
     frame(5, '', 'file:///x/node_modules/@grpc/grpc-js/build/src/call.js'),
   ],
@@ -34,7 +34,7 @@ describe('a profile', () => {
     expect(
       summary.functions.map(({ name, module, selfMs }) => [name, module, Math.round(selfMs * 1000)]),
     ).toEqual([
-      ['apply', 'src/kv', 500],
+      ['apply', 'src/shard/kv', 500],
       ['writev', 'native', 400],
     ]);
     expect(summary.functions[0]?.share).toBeCloseTo(5 / 9);
@@ -43,7 +43,7 @@ describe('a profile', () => {
   it('is summed over nodes', () => {
     const summary = summarizeProfiles([PROFILE, PROFILE]);
     expect(summary.modules.map(({ module, selfMs }) => [module, Math.round(selfMs * 1000)])).toEqual([
-      ['src/kv', 1000],
+      ['src/shard/kv', 1000],
       ['native', 800],
     ]);
   });
@@ -57,14 +57,14 @@ describe('a profile', () => {
   });
 
   it('is printed with percentages, even when empty', () => {
-    expect(describeProfile(summarizeProfiles([PROFILE]), 5)).toMatch(/55\.6 % {2}apply {2}src\/kv/);
+    expect(describeProfile(summarizeProfiles([PROFILE]), 5)).toMatch(/55\.6 % {2}apply {2}src\/shard\/kv/);
     expect(describeProfile(summarizeProfiles([]), 5)).toContain('0.0 % busy');
   });
 });
 
 describe('the module of a function', () => {
   it.each([
-    ['apply', 'file:///x/dist/src/api/resp/parser.js', 'src/api/resp'],
+    ['apply', 'file:///x/dist/src/server/api/resp/parser.js', 'src/server/api/resp'],
     ['main', 'file:///x/dist/src/server.js', 'src/server'],
     ['f', 'file:///x/node_modules/classic-level/index.js', 'classic-level'],
     ['f', 'file:///x/node_modules/@grpc/grpc-js/build/src/call.js', '@grpc/grpc-js'],

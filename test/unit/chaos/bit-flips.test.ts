@@ -5,8 +5,12 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/index.js';
-import { encodeJournalFile, encodeWatermarkSlot, JournalBatchWriter } from '../../../src/codec/index.js';
-import { Prng } from '../../../src/base/index.js';
+import {
+  encodeJournalFile,
+  encodeWatermarkSlot,
+  JournalBatchWriter,
+} from '../../../src/replication/codec/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { flipBit, oldEnoughLogs } from '../../../chaos/cluster/bit-flips.js';
 
 let data: string;

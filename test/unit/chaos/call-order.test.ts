@@ -8,9 +8,9 @@ import { NO_EXPIRY_SLACK } from '../../../chaos/history/check-key-model.js';
 import { History, type HistoryValue } from '../../../chaos/history/history-record.js';
 import { checkKeys } from '../../../chaos/verdict/check-keys.js';
 import { checkUnawaited } from '../../../chaos/verdict/check-unawaited.js';
-import { Prng } from '../../../src/base/index.js';
-import type { ClientStreamHandler, ClientTransport } from '../../../src/ports/index.js';
-import { PipelineRequestWriter } from '../../../src/codec/cache/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { ClientStreamHandler, ClientTransport } from '../../../src/foundation/ports/index.js';
+import { PipelineRequestWriter } from '../../../src/foundation/cache-codec/index.js';
 
 interface Call extends ClientRequest {
   readonly output?: HistoryValue;

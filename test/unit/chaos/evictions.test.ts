@@ -11,8 +11,8 @@ import {
   type NotedEviction,
 } from '../../../chaos/cluster/evictions.js';
 import { evictionNotes, type EvictingShard } from '../../../chaos/preload/eviction-notes.js';
-import { encodeUtf8 } from '../../../src/base/index.js';
-import { Item } from '../../../src/store/index.js';
+import { encodeUtf8 } from '../../../src/foundation/base/index.js';
+import { Item } from '../../../src/shard/store/index.js';
 
 let directory: string;
 beforeEach(() => {

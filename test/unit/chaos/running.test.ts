@@ -1,8 +1,8 @@
 /** On a running cluster, the harness uses only keys with its prefix, and undoes the changes that it started. */
 import { expect, test } from 'vitest';
 
-import { Prng, slotOfKey } from '../../../src/base/index.js';
-import type { ClusterResponse, ManageRequest } from '../../../src/ports/index.js';
+import { Prng, slotOfKey } from '../../../src/foundation/base/index.js';
+import type { ClusterResponse, ManageRequest } from '../../../src/foundation/ports/index.js';
 import { twinOf } from '../../../chaos/clients/workloads.js';
 import { OutsideFaults, type Stage } from '../../../chaos/running/outside-faults.js';
 import { OwnKeys } from '../../../chaos/running/own-keys.js';

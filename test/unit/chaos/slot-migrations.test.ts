@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { chooseSlotMigration } from '../../../chaos/cluster/slot-migrations.js';
 import { rangesOf } from '../../../chaos/slot-ranges.js';
-import { NO_SLOTS, Prng } from '../../../src/base/index.js';
+import { NO_SLOTS, Prng } from '../../../src/foundation/base/index.js';
 
 const META = { id: 0, firstSlot: 0, lastSlot: 0 };
 const SHARDS = [

@@ -1,7 +1,7 @@
 /** The cross-shard workloads that chaos runs share with the simulator, with scripted outcomes. */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { ReplyError, type Reply } from '../../../chaos/clients/resp-client.js';
 import { createLedgers } from '../../../chaos/verdict/check-bank.js';
 import { ListAppendWorkload } from '../../../chaos/workloads/list-append.js';

@@ -1,7 +1,7 @@
 /** What the clients in a chaos run request, and how the history records it. */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { drawConsistency } from '../../../chaos/clients/read-consistency.js';
 import { largeValue, recordedValue, VALUE_BYTES_MAX } from '../../../chaos/clients/values.js';
 import { draw, type ClientRequest } from '../../../chaos/clients/workloads.js';

@@ -1,7 +1,7 @@
 /** `quorate config set` asks for confirmation before it lowers the number of replicas or the memory. */
 import { expect, it } from 'vitest';
 
-import type { ConfigRequest } from '../../../src/ports/index.js';
+import type { ConfigRequest } from '../../../src/foundation/ports/index.js';
 import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 

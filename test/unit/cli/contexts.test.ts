@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
 import type { TlsFiles } from '../../../src/cli/runtime/cli-deps.js';
-import type { ControlFailure } from '../../../src/ports/index.js';
+import type { ControlFailure } from '../../../src/foundation/ports/index.js';
 import { FakeCluster, makeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 

@@ -1,6 +1,6 @@
 /** The suggested number of processes when several nodes share a machine with four idle cores. */
 import { expect, it } from 'vitest';
-import { MACHINE_LABEL } from '../../../src/base/index.js';
+import { MACHINE_LABEL } from '../../../src/foundation/base/index.js';
 import { findIdleCores } from '../../../src/operations/findings/cpu-findings.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { makeCluster, makeNode } from '../../support/clients/cluster-replies.js';

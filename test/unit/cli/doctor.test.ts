@@ -1,11 +1,11 @@
 /** `quorate doctor`: each problem is reported once, with the command that fixes it. */
 import { describe, expect, it } from 'vitest';
 
-import { MACHINE_LABEL } from '../../../src/base/index.js';
+import { MACHINE_LABEL } from '../../../src/foundation/base/index.js';
 import { diagnose } from '../../../src/operations/doctor.js';
 import type { Facts, NodeFacts } from '../../../src/operations/findings/facts.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
-import type { NodeInfo, StatusResponse } from '../../../src/ports/index.js';
+import type { NodeInfo, StatusResponse } from '../../../src/foundation/ports/index.js';
 import {
   FakeCluster,
   makeCluster,

@@ -99,7 +99,7 @@ it('the troubleshooting page lists every alert', () => {
 it('the troubleshooting page quotes Redis errors exactly', () => {
   const text = readFileSync('docs/operations/troubleshooting.md', 'utf8');
   const quoted = [...text.matchAll(/^\| `((?!ERR )[A-Z]+ [^`]+)`/gm)].map(([, error = '']) => error);
-  const source = readFileSync('src/protocol/resp/error-texts.ts', 'utf8');
+  const source = readFileSync('src/shard/protocol/resp/error-texts.ts', 'utf8');
   expect(quoted.length).toBeGreaterThan(8);
   expect(quoted.filter((error) => !source.includes(error))).toEqual([]);
 });

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
 
-import { loadSettings } from '../../../src/settings/index.js';
+import { loadSettings } from '../../../src/foundation/settings/index.js';
 import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 

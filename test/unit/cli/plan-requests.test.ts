@@ -4,7 +4,7 @@
  */
 import { describe, expect, it, vi } from 'vitest';
 
-import type { ControlFailure, PlanInfo } from '../../../src/ports/index.js';
+import type { ControlFailure, PlanInfo } from '../../../src/foundation/ports/index.js';
 import {
   FakeCluster,
   makeCluster,

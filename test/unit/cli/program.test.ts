@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { ServerRequest } from '../../../src/cli/index.js';
-import type { ControlClient, ControlFailure } from '../../../src/ports/index.js';
+import type { ControlClient, ControlFailure } from '../../../src/foundation/ports/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { graphOf } from '../../support/runner/import-graph.js';
 
@@ -97,7 +97,7 @@ describe('help', () => {
   it('is fast: the command list loads almost nothing, and server flags load no schema', () => {
     const list = graphOf('src/quorate.ts', false);
     const outside = [...list].filter((name) => !name.startsWith('src/cli/'));
-    expect(outside.sort()).toEqual(['commander', 'src/base/addresses/index.ts', 'src/quorate.ts']);
+    expect(outside.sort()).toEqual(['commander', 'src/foundation/base/addresses/index.ts', 'src/quorate.ts']);
     expect(list.size).toBeLessThan(14);
     const server = graphOf('src/cli/commands/server.ts', false);
     expect([...server].filter((name) => !name.startsWith('src/'))).toEqual(['commander']);

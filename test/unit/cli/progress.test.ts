@@ -1,7 +1,7 @@
 /** The progress output of long-running commands: what is printed, and where. */
 import { expect, it } from 'vitest';
 
-import type { ControlClient } from '../../../src/ports/index.js';
+import type { ControlClient } from '../../../src/foundation/ports/index.js';
 import type { Tty } from '../../../src/cli/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 

@@ -1,7 +1,7 @@
 /** The flags of `quorate shard split`, `merge` and `move-slots`, and a split into several parts that ends early. */
 import { expect, it } from 'vitest';
 
-import type { SlotMigrationInfo, PlanInfo } from '../../../src/ports/index.js';
+import type { SlotMigrationInfo, PlanInfo } from '../../../src/foundation/ports/index.js';
 import { FakeCluster, makePlan } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 

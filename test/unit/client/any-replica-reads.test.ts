@@ -1,7 +1,7 @@
 /** Any-replica reads go to replicas, stay separate from other calls, and fall back to the leader. */
 import { describe, expect, it } from 'vitest';
-import { Consistency } from '../../../src/codec/cache/index.js';
-import { slotOfKey } from '../../../src/base/index.js';
+import { Consistency } from '../../../src/foundation/cache-codec/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
 /** A key in the shard that node 1 leads, when there are three equal shards. */

@@ -1,7 +1,7 @@
 /** Multi-key calls: admission as a whole, pacing by the nodes' responses, per-item deadlines, and error reporting. */
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
-import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
+import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/foundation/base/index.js';
 import { BatchCall } from '../../../src/client/calls/batch-call.js';
 import { RouteTable } from '../../../src/client/connections/routing.js';
 import { deleteCall, transactionCall } from '../../../src/client/keys/operations.js';

@@ -4,8 +4,8 @@
  * takes one millisecond each way.
  */
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { encodeUtf8, ERROR_REASONS } from '../../../src/base/index.js';
-import type { ErrorReason } from '../../../src/base/index.js';
+import { encodeUtf8, ERROR_REASONS } from '../../../src/foundation/base/index.js';
+import type { ErrorReason } from '../../../src/foundation/base/index.js';
 import { connectWith } from '../../../src/client/index.js';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import {
@@ -14,9 +14,9 @@ import {
   OperationKind,
   PipelineRequestReader,
   PipelineResponseWriter,
-} from '../../../src/codec/cache/index.js';
-import type { MapMessage } from '../../../src/codec/cache/index.js';
-import type { ClientStreamHandler, ClientTransport } from '../../../src/ports/index.js';
+} from '../../../src/foundation/cache-codec/index.js';
+import type { MapMessage } from '../../../src/foundation/cache-codec/index.js';
+import type { ClientStreamHandler, ClientTransport } from '../../../src/foundation/ports/index.js';
 import { LoopWorld } from '../../support/loop/world.js';
 
 const WIRE_MS = 1;

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 
 import { decodeSdkValue } from '../../../src/adapters/sdk/browser.js';
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { fromHex, SLOT_COUNT, slotOfKey, toHex } from '../../../src/base/index.js';
+import { fromHex, SLOT_COUNT, slotOfKey, toHex } from '../../../src/foundation/base/index.js';
 import { hashTagOf } from '../../../src/client/keys-and-values.js';
 import {
   decodeEntry,
@@ -15,7 +15,7 @@ import {
 } from '../../../src/client/namespaces/value-coder.js';
 import { permitKeyOf } from '../../../src/client/coordination/semaphore.js';
 import { toStored } from '../../../src/client/value-forms.js';
-import { isLoadLease } from '../../../src/base/lease-values.js';
+import { isLoadLease } from '../../../src/foundation/base/lease-values.js';
 import {
   decodeOutcome,
   encodeOutcome,

@@ -5,8 +5,8 @@ import { graphOf } from '../../support/runner/import-graph.js';
 
 const SDK_FILES = [
   /^src\/roots\/sdk(-ports)?\.ts$/,
-  /^src\/(base|ports|topology|client)\//,
-  /^src\/codec\/cache\//,
+  /^src\/(foundation\/(base|ports|topology)|client)\//,
+  /^src\/foundation\/cache-codec\//,
   /^src\/adapters\/(sdk\/.*|system|tcp\/(address|buffers))\.ts$/,
   /^src\/adapters\/grpc\/(channels|client-transport|open-channel)\.ts$/,
   /^src\/adapters\/(dns\/.*|platform\/(operating-system|resolver-files))\.ts$/,
@@ -25,16 +25,24 @@ describe('the import graph of the SDK', () => {
     const graph = graphOf('src/roots/sdk.ts');
     expect(strangersOf(graph)).toEqual([]);
     // The walk reached the leaves of the graph.
-    for (const name of ['src/base/protobuf/wire-writer.ts', 'src/base/ids.ts', '@grpc/grpc-js']) {
+    for (const name of [
+      'src/foundation/base/protobuf/wire-writer.ts',
+      'src/foundation/base/ids.ts',
+      '@grpc/grpc-js',
+    ]) {
       expect(graph).toContain(name);
     }
   });
 
   it('is checked by a walk that does detect server code', () => {
     const strangers = strangersOf(graphOf('src/roots/server.ts'));
-    for (const name of ['src/node/create-node.ts', 'src/adapters/disk/level-store.ts', 'classic-level']) {
+    for (const name of [
+      'src/server/node/create-node.ts',
+      'src/adapters/disk/level-store.ts',
+      'classic-level',
+    ]) {
       expect(strangers).toContain(name);
     }
-    expect(strangers.some((name) => name.startsWith('src/raft/'))).toBe(true);
+    expect(strangers.some((name) => name.startsWith('src/replication/raft/'))).toBe(true);
   });
 });

@@ -1,8 +1,8 @@
 /** Operations on one key take effect in call order, despite rejections, losses and redirects. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { ErrorReason } from '../../../src/base/index.js';
-import { Prng } from '../../../src/base/index.js';
+import type { ErrorReason } from '../../../src/foundation/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 import type { Outcome } from './client-world.js';
 import type { Written } from '../../../src/client/index.js';

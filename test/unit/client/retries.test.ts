@@ -1,6 +1,6 @@
 /** What the client retries automatically, what it never retries, and what it reports to the caller. */
 import { describe, expect, it } from 'vitest';
-import type { ErrorReason } from '../../../src/base/index.js';
+import type { ErrorReason } from '../../../src/foundation/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 

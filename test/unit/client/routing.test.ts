@@ -3,7 +3,7 @@
  * turn produces.
  */
 import { describe, expect, it } from 'vitest';
-import { slotOfKey } from '../../../src/base/index.js';
+import { slotOfKey } from '../../../src/foundation/base/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
 /** Returns the key with this number in the given shard, for a map with three equal shards. */

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
-import { PipelineResponseWriter } from '../../../src/codec/cache/index.js';
+import { PipelineResponseWriter } from '../../../src/foundation/cache-codec/index.js';
 import { ClientWorld, outcomeOf, type SeenOperation } from './client-world.js';
 
 /** All slots are in one shard, and node 1 leads it. */

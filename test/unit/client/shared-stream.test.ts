@@ -1,6 +1,6 @@
 /** Shards that share a stream: one that doesn't respond mustn't shut out the others, and flow control must still hold. */
 import { describe, expect, it } from 'vitest';
-import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
+import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/foundation/base/index.js';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 

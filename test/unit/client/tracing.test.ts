@@ -9,7 +9,7 @@ import {
 import { afterAll, expect, it } from 'vitest';
 
 import { loadTracer } from '../../../src/adapters/sdk/index.js';
-import { PipelineRequestReader } from '../../../src/codec/cache/index.js';
+import { PipelineRequestReader } from '../../../src/foundation/cache-codec/index.js';
 import { CacheWorld } from '../../sim/worlds/cache-world.js';
 
 afterAll(() => {

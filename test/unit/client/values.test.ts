@@ -1,6 +1,6 @@
 /** Arguments and results: the accepted forms of keys, values, times and options, and the errors for invalid ones. */
 import { describe, expect, it } from 'vitest';
-import { QuorateError } from '../../../src/base/index.js';
+import { QuorateError } from '../../../src/foundation/base/index.js';
 import { BatchError } from '../../../src/client/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';

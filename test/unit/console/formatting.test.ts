@@ -3,8 +3,8 @@ import { expect, it } from 'vitest';
 import { formatReply, isDestructive, parseCommand, type Reply } from '../../../console/data/commands.js';
 import { formatValue } from '../../../console/data/js-value.js';
 import { withUnit } from '../../../console/data/setting-units.js';
-import { COMMANDS } from '../../../src/kv/index.js';
-import { CLUSTER_SETTINGS } from '../../../src/settings/index.js';
+import { COMMANDS } from '../../../src/shard/kv/index.js';
+import { CLUSTER_SETTINGS } from '../../../src/foundation/settings/index.js';
 
 const parse = (line: string): string[] =>
   parseCommand(line).map((word) => Buffer.from(word).toString('latin1'));

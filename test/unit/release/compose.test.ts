@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { parse } from 'yaml';
 
-import { loadSettings } from '../../../src/settings/index.js';
+import { loadSettings } from '../../../src/foundation/settings/index.js';
 import { IMAGE } from '../../support/dockerfile.js';
 
 interface Service {

@@ -1,6 +1,6 @@
 /** The planted bugs behave as described, on a core that only records calls. */
 import { expect, test } from 'vitest';
-import type { Message, Raft, RaftInitial, RaftOptions, Ready } from '../../../src/raft/index.js';
+import type { Message, Raft, RaftInitial, RaftOptions, Ready } from '../../../src/replication/raft/index.js';
 import { breakRaft, type BreakRule } from '../../sim/bugs/break-rules.js';
 
 const VOTE: Message = {

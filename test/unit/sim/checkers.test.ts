@@ -1,6 +1,6 @@
 /** Each safety checker rule, on the shortest scenario that violates it. */
 import { expect, test } from 'vitest';
-import { NO_PLACEMENTS } from '../../../src/base/index.js';
+import { NO_PLACEMENTS } from '../../../src/foundation/base/index.js';
 import { SafetyCheckers } from '../../sim/checks/checkers.js';
 import { SimLoop } from '../../sim/world/loop.js';
 

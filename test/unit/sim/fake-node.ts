@@ -3,13 +3,18 @@
  * simulator itself: the clients, faults, history and checkers must find nothing wrong with it, and must catch each lie
  * that it can be configured to tell.
  */
-import { rejectUninitialized } from '../../../src/api/index.js';
-import { Prng } from '../../../src/base/index.js';
-import type { Node } from '../../../src/node/api.js';
-import type { NodeStatus } from '../../../src/membership/node-status.js';
-import type { ByteStream, CloseListener, ControlMethods, NodePorts } from '../../../src/ports/index.js';
-import type { Configuration } from '../../../src/raft/index.js';
-import type { NodeSettings } from '../../../src/settings/index.js';
+import { rejectUninitialized } from '../../../src/server/api/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
+import type { Node } from '../../../src/server/node/api.js';
+import type { NodeStatus } from '../../../src/cluster/membership/node-status.js';
+import type {
+  ByteStream,
+  CloseListener,
+  ControlMethods,
+  NodePorts,
+} from '../../../src/foundation/ports/index.js';
+import type { Configuration } from '../../../src/replication/raft/index.js';
+import type { NodeSettings } from '../../../src/foundation/settings/index.js';
 import type { CreateSimNode } from '../../sim/world/cluster.js';
 import { withoutLogins } from '../../support/access.js';
 

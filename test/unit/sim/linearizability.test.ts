@@ -3,7 +3,7 @@
  * tries every order.
  */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { checkHistory } from '../../../chaos/history/check-history.js';
 import {
   ABSENT,

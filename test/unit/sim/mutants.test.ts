@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { InvariantError } from '../../../src/base/index.js';
+import { InvariantError } from '../../../src/foundation/base/index.js';
 import { MUTANTS } from '../../sim/mutants/list.js';
 import { editsOf, plant } from '../../sim/mutants/mutant.js';
 import { readRecordedSeeds, recordSeeds, seedsToTry } from '../../sim/mutants/recorded-seeds.js';

@@ -3,8 +3,8 @@
  * is deterministic for a seed. The conformance suites cover what it shares with TCP.
  */
 import { describe, expect, it } from 'vitest';
-import { Prng, type NodeId } from '../../../src/base/index.js';
-import type { PeerChannel, PeerNetwork } from '../../../src/ports/index.js';
+import { Prng, type NodeId } from '../../../src/foundation/base/index.js';
+import type { PeerChannel, PeerNetwork } from '../../../src/foundation/ports/index.js';
 import { SimLoop, type Owner } from '../../sim/world/loop.js';
 import { SimNetwork, type SimNetworkOptions } from '../../sim/world/network.js';
 import { onlyControl } from '../../support/clients/rpc-handlers.js';

@@ -1,6 +1,6 @@
 /** Rule S8, on the shortest scenarios that satisfy and violate it. Nodes, links and the meta group's state are fake. */
 import { expect, test } from 'vitest';
-import { EMPTY_META, type MetaReplica, type MetaState, type Plan } from '../../../src/meta/index.js';
+import { EMPTY_META, type MetaReplica, type MetaState, type Plan } from '../../../src/cluster/meta/index.js';
 import { LEARNER_MS_MAX, Orphans, REPLICA_MS_MAX, type OrphanWorld } from '../../sim/checks/orphans.js';
 
 const STEP_MS = 250;

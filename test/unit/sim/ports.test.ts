@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { SimLoop } from '../../sim/world/loop.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from '../../sim/world/ports.js';
 

@@ -1,6 +1,6 @@
 /** The shrinker finds the few faults that a failure needs, using fake runs with known answers. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { shrink } from '../../sim/random-runs/shrink.js';
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i + 1);

@@ -1,6 +1,6 @@
 /** What a seed generates is repeatable, varies across seeds, and never exceeds what the cluster must survive. */
 import { expect, test } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { DAMAGE_KINDS, FAULT_KINDS, planFaults, type FaultKind } from '../../sim/faults/fault-plan.js';
 import { describeSwarm, drawSwarm, NETWORK_PROFILES, type Swarm } from '../../sim/random-runs/swarm.js';
 

@@ -1,5 +1,5 @@
 /** A separate `adapters` entry point, with the code to open backup stores and read checkpoints. Only the CLI loads it. */
-import { QuorateError } from '../../../base/index.js';
+import { QuorateError } from '../../../foundation/base/index.js';
 import { DirectoryStore } from './directory-store.js';
 import type { S3Store } from './s3-store.js';
 

@@ -22,7 +22,7 @@ import {
   type CompletedPart,
 } from '@aws-sdk/client-s3';
 
-import { Backoff, QuorateError } from '../../../base/index.js';
+import { Backoff, QuorateError } from '../../../foundation/base/index.js';
 import { NameResolver } from '../../dns/name-resolver.js';
 
 /**

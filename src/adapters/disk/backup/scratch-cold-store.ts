@@ -8,14 +8,14 @@ import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-import { QuorateError, readU32, writeU32 } from '../../../base/index.js';
+import { QuorateError, readU32, writeU32 } from '../../../foundation/base/index.js';
 import {
   CIPHER_KEY_BYTES,
   CIPHER_NONCE_BYTES,
   CIPHER_TAG_BYTES,
   type ColdSpace,
   type ColdStore,
-} from '../../../ports/index.js';
+} from '../../../foundation/ports/index.js';
 import { aesGcm } from '../aes-gcm.js';
 
 /** The records' offsets are spread over this many maps, because one `Map` holds at most 2^24 entries. */

@@ -9,7 +9,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { must } from '../../../base/index.js';
+import { must } from '../../../foundation/base/index.js';
 import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import type { PlannedNode } from './plan.js';
 

@@ -10,7 +10,7 @@ import { existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync } f
 import { connect } from 'node:net';
 import path from 'node:path';
 
-import { isSystemFile } from '../../../base/index.js';
+import { isSystemFile } from '../../../foundation/base/index.js';
 import type { Platform } from '../../runtime/cli-deps.js';
 import { DEV_HOST, type ClusterShape } from './plan.js';
 

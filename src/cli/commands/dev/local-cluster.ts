@@ -10,11 +10,11 @@
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { EXIT_CODES, QuorateError } from '../../../base/index.js';
+import { EXIT_CODES, QuorateError } from '../../../foundation/base/index.js';
 import { callControl, isAccessError } from '../../../operations/cluster.js';
 import { parseStatus } from '../../../operations/node-status.js';
 import { count } from '../../../operations/text.js';
-import type { StatusResponse } from '../../../ports/index.js';
+import type { StatusResponse } from '../../../foundation/ports/index.js';
 import {
   PORTS_PER_PROCESS,
   PROCESS_PORTS_OFFSET,
@@ -23,7 +23,7 @@ import {
   DECLARED_NAMES,
   flagOf,
   type DeclaredSetting,
-} from '../../../settings/index.js';
+} from '../../../foundation/settings/index.js';
 import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import {

@@ -1,5 +1,5 @@
 /** Pure functions that compute a local cluster's shape and each node's ports and directory. */
-import type { DeclaredName } from '../../../settings/index.js';
+import type { DeclaredName } from '../../../foundation/settings/index.js';
 import path from 'node:path';
 
 /** The listeners of each node. `resp` forwards commands; `moved` and `sentinel` answer as Redis Cluster and Sentinel. */

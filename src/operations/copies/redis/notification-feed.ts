@@ -7,7 +7,7 @@
  * If the server hides its settings or those counters, some changes may go unreported. In that case, only a full scan
  * can prove that the copy is up to date.
  */
-import { QuorateError } from '../../../base/errors/index.js';
+import { QuorateError } from '../../../foundation/base/errors/index.js';
 import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './redis-connection.js';
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 

@@ -6,8 +6,8 @@
 import net from 'node:net';
 import tls from 'node:tls';
 
-import { QuorateError } from '../../../base/errors/index.js';
-import type { LoginOptions } from '../../../ports/index.js';
+import { QuorateError } from '../../../foundation/base/errors/index.js';
+import type { LoginOptions } from '../../../foundation/ports/index.js';
 import { lineOf } from '../../bytes-text.js';
 
 /** An error reply from the server. */

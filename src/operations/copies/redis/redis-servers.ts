@@ -5,9 +5,9 @@
 import { randomUUID } from 'node:crypto';
 
 import { count } from '../../text.js';
-import { QuorateError } from '../../../base/errors/index.js';
-import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
-import { MalformedRdb, RdbReader } from '../../../rdb/index.js';
+import { QuorateError } from '../../../foundation/base/errors/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../../foundation/base/index.js';
+import { MalformedRdb, RdbReader } from '../../../shard/rdb/index.js';
 import { clockOffsetOf, COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
 import type { SourceEntry } from '../copy-counts.js';
 import { onTargetClock, type KeyPage, type Target } from '../target.js';

@@ -2,10 +2,10 @@
  * Lets a mirror (../mirror.ts) copy keys from Redis or Valkey. The source is a single server or a cluster. Each primary
  * has its own `ServerFeed`, which reports the keys that change on that primary.
  */
-import { ALL_SLOTS } from '../../../base/index.js';
+import { ALL_SLOTS } from '../../../foundation/base/index.js';
 import { setMaxListeners } from 'node:events';
 
-import { QuorateError } from '../../../base/errors/index.js';
+import { QuorateError } from '../../../foundation/base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
 import type { ExpectedData } from '../../split-ahead.js';
 import type { SourceLibraries } from '../libraries.js';

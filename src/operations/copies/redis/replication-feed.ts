@@ -2,8 +2,8 @@
  * Receives a Redis server's changes by acting as its replica: PSYNC delivers a snapshot and then every write. After a
  * disconnect, the server resumes from the replica's offset, as long as that offset is still in its backlog.
  */
-import { QuorateError } from '../../../base/errors/index.js';
-import { MalformedRdb, RdbReader } from '../../../rdb/index.js';
+import { QuorateError } from '../../../foundation/base/errors/index.js';
+import { MalformedRdb, RdbReader } from '../../../shard/rdb/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
 import { reportSnapshot, reportTo } from '../file-entries.js';
 import { onTargetClock } from '../target.js';

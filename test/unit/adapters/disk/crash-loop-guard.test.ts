@@ -11,7 +11,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { CrashLoopGuard } from '../../../../src/adapters/disk/level-damage.js';
 import { describeLevelError } from '../../../../src/adapters/disk/level-errors.js';
 import { levelStores } from '../../../../src/adapters/disk/level-store.js';
-import type { OrderedStore } from '../../../../src/ports/index.js';
+import type { OrderedStore } from '../../../../src/foundation/ports/index.js';
 import { skipWithout } from '../../../support/platforms/features.js';
 
 const KEYS = 100;

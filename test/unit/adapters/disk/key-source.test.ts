@@ -5,8 +5,12 @@ import path from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 
 import { encryptionOf } from '../../../../src/adapters/disk/key-source.js';
-import { toHex } from '../../../../src/base/index.js';
-import { loadSettings, type NodeSettings, type SettingName } from '../../../../src/settings/index.js';
+import { toHex } from '../../../../src/foundation/base/index.js';
+import {
+  loadSettings,
+  type NodeSettings,
+  type SettingName,
+} from '../../../../src/foundation/settings/index.js';
 
 const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
 const keyFile = path.join(directory, 'keys');

@@ -1,7 +1,7 @@
 /** The Admin service, used by a client that has only its proto: which control call each method maps to. */
 import { afterEach, expect, it } from 'vitest';
 
-import type { CloseListener, ControlHandler } from '../../../../src/ports/index.js';
+import type { CloseListener, ControlHandler } from '../../../../src/foundation/ports/index.js';
 import { GrpcClient, reflectedServices } from '../../../support/clients/grpc-client.js';
 import { grpcServer, onlyControl } from '../../../support/clients/rpc-handlers.js';
 

@@ -2,9 +2,9 @@
 import { afterEach, expect, it } from 'vitest';
 import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { createGrpcClientTransport } from '../../../../src/adapters/grpc/client-transport.js';
-import { MetricsRegistry } from '../../../../src/base/index.js';
+import { MetricsRegistry } from '../../../../src/foundation/base/index.js';
 import { connectWith } from '../../../../src/client/index.js';
-import type { CacheHandler, MessageStreamHandler } from '../../../../src/ports/index.js';
+import type { CacheHandler, MessageStreamHandler } from '../../../../src/foundation/ports/index.js';
 import { createSdkPorts } from '../../../../src/roots/sdk-ports.js';
 import { grpcServer, onlyCache } from '../../../support/clients/rpc-handlers.js';
 import { skipWithout } from '../../../support/platforms/features.js';

@@ -5,15 +5,15 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import { NameResolver } from '../../../../src/adapters/dns/name-resolver.js';
 import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
-import { ERROR_REASONS } from '../../../../src/base/index.js';
-import type { ErrorReason } from '../../../../src/base/index.js';
+import { ERROR_REASONS } from '../../../../src/foundation/base/index.js';
+import type { ErrorReason } from '../../../../src/foundation/base/index.js';
 import type {
   ControlFailure,
   ControlHandler,
   ControlMethod,
   ControlMethods,
   ManageRequest,
-} from '../../../../src/ports/index.js';
+} from '../../../../src/foundation/ports/index.js';
 import { grpcServer, onlyControl } from '../../../support/clients/rpc-handlers.js';
 import { skipWithout } from '../../../support/platforms/features.js';
 import { linkOf } from '../../../support/links.js';

@@ -5,10 +5,10 @@ import { Client, credentials, Metadata, status, type ServiceError } from '@grpc/
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { reasonIn } from '../../../../src/adapters/grpc/status-details.js';
-import { callFailure, rejectCalls } from '../../../../src/api/index.js';
-import { ERROR_REASONS, retryAfterMs, type ErrorReason } from '../../../../src/base/index.js';
-import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
-import type { CacheHandler, RpcHandlers } from '../../../../src/ports/index.js';
+import { callFailure, rejectCalls } from '../../../../src/server/api/index.js';
+import { ERROR_REASONS, retryAfterMs, type ErrorReason } from '../../../../src/foundation/base/index.js';
+import { UNARY_REQUESTS } from '../../../../src/foundation/cache-codec/index.js';
+import type { CacheHandler, RpcHandlers } from '../../../../src/foundation/ports/index.js';
 import { detailsOf } from '../../../support/clients/grpc-client.js';
 import { grpcServer, onlyCache, onlyControl } from '../../../support/clients/rpc-handlers.js';
 

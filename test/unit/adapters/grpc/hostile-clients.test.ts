@@ -16,7 +16,7 @@ import {
   ANONYMOUS_TOTAL_BYTES_MAX,
   GrpcServer,
 } from '../../../../src/adapters/grpc/server.js';
-import { InputBudget, Prng } from '../../../../src/base/index.js';
+import { InputBudget, Prng } from '../../../../src/foundation/base/index.js';
 import { mutateBytes } from '../../../fuzz/mutations.js';
 import {
   FrameFlag,

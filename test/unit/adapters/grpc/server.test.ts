@@ -10,8 +10,13 @@ import {
   PREFACE_MS,
   type GrpcServerLimits,
 } from '../../../../src/adapters/grpc/listeners.js';
-import { type Counter, encodeUtf8, InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
-import type { CacheHandler, CloseListener, MessageStream } from '../../../../src/ports/index.js';
+import {
+  type Counter,
+  encodeUtf8,
+  InputBudget,
+  MetricsRegistry,
+} from '../../../../src/foundation/base/index.js';
+import type { CacheHandler, CloseListener, MessageStream } from '../../../../src/foundation/ports/index.js';
 import { GrpcClient } from '../../../support/clients/grpc-client.js';
 import {
   FrameFlag,

@@ -1,8 +1,8 @@
 /** Authenticators with a fixed clock and seeded challenges. */
 import { SocketAuthenticator } from '../../../../src/adapters/node-auth/socket-authenticator.js';
-import { MetricsRegistry, Prng } from '../../../../src/base/index.js';
-import type { JoinToken } from '../../../../src/codec/index.js';
-import type { ClusterSecret, Logger, SecretStage } from '../../../../src/ports/index.js';
+import { MetricsRegistry, Prng } from '../../../../src/foundation/base/index.js';
+import type { JoinToken } from '../../../../src/replication/codec/index.js';
+import type { ClusterSecret, Logger, SecretStage } from '../../../../src/foundation/ports/index.js';
 import { SeededEntropy } from '../../../sim/world/ports.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 

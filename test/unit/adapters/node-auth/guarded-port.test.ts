@@ -3,9 +3,9 @@ import net from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
 import { NodePort } from '../../../../src/adapters/peers/node-port.js';
-import { EMPTY_BYTES } from '../../../../src/base/index.js';
-import { OFFER_BYTES } from '../../../../src/codec/index.js';
-import type { CloseListener } from '../../../../src/ports/index.js';
+import { EMPTY_BYTES } from '../../../../src/foundation/base/index.js';
+import { OFFER_BYTES } from '../../../../src/replication/codec/index.js';
+import type { CloseListener } from '../../../../src/foundation/ports/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { authenticatorOf, secretOf } from './authenticators.js';
 

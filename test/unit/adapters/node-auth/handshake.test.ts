@@ -5,9 +5,9 @@ import { expect, test } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { KeyExchange, type Outcome } from '../../../../src/adapters/node-auth/handshake.js';
 import type { Dial } from '../../../../src/adapters/node-auth/keyring.js';
-import { decodeUtf8, toHex, encodeUtf8, must } from '../../../../src/base/index.js';
-import { formatJoinToken, parseJoinToken } from '../../../../src/codec/index.js';
-import { decodeSecretFile, encodeSecretFile } from '../../../../src/storage/secret-file.js';
+import { decodeUtf8, toHex, encodeUtf8, must } from '../../../../src/foundation/base/index.js';
+import { formatJoinToken, parseJoinToken } from '../../../../src/replication/codec/index.js';
+import { decodeSecretFile, encodeSecretFile } from '../../../../src/replication/storage/secret-file.js';
 import { foundingToken, shakeHands, type Side } from '../../../support/handshakes.js';
 import { ADDRESS, authenticatorOf, NOW_MS, secretOf, type Server } from './authenticators.js';
 

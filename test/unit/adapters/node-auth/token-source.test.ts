@@ -1,8 +1,8 @@
 /** A join token comes from a file or the environment, and appears in no message. */
 import { expect, test } from 'vitest';
 import { openTokenSource } from '../../../../src/adapters/node-auth/keyring.js';
-import { formatJoinToken } from '../../../../src/codec/index.js';
-import { isLocalNode, loadSettings, nodeSettingsSchema } from '../../../../src/settings/index.js';
+import { formatJoinToken } from '../../../../src/replication/codec/index.js';
+import { isLocalNode, loadSettings, nodeSettingsSchema } from '../../../../src/foundation/settings/index.js';
 import { foundingToken } from '../../../support/handshakes.js';
 
 const TOKEN = foundingToken('a', 1);

@@ -9,7 +9,7 @@ import {
   countClosedSockets,
 } from '../../../../src/adapters/platform/resources.js';
 import { MemoryLimiter } from '../../../../src/adapters/process/memory-limiter.js';
-import { ALLOCATIONS, ByteWriter, ClientMemory, InputBudget } from '../../../../src/base/index.js';
+import { ALLOCATIONS, ByteWriter, ClientMemory, InputBudget } from '../../../../src/foundation/base/index.js';
 
 const MIB = 1024 * 1024;
 const LIMIT_BYTES = 512 * MIB;

@@ -5,13 +5,13 @@ import { describe, expect, it } from 'vitest';
 import { machineCores, machineMemoryBytes } from '../../../../src/adapters/platform/resources.js';
 import { REMOVED_EXIT_CODE, type ProcessState } from '../../../../src/adapters/supervisor/channel.js';
 import { Supervisor, type ProcessEvents } from '../../../../src/adapters/supervisor/supervisor.js';
-import { EXIT_CODES, must } from '../../../../src/base/index.js';
+import { EXIT_CODES, must } from '../../../../src/foundation/base/index.js';
 import {
   checkProcesses,
   nodeSettingsSchema,
   processCount,
   settingsOfProcess,
-} from '../../../../src/settings/index.js';
+} from '../../../../src/foundation/settings/index.js';
 import { LoopWorld } from '../../../support/loop/world.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 

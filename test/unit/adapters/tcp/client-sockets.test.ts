@@ -6,13 +6,13 @@ import { expect, it, vi } from 'vitest';
 
 import { ClientSockets, type ClientProtocol } from '../../../../src/adapters/tcp/admission.js';
 import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/platform/resources.js';
-import { MetricsRegistry } from '../../../../src/base/index.js';
+import { MetricsRegistry } from '../../../../src/foundation/base/index.js';
 import {
   connectionRoom,
   defaultMemoryMax,
   type ConnectionRoom,
   type NodeSettings,
-} from '../../../../src/settings/index.js';
+} from '../../../../src/foundation/settings/index.js';
 
 class FakeSocket extends EventEmitter {
   readonly did: string[] = [];

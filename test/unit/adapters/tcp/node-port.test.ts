@@ -4,7 +4,7 @@ import { afterEach, expect, test } from 'vitest';
 import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
 import { createGrpcNodeServer } from '../../../../src/adapters/grpc/listeners.js';
 import { NodePort } from '../../../../src/adapters/peers/node-port.js';
-import type { CloseListener, ControlFailure } from '../../../../src/ports/index.js';
+import type { CloseListener, ControlFailure } from '../../../../src/foundation/ports/index.js';
 import { startPeer, stopPeer } from './peers-support.js';
 
 const ANY = '127.0.0.1:0';

@@ -5,8 +5,14 @@ import { crc32 } from '../../../../src/adapters/hashes.js';
 import { createSystemEntropy, systemClock, systemTimers } from '../../../../src/adapters/system.js';
 import type { NodePort } from '../../../../src/adapters/peers/node-port.js';
 import { createTcpPeers } from '../../../../src/adapters/peers/network.js';
-import type { NodeId } from '../../../../src/base/index.js';
-import type { Clock, Logger, PeerHandlers, PeerNetwork, Timers } from '../../../../src/ports/index.js';
+import type { NodeId } from '../../../../src/foundation/base/index.js';
+import type {
+  Clock,
+  Logger,
+  PeerHandlers,
+  PeerNetwork,
+  Timers,
+} from '../../../../src/foundation/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';
 import { pace } from '../../../support/real-time.mjs';
 

@@ -15,8 +15,8 @@ import {
   PieceKind,
   PIECE_HEADER_BYTES,
   putPiece,
-} from '../../../../src/codec/index.js';
-import { ByteWriter, Prng, MetricsRegistry } from '../../../../src/base/index.js';
+} from '../../../../src/replication/codec/index.js';
+import { ByteWriter, Prng, MetricsRegistry } from '../../../../src/foundation/base/index.js';
 import { realWorld } from '../../../conformance/world.js';
 import { NodePort } from '../../../../src/adapters/peers/node-port.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
 import { createTcpStreams } from '../../../../src/adapters/tcp/streams.js';
-import type { ByteStream, CloseListener } from '../../../../src/ports/index.js';
+import type { ByteStream, CloseListener } from '../../../../src/foundation/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';
 import { holdFault } from '../../../support/real-time.mjs';
 

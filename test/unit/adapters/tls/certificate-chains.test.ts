@@ -19,7 +19,7 @@ import { afterAll, describe, expect, it } from 'vitest';
 import { issueCertificate, makeAuthority } from '../../../../src/adapters/certificates/index.js';
 import type { Certificates } from '../../../../src/adapters/tls/certificates.js';
 import { certificateProblem, loadNodeCertificates } from '../../../../src/adapters/tls/node-tls.js';
-import { nodeSettingsSchema, type NodeSettings } from '../../../../src/settings/index.js';
+import { nodeSettingsSchema, type NodeSettings } from '../../../../src/foundation/settings/index.js';
 import { certificatesOf, daysAgo } from '../../../support/certificates.js';
 
 const ECDSA = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };

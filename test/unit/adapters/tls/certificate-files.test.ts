@@ -11,7 +11,7 @@ import {
 } from '../../../../src/adapters/tls/certificate-files.js';
 import type { Certificates } from '../../../../src/adapters/tls/certificates.js';
 import { loadNodeCertificates } from '../../../../src/adapters/tls/node-tls.js';
-import { nodeSettingsSchema, type NodeSettings } from '../../../../src/settings/index.js';
+import { nodeSettingsSchema, type NodeSettings } from '../../../../src/foundation/settings/index.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 
 const SHORT_RSA = {

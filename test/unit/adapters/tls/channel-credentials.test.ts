@@ -8,7 +8,7 @@ import { createChannelCredentials, type CallTls } from '../../../../src/adapters
 import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
-import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
+import { InputBudget, MetricsRegistry } from '../../../../src/foundation/base/index.js';
 import { createSdkPorts } from '../../../../src/roots/sdk-ports.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { GRPC_LIMITS, onlyControl } from '../../../support/clients/rpc-handlers.js';

@@ -11,8 +11,8 @@ import { createTcpStreams } from '../../../../src/adapters/tcp/streams.js';
 import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
 import { Certificates } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor, type TlsAcceptorOptions } from '../../../../src/adapters/tls/tls-acceptor.js';
-import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
-import type { CloseListener, Logger } from '../../../../src/ports/index.js';
+import { InputBudget, MetricsRegistry } from '../../../../src/foundation/base/index.js';
+import type { CloseListener, Logger } from '../../../../src/foundation/ports/index.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 import { compressor, crc32, createSha1, openColdStore } from '../../../../src/adapters/disk/backup/index.js';
-import { ByteWriter } from '../../../../src/base/index.js';
+import { ByteWriter } from '../../../../src/foundation/base/index.js';
 import { asChunks, joinChunks } from '../../../../src/operations/backups/chunk-reader.js';
 import { chooseCut, openCut } from '../../../../src/operations/backups/cuts.js';
 import { BackupKey } from '../../../../src/operations/backups/encryption.js';
@@ -17,8 +17,12 @@ import {
 } from '../../../../src/operations/backups/manifest.js';
 import { readShard } from '../../../../src/operations/backups/shard-content.js';
 import { chooseManifest, keyFor, readMeta, Target } from '../../../../src/operations/backups/target.js';
-import { ENTRY_RECORD_HEAD_BYTES, putEntryRecord, readEntryRecordHead } from '../../../../src/codec/index.js';
-import { META_BACKUP } from '../../../../src/ports/index.js';
+import {
+  ENTRY_RECORD_HEAD_BYTES,
+  putEntryRecord,
+  readEntryRecordHead,
+} from '../../../../src/replication/codec/index.js';
+import { META_BACKUP } from '../../../../src/foundation/ports/index.js';
 import { MemoryStore } from '../../../support/memory-store.js';
 
 const SECRET = 'the key of the sample';

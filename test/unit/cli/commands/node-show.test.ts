@@ -1,7 +1,7 @@
 /** `quorate node show`: the status of a node, found by its address or by its number. */
 import { describe, expect, it } from 'vitest';
 
-import type { ControlClient, ControlFailure } from '../../../../src/ports/index.js';
+import type { ControlClient, ControlFailure } from '../../../../src/foundation/ports/index.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 
 const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', respSentinel: '', http: 'h:4' };

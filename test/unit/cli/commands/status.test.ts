@@ -1,7 +1,7 @@
 /** `quorate status` and the list commands: how they print the cluster and its problems, as text and JSON. */
 import { describe, expect, it } from 'vitest';
 
-import type { ClusterResponse } from '../../../../src/ports/index.js';
+import type { ClusterResponse } from '../../../../src/foundation/ports/index.js';
 import {
   FakeCluster,
   makeCluster,

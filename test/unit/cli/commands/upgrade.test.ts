@@ -1,8 +1,12 @@
 /** `quorate upgrade`: its requests, its output, and when it is rejected. */
 import { describe, expect, it } from 'vitest';
 
-import type { VersionRange } from '../../../../src/base/index.js';
-import type { ControlClient, ControlFailure, UpgradeRequest } from '../../../../src/ports/index.js';
+import type { VersionRange } from '../../../../src/foundation/base/index.js';
+import type {
+  ControlClient,
+  ControlFailure,
+  UpgradeRequest,
+} from '../../../../src/foundation/ports/index.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 
 interface Ran extends RanCommand {

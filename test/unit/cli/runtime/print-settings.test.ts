@@ -1,8 +1,8 @@
 /** `server --print-config` and `config check`: the effective settings, their sources, and all problems. */
 import { expect, it } from 'vitest';
 
-import type { ControlClient } from '../../../../src/ports/index.js';
-import { loadSettings } from '../../../../src/settings/index.js';
+import type { ControlClient } from '../../../../src/foundation/ports/index.js';
+import { loadSettings } from '../../../../src/foundation/settings/index.js';
 import { runCommand } from '../../../support/clients/command-line.js';
 
 const NOBODY: ControlClient = { call: () => expect.unreachable('no cluster is asked') };

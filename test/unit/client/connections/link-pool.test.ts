@@ -1,6 +1,6 @@
 /** The choice of a stream for a call that has to avoid some nodes. */
 import { expect, it } from 'vitest';
-import { AddressBook, KnownAddress } from '../../../../src/base/index.js';
+import { AddressBook, KnownAddress } from '../../../../src/foundation/base/index.js';
 import { LinkPool } from '../../../../src/client/connections/link-pool.js';
 import { RouteTable } from '../../../../src/client/connections/routing.js';
 import { ClientWorld } from '../client-world.js';

@@ -1,8 +1,8 @@
 /** How failures are reported to callers. */
 import { expect, test } from 'vitest';
-import { ERROR_REASONS } from '../../../../src/base/index.js';
+import { ERROR_REASONS } from '../../../../src/foundation/base/index.js';
 import { errorOf, type ClientOperation } from '../../../../src/client/connections/operation.js';
-import { OperationKind } from '../../../../src/codec/cache/index.js';
+import { OperationKind } from '../../../../src/foundation/cache-codec/index.js';
 
 test.each([
   ['get', 'UNAVAILABLE'],

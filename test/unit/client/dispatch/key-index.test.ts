@@ -1,6 +1,6 @@
 /** The index finds every superseded write on a key, and none on other keys. */
 import { describe, expect, it } from 'vitest';
-import { encodeUtf8, Prng } from '../../../../src/base/index.js';
+import { encodeUtf8, Prng } from '../../../../src/foundation/base/index.js';
 import { KeyIndex } from '../../../../src/client/dispatch/key-index.js';
 
 interface Operation {

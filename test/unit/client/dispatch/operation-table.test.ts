@@ -1,7 +1,7 @@
 /** The operation table: id reuse, list order and growth. */
 import { describe, expect, it } from 'vitest';
-import { EMPTY_BYTES, Prng } from '../../../../src/base/index.js';
-import { OperationKind } from '../../../../src/codec/cache/index.js';
+import { EMPTY_BYTES, Prng } from '../../../../src/foundation/base/index.js';
+import { OperationKind } from '../../../../src/foundation/cache-codec/index.js';
 import { createList, OperationTable, Place } from '../../../../src/client/dispatch/operation-table.js';
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
 

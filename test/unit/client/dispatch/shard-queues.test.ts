@@ -1,7 +1,13 @@
 /** The order in which a client sends and retries operations. Tests only the rules, without streams or timers. */
 import { describe, expect, it } from 'vitest';
-import { EMPTY_BYTES, encodeUtf8, Prng, QuorateError, type ErrorReason } from '../../../../src/base/index.js';
-import { Consistency, OperationKind } from '../../../../src/codec/cache/index.js';
+import {
+  EMPTY_BYTES,
+  encodeUtf8,
+  Prng,
+  QuorateError,
+  type ErrorReason,
+} from '../../../../src/foundation/base/index.js';
+import { Consistency, OperationKind } from '../../../../src/foundation/cache-codec/index.js';
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
 import { NO_INDEX } from '../../../../src/client/dispatch/operation-table.js';
 import { Lane, ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import type { BulkClient } from '../../../../../src/client/index.js';
 import type { AdminClient } from '../../../../../src/operations/cluster.js';
 import { Claim } from '../../../../../src/operations/copies/claim.js';
-import { readOnlyText } from '../../../../../src/settings/index.js';
+import { readOnlyText } from '../../../../../src/foundation/settings/index.js';
 
 const reason = 'it follows a source';
 

@@ -1,7 +1,7 @@
 /** The keys that a copy reads back are compared by their contents. */
 import { expect, test } from 'vitest';
 
-import { PieceWriter, type CollectionType } from '../../../../../src/base/index.js';
+import { PieceWriter, type CollectionType } from '../../../../../src/foundation/base/index.js';
 import type { KeyState } from '../../../../../src/client/index.js';
 import { KeySample } from '../../../../../src/operations/copies/key-sample.js';
 

@@ -6,7 +6,7 @@ import type {
   CheckpointRow,
   ControlClient,
   ControlFailure,
-} from '../../../../../src/ports/index.js';
+} from '../../../../../src/foundation/ports/index.js';
 import { runCommand } from '../../../../support/clients/command-line.js';
 
 function row(replica: number, outcome: CheckpointOutcomeName): CheckpointRow {

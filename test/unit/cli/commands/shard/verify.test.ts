@@ -6,7 +6,7 @@ import type {
   ControlFailure,
   ReplicaVerdict,
   Verdict,
-} from '../../../../../src/ports/index.js';
+} from '../../../../../src/foundation/ports/index.js';
 import { runCommand, type RanCommand } from '../../../../support/clients/command-line.js';
 
 const HASH = '0123456789abcdef';

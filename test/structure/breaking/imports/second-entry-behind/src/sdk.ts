@@ -1,4 +1,4 @@
 /** Breaks the rule: a root that goes past the second entry. */
-import { readWire } from './codec/cache/wire.js';
+import { readWire } from './foundation/cache-codec/wire.js';
 
 export const read = readWire;

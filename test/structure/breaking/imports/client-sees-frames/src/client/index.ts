@@ -1,4 +1,4 @@
 /** Breaks the rule: the SDK speaks as a node. */
-import { frame } from '../codec/index.js';
+import { frame } from '../replication/codec/index.js';
 
 export const said = frame;

@@ -1,4 +1,4 @@
 /** Breaks the rule: the SDK reaches into the server. */
-import { openLog } from '../storage/index.js';
+import { openLog } from '../replication/storage/index.js';
 
 export const open = openLog;

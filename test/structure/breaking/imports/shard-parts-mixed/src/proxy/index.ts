@@ -1,4 +1,4 @@
 /** Breaks the rule: the proxy has no data. */
-import { items } from '../store/index.js';
+import { items } from '../shard/store/index.js';
 
 export const count = items;

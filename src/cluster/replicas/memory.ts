@@ -1,0 +1,500 @@
+/**
+ * A node's part in allocating memory to shards (docs/decisions/0181-memory-shares.md). Nodes report their limits and usage to
+ * the meta group's leader, which computes each shard's *share* of the memory (cluster/coordinator/memory-allocator.ts).
+ * The shard's leader then proposes that share as the shard's *budget* (its memory limit). Every node also applies the
+ * cluster's eviction policy to its replicas.
+ *
+ * Reports and reallocations normally run seconds apart. Both run at the next poll instead if a shard is short of
+ * memory, or if keys are moving between shards (a slot migration).
+ */
+import {
+  ByteWriter,
+  countLimitHit,
+  META_GROUP,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+  type NodeId,
+} from '../../foundation/base/index.js';
+import { encodeMemoryReport, type MemoryReport, type MemoryRow } from '../../replication/codec/index.js';
+import {
+  canYieldMemory,
+  evenShareOf,
+  hasSpareMemory,
+  hasUnassignedMemory,
+  isShortOfMemory,
+  isUnderPressure,
+  MemoryAllocator,
+  minimumShareOf,
+  needsMemory,
+  partOfMachineLimit,
+  PRESSURE_MS,
+  type MemoryAllocatorDeps,
+  type NodeLimits,
+} from '../coordinator/index.js';
+import { NO_REPLY, type Replica, type Machine } from '../../replication/group/index.js';
+import type { Host } from '../../replication/host/index.js';
+import { encodeSetBudget, type Kv, type LeaseAmount } from '../../shard/kv/index.js';
+import { chargeLimit, itemsLimit, SHARED_ARENAS, type EvictionPolicy } from '../../shard/store/index.js';
+import {
+  isRetired,
+  openSlotMigration,
+  whySlotMigrationsWait,
+  type MemoryShare,
+  type MetaState,
+} from '../meta/index.js';
+import type { Logger, PeerNetwork } from '../../foundation/ports/index.js';
+import {
+  clusterSettingsOf,
+  type ClusterSettings,
+  type NodeSettings,
+} from '../../foundation/settings/index.js';
+import type { ClusterView } from '../membership/index.js';
+import { MemoryDemand } from './memory-demand.js';
+
+const NO_LIMITS: NodeLimits = { bytesMax: 0, itemsMax: 0 };
+const REPORT_MS = 5000;
+/** Time between the reports of a shard that keeps running short of memory. */
+const PRESSURE_REPORT_MS = 1000;
+const RETRY_MS = 2000;
+/** In a cache, leases may take this part of an even share. Budgets follow what the shards hold, so they wouldn't bound it. */
+const LEASE_RATIO = 1 / 2;
+/** An index that has stopped building for lack of memory asks for this multiple of its shard's data. */
+const INDEX_GROWTH_RATIO = 1.25;
+
+/**
+ * The memory available for key tables according to the node's own settings. With `--processes`, each process's settings
+ * hold only its own share in `memory.max`. The returned `bytesMax` is the total for all processes.
+ */
+export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
+  const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);
+  return { bytesMax, itemsMax: memory.maxItems };
+}
+
+export interface MemoryDeps extends Pick<MemoryAllocatorDeps, 'askUsage' | 'proposeShares'> {
+  readonly nodeId: NodeId;
+  readonly host: Host;
+  readonly view: ClusterView;
+  readonly peers: PeerNetwork;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+  readonly leaderOf: (group: GroupId) => NodeId;
+  readonly isRestoring: () => boolean;
+  /** The limits in this node's settings. 0 means no limit. */
+  readonly limits: NodeLimits;
+  /** Gives replicas on different nodes different random sequences. */
+  readonly seed: number;
+}
+
+export class Memory {
+  /** Used only on the meta group's leader. */
+  readonly allocator: MemoryAllocator;
+  private settings: ClusterSettings;
+  private shares: readonly MemoryShare[] = [];
+  private readonly shareOf = new Map<GroupId, MemoryShare>();
+  /** For each group whose budget may differ from its share, when to propose the share next. */
+  private readonly pending = new Map<GroupId, MonoMs>();
+  private readonly w = new ByteWriter(256);
+  private reportedAtMs: MonoMs = -REPORT_MS;
+  private reportedTo: NodeId = 0;
+  private limitsSentAtMs: MonoMs = -REPORT_MS;
+  private reported = new Map<GroupId, MemoryRow>();
+  private readonly demands = new WeakMap<Replica, MemoryDemand>();
+  /** When each shard last postponed evictions for a restore or a copy. */
+  private readonly postponedAtMs = new WeakMap<Replica, MonoMs>();
+  private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
+  /** The replicas that were serving leaders at the last poll. */
+  private readonly leaders = new WeakSet<Replica>();
+  private polledAtMs: MonoMs = 0;
+  private isMigratingSlots = false;
+  /** See `Replica.setPossibleBudget`. */
+  private possibleShare = NO_LIMITS;
+  private leaseLimit: LeaseAmount | null = null;
+  /**
+   * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
+   * steps.
+   */
+  private migratesSlotsUntilMs: MonoMs = 0;
+
+  constructor(private readonly deps: MemoryDeps) {
+    this.allocator = new MemoryAllocator({
+      state: () => deps.view.state,
+      nodes: () => deps.view.map.nodes,
+      leadsMeta: () => deps.host.replica(META_GROUP)?.serves === true,
+      effective: (limits) => this.effective(limits),
+      askUsage: deps.askUsage,
+      proposeShares: deps.proposeShares,
+    });
+    this.settings = clusterSettingsOf(deps.view.state);
+    this.onMap(deps.view.state);
+    const { metrics, host } = deps;
+    metrics.gaugeValue(
+      'cache_memory_limit_bytes',
+      "Memory limit for this node's key tables (0 means no limit). A server's processes divide its limit in proportion to their shards' budgets",
+      () => partOfMachineLimit(deps.view.state, deps.nodeId, this.ownLimits.bytesMax),
+    );
+    metrics.gaugeValue(
+      'cache_overhead_bytes',
+      'Key table memory on this node other than keys and values: index, headers, garbage and access statistics',
+      () => {
+        let sum = 0;
+        for (const { machine } of host.all()) {
+          const { memory } = machine;
+          if (memory !== undefined) sum += memory.memoryBytes - memory.bytes;
+        }
+        return sum;
+      },
+    );
+    metrics.gaugeValue(
+      'cache_pinned_bytes',
+      'Overwritten or deleted data on this node that is kept in memory until the checkpoint in progress has read it',
+      () => {
+        let sum = 0;
+        for (const { machine } of host.all()) sum += machine.memory?.pinnedBytes ?? 0;
+        return sum;
+      },
+    );
+    metrics.gaugeValue(
+      'cache_allocated_bytes',
+      "Memory that this node's key tables have allocated (allocator_allocated in INFO)",
+      () => SHARED_ARENAS.figures.allocatedBytes,
+    );
+    metrics.gaugeValue(
+      'cache_fragmentation_bytes',
+      "Memory that this node's key tables have freed, but that isn't reused or returned to the operating system yet",
+      () => {
+        const { residentBytes, allocatedBytes } = SHARED_ARENAS.figures;
+        return residentBytes - allocatedBytes;
+      },
+    );
+    metrics.gauge('cache_budget_bytes', 'Memory budget of each shard on this node (0 means no limit)', () =>
+      [...host.all()].flatMap(({ group, machine }) =>
+        machine.memory === undefined
+          ? []
+          : [{ labels: { shard: String(group) }, value: machine.memory.budget.bytesMax }],
+      ),
+    );
+  }
+
+  /** The current cluster settings. */
+  get clusterSettings(): ClusterSettings {
+    return this.settings;
+  }
+
+  /** The limits in this node's own settings. */
+  get configuredLimits(): NodeLimits {
+    return this.deps.limits;
+  }
+
+  /** The limits of this node's whole server (all of its processes), or the cluster's limits if they are lower. */
+  get ownLimits(): NodeLimits {
+    return this.effective(this.deps.limits);
+  }
+
+  /** Sets a state machine's eviction policy. */
+  configure(machine: Replica['machine']): void {
+    machine.memory?.setEviction(this.settings.evictionPolicy, this.deps.seed);
+  }
+
+  onMap(state: MetaState): void {
+    const { evictionPolicy, memoryBytesMax, memoryItemsMax } = this.settings;
+    this.settings = clusterSettingsOf(state);
+    // If a new limit were divided by older reports, a shard that has just grown would evict keys that fit.
+    if (this.settings.memoryBytesMax !== memoryBytesMax || this.settings.memoryItemsMax !== memoryItemsMax) {
+      this.reportedAtMs = -REPORT_MS;
+      this.allocator.waitForReports();
+    }
+    if (this.settings.evictionPolicy !== evictionPolicy) {
+      this.deps.logger.info('eviction policy changed', { policy: this.settings.evictionPolicy });
+      for (const replica of this.deps.host.all()) this.configure(replica.machine);
+    }
+    if (this.shares !== state.shares) {
+      this.shares = state.shares;
+      for (const share of state.shares) {
+        if (this.shareOf.get(share.group)?.version === share.version) continue;
+        this.shareOf.set(share.group, share);
+        this.pending.set(share.group, 0);
+      }
+    }
+    for (const group of this.shareOf.keys()) if (isRetired(state, group)) this.shareOf.delete(group);
+    const plan = openSlotMigration(state);
+    // The first slice is chosen from a fresh report.
+    const mayStart = plan?.state === 'running' && whySlotMigrationsWait(state) === null;
+    this.isMigratingSlots = mayStart || (plan !== undefined && needsMemory(plan));
+    if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
+    this.allocator.onMap(state);
+    const { nodeId, host } = this.deps;
+    host.nodeMemory.limitBytes = this.ownLimits.bytesMax;
+    const evenShare = evenShareOf(state, nodeId, this.ownLimits);
+    this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShare;
+    const partOf = (limit: number): number => Math.ceil(LEASE_RATIO * limit) || Number.MAX_SAFE_INTEGER;
+    const isCache = this.settings.evictionPolicy !== 'none' && evenShare.bytesMax + evenShare.itemsMax > 0;
+    this.leaseLimit = isCache
+      ? { bytes: partOf(evenShare.bytesMax), items: partOf(evenShare.itemsMax) }
+      : null;
+    for (const replica of host.all()) this.setLimits(replica);
+  }
+
+  private setLimits(replica: Replica): void {
+    replica.setPossibleBudget(this.possibleShare);
+    replica.setLeaseLimit(this.leaseLimit);
+  }
+
+  onRole(replica: Replica): void {
+    this.setLimits(replica);
+    if (replica.group === META_GROUP) this.reportedAtMs = -REPORT_MS;
+    else if (replica.raft.role === 'leader' && this.shareOf.has(replica.group))
+      this.pending.set(replica.group, 0);
+  }
+
+  poll(nowMs: MonoMs): void {
+    this.polledAtMs = nowMs;
+    if (this.isMigratingSlots) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
+    const isUrgent = nowMs < this.migratesSlotsUntilMs;
+    if (isUrgent) {
+      this.allocator.hurryUntil(this.migratesSlotsUntilMs);
+      for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
+    }
+    this.measureDemands(nowMs);
+    this.findSpareMemory(nowMs);
+    for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
+    // Also report when the meta group's leader changes, because a new leader has no reports yet.
+    if (
+      this.hasUpdate(nowMs) ||
+      isUrgent ||
+      nowMs - this.reportedAtMs >= REPORT_MS ||
+      this.deps.leaderOf(META_GROUP) !== this.reportedTo
+    )
+      this.report(nowMs);
+    if (this.shares.length > 0 && nowMs - this.limitsSentAtMs >= REPORT_MS) this.sendLimits(nowMs);
+    this.allocator.poll(nowMs);
+  }
+
+  // ---- shards led by this node ------------------------------------------------------------------------------------
+
+  private demandOf(replica: Replica): MemoryDemand {
+    const demand = this.demands.get(replica) ?? new MemoryDemand();
+    this.demands.set(replica, demand);
+    return demand;
+  }
+
+  private measureDemands(nowMs: MonoMs): void {
+    for (const replica of this.deps.host.all()) {
+      const { memory } = replica.machine;
+      if (memory === undefined) continue;
+      const demand = this.demandOf(replica);
+      demand.measureFlow(memory, replica.evictedMemory, this.isMigratingSlots, nowMs);
+      if (nowMs - demand.valuedAtMs > REPORT_MS) demand.measureValues(memory, nowMs);
+    }
+  }
+
+  /** The two replicas that would evict the least valuable keys for another shard, so that one is always another. */
+  private cheapestReplicas(): Replica[] {
+    const { ownLimits } = this;
+    if (ownLimits.bytesMax === 0 && ownLimits.itemsMax === 0) return [];
+    const shards = [...this.deps.host.all()].filter(({ machine }) => machine.memory !== undefined);
+    const valueOf = (replica: Replica): number =>
+      Math.min(Number.MAX_VALUE, this.demandOf(replica).offerValue);
+    const cheapest: Replica[] = [];
+    for (const replica of shards.sort((a, b) => valueOf(a) - valueOf(b))) {
+      if (replica.machine.memory?.evictor === null) continue;
+      if (!canYieldMemory(ownLimits, shards.length, this.rowOf(replica, this.polledAtMs))) continue;
+      if (cheapest.push(replica) === 2) break;
+    }
+    return cheapest;
+  }
+
+  /** Tells each shard whether its budget could grow into memory that the node's other shards don't use, or can free. */
+  private findSpareMemory(nowMs: MonoMs): void {
+    const { ownLimits } = this;
+    const shardCount = [...this.deps.host.all()].filter(({ machine }) => machine.memory !== undefined).length;
+    const minimum = minimumShareOf(ownLimits, shardCount);
+    let [bytes, items, takenBytes, takenItems, keptBytes, keptItems] = [0, 0, 0, 0, 0, 0];
+    for (const { machine } of this.deps.host.all()) {
+      if (machine.memory === undefined) continue;
+      const { budget, charge, itemCount } = machine.memory;
+      bytes += charge;
+      items += itemCount;
+      // A shard may hold more than its budget. Shares are rounded down, and the remainder never goes to any shard.
+      takenBytes += Math.max(budget.bytesMax, charge);
+      takenItems += Math.max(budget.itemsMax, itemCount) + 1;
+      keptBytes += Math.max(minimum.bytesMax, charge);
+      keptItems += Math.max(minimum.itemsMax, itemCount) + 1;
+    }
+    // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
+    const hasUnassigned = hasUnassignedMemory(ownLimits, takenBytes, takenItems);
+    const hasLoader = this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
+    const isLoading = hasLoader && hasSpareMemory(ownLimits, bytes, items);
+    const cheapest = this.cheapestReplicas();
+    for (const replica of this.deps.host.all()) {
+      if (replica.machine.memory === undefined) continue;
+      const { budget, charge, itemCount, lackOfMemoryCount } = replica.machine.memory;
+      const hasUnused = hasSpareMemory(
+        ownLimits,
+        bytes - charge + budget.bytesMax,
+        items - itemCount + budget.itemsMax,
+      );
+      const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
+      const donor = cheapest.find((other) => other !== replica);
+      // In a cache, the other shards also give up the last of their free memory.
+      const hasRoomElsewhere =
+        this.settings.evictionPolicy !== 'none' &&
+        hasUnassignedMemory(
+          ownLimits,
+          keptBytes - Math.max(minimum.bytesMax, charge) + Math.max(budget.bytesMax, charge),
+          keptItems - Math.max(minimum.itemsMax, itemCount) + Math.max(budget.itemsMax, itemCount),
+        );
+      const hasSpare = hasUnused || hasUnassigned || hasRoomElsewhere || donor !== undefined;
+      const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
+      replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue, hasUnused);
+      if (replica.keepsLoadedKeys) this.postponedAtMs.set(replica, nowMs);
+      const wasLeader = this.leaders.has(replica);
+      if (replica.serves) this.leaders.add(replica);
+      else this.leaders.delete(replica);
+      const rejectedCount = lackOfMemoryCount - (this.lackOfMemoryCounts.get(replica) ?? 0);
+      if (rejectedCount === 0) continue;
+      this.lackOfMemoryCounts.set(replica, lackOfMemoryCount);
+      if (!replica.serves) continue;
+      // A new leader's rejections may come from the replay of its log.
+      if (wasLeader && rejectedCount > 0)
+        countLimitHit(this.deps.metrics, 'stored_result_bytes', rejectedCount);
+      if (!hasSpare) continue;
+      // The leader can't foresee how much a script will store, so the retry gets twice the room.
+      replica.noteLackOfMemory(
+        2 * chargeLimit(budget) - Math.min(charge, budget.bytesMax),
+        2 * itemsLimit(budget) - Math.min(itemCount, budget.itemsMax),
+      );
+    }
+  }
+
+  /** Keeps proposing the share as the shard's budget until the budget is applied. */
+  private applyShare(group: GroupId, nowMs: MonoMs): void {
+    const share = this.shareOf.get(group);
+    const replica = this.deps.host.replica(group);
+    const memory = replica?.machine.memory;
+    const isDone = share === undefined || memory === undefined || memory.budget.version >= share.version;
+    if (isDone || replica === null || replica.raft.role !== 'leader') {
+      this.pending.delete(group);
+      return;
+    }
+    if (!replica.serves || !replica.prepareBudget(share)) return;
+    this.pending.set(group, nowMs + RETRY_MS);
+    this.w.reset();
+    encodeSetBudget(this.w, share);
+    replica.submitWrite(this.w.buffer, 0, this.w.length, NO_REPLY, 0);
+  }
+
+  // ---- reports ---------------------------------------------------------------------------------------------------
+
+  /** Whether a shard led by this node has a change that reallocation may be waiting for. */
+  private hasUpdate(nowMs: MonoMs): boolean {
+    const isDue = nowMs - this.reportedAtMs >= PRESSURE_REPORT_MS;
+    for (const replica of this.deps.host.all()) {
+      if (!replica.serves || replica.machine.memory === undefined) continue;
+      const [last, now] = [this.reported.get(replica.group), this.useOf(replica, nowMs)];
+      if (isShortOfMemory(now) && (isDue || last === undefined || !isShortOfMemory(last))) return true;
+      if (last === undefined) continue;
+      const hasShrunk =
+        (last.charge > (last.budgetBytes || Infinity) && now.charge < last.charge) ||
+        (last.items > (last.budgetItems || Infinity) && now.items < last.items);
+      const isNewlyUnderPressure = isUnderPressure(now) && !isUnderPressure(last);
+      if (hasShrunk || isNewlyUnderPressure || now.budgetVersion !== last.budgetVersion) return true;
+    }
+    return false;
+  }
+
+  /** The part of a shard's report that is cheap to compute. */
+  private useOf(replica: Replica, nowMs: MonoMs): Omit<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
+    const { charge, itemCount, budget, rules } = replica.machine.memory as Kv;
+    const { flow, evictionValue, offerValue } = this.demandOf(replica);
+    const needed = nowMs - replica.lackedMemoryAtMs < PRESSURE_MS ? replica.neededMemory : null;
+    const isIndexPaused =
+      charge > (budget.bytesMax || Infinity) && rules.indexes.some(({ isBuilding }) => isBuilding);
+    return {
+      group: replica.group,
+      charge,
+      items: itemCount,
+      budgetVersion: budget.version,
+      budgetBytes: budget.bytesMax,
+      budgetItems: budget.itemsMax,
+      ...flow,
+      neededBytes: Math.max(needed?.bytes ?? 0, isIndexPaused ? Math.ceil(charge * INDEX_GROWTH_RATIO) : 0),
+      neededItems: needed?.items ?? 0,
+      evictionValue,
+      offerValue,
+    };
+  }
+
+  private rowOf(replica: Replica, nowMs: MonoMs): MemoryRow {
+    // The last shard of a load is still under pressure afterward, and must not take memory that the others use.
+    const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
+    return {
+      ...this.useOf(replica, nowMs),
+      ...partsOfCharge(replica.machine, keepsKeys ? 'none' : this.settings.evictionPolicy),
+    };
+  }
+
+  private report(nowMs: MonoMs): void {
+    const leader = this.deps.leaderOf(META_GROUP);
+    if (leader === 0) return;
+    this.reportedAtMs = nowMs;
+    this.reportedTo = leader;
+    const rows: MemoryRow[] = [];
+    for (const replica of this.deps.host.all()) {
+      const { memory } = replica.machine;
+      if (memory === undefined || !replica.serves) continue;
+      this.demandOf(replica).measureValues(memory, nowMs);
+      rows.push(this.rowOf(replica, nowMs));
+    }
+    this.reported = new Map(rows.map((row) => [row.group, row]));
+    this.send(leader, rows);
+  }
+
+  /** A coordinator that doesn't know a node's limits can't raise the share of any shard with a replica on that node. */
+  private sendLimits(nowMs: MonoMs): void {
+    this.limitsSentAtMs = nowMs;
+    const leader = this.deps.leaderOf(META_GROUP);
+    if (leader === 0) return;
+    for (const { node } of this.deps.view.state.metaGroup.replicas) if (node !== leader) this.send(node, []);
+  }
+
+  private send(to: NodeId, rows: MemoryRow[]): void {
+    const report: MemoryReport = { node: this.deps.nodeId, ...this.deps.limits, rows };
+    if (to === this.deps.nodeId) this.onReport(to, report);
+    else this.deps.peers.send(to, 'forward', encodeMemoryReport(this.w, report));
+  }
+
+  onReport(from: NodeId, report: MemoryReport): void {
+    if (this.deps.host.replica(META_GROUP)?.raft.role !== 'leader') this.allocator.onLimits(from, report);
+    else this.allocator.onReport(from, report, this.polledAtMs);
+  }
+
+  private effective({ bytesMax, itemsMax }: NodeLimits): NodeLimits {
+    const { memoryBytesMax, memoryItemsMax } = this.settings;
+    return { bytesMax: lower(bytesMax, memoryBytesMax), itemsMax: lower(itemsMax, memoryItemsMax) };
+  }
+}
+
+/**
+ * The memory used by evictable keys, and an estimate for orphaned keys (keys that the shard holds but doesn't own). It
+ * assumes that orphaned keys resemble the shard's own keys. An orphaned key can move to disk, but is never evicted.
+ */
+export function partsOfCharge(
+  machine: Machine,
+  policy: EvictionPolicy,
+): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
+  const memory = machine.memory as Kv;
+  const { charge, itemCount, rules } = memory;
+  const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
+  if (charge === 0 || itemCount + coldItems === 0) return { orphanedBytes: 0, evictableBytes: 0 };
+  const ownRatio = Math.min(1, items / (itemCount + coldItems));
+  return {
+    orphanedBytes: Math.round(charge * (1 - ownRatio)),
+    evictableBytes: Math.floor(memory.evictableBytes(policy) * (rules.hasTier ? 1 : ownRatio)),
+  };
+}
+
+/** The lower of two limits, where 0 means no limit. */
+function lower(a: number, b: number): number {
+  return a === 0 ? b : b === 0 ? a : Math.min(a, b);
+}

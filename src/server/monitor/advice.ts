@@ -1,0 +1,430 @@
+/**
+ * Turns the nodes' measurements into advice for `quorate doctor` and the console. Pure. There is no advice based on
+ * fewer than `READS_MIN` reads, or for gains too small to notice.
+ */
+import {
+  count,
+  decodeUtf8,
+  describeLink,
+  describePlaced,
+  EMPTY_BYTES,
+  encodeUtf8,
+  placeCommandOf,
+  placeCommandsOf,
+  placementProblem,
+  segmentOf,
+  widestLink,
+  type LinkedKeys,
+} from '../../foundation/base/index.js';
+import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../../shard/kv/index.js';
+import { SHARD_BYTES_MAX } from '../../shard/store/index.js';
+import { placementsOf, shardWithId, wantedReplicas, type MetaState } from '../../cluster/meta/index.js';
+import type {
+  Advice,
+  AdviceResponse,
+  LimitUsage,
+  ShardUsage,
+  UsageResponse,
+} from '../../foundation/ports/index.js';
+import {
+  clusterSettingsOf,
+  describeByteSize,
+  describeDurationMs,
+  describeRule,
+  patternProblem,
+  rulesOf,
+  type PrefixRule,
+} from '../../foundation/settings/index.js';
+import {
+  SMALLER_PERCENT_MIN,
+  withLink,
+  SPREAD_BYTES_RATIO,
+  SPREAD_LOAD_RATIO,
+  tooLargeBytes,
+} from '../../cluster/coordinator/index.js';
+import { rankLimits, SLOT_HORIZON_SECONDS } from './forecasts.js';
+import { shardAdvice } from './shard-advice.js';
+import { mostConflicts } from './transaction-watch.js';
+
+const READS_MIN = 1000;
+/** More memory is recommended only if it would turn at least this fraction of all reads into hits. */
+const GAIN_MIN = 0.01;
+/** A prefix's misses are reported only if at least this fraction of its reads miss an expired or evicted key. */
+const MISSES_MIN = 0.1;
+/** A longer TTL is recommended only if at least this fraction of a prefix's reads miss because the key has expired. */
+const EXPIRED_MIN = 0.05;
+/**
+ * The extra hits are estimated for several memory sizes (`MEMORY_FACTORS`). The advice recommends the smallest size
+ * that gains at least this fraction of the hits that the best size gains.
+ */
+const ENOUGH_GAIN = 0.8;
+/**
+ * A TTL is too short if multiplying it by `TTL_FACTOR` would avoid at least `TTL_SAVING_MIN` of the misses that are
+ * caused by expiration.
+ */
+const TTL_FACTOR = 4;
+const TTL_SAVING_MIN = 0.5;
+const EVICTED_KEYS_MIN = 100;
+/** Lock conflicts below this total or this rate aren't worth mentioning. */
+const CONFLICTS_MIN = 100;
+const CONFLICTS_PER_SECOND_MIN = 1;
+const PREFIXES_NAMED_MAX = 3;
+const SHARDS_NAMED_MAX = 5;
+const DISK_HORIZON_SECONDS = 7 * 86_400;
+
+interface Facts {
+  readonly nodes: readonly UsageResponse[];
+  readonly state: MetaState;
+  readonly prefixes: readonly PrefixCounts[];
+  readonly rules: readonly PrefixRule[];
+  readonly windowMs: number;
+  readonly limits: readonly LimitUsage[];
+}
+
+export function adviceFor(
+  nodes: readonly UsageResponse[],
+  state: MetaState,
+): Omit<AdviceResponse, 'silentNodes'> {
+  const prefixes = sumByPrefix(nodes.flatMap((node) => node.prefixes));
+  const windowMs = Math.max(0, ...nodes.map((node) => node.windowMs));
+  const limits = rankLimits(
+    nodes.flatMap((node) => node.limits),
+    state,
+  );
+  const facts = { nodes, limits, state, prefixes, rules: rulesOf(state.settings), windowMs };
+  const advisers = [
+    fillingSlots,
+    unsplitShards,
+    splitsAndMerges,
+    mostConflicting,
+    fillingDisks,
+    moreMemory,
+    mostMisses,
+    shortTtls,
+    mostEvicted,
+  ];
+  return { advice: advisers.flatMap((advise) => advise(facts)), windowMs, firstLimit: limits[0] };
+}
+
+/** Reports shards that should be split but can't be, and shards that are too large even though they can be split. */
+function unsplitShards({ nodes, state }: Facts): Advice[] {
+  const settings = clusterSettingsOf(state);
+  const { splitsAutomatically, splitBytes, splitLoad } = settings;
+  // With automatic splits, also report shards that haven't reached `splitBytes` or `splitLoad`, because the balancer
+  // splits smaller shards too, to fill empty nodes.
+  const bytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
+  const loadMin = splitLoad * (splitsAutomatically ? SPREAD_LOAD_RATIO : 1);
+  const needsOperator = (link: LinkedKeys): boolean =>
+    !settings.placesAutomatically || typeof withLink(placementsOf(state), link, link.usedMs) === 'string';
+  const adviseOn = ({ shard, bytes, load, bySize, links }: ShardUsage): Advice[] => {
+    const isTooLarge = bytes >= tooLargeBytes(settings);
+    const kind = isTooLarge ? 'shard_too_large' : 'split_blocked';
+    const figures = isTooLarge
+      ? `it holds ${sizeText(bytes)} and will reject writes at 3.5 GiB`
+      : `it holds ${sizeText(bytes)} and serves ${load} key operations per second`;
+    const link = widestLink(links.filter(needsOperator));
+    if (bytes >= splitBytes && bySize !== undefined && bySize.smallerPercent < SMALLER_PERCENT_MIN) {
+      const what = `${figures}. A split can't help, because nearly all of its data is in one slot`;
+      const next = 'delete keys, or spread them over more hash tags or placements. To see the keys';
+      return [about(kind, `shard ${shard}`, what, next, ['quorate top --keys --once'])];
+    }
+    if (link !== undefined && (bytes >= bytesMin || load >= loadMin)) {
+      const what = `${figures}. It can't be split, because scripts use these keys without declaring them`;
+      const next =
+        'give these keys hash tags, or place them in one slot so that the rest of the shard can be split';
+      const advice = about(kind, `shard ${shard}, ${describeLink(link)}`, what, next, placeCommandsOf(link));
+      return [{ ...advice, prefix: encodeUtf8(segmentOf(link)) }];
+    }
+    return isTooLarge
+      ? [about(kind, `shard ${shard}`, figures, 'split it', [`quorate shard split ${shard}`])]
+      : [];
+  };
+  const largestFirst = nodes.flatMap(({ shards }) => shards).sort((a, b) => b.bytes - a.bytes);
+  return largestFirst.flatMap(adviseOn).slice(0, SHARDS_NAMED_MAX);
+}
+
+function splitsAndMerges({ nodes, state, windowMs }: Facts): Advice[] {
+  const settings = clusterSettingsOf(state);
+  return shardAdvice({
+    nodes,
+    settings,
+    mergesAutomatically: (id) => settings.splitsAutomatically && shardWithId(state, id)?.isAutomatic === true,
+    replicas: wantedReplicas(state),
+    windowMs,
+    sizeText,
+  });
+}
+
+/**
+ * Recommends placing the prefix with the most lock conflicts in one shard. Single-shard transactions take no locks, so
+ * this eliminates the conflicts of transactions that stay within the prefix.
+ */
+function mostConflicting({ nodes, state }: Facts): Advice[] {
+  const usages = nodes.flatMap(({ conflicts }) => conflicts ?? []);
+  const total = usages.reduce((all, usage) => all + usage.total, 0);
+  const windowMs = Math.max(0, ...usages.map((usage) => usage.windowMs));
+  const [most] = mostConflicts(
+    usages.flatMap(({ prefixes }) => prefixes),
+    ({ prefix }) => prefix,
+  );
+  const conflictsMin = Math.max(CONFLICTS_MIN, (CONFLICTS_PER_SECOND_MIN * windowMs) / 1000);
+  if (most === undefined || most.conflicts < conflictsMin || most.conflicts <= total / 2) return [];
+  const prefix = encodeUtf8(most.prefix);
+  const isPlaceable = placementProblem({ prefix: most.prefix }) === null;
+  if (!isPlaceable || placementsOf(state).list.some((placed) => placed.prefix === most.prefix)) return [];
+  const what =
+    `in the last ${timeText(windowMs)}, about ${most.conflicts} commands found these keys locked by a cross-shard transaction, ` +
+    `which is ${percent(most.conflicts, total)} of all lock conflicts`;
+  const next =
+    "single-shard transactions take no locks. If these keys and their load fit in one shard, place them together; otherwise, give each transaction's keys a common hash tag";
+  const advice = about('prefix_conflicts', patternOf(prefix), what, next, [placeCommandOf(most.prefix, 0)]);
+  return [{ ...advice, prefix }];
+}
+
+function fillingSlots({ limits }: Facts): Advice[] {
+  const adviseOn = (limit: LimitUsage): Advice[] => {
+    const { kind, shard, slot, prefix, database, used, max, growthPerHour, secondsLeft = Infinity } = limit;
+    if (kind !== 'slot' || secondsLeft >= SLOT_HORIZON_SECONDS) return [];
+    const isPlaced = prefix !== '' || database !== undefined;
+    const isMemory = max < SHARD_BYTES_MAX;
+    const what =
+      `it will fill ${isMemory ? `the memory of node ${limit.node}` : 'its shard'} in about ${timeText(1000 * Math.max(1, secondsLeft))}, and writes will then be rejected. ` +
+      `Slot ${slot} in shard ${shard} holds ${sizeText(used)} of at most ${sizeText(max)}, and grows by ${sizeText(growthPerHour)} per hour. No split can divide a slot`;
+    const spread = isPlaced
+      ? 'replace the placement with narrower ones, such as one per queue'
+      : 'spread the data over more keys or hash tags';
+    const next = `if it is a queue, check its workers. Otherwise delete data, ${isMemory ? 'raise memory.max, ' : ''}or ${spread}. To see the largest keys`;
+    const subject = isPlaced
+      ? `the placement of ${prefix === '' ? describePlaced(limit) : patternOf(encodeUtf8(prefix))}`
+      : `slot ${slot}`;
+    return [
+      {
+        ...about('slot_filling', subject, what, next, ['quorate top --keys --once']),
+        prefix: encodeUtf8(prefix),
+      },
+    ];
+  };
+  return limits.flatMap(adviseOn).slice(0, SHARDS_NAMED_MAX);
+}
+
+function fillingDisks({ limits }: Facts): Advice[] {
+  return limits.flatMap(({ kind, node, used, max, growthPerHour, secondsLeft = 0 }) => {
+    if (kind !== 'disk' || secondsLeft === 0 || secondsLeft >= DISK_HORIZON_SECONDS) return [];
+    const what =
+      `its disk will be full in about ${timeText(1000 * secondsLeft)}, and it will then reject writes: ` +
+      `${sizeText(max - used)} left, filling at ${sizeText(growthPerHour)} per hour`;
+    const next = 'free up or add disk space, or move its replicas to other nodes';
+    return about('disk_filling', `node ${node}`, what, next, [`quorate node drain ${node}`]);
+  });
+}
+
+function moreMemory(facts: Facts): Advice[] {
+  // The estimate assumes that a larger cache keeps the keys in use. This policy ignores their use, and gains less.
+  if (clusterSettingsOf(facts.state).evictionPolicy === 'volatile-ttl') return [];
+  const { prefixes } = facts;
+  const reads = sum(prefixes, (row) => row.reads);
+  const hits = reads - sum(prefixes, (row) => row.misses);
+  // More node memory doesn't help a prefix that is limited by its own rule.
+  const helped = prefixes.filter((row) => evictingRuleOf(row, facts) === undefined);
+  const gains = MEMORY_FACTORS.map((_, at) =>
+    sum(helped, (row) => Math.min(row.misses, row.savedMisses[at] ?? 0)),
+  );
+  const most = Math.max(...gains);
+  if (reads < READS_MIN || most < GAIN_MIN * reads) return [];
+  const rates = gains.map((gain, at) => `${percent(hits + gain, reads)} with ${MEMORY_FACTORS[at]} times`);
+  const what = `the hit rate is ${percent(hits, reads)}; it would be about ${rates.join(', ')} the memory`;
+  const factor = MEMORY_FACTORS[gains.findIndex((gain) => gain >= ENOUGH_GAIN * most)] as number;
+  return [about('more_memory', 'the cluster', what, ...raiseMemory(facts, factor))];
+}
+
+/**
+ * Describes how to raise the memory limit. The lower of the cluster's limit and a node's own limit applies, so either
+ * or both may have to be raised.
+ */
+function raiseMemory({ nodes, state }: Facts, factor: number): [next: string, commands: string[]] {
+  const settings = clusterSettingsOf(state);
+  const limits = [
+    { field: 'memoryBytesMax', name: 'memory.max', flag: '--memory-max', text: sizeText },
+    { field: 'memoryItemsMax', name: 'memory.maxItems', flag: '--memory-max-items', text: String },
+  ] as const;
+  const commands: string[] = [];
+  const flags: string[] = [];
+  for (const { field, name, flag, text } of limits) {
+    const ofCluster = settings[field] || Infinity;
+    const ofNodes = Math.min(...nodes.map((node) => node[field] || Infinity));
+    const wanted = Math.ceil(factor * Math.min(ofCluster, ofNodes));
+    if (ofCluster < wanted) commands.push(`quorate config set ${name} ${text(wanted)}`);
+    if (ofNodes < wanted) flags.push(`${flag} ${text(wanted)}`);
+  }
+  const how =
+    flags.length === 0 ? '' : `: add nodes, or start each node with \`quorate server ${flags.join(' ')}\``;
+  return [`give the cluster ${factor} times the memory${how}`, commands];
+}
+
+/**
+ * Only misses of expired and evicted keys lead to advice. Many programs look for keys that needn't exist, such as sessions
+ * and locks, and no setting would turn those reads into hits.
+ */
+function mostMisses(facts: Facts): Advice[] {
+  const avoidable = (row: PrefixCounts): number =>
+    Math.min(row.misses, row.expiredMisses + row.evictedMisses);
+  const [row] = mostBy(facts.prefixes, avoidable);
+  if (row === undefined || row.reads < READS_MIN || avoidable(row) < MISSES_MIN * row.reads) return [];
+  const { reads, misses, expiredMisses, evictedMisses } = row;
+  const whole = Math.max(misses, expiredMisses + evictedMisses);
+  const absent = whole - expiredMisses - evictedMisses;
+  const allMisses = sum(facts.prefixes, (other) => other.misses);
+  const what =
+    `${percent(misses, reads)} of its reads miss, which is ${percent(misses, allMisses)} of all misses. ` +
+    `Of the missed keys, ${percent(expiredMisses, whole)} had expired, ${percent(evictedMisses, whole)} were evicted, ` +
+    `and ${percent(absent, whole)} were deleted or not written recently`;
+  const remedy = evictedMisses >= expiredMisses ? keepFromEviction : lengthenTtl;
+  return [aboutPrefix('prefix_misses', row, what, ...remedy(row, facts))];
+}
+
+/**
+ * Finds prefixes whose TTL is too short. A key lives for its TTL, and is then absent until the next read. Each such
+ * cycle has one miss, so longer cycles mean fewer misses.
+ */
+function shortTtls(facts: Facts): Advice[] {
+  const saving = ({ ttlMsSum, lateMsSum }: PrefixCounts): number =>
+    1 - (ttlMsSum + lateMsSum) / (TTL_FACTOR * ttlMsSum + lateMsSum);
+  const isShort = (row: PrefixCounts): boolean =>
+    row.reads >= READS_MIN && row.expiredMisses >= EXPIRED_MIN * row.reads && saving(row) >= TTL_SAVING_MIN;
+  return mostBy(facts.prefixes.filter(isShort), (row) => row.expiredMisses).map((row) => {
+    const { reads, misses, expiredMisses, lateMsSum } = row;
+    const expired = Math.min(misses, expiredMisses);
+    const what =
+      `${percent(expired, reads)} of its reads miss because the key has expired. The keys have a TTL of ${timeText(ttlMsOf(row))} ` +
+      `and are read again ${timeText(lateMsSum / expiredMisses)} after they expire. ` +
+      `With a TTL of ${timeText(TTL_FACTOR * ttlMsOf(row))}, about ${percent(expired * (1 - saving(row)), reads)} would miss`;
+    return aboutPrefix('ttl_short', row, what, ...lengthenTtl(row, facts));
+  });
+}
+
+function lengthenTtl(row: PrefixCounts, facts: Facts): [next: string, commands: string[]] {
+  const ttlMs = ttlMsOf(row);
+  const rule = rulesFor(row, facts).find((each) => each.ttlMs !== null && each.ttlMs <= 1.1 * ttlMs);
+  const condition = 'if older values are acceptable';
+  if (rule !== undefined && rule.ttlMs !== null)
+    return [
+      `${condition}, raise the TTL in the prefix's rule`,
+      [ruleCommand({ ...rule, ttlMs: TTL_FACTOR * rule.ttlMs })],
+    ];
+  const seconds = Math.ceil((TTL_FACTOR * ttlMs) / 1000);
+  return [`the application sets this TTL; ${condition}, have it write \`SET key value EX ${seconds}\``, []];
+}
+
+function mostEvicted(facts: Facts): Advice[] {
+  const { prefixes, windowMs } = facts;
+  const allBytes = sum(prefixes, (row) => row.evictedBytes);
+  const evicted = prefixes.filter(({ evictedKeys }) => evictedKeys >= EVICTED_KEYS_MIN);
+  return mostBy(evicted, (row) => row.evictedBytes).map((row) => {
+    const { evictedKeys, evictedBytes, evictedMisses } = row;
+    const what =
+      `about ${count(evictedKeys, 'key')} (${sizeText(evictedBytes)}) ${evictedKeys === 1 ? 'was' : 'were'} evicted in the last ${timeText(windowMs)}, ` +
+      `which is ${percent(evictedBytes, allBytes)} of all evicted data. This caused about ${count(evictedMisses, 'miss', 'misses')}`;
+    return aboutPrefix('prefix_evicted', row, what, ...keepFromEviction(row, facts));
+  });
+}
+
+function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, commands: string[]] {
+  const limiting = evictingRuleOf(row, facts);
+  if (limiting !== undefined) {
+    const raised = { ...limiting, maxMemoryBytes: 2 * (limiting.maxMemoryBytes ?? 0) };
+    return ["to keep more of these keys, raise their rule's memory limit", [ruleCommand(raised)]];
+  }
+  const pattern = patternOf(row.prefix);
+  if (row.prefix.length === 0 || patternProblem(pattern) !== null) return raiseMemory(facts, 2);
+  const rule = facts.rules.find((each) => each.pattern === pattern) ?? {
+    pattern,
+    ttlMs: null,
+    maxMemoryBytes: null,
+    maxDiskBytes: null,
+    redeliver: false,
+    ordered: false,
+  };
+  const next =
+    'if these keys matter more than others, exempt them from eviction; writes will be rejected if they fill the memory';
+  return [next, [ruleCommand({ ...rule, evict: 'never' })]];
+}
+
+/** The rules that apply to some or all of the prefix's keys. */
+function rulesFor({ prefix }: PrefixCounts, { rules }: Facts): PrefixRule[] {
+  const own = patternOf(prefix).slice(0, -1);
+  return rules.filter(
+    ({ pattern }) => own.startsWith(pattern.slice(0, -1)) || (own !== '' && pattern.startsWith(own)),
+  );
+}
+
+function evictingRuleOf(row: PrefixCounts, facts: Facts): PrefixRule | undefined {
+  return rulesFor(row, facts).find(
+    ({ maxMemoryBytes, evict }) => maxMemoryBytes !== null && evict !== null && evict !== 'never',
+  );
+}
+
+function ttlMsOf({ ttlMsSum, expiredMisses }: PrefixCounts): number {
+  return ttlMsSum / expiredMisses;
+}
+
+function about(kind: string, subject: string, what: string, next: string, commands: string[]): Advice {
+  return { kind, prefix: EMPTY_BYTES, isHidden: false, subject, what, next, commands };
+}
+
+function aboutPrefix(
+  kind: string,
+  { prefix }: PrefixCounts,
+  what: string,
+  next: string,
+  commands: string[],
+): Advice {
+  const subject = prefix.length === 0 ? 'keys without a common prefix' : patternOf(prefix);
+  return { ...about(kind, subject, what, next, commands), prefix };
+}
+
+function mostBy(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => number): PrefixCounts[] {
+  return [...rows].sort((a, b) => amountOf(b) - amountOf(a)).slice(0, PREFIXES_NAMED_MAX);
+}
+
+function sum(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => number): number {
+  return rows.reduce((total, row) => total + amountOf(row), 0);
+}
+
+// ---- advice text ------------------------------------------------------------------------------------------------
+//
+// Formats percentages, sizes, times and prefixes for advice. Sizes and times are rounded, and use the syntax that
+// commands accept.
+
+const BYTE_UNITS = [1024 ** 4, 1024 ** 3, 1024 ** 2, 1024, 1];
+const TIME_UNITS_MS = [86_400_000, 3_600_000, 60_000, 1000, 1];
+
+/** Capped at 100 percent, because an estimate may exceed the total. */
+function percent(part: number, whole: number): string {
+  return `${Math.round(100 * Math.min(1, whole === 0 ? 0 : part / whole))} %`;
+}
+
+/** Rounds up, using the largest unit that gives a number of at least four. */
+function sizeText(bytes: number): string {
+  const unit = BYTE_UNITS.find((size) => bytes >= 4 * size) ?? 1;
+  const text = describeByteSize(Math.ceil(bytes / unit) * unit);
+  return /\d$/.test(text) ? `${text}b` : text;
+}
+
+function timeText(ms: number): string {
+  const unit = TIME_UNITS_MS.find((size) => ms >= 2 * size) ?? 1;
+  return describeDurationMs(Math.max(1, Math.round(ms / unit)) * unit);
+}
+
+/**
+ * Formats a prefix as a pattern such as `user:*`. Clients choose the bytes, so terminal control characters are
+ * replaced.
+ */
+function patternOf(prefix: Uint8Array): string {
+  return `${decodeUtf8(prefix).replace(/[\p{C}\p{Zl}\p{Zp}\ufffd]/gu, '?')}*`;
+}
+
+function ruleCommand(rule: PrefixRule): string {
+  return `quorate rules set '${rule.pattern}' ${describeRule(rule)
+    .replace(/(\S+)=/g, '--$1 ')
+    .replaceAll(' true', '')}`;
+}

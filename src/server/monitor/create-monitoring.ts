@@ -1,0 +1,62 @@
+/** Creates the components with which a cluster member records statistics and events, and reports them. */
+import type { Dispatcher } from '../gateway/index.js';
+import type { CallHandlers, MemberContext, NodeService } from '../../cluster/membership/index.js';
+import { DebugService } from './debug-service.js';
+import { LoadHistory, LogStatistics } from './load-history.js';
+import { Monitor, type MonitorDeps } from './monitor.js';
+import { RecentCounter } from './recent-counts.js';
+
+export type MonitoringDeps = Pick<
+  MonitorDeps,
+  'events' | 'dispatcher' | 'resp' | 'access' | 'limits' | 'memory' | 'writeRejection'
+> & { readonly dispatcher: Pick<Dispatcher, 'hangs'> };
+
+export type MonitoringParts = ReturnType<typeof createMonitoring>;
+
+export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
+  const { host, clock, metrics, ports } = context;
+  const { logger, diagnostics, readProcess, renderMetrics } = ports;
+  const monitor = new Monitor({ ...context, ...deps });
+  const loadHistory = new LoadHistory({ ...context, renderMetrics, readProcess });
+  const debug = new DebugService({ ...context, logger, diagnostics, readProcess, renderMetrics });
+
+  const handlers = {
+    events: (request, reply) => monitor.events(request, reply),
+    recordEvents: ({ batch }, reply) => monitor.sender.commit(batch, reply),
+    topKeys: (request, reply) => monitor.topKeys(request, reply),
+    popularKeys: ({ prefix }, reply) => reply(null, monitor.popularKeys(prefix)),
+    slowCommands: (request, reply) => monitor.slowCommands(request, reply),
+    clients: (request, reply) => monitor.clients(request, reply),
+    slotLoad: (request, reply) => monitor.slotLoad(request, reply),
+    prefixes: (request, reply) => monitor.prefixes(request, reply),
+    transactions: (request, reply) => monitor.transactions(request, reply),
+    advice: (_request, reply) => monitor.advice(reply),
+    usage: ({ shardsOnly }, reply) => reply(null, monitor.figures.usage(shardsOnly)),
+    slotUsage: ({ group }, reply) => monitor.slotUsage(group, reply),
+    nodeLoad: (request, reply) => loadHistory.handle(request, reply),
+    logLevel: (request, reply) => debug.logLevel(request, reply),
+    traceClient: (request, reply) => debug.traceClient(request, reply),
+    profile: (request, reply) => debug.profile(request, reply),
+    nodeReport: (request, reply) => debug.nodeReport(request, reply),
+    traceKey: ({ key, shard }, reply) => {
+      const deletions = deps.access.control.deletions.find(key, clock.monoMs());
+      const replica = host.replica(shard);
+      const kept = replica?.feed.kept;
+      const isCold = replica?.machine.memory?.isCold(key) ?? false;
+      reply(null, { deletions, keptChanges: kept?.count ?? 0, hasAllChanges: kept?.isAll ?? false, isCold });
+    },
+  } satisfies Partial<CallHandlers>;
+  const logStatistics = new LogStatistics({ logger, metrics, samples: () => loadHistory.samples });
+  const recent = new RecentCounter(metrics);
+  const services: NodeService[] = [loadHistory, logStatistics, recent, monitor];
+  /** The recent past, for the node's status. */
+  const activity = () => {
+    const nowMs = clock.monoMs();
+    return {
+      recent: recent.read(nowMs),
+      hang: deps.dispatcher.hangs.report(nowMs) ?? undefined,
+      pause: deps.resp.pause.report(nowMs) ?? undefined,
+    };
+  };
+  return { handlers, services, monitor, activity };
+}

@@ -1,6 +1,0 @@
-/**
- * Rules by key prefix. The command line imports them from here rather than from settings/index.ts, which also loads the
- * settings schema and is therefore slow.
- */
-export * from './prefix-rules.js';
-export { describeDurationMs } from '../units.js';

@@ -1,0 +1,91 @@
+/**
+ * Work on long strings and results, in pieces between which a request can pause (docs/decisions/0072-work-budget.md).
+ * The first write to new memory can take 2 ms per MiB, so even a plain copy has to pause.
+ *
+ * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.
+ */
+import type { ByteWriter } from '../../foundation/base/index.js';
+import { RESULT_BYTES_MAX } from '../protocol/index.js';
+import { PIECE_BYTES } from '../store/index.js';
+import { stepsForBytes, type Pausable, type WorkBudget } from '../compute/index.js';
+
+/**
+ * A value above this size is long. A request pins the long stored values that it finds. So a view of one stays valid
+ * during a pause, and after its key is replaced or removed, until the request ends.
+ */
+export const LONG_VALUE_BYTES = 1024 * 1024;
+/** A result up to this size is copied in one piece when its buffer is full. */
+const SHORT_RESULT_BYTES_MAX = 4 * 1024 * 1024;
+/** More than a request adds to its result in one slice, apart from long values. */
+const HEADROOM_BYTES = 3 * 1024 * 1024;
+
+/** Counts uncharged work on this many bytes toward the current slice, and returns whether to pause. */
+export function shouldPauseAfter(work: WorkBudget, bytes: number): boolean {
+  work.shortenSlice(stepsForBytes(bytes));
+  return work.shouldPause;
+}
+
+/** Calls `visit` for each piece of `[start, end)`, until it returns false. Returns whether it never did. */
+export function* forEachPiece(
+  work: WorkBudget,
+  start: number,
+  end: number,
+  visit: (from: number, to: number) => boolean | void,
+): Pausable<boolean> {
+  for (let from = start; from < end; from += PIECE_BYTES) {
+    const to = Math.min(end, from + PIECE_BYTES);
+    if (visit(from, to) === false) return false;
+    if (shouldPauseAfter(work, to - from)) yield;
+  }
+  return true;
+}
+
+export function* copyInPieces(
+  work: WorkBudget,
+  target: Uint8Array,
+  at: number,
+  source: Uint8Array,
+): Pausable<void> {
+  yield* forEachPiece(work, 0, source.length, (from, to) => target.set(source.subarray(from, to), at + from));
+}
+
+export function* appendInPieces(work: WorkBudget, w: ByteWriter, source: Uint8Array): Pausable<void> {
+  if (source.length <= LONG_VALUE_BYTES) return w.bytes(source);
+  if (needsRoom(w, source.length)) yield* makeRoom(work, w, source.length);
+  w.reserve(source.length);
+  yield* forEachPiece(work, 0, source.length, (from, to) => w.bytes(source, from, to));
+}
+
+/**
+ * Like `appendInPieces`, if `source` is nearly all of a request's result. Its buffer gets no headroom. The C library may zero
+ * the unused part of a buffer, which would then take memory without counting toward the node's memory for clients.
+ */
+export function* appendOnlyValue(work: WorkBudget, w: ByteWriter, source: Uint8Array): Pausable<void> {
+  w.reserve(source.length);
+  // The length grows only at the end, so that `needsRoom` stays false during the pauses.
+  yield* copyInPieces(work, w.buffer, w.length, source);
+  w.length += source.length;
+}
+
+/** Whether a long result could outgrow its buffer within one slice, once it has `count` more bytes. */
+export function needsRoom(w: ByteWriter, count = 0): boolean {
+  const length = w.length + count;
+  return length > SHORT_RESULT_BYTES_MAX && length + headroomOf(length) > w.buffer.length;
+}
+
+/**
+ * An element is appended in one piece. It may make the buffer grow only if the result so far is shorter than the element.
+ * The unused part of a buffer usually takes no memory.
+ */
+function headroomOf(length: number): number {
+  return HEADROOM_BYTES + Math.min(length, RESULT_BYTES_MAX);
+}
+
+/** Moves the writer to a larger buffer. Nothing may be written meanwhile. */
+export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<void> {
+  const buffer = new Uint8Array(
+    Math.max(2 * w.buffer.length, w.length + count + headroomOf(w.length + count) + PIECE_BYTES),
+  );
+  yield* copyInPieces(work, buffer, 0, w.view());
+  w.buffer = buffer;
+}

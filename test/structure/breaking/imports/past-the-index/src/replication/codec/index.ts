@@ -1,0 +1,4 @@
+/** Breaks the rule: enters a folder by a side door. */
+import { assertion } from '../../foundation/base/assert.js';
+
+export const checked = assertion;

@@ -1,4 +1,0 @@
-/** Breaks the rule: imports a root. */
-import { main } from '../server.js';
-
-export const run = main;

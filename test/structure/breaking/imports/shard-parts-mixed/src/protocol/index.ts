@@ -1,4 +1,0 @@
-/** Breaks the rule: it knows about the cluster. */
-import { shards } from '../meta/index.js';
-
-export const count = shards;

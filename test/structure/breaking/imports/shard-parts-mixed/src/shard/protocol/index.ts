@@ -1,0 +1,4 @@
+/** Breaks the rule: it knows about the cluster. */
+import { shards } from '../../cluster/meta/index.js';
+
+export const count = shards;
