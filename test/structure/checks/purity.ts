@@ -1,5 +1,5 @@
 /**
- * The pure levels must compile without Node.js or browser types, so that `setTimeout`, `process`, `performance` and
+ * The pure modules must compile without Node.js or browser types, so that `setTimeout`, `process`, `performance` and
  * `crypto` don't resolve. (`Date` and `Math.random` still resolve, so checks/words.ts bans them.)
  */
 import { spawnSync } from 'node:child_process';

@@ -1,5 +1,5 @@
 /**
- * Bans clocks, randomness, timers and Node.js APIs outside the edge directories, promises in the lower levels, and anything
+ * Bans clocks, randomness, timers and Node.js APIs outside the edge directories, promises in the core, and anything
  * that could make replicas diverge. It checks the syntax tree rather than the text, so comments and strings may mention
  * these names.
  */
@@ -16,18 +16,7 @@ const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
 /** The directories that may use promises. */
 const MAY_PROMISE = [...EDGES, 'server/access', 'server/api', 'client'];
 /** Replicated state and the rules it follows. */
-const DETERMINISTIC = [
-  'foundation/base',
-  'replication/raft',
-  'shard/compute',
-  'shard/rdb',
-  'shard/protocol',
-  'shard/store',
-  'shard/lua',
-  'shard/kv',
-  'cluster/meta',
-  'foundation/topology',
-];
+const DETERMINISTIC = ['foundation/base', 'replication/raft', 'shard', 'cluster/meta', 'foundation/topology'];
 
 interface Ban {
   readonly instead: string;

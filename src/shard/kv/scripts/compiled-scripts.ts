@@ -1,6 +1,6 @@
 /**
  * A node's cache of compiled scripts, shared by all of its shards. The cache's contents never affect a request's
- * result, or how much work the request is charged for (../work-budget.ts).
+ * result, or how much work the request is charged for (shard/compute/work-budget.ts).
  */
 import { copyBytes, equalBytes, toHex } from '../../../foundation/base/index.js';
 import type { CreateSha1 } from '../../../foundation/ports/index.js';

@@ -1,2 +1,2 @@
-/** A lower level. */
+/** A module that no part of a shard may import. */
 export const shards = 1;

@@ -1,2 +1,2 @@
-/** A lower level. */
+/** A module that the proxy may not import. */
 export const items = 1;

@@ -1,4 +1,4 @@
-/** Breaks the rule: two folders of one level. */
+/** Breaks the rule: imports a module that its row doesn't name. */
 import { depth } from '../lua/index.js';
 
 export const height = depth;

@@ -1,4 +1,4 @@
-/** The higher level. */
+/** The later module. */
 export interface Shard {
   readonly keys: number;
 }

@@ -1,4 +1,4 @@
-/** Breaks the rule: knows a higher level, if only its types, which no compiled file shows. */
+/** Breaks the rule: imports the types of a later module, which no compiled file shows. */
 import type { Shard } from '../../shard/kv/index.js';
 
 export interface Everything {

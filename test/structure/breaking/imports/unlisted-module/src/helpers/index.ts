@@ -1,4 +1,4 @@
-/** Breaks the rule: a folder that the house has no place for. */
+/** Breaks the rule: this directory has no row. */
 import { zero } from '../foundation/base/index.js';
 
 export const one = zero + 1;

@@ -1,4 +1,4 @@
-/** Breaks the rule: a core that knows the loop that drives it. */
+/** Breaks the rule: imports a later module. */
 import { turn } from '../host/index.js';
 
 export const step = turn;

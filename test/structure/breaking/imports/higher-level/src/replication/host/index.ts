@@ -1,2 +1,0 @@
-/** What a core must not know. */
-export const turn = 1;

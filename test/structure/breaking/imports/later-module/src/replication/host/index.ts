@@ -1,0 +1,2 @@
+/** The later module. */
+export const turn = 1;

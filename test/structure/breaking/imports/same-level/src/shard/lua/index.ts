@@ -1,2 +1,0 @@
-/** The other one. */
-export const depth = 200;

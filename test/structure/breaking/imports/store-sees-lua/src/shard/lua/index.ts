@@ -1,0 +1,2 @@
+/** Another module of the same directory. */
+export const depth = 200;
