@@ -73,15 +73,15 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/nightly "$PART"
+      - run: .ci/nightly --directory /tmp/nightly "$PART"
         env:
           PART: ${{ matrix.part }}
           QUORATE_TEST_SEED: ${{ needs.list.outputs.seed }}
       - uses: actions/upload-artifact@v7
-        if: failure()
+        if: always()
         with:
           name: ${{ matrix.part }}
-          path: data/
+          path: /tmp/nightly/logs/
           if-no-files-found: ignore
 
   # In its container, the part `containers` has to use Podman. This job runs the same checks with the runner's Docker engine.

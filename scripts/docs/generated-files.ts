@@ -4,6 +4,7 @@ import path from 'node:path';
 import { MEASURED_PAGES } from '../bench/results/docs-table.js';
 import { EXPERIMENT_PAGES } from '../bench/results/queue-experiment.js';
 import { scaleOutChart, scaleOutPage } from '../bench/scale-out/page.js';
+import { STATUS_PAGE, statusPage } from '../nightly/report.js';
 import { alertRules, chartAlertRules } from './alerts.js';
 import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
@@ -23,6 +24,7 @@ export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   ...Object.fromEntries(
     Object.entries({ ...MEASURED_PAGES, ...EXPERIMENT_PAGES }).map(([page, generate]) => [page, () => generate(ROOT)]),
   ),
+  [STATUS_PAGE]: () => statusPage(ROOT),
   'docs/internals/scale-out.md': () => scaleOutPage(ROOT),
   'docs/benchmarks/scale-out.svg': () => scaleOutChart(ROOT),
   'deploy/prometheus/alerts.yml': alertRules,

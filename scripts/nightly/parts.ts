@@ -1,6 +1,6 @@
 /**
  * The parts of `.ci/nightly` (docs/internals/testing.md#the-nightly-run). Commands run in `sh`, with the functions of
- * .ci/tools.sh, and with the run's seed in `$seed`.
+ * .ci/tools.sh, and with the run's seed in `$seed`. A run reads this file from the commit that it tests.
  */
 
 /** A command, or two commands that need one core each and run at the same time. */
@@ -13,6 +13,8 @@ export interface Schedule {
   readonly everyRun: Parts;
   /** The long runs. Each default run takes the next turn, and `--all` takes all of them. */
   readonly turns: readonly Parts[];
+  /** The parts that run only if they are named. */
+  readonly byName: Parts;
 }
 
 const VITEST = 'node node_modules/vitest/vitest.mjs run';
@@ -144,7 +146,10 @@ const TURNS: readonly Parts[] = [
   },
 ];
 
-export const SCHEDULE: Schedule = { everyRun: EVERY_RUN, turns: TURNS };
+/** After a fix, this shows in the run's table that the new commit passes CI. CI has its own, fixed seed. */
+const BY_NAME: Parts = { ci: ['unset QUORATE_TEST_SEED; .ci/run'] };
+
+export const SCHEDULE: Schedule = { everyRun: EVERY_RUN, turns: TURNS, byName: BY_NAME };
 
 /** Returns the parts of a default run that takes this turn, counted from 1, or every part if the turn is null. */
 export function partsOf({ everyRun, turns }: Schedule, turn: number | null): Parts {

@@ -1,33 +1,38 @@
-/** The saved progress of a nightly run, and its summary. */
+/** The results of a nightly run. They are all that is needed to continue it, even in a new clone. */
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 export const PART_MINUTES_MAX = 40;
 
-const OUTCOMES = {
-  passed: 'passed',
-  failed: 'FAILED',
-  skipped: 'SKIPPED: this machine lacks something, which the output of the part names',
-  slow: `TOO SLOW: it passed, but a part may take only ${PART_MINUTES_MAX} minutes; split it`,
-  started: 'started, but has not finished',
-};
+/** `skipped` and `unmeasurable` are neither a pass nor a failure. */
+export type Outcome = 'passed' | 'failed' | 'slow' | 'skipped' | 'unmeasurable';
 
 export interface Result {
-  readonly outcome: keyof typeof OUTCOMES;
-  /** Ends in `-dirty` if the files differed from the commit. */
+  readonly outcome: Outcome;
   readonly commit: string;
+  /** The version of Node.js on PATH. */
+  readonly node: string;
   readonly seconds: number;
+  /** The options that `--with` added to the part's commands. */
+  readonly options?: string;
+  /** The commit of each earlier attempt that failed. */
+  readonly failedOn?: readonly string[];
 }
 
 export interface Progress {
   readonly seed: number;
   /** Null in a run of all parts. */
   readonly turn: number | null;
-  readonly results: Record<string, Result>;
+  /** The commit that the run tests. */
+  readonly candidate: string;
+  /** The time of the last change, in ISO format. */
+  updatedAt: string;
+  /** The run's parts, in order. A part that hasn't finished yet is null. */
+  readonly results: Record<string, Result | null>;
 }
 
 export function readProgress(file: string): Progress | null {
-  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Progress) : null;
+  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Progress | null) : null;
 }
 
 /** Replaces the file atomically, so that the run can be killed at any moment. */
@@ -38,29 +43,21 @@ export function writeProgress(file: string, progress: Progress): void {
   renameSync(temporary, file);
 }
 
-export function hasPassed({ results }: Progress, part: string): boolean {
-  return results[part]?.outcome === 'passed';
+export function hasFailed(result: Result | null | undefined): result is Result {
+  return result?.outcome === 'failed' || result?.outcome === 'slow';
 }
 
-function duration(seconds: number): string {
-  return `${Math.floor(seconds / 60)} min ${String(seconds % 60).padStart(2, '0')} s`;
+/** Replaces a part's result, but remembers its failures, so that repeating a part until it passes hides nothing. */
+export function setResult({ results }: Progress, part: string, result: Result): void {
+  const earlier = results[part];
+  const failedOn = [...(earlier?.failedOn ?? []), ...(hasFailed(earlier) ? [earlier.commit] : [])];
+  results[part] = failedOn.length === 0 ? result : { ...result, failedOn };
 }
 
-export function describePart({ results }: Progress, part: string): string {
-  const result = results[part];
-  if (result === undefined) return `${part.padEnd(19)} not run`;
-  const time = result.outcome === 'started' ? '' : duration(result.seconds);
-  return `${part.padEnd(19)} ${result.commit.padEnd(15)} ${time.padStart(11)}  ${OUTCOMES[result.outcome]}`;
+export function failedParts({ results }: Progress): string[] {
+  return Object.keys(results).filter((part) => hasFailed(results[part]));
 }
 
-/** Says how many parts have passed, and whether that amounts to a pass of one commit. */
-export function describeTotal(progress: Progress, parts: readonly string[]): string {
-  const passed = parts.flatMap((part) => (hasPassed(progress, part) ? (progress.results[part] ?? []) : []));
-  const count = `${passed.length} of ${parts.length} parts have passed`;
-  if (passed.length === 0) return count;
-  const total = `${count} in ${duration(passed.reduce((sum, { seconds }) => sum + seconds, 0))}`;
-  const commits = [...new Set(passed.map(({ commit }) => commit))];
-  return commits.length === 1 && !commits[0]?.endsWith('-dirty')
-    ? `${total}, on commit ${commits[0]}`
-    : `${total}, but NOT ON ONE CLEAN COMMIT: ${commits.join(', ')}`;
+export function unfinishedParts({ results }: Progress): string[] {
+  return Object.keys(results).filter((part) => results[part] === null);
 }

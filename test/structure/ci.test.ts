@@ -80,7 +80,9 @@ describe('every test file', () => {
 });
 
 it('each nightly part has its own name, and the docs state the length of the rotation', () => {
-  const names = [SCHEDULE.everyRun, ...SCHEDULE.turns].flatMap((parts) => Object.keys(parts));
+  const names = [SCHEDULE.everyRun, ...SCHEDULE.turns, SCHEDULE.byName].flatMap((parts) =>
+    Object.keys(parts),
+  );
   expect(names).toEqual([...new Set(names)]);
   expect(read('docs/internals/testing.md')).toContain(`${SCHEDULE.turns.length} consecutive runs`);
 });

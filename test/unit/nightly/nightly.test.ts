@@ -1,53 +1,75 @@
-/** A nightly run keeps its seed, continues where it stopped, and reports the commit of each part. */
-import { mkdtempSync, rmSync } from 'node:fs';
+/** A nightly run keeps its commit and seed, continues where it stopped, and reports the commit of each part. */
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { nightly, type Host, type Request } from '../../../scripts/nightly/nightly.js';
 import type { Schedule, Step } from '../../../scripts/nightly/parts.js';
-import { runSteps, type StepOutcome } from '../../../scripts/nightly/shell.js';
-import { skipWithout } from '../../support/platforms/features.js';
+import type { StepOutcome } from '../../../scripts/nightly/shell.js';
 
 const SCHEDULE: Schedule = {
   everyRun: { a: ['a'], b: ['b'] },
   turns: [{ x: ['x'] }, { y: ['y'] }, { z: ['z'] }],
+  byName: { n: ['n', ['l', 'r']] },
 };
 const MINUTE_MS = 60_000;
 
-/** Each part takes a minute, and passes unless `during` says otherwise. */
+/** Each part takes a minute, and has the outcome that `during` returns. Commits are named c1, c2 and so on. */
 class FakeHost implements Host {
-  readonly directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-nightly-'));
+  readonly root = mkdtempSync(path.join(os.tmpdir(), 'quorate-nightly-'));
+  readonly directory = path.join(this.root, 'machine');
+  readonly recordFile = path.join(this.root, 'nightly.json');
+  nodeVersion = '26.0.0';
   timeMs = 0;
   head = 'c1';
+  schedules: Record<string, Schedule> = {};
   hasTools = true;
-  during: (part: string) => boolean | Promise<boolean> = () => true;
-  skipped = '';
+  during: (part: string) => StepOutcome = () => 'passed';
+  frozen = '';
   ran = '';
   seeds = new Set<number>();
   output = '';
 
   constructor() {
-    onTestFinished(() => rmSync(this.directory, { recursive: true }));
+    onTestFinished(() => rmSync(this.root, { recursive: true }));
   }
 
   nowMs = (): number => this.timeMs;
-  commit = (): string => this.head;
   install = (): boolean => this.hasTools;
-  print = (line: string): void => void (this.output += `${line}\n`);
+  print = (text: string): void => void (this.output += `${text.replaceAll(/ +/g, ' ')}\n`);
 
-  async run(steps: readonly Step[], seed: number): Promise<StepOutcome> {
-    this.ran += steps.join('');
-    this.seeds.add(seed);
-    this.timeMs += MINUTE_MS;
-    if (steps.join('') === this.skipped) return 'skipped';
-    return (await this.during(steps.join(''))) ? 'passed' : 'failed';
+  resolve(revision: string): string | null {
+    if (revision === 'HEAD') return this.head;
+    return /^c\d$/.test(revision) ? revision : null;
   }
 
-  /** Returns the exit code, and the parts that ran. */
+  freeze(commit: string): Promise<Schedule> {
+    this.frozen = commit;
+    return Promise.resolve(this.schedules[commit] ?? SCHEDULE);
+  }
+
+  run(part: string, steps: readonly Step[], seed: number): Promise<StepOutcome> {
+    this.ran += steps.flat().join('');
+    this.seeds.add(seed);
+    this.timeMs += MINUTE_MS;
+    return Promise.resolve(this.during(part));
+  }
+
+  /** The other parts pass. */
+  set(outcomes: Record<string, StepOutcome | 'killed'>): void {
+    this.during = (part) => {
+      const outcome = outcomes[part] ?? 'passed';
+      if (outcome === 'killed') throw new Error('killed');
+      return outcome;
+    };
+  }
+
+  /** Returns the exit code, the commands that ran, and the commit that they ran on. */
   async nightly(request: Partial<Request> = {}): Promise<[number, string]> {
     this.ran = this.output = '';
-    return [await nightly(SCHEDULE, { parts: [], ...request }, this), this.ran];
+    const exitCode = await nightly(SCHEDULE, { parts: [], ...request }, this);
+    return [exitCode, this.ran === '' ? '' : `${this.ran} on ${this.frozen}`];
   }
 }
 
@@ -57,50 +79,89 @@ describe.each([
 ])('$tier', ({ all, parts }) => {
   it('runs every part despite a failure, and only the failed one after a fix', async () => {
     const host = new FakeHost();
-    host.during = (part) => part !== 'b';
-    expect(await host.nightly({ all })).toEqual([1, parts]);
-    expect(await host.nightly({ all, status: true })).toEqual([1, '']);
-    expect(host.output).toMatch(/b +c1 .*FAILED/);
-
-    host.during = () => true;
+    host.set({ b: 'failed' });
+    expect(await host.nightly({ all })).toEqual([1, `${parts} on c1`]);
+    host.set({});
     host.head = 'c2';
-    expect(await host.nightly({ all })).toEqual([0, 'b']);
+    host.nodeVersion = '20.19.0';
+    expect(await host.nightly({ all })).toEqual([1, '']);
+    expect(host.output).toContain('| `b` | FAILED | c1 |');
+
+    expect(await host.nightly({ all, retry: true })).toEqual([0, 'b on c2']);
     expect(host.seeds.size).toBe(1);
-    expect(host.output).toMatch(/a +c1 .*passed\n.*b +c2 .*passed\n.*x +c1 .*passed/);
-    expect(host.output).toContain('NOT ON ONE CLEAN COMMIT: c1, c2');
     expect(await host.nightly({ all, status: true })).toEqual([0, '']);
+    expect(host.output).toContain(
+      '| `a` | passed | c1 | 26.0.0 | 1 min 00 s | |\n| `b` | passed | c2 | 20.19.0 | 1 min 00 s | Failed earlier on c1. |',
+    );
+    expect(host.output).toContain(
+      `${parts.length} passed. 1 ran on another commit. Total time: ${parts.length} min`,
+    );
   });
 
-  it.each(parts.split(''))('continues with the same seed after it was killed in part %s', async (last) => {
+  it.each(parts.split(''))('continues on the same commit after it was killed in part %s', async (last) => {
     const host = new FakeHost();
-    host.during = (part) => {
-      if (part === last) throw new Error('killed');
-      return true;
-    };
+    host.set({ [last]: 'killed' });
     await expect(host.nightly({ all })).rejects.toThrow('killed');
     expect(await host.nightly({ all, status: true })).toEqual([1, '']);
-    host.during = () => true;
-    expect(await host.nightly({ all })).toEqual([0, parts.slice(parts.indexOf(last))]);
+    host.set({});
+    host.head = 'c2';
+    expect(await host.nightly({ all })).toEqual([0, `${parts.slice(parts.indexOf(last))} on c1`]);
     expect(host.seeds.size).toBe(1);
-    expect(host.output).toContain(`have passed in ${parts.length} min 00 s, on commit c1`);
   });
 
-  it('starts again with a new seed and the same parts after --fresh', async () => {
+  it('continues on another machine, on another day, from the results in the checkout', async () => {
     const host = new FakeHost();
-    host.during = (part) => part !== 'b';
+    host.set({ a: 'failed', x: 'killed' });
+    await expect(host.nightly({ all })).rejects.toThrow('killed');
+    expect(existsSync(host.recordFile)).toBe(false);
+    expect(await host.nightly({ all, record: true })).toEqual([0, '']);
+    rmSync(host.directory, { recursive: true });
+    host.set({});
+    host.head = 'c2';
+    host.timeMs += 24 * 60 * MINUTE_MS;
+    await expect(host.nightly({ all: !all, status: true })).rejects.toThrow('there is no run');
+    expect(await host.nightly({ all })).toEqual([1, `${parts.slice(2)} on c1`]);
+    expect(await host.nightly({ all, retry: true })).toEqual([0, 'a on c2']);
+    expect(host.seeds.size).toBe(1);
+  });
+
+  it('starts again with a new commit and seed, and the same parts, after --fresh', async () => {
+    const host = new FakeHost();
+    host.set({ b: 'failed' });
     await host.nightly({ all });
-    expect(await host.nightly({ all, fresh: true })).toEqual([1, parts]);
+    await host.nightly({ all, record: true });
+    host.head = 'c2';
+    expect(await host.nightly({ all, fresh: true })).toEqual([1, `${parts} on c2`]);
     expect(host.seeds.size).toBe(2);
   });
 });
 
+it("the checkout's results replace older ones on the machine", async () => {
+  const [here, there] = [new FakeHost(), new FakeHost()];
+  here.set({ a: 'killed' });
+  await expect(here.nightly()).rejects.toThrow('killed');
+  there.set({ x: 'killed' });
+  await expect(there.nightly()).rejects.toThrow('killed');
+  await there.nightly({ record: true });
+  Object.assign(here, { recordFile: there.recordFile });
+  expect(await here.nightly()).toEqual([0, 'x on c1']);
+});
+
+it('a run has the parts and commands of its own commit', async () => {
+  const host = new FakeHost();
+  host.schedules['c2'] = { ...SCHEDULE, everyRun: { a: ['A'], c: ['C'] } };
+  expect(await host.nightly({ commit: 'c2' })).toEqual([0, 'ACx on c2']);
+  await expect(host.nightly({ commit: 'lost' })).rejects.toThrow('no commit lost');
+});
+
 it('consecutive runs have new seeds, and take the long runs in turn', async () => {
   const host = new FakeHost();
-  for (const parts of ['abx', 'aby', 'abz', 'abx']) expect(await host.nightly()).toEqual([0, parts]);
+  for (const parts of ['abx', 'aby', 'abz', 'abx'])
+    expect(await host.nightly()).toEqual([0, `${parts} on c1`]);
   expect(host.seeds.size).toBe(4);
 });
 
-it('a new checkout takes its turn from the date, or from --turn', async () => {
+it('the first run takes its turn from the date, or from --turn', async () => {
   const host = new FakeHost();
   const list = async (request: Partial<Request>): Promise<string> => {
     expect(await host.nightly({ list: true, ...request })).toEqual([0, '']);
@@ -112,105 +173,71 @@ it('a new checkout takes its turn from the date, or from --turn', async () => {
   expect(await list({ all: true })).toBe('abxyz');
 });
 
-it('the two tiers keep their progress apart', async () => {
+it('the two tiers keep their results apart', async () => {
   const host = new FakeHost();
-  host.during = (part) => part !== 'b';
+  host.set({ b: 'failed' });
   await host.nightly();
-  expect(await host.nightly({ all: true })).toEqual([1, 'abxyz']);
-  expect(await host.nightly()).toEqual([1, 'b']);
+  expect(await host.nightly({ all: true })).toEqual([1, 'abxyz on c1']);
+  expect(await host.nightly({ retry: true })).toEqual([1, 'b on c1']);
 });
 
-it('named parts count toward the run, and run even if they have passed', async () => {
+it('named parts count toward the run, and run on HEAD even if they have passed', async () => {
   const host = new FakeHost();
-  expect(await host.nightly({ parts: ['a', 'z'] })).toEqual([0, 'az']);
-  expect(await host.nightly()).toEqual([0, 'bx']);
-  host.during = () => false;
-  expect(await host.nightly({ parts: ['z'] })).toEqual([1, 'z']);
-  expect(await host.nightly()).toEqual([1, 'z']);
+  expect(await host.nightly({ parts: ['a', 'z'] })).toEqual([0, 'az on c1']);
+  host.head = 'c2';
+  expect(await host.nightly()).toEqual([0, 'bx on c1']);
+  host.set({ z: 'failed' });
+  expect(await host.nightly({ parts: ['z'] })).toEqual([1, 'z on c2']);
+  expect(await host.nightly({ retry: true, commit: 'c1' })).toEqual([1, 'z on c1']);
   expect(host.seeds.size).toBe(1);
-  expect(await host.nightly({ parts: ['a', 'unknown'] })).toEqual([2, '']);
+  await expect(host.nightly({ parts: ['a', 'unknown'] })).rejects.toThrow('there is no part "unknown"');
+  expect(host.ran).toBe('');
 });
 
-it('another seed or turn never changes an unfinished run', async () => {
+it('reduced settings reach every command of a part, and the table shows them', async () => {
+  const host = new FakeHost();
+  await expect(host.nightly({ with: '-1' })).rejects.toThrow('needs the names');
+  expect(await host.nightly({ parts: ['n'], with: '-1' })).toEqual([0, 'n -1l -1r -1 on c1']);
+  expect(host.output).toContain('| `n` | passed | c1 | 26.0.0 | 1 min 00 s | Reduced with `-1`. |');
+  expect(host.output).toContain('Of 4 parts: 1 passed; 3 not run yet. 1 ran with reduced settings.');
+});
+
+it('another commit, seed or turn never changes an unfinished run', async () => {
   const host = new FakeHost();
   await host.nightly({ parts: ['a'], seed: 7 });
-  expect(await host.nightly({ seed: 8 })).toEqual([2, '']);
-  expect(await host.nightly({ turn: 2 })).toEqual([2, '']);
-  expect(await host.nightly({ parts: ['b'], seed: 8 })).toEqual([0, 'b']);
-  expect(await host.nightly({ seed: 7 })).toEqual([0, 'bx']);
+  for (const other of [{ seed: 8 }, { turn: 2 }, { commit: 'c2' }])
+    await expect(host.nightly(other)).rejects.toThrow('the unfinished run tests commit c1, with seed 7');
+  expect(await host.nightly({ parts: ['b'], seed: 8 })).toEqual([0, 'b on c1']);
+  expect(await host.nightly({ seed: 7 })).toEqual([0, 'bx on c1']);
   expect([...host.seeds]).toEqual([7, 8]);
-});
-
-describe('a second command that runs during the last part', () => {
-  /** Its parts fail. Returns the first command's exit code. */
-  async function overlap(host: FakeHost, second: Partial<Request>): Promise<number> {
-    host.during = async (part) => {
-      if (part !== 'x') return true;
-      host.during = () => false;
-      await host.nightly(second);
-      return true;
-    };
-    return (await host.nightly())[0];
-  }
-
-  it('fails the run if it repeats a part and that part fails', async () => {
-    const host = new FakeHost();
-    expect(await overlap(host, { parts: ['a'] })).toBe(1);
-    expect(await host.nightly()).toEqual([1, 'a']);
-  });
-
-  it('keeps the run that it has started with --fresh', async () => {
-    const host = new FakeHost();
-    await overlap(host, { fresh: true });
-    expect(await host.nightly({ status: true })).toEqual([1, '']);
-  });
-});
-
-it('a dirty tree, or one that changes during a part, is not reported as a commit', async () => {
-  const host = new FakeHost();
-  host.head = 'c1-dirty';
-  await host.nightly();
-  expect(host.output).toContain('NOT ON ONE CLEAN COMMIT: c1-dirty');
-  host.head = 'c1';
-  host.during = () => Boolean((host.head = 'c2'));
-  await host.nightly();
-  expect(host.output).toContain('NOT ON ONE CLEAN COMMIT: c1-dirty, c2');
 });
 
 it('a run fails if a part is too slow, or if a tool is missing', async () => {
   const host = new FakeHost();
-  host.during = () => Boolean((host.timeMs += 40 * MINUTE_MS));
-  expect(await host.nightly({ parts: ['a'] })).toEqual([1, 'a']);
+  host.during = () => {
+    host.timeMs += 40 * MINUTE_MS;
+    return 'passed';
+  };
+  expect(await host.nightly({ parts: ['a'] })).toEqual([1, 'a on c1']);
   expect(host.output).toContain('TOO SLOW');
   host.hasTools = false;
   expect(await host.nightly()).toEqual([1, '']);
 });
 
-it("a skipped part isn't a pass, hides no failure, and doesn't stop the rotation", async () => {
-  const host = new FakeHost();
-  host.skipped = 'a';
-  host.during = (part) => part !== 'b';
-  expect(await host.nightly()).toEqual([1, 'abx']);
-  host.during = () => true;
-  expect(await host.nightly()).toEqual([77, 'ab']);
-  expect(host.output).toMatch(/a +c1 .*SKIPPED[^]*2 of 3 parts have passed/);
-  expect(await host.nightly({ status: true })).toEqual([77, '']);
-  expect(await host.nightly()).toEqual([77, 'aby']);
-  expect(await host.nightly({ parts: ['a'] })).toEqual([77, 'a']);
-});
-
-it('a part fails if any of its commands fails, and still runs the others', async (context) => {
-  skipWithout('a Unix shell', context);
-  const lines: string[] = [];
-  const shell = {
-    environment: { ...process.env, QUORATE_TEST_SEED: '7' },
-    print: (text: string) => void lines.push(...text.split('\n')),
-  };
-  expect(await runSteps(['true', ['true', 'true']], shell)).toBe('passed');
-  expect(await runSteps([['false', 'true']], shell)).toBe('failed');
-  expect(await runSteps([['true', 'false']], shell)).toBe('failed');
-  expect(await runSteps(['true', 'exit 77'], shell)).toBe('skipped');
-  expect(await runSteps(['exit 77', 'false'], shell)).toBe('failed');
-  expect(await runSteps(['false', ['echo $((seed + 1))', 'true']], shell)).toBe('failed');
-  expect(lines.at(-1)).toBe('8');
-});
+it.each([
+  ['skipped', 'skipped'],
+  ['unmeasurable', 'safe, but speed not measurable'],
+] as const)(
+  "a part that is %s isn't a pass, hides no failure, and doesn't stop the rotation",
+  async (a, text) => {
+    const host = new FakeHost();
+    host.set({ a, b: 'failed' });
+    expect(await host.nightly()).toEqual([1, 'abx on c1']);
+    host.set({ a });
+    expect(await host.nightly({ retry: true })).toEqual([77, 'b on c1']);
+    expect(host.output).toContain(`Of 3 parts: 2 passed; 1 ${text}.`);
+    expect(await host.nightly({ status: true })).toEqual([77, '']);
+    expect(await host.nightly()).toEqual([77, 'aby on c1']);
+    expect(await host.nightly({ parts: ['a'] })).toEqual([77, 'a on c1']);
+  },
+);
