@@ -42,6 +42,8 @@ const ELSEWHERE = [
   'missing.json',
   'faults.json',
   'verdict.json',
+  'default.json',
+  'all.json',
   'manifest.json',
   'ID/manifest.json',
   'dist/sbom.cdx.json',
