@@ -287,6 +287,24 @@ test('E63 after a failed write the process exits, and none of the write was ackn
   expect(sink.lines).toEqual([]);
 });
 
+test('E63 after a failed write no turn runs, although the process takes a while to exit', () => {
+  const hosts = new TestHosts(3, { remember: true });
+  hosts.addGroup(1);
+  hosts.start();
+  const leader = hosts.leader(1);
+  hosts.world.run(50);
+  leader.store.failure = new Error('ENOSPC');
+  const sink = new RecordingSink();
+  write(leader, sink, 1, 'a');
+  hosts.world.run(50);
+  hosts.peers.frames.length = 0;
+  write(leader, sink, 2, 'b');
+  hosts.world.run(1000);
+  expect(leader.fatals).toEqual(['disk']);
+  expect(hosts.peers.frames.filter((frame) => frame.from === leader.id)).toEqual([]);
+  expect(sink.lines).toEqual([]);
+});
+
 test('a node whose clock is far off its peers’ does not campaign', () => {
   const hosts = new TestHosts(3, { wallOffsetsMs: [0, 0, 3_600_000] });
   hosts.addGroup(1);

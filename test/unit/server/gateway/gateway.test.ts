@@ -45,6 +45,23 @@ test('a read that follows its sink’s pending writes goes through the log, and 
   ]);
 });
 
+test('a read does not overtake an earlier read that is in the log, even after the write before them is answered', () => {
+  const w = new GatewayWorld(1);
+  const node = w.node(1);
+  w.lead(1, 1, 1);
+  const sink = new RecordingSink();
+  node.submit(sink, 1, setCommand('a', '1'));
+  node.submit(sink, 2, getCommand('a'));
+  node.replica(1).ok();
+  w.run(10);
+  expect(sink.lines).toEqual(['1: ok']);
+  node.submit(sink, 3, getCommand('b'));
+  expect(node.replica(1).handed.map((h) => [h.text, h.kind])).toEqual([
+    ['get a', 'write'],
+    ['get b', 'write'],
+  ]);
+});
+
 test('a pending command in one shard does not delay other shards, since order is guaranteed per shard', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
