@@ -1,6 +1,7 @@
 /**
- * The gateway owns every reply, so a front end can't import what it would need to discard, requeue or repeat one. It sees
- * only the gateway's port (checks/imports.ts), which must not mention those things either.
+ * The gateway owns every reply, so a front end can't name the types with which the gateway discards, requeues or repeats one.
+ * It sees only the gateway's port (checks/imports.ts), which must not mention them either. This doesn't keep a front end from
+ * encoding a `requeue` command, as gRPC does when a client asks for one.
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
