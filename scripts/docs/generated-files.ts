@@ -2,7 +2,6 @@
 import path from 'node:path';
 
 import { MEASURED_PAGES } from '../bench/results/docs-table.js';
-import { EXPERIMENT_PAGES } from '../bench/results/queue-experiment.js';
 import { scaleOutChart, scaleOutPage } from '../bench/scale-out/page.js';
 import { STATUS_PAGE, statusPage } from '../nightly/report.js';
 import { alertRules, chartAlertRules } from './alerts.js';
@@ -22,7 +21,7 @@ export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   'docs/reference/limits.md': limitsPage,
   'docs/reference/metrics.md': metricsPage,
   ...Object.fromEntries(
-    Object.entries({ ...MEASURED_PAGES, ...EXPERIMENT_PAGES }).map(([page, generate]) => [page, () => generate(ROOT)]),
+    Object.entries(MEASURED_PAGES).map(([page, generate]) => [page, () => generate(ROOT)]),
   ),
   [STATUS_PAGE]: () => statusPage(ROOT),
   'docs/internals/scale-out.md': () => scaleOutPage(ROOT),

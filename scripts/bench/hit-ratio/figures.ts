@@ -98,6 +98,23 @@ export function hitRatioTables(figures: Figures): string {
   return `${equalItems}\n${equalMemory}`;
 }
 
+/** Each server's mean over all traces, with the best result of each comparison in bold. */
+export function hitRatioSummary(figures: Figures): string {
+  const traces = tracesIn(figures);
+  const tunedCount = traces.filter((trace) => TUNING_TRACES.has(trace)).length;
+  const setups = ['quorate-lfu', 'redis-lfu', 'memcached'] as const;
+  const lines = (['items', 'large', 'small'] as const).map((comparison) => {
+    const percents = setups.map((setup) => hitRatio(figures, comparison, setup, traces).toFixed(1));
+    const best = Math.max(...percents.map(Number));
+    return [
+      `${comparison === 'items' ? 'Equal capacity' : 'Equal memory'}: ${titleOf(figures, comparison)}`,
+      ...percents.map((percent) => (Number(percent) === best ? `**${percent}%**` : `${percent}%`)),
+    ];
+  });
+  const title = `Mean of ${traces.length} traces (${tunedCount} used for tuning)`;
+  return table([title, ...setups.map((setup) => SETUPS[setup].label)], lines);
+}
+
 const WIDTH = 720;
 const BAR_LEFT = 150;
 const PIXELS_PER_POINT = 5.2;

@@ -6,8 +6,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { table } from '../../docs/table.js';
-import { hitRatioChart, hitRatioTables } from '../hit-ratio/figures.js';
-import type { Conditions } from '../processes/machine.js';
+import { hitRatioChart, hitRatioSummary, hitRatioTables } from '../hit-ratio/figures.js';
+import { commitOf, type Conditions } from '../processes/machine.js';
 import {
   fillTable,
   floorTables,
@@ -17,6 +17,12 @@ import {
   requestCpuTable,
   targetTable,
 } from './figure-tables.js';
+import {
+  experimentSummary,
+  experimentTable,
+  type ExperimentRun,
+  type SavedExperiment,
+} from './queue-experiment.js';
 import { figureOf, peerOf, rateRatio, whole } from './report.js';
 import { ROWS } from './rows.js';
 import type { Row } from './rows.js';
@@ -24,9 +30,10 @@ import type { Results } from './samples.js';
 import { SIZING_PARTS, sizingTable, type SizingPart } from './sizing-tables.js';
 import { median } from './statistics.js';
 import type { Figures } from './targets.js';
-import { ycsbTables } from './ycsb-figures.js';
-import { zonesTable } from './zone-figures.js';
+import { ycsbSummary, ycsbTables } from './ycsb-figures.js';
+import { zonesSummary, zonesTable } from './zone-figures.js';
 
+const README = 'README.md';
 const PAGE = 'docs/reference/benchmarks.md';
 const COMPARISON_PAGE = 'docs/get-started/comparison.md';
 const TARGETS_PAGE = 'docs/internals/benchmarks.md';
@@ -35,6 +42,8 @@ const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const SIZING_PAGE = 'docs/operations/sizing.md';
 const SIZING_FILE = 'docs/benchmarks/sizing.json';
 const ZONES_PAGE = 'docs/guides/zones.md';
+const QUEUES_PAGE = 'docs/guides/queues.md';
+const EXPERIMENT_FILE = 'docs/benchmarks/queues.json';
 const HIT_RATIO_CHART = 'docs/benchmarks/hit-ratio.svg';
 const NOT_MEASURED = 'Not measured yet.\n';
 const END = '<!-- end -->\n';
@@ -73,12 +82,17 @@ const COMPARED = [
 
 /** Each page or chart with measured figures, and the function that regenerates it. */
 export const MEASURED_PAGES: Readonly<Record<string, (root: string) => string>> = {
+  [README]: readmePage,
   [PAGE]: benchmarksPage,
   [COMPARISON_PAGE]: comparisonPage,
   [TARGETS_PAGE]: targetsPage,
   [SIZING_PAGE]: sizingPage,
   [ZONES_PAGE]: (root) =>
     withBlocks(root, ZONES_PAGE, { 'npm run bench -- zones --docs': tablesOf(root, 'zones', zonesTable) }),
+  [QUEUES_PAGE]: (root) =>
+    withBlocks(root, QUEUES_PAGE, {
+      'npm run e2e -- queues --docs': experimentTable(load(root, EXPERIMENT_FILE)),
+    }),
   [HIT_RATIO_CHART]: (root) =>
     hitRatioChart(load<SavedFigures>(root, FIGURES_FILE)['hit-ratio']?.figures ?? {}),
 };
@@ -144,6 +158,11 @@ export function saveSizing(
   save(root, SIZING_FILE, saved);
 }
 
+export function saveExperiment(root: string, runs: readonly ExperimentRun[]): void {
+  const conditions = `${new Date().toISOString().slice(0, 10)}, commit ${commitOf(root)}`;
+  save(root, EXPERIMENT_FILE, { conditions, runs });
+}
+
 function rounded(figures: Figures): Figures {
   return Object.fromEntries(Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))]));
 }
@@ -168,7 +187,11 @@ function load<T>(root: string, file: string): T {
   return JSON.parse(readFileSync(path.join(root, file), 'utf8')) as T;
 }
 
-function save(root: string, file: string, saved: SavedResults | SavedFigures | SavedSizing): void {
+function save(
+  root: string,
+  file: string,
+  saved: SavedResults | SavedFigures | SavedSizing | SavedExperiment,
+): void {
   writeFileSync(path.join(root, file), `${JSON.stringify(saved, null, 2)}\n`);
   for (const [page, generate] of Object.entries(MEASURED_PAGES))
     writeFileSync(path.join(root, page), generate(root));
@@ -179,6 +202,16 @@ function tablesOf(root: string, suite: string, format: (figures: Figures) => str
   const run = load<SavedFigures>(root, FIGURES_FILE)[suite];
   if (run === undefined) return NOT_MEASURED;
   return `${format(run.figures)}\n\`npm run bench -- ${suite}\`: ${run.conditions}.\n`;
+}
+
+/** The README leaves out the conditions of each run, and links to the pages that have them. */
+function readmePage(root: string): string {
+  const { 'hit-ratio': hits, zones } = load<SavedFigures>(root, FIGURES_FILE);
+  return withBlocks(root, README, {
+    'npm run bench -- hit-ratio --docs': hits === undefined ? NOT_MEASURED : hitRatioSummary(hits.figures),
+    'npm run bench -- zones --docs': zones === undefined ? NOT_MEASURED : zonesSummary(zones.figures),
+    'npm run e2e -- queues --docs': experimentSummary(load(root, EXPERIMENT_FILE)),
+  });
 }
 
 function benchmarksPage(root: string): string {
@@ -196,6 +229,8 @@ function comparisonPage(root: string): string {
   return withBlocks(root, COMPARISON_PAGE, {
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE), COMPARED),
     'npm run bench -- programs --docs': tablesOf(root, 'programs', programSummary),
+    'npm run bench -- ycsb --docs': tablesOf(root, 'ycsb', ycsbSummary),
+    'npm run bench -- hit-ratio --docs': tablesOf(root, 'hit-ratio', hitRatioSummary),
   });
 }
 

@@ -67,6 +67,21 @@ export function ycsbFiguresOf(results: Results): Figures {
   return figures;
 }
 
+/** The rates on the local disk, with one column for each setup. */
+export function ycsbSummary(figures: Figures): string {
+  const lines = WORKLOADS.map((workload) => [
+    WORKLOAD_LABELS[workload],
+    ...YCSB_SETUP_NAMES.map((setup) => {
+      const rate = figures[ycsbRowId(setup, workload, 'fast')];
+      return rate === undefined ? '' : decimals(rate);
+    }),
+  ]);
+  return table(
+    ['Operations per second', ...YCSB_SETUP_NAMES.map((setup) => YCSB_SETUPS[setup].label)],
+    lines,
+  );
+}
+
 /** One table for each disk. */
 export function ycsbTables(figures: Figures): string {
   const columns = [

@@ -17,6 +17,14 @@ export function zoneFigures(rounds: readonly Figures[]): Figures {
   return Object.fromEntries(names.map((name) => [name, median(rounds.map((round) => round[name] ?? NaN))]));
 }
 
+/** For the README. */
+export function zonesSummary(figures: Figures): string {
+  const readMs = (mode: Mode): string => (figures[`${mode}.read.follower.far-ms`] ?? NaN).toFixed(2);
+  return `**[Local reads](docs/guides/zones.md).** With round trips of ${ROUND_TRIP_MS} ms between zones, a follower returns the latest value in **${readMs('lease')} ms** with
+\`--reads lease\`, and in ${readMs('quorum')} ms by default. Leases assume that clocks run at similar rates, and writes still cross zones.
+`;
+}
+
 export function zonesTable(figures: Figures): string {
   const lines = REQUESTS.flatMap((request) =>
     MODES.flatMap((mode) =>

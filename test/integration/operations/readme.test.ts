@@ -21,6 +21,7 @@ import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../script
 import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const NODES = 3;
+const AS_CACHE = ['--eviction-policy', 'lfu'];
 /** The first port of each kind that README.md names, and the flag that moves it. */
 const BASES = {
   '--base-grpc': 7600,
@@ -30,12 +31,6 @@ const BASES = {
   '--base-sentinel': 7529,
   '--base-http': 7700,
 };
-/**
- * These packages stand in for the reader's `npm install --no-save`. The packages in `test/libraries` may not be
- * installed.
- */
-const PACKAGES = 'test/libraries/node_modules';
-const RECIPE_PACKAGES = ['bullmq', 'ioredis'];
 const BLOCK_END = 'end of block';
 
 const sandbox = new Sandbox();
@@ -63,10 +58,6 @@ beforeAll(async () => {
     for (const name of ['scripts', 'dist', 'examples']) symlinkSync(path.resolve(name), sandbox.path(name));
     mkdirSync(sandbox.path('node_modules'));
   }
-  for (const name of RECIPE_PACKAGES) {
-    const directory = existsSync(PACKAGES) ? PACKAGES : 'node_modules';
-    symlinkSync(path.resolve(directory, name), sandbox.path('node_modules', name));
-  }
 });
 afterAll(async () => {
   // The nodes have their own process groups, and would write checkpoints while their directories are being deleted.
@@ -89,8 +80,8 @@ function startJob(command: string, ...words: string[]): Running {
 
 async function startDevCluster(): Promise<Running> {
   const cluster = IS_RELEASE_TEST
-    ? startJob('npx', 'quorate', 'dev', ...flags)
-    : startJob('npm', 'start', '--', ...flags);
+    ? startJob('npx', 'quorate', 'dev', ...AS_CACHE, ...flags)
+    : startJob('npm', 'start', '--', ...AS_CACHE, ...flags);
   await cluster.untilPrinted('quorate: ready, 3 nodes, 1 shard\n');
   return cluster;
 }
@@ -101,14 +92,6 @@ function withOwnPorts(text: string): string {
 
 function printedBy(code: string): string {
   return [...code.matchAll(/(?:\/\/|#) prints: (.*)$/gm)].map(([, line]) => `${line}\n`).join('');
-}
-
-/** Returns what a block needs that this machine lacks, or undefined if nothing is missing. */
-function missingFor(code: string): string | undefined {
-  if (/^redis-cli/m.test(code) && spawnSync('redis-cli', ['--version']).status !== 0) return 'redis-cli';
-  return [...code.matchAll(/^import .* from '([\w-]+)';$/gm)]
-    .map(([, name = '']) => name)
-    .find((name) => !existsSync(sandbox.path('node_modules', name)));
 }
 
 async function runRecipe(program: string): Promise<void> {
@@ -150,24 +133,22 @@ function isRestartedNodeReady(): Promise<boolean> {
 }
 
 it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async (context) => {
-  const [first, second, ...blocks] = [
-    ...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm),
-  ];
-  // The second block is skipped, because it is the command that runs this test.
-  expect([first?.[2], second?.[2]]).toEqual(['npm start\n', 'npm test\n']);
-  expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(6);
+  const [first, ...blocks] = [...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm)];
+  expect(first?.[2]).toBe(`npm start -- ${AS_CACHE.join(' ')}\n`);
+  // The last block is skipped, because it is the command that runs this test.
+  expect(blocks.pop()?.[2]).toBe('npm test\n');
+  expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(3);
   const cluster = await startDevCluster();
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');
-  const notInstalled = new Set<string>();
+  const hasRedisCli = spawnSync('redis-cli', ['--version']).status === 0;
   for (const [, language, code = ''] of blocks) {
     if (code.includes('shard split')) {
       // The killed node counts as alive for a few seconds, so `status` alone doesn't show that it is back.
       await until(isRestartedNodeReady, 'the node that the reader restarted is ready');
       await until(showsFourNodes, '`quorate status` shows four nodes');
     }
-    const missing = missingFor(code);
-    if (missing !== undefined) notInstalled.add(missing);
-    else await (language === 'js' ? runRecipe(code) : type(shell, code));
+    if (language === 'js') await runRecipe(code);
+    else if (hasRedisCli || !code.startsWith('redis-cli')) await type(shell, code);
   }
 
   await until(isRestartedNodeReady, 'the node that the reader restarted is ready');
@@ -175,8 +156,8 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   await cluster.ended;
   await startDevCluster();
   await type(shell, 'quorate get greeting # prints: hello\n');
-  if (notInstalled.size > 0)
-    context.skip(`the other blocks passed, but some need ${[...notInstalled].join(' and ')}`);
+  await type(shell, 'quorate config get eviction.policy # prints: lfu\n');
+  if (!hasRedisCli) context.skip('the other blocks passed, but one needs redis-cli');
 });
 
 describe('the recipes of docs/guides/sdk.md', () => {
@@ -186,9 +167,7 @@ describe('the recipes of docs/guides/sdk.md', () => {
 
   it('are all found', () => expect(recipes).toHaveLength(11));
 
-  it.for(recipes)('%s', async ([, program], context) => {
-    if (missingFor(program) !== undefined)
-      context.skip('its packages are not installed (npm run e2e -- libraries installs them)');
+  it.for(recipes)('%s', async ([, program]) => {
     if (!existsSync(sandbox.path('data/dev/dev.json'))) await startDevCluster();
     await runRecipe(program);
   });

@@ -9,18 +9,19 @@ import {
   docsRows,
   docsTable,
   MEASURED_PAGES,
+  saveExperiment,
   saveFigures,
   saveSizing,
 } from '../../../scripts/bench/results/docs-table.js';
 import { DEFAULT_OPTIONS, parseOptions } from '../../../scripts/bench/options.js';
-import { saveExperiment } from '../../../scripts/bench/results/queue-experiment.js';
 import { EMPTY_SAMPLE, Results } from '../../../scripts/bench/results/samples.js';
 import { isComplete } from '../../../scripts/bench/suites/compare.js';
 
-function copyOf(files: readonly string[]): string {
+function copyOfPages(): string {
   const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-docs-'));
   onTestFinished(() => rmSync(root, { recursive: true }));
-  for (const file of files) cpSync(file, path.join(root, file));
+  for (const file of ['docs/benchmarks', ...Object.keys(MEASURED_PAGES)])
+    cpSync(file, path.join(root, file), { recursive: true });
   return root;
 }
 
@@ -41,7 +42,7 @@ it('accepts a run only if every row has a result in most rounds', () => {
 });
 
 it('writes the queue experiment to the README and the guide', () => {
-  const root = copyOf(['README.md', 'docs/guides/queues.md', 'docs/benchmarks/queues.json']);
+  const root = copyOfPages();
   const run = { fault: 'kill', faults: 7, acknowledged: 5000, repeated: 3 };
   saveExperiment(root, [
     { ...run, system: 'quorate', lost: 1, repeated: 2 },
@@ -54,8 +55,20 @@ it('writes the queue experiment to the README and the guide', () => {
   expect(read('docs/guides/queues.md')).toContain('| `kill -9`, 7 times | Redis | 5,000 | **1,234** | 3 |');
 });
 
+it('writes a new measurement of local reads to the README', () => {
+  const root = copyOfPages();
+  const conditions = { date: '2030-01-02', commit: 'abc', node: 'v20.1.0', redis: '7.0' } as Conditions;
+  saveFigures(root, 'zones', conditions, {
+    'lease.read.follower.far-ms': 0.5,
+    'quorum.read.follower.far-ms': 30,
+  });
+  expect(readFileSync(path.join(root, 'README.md'), 'utf8')).toMatch(
+    /\*\*0\.50 ms\*\* with\s`--reads lease`, and in 30\.00 ms/,
+  );
+});
+
 it('keeps the figures of other commands when one is measured again', () => {
-  const root = copyOf([...Object.keys(MEASURED_PAGES), 'docs/benchmarks/newest.json']);
+  const root = copyOfPages();
   for (const name of ['targets', 'sizing'])
     writeFileSync(path.join(root, `docs/benchmarks/${name}.json`), '{}');
   const conditions = { date: '2030-01-02', commit: 'abc', node: 'v20.1.0', redis: '7.0' } as Conditions;

@@ -3,7 +3,8 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { listOf, UsageError, parseInteger } from '../../../../chaos/options.js';
-import { saveExperiment, type ExperimentRun } from '../../../../scripts/bench/results/queue-experiment.js';
+import { saveExperiment } from '../../../../scripts/bench/results/docs-table.js';
+import type { ExperimentRun } from '../../../../scripts/bench/results/queue-experiment.js';
 import { hasOldRedis } from '../../../support/clients/old-redis.js';
 import { runMain } from '../../../support/processes/run-main.js';
 import { QUEUE_LIBRARIES, type LibraryName } from '../libraries.js';
