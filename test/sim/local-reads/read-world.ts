@@ -1,5 +1,6 @@
 /** A cluster with one node in each zone, and Redis connections whose timing a test controls. */
 import { must } from '../../../src/foundation/base/index.js';
+import type { Kv } from '../../../src/shard/kv/index.js';
 import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { Raft } from '../../../src/replication/raft/index.js';
 import { show } from '../clients/resp-call.js';
@@ -25,22 +26,27 @@ interface Options {
   readonly nodes?: number;
   readonly replicas?: number;
   readonly itemsMax?: number;
+  readonly sync?: boolean;
+  readonly checkpointEntries?: number;
+  /** `raft.electionTicks`. */
+  readonly electionTicks?: number;
 }
 
 export class ReadWorld extends PlainWorld {
   constructor(
     seed: number,
     reads: Mode,
-    { shards = 1, nodes = 3, replicas = nodes, itemsMax }: Options = {},
+    { shards = 1, nodes = 3, replicas = nodes, itemsMax, electionTicks, ...options }: Options = {},
   ) {
     const network = { delayMs: [IN_ZONE_MS, IN_ZONE_MS], piecesMax: 1, idleMs: 1000 } as const;
-    super(shards, seed, { reads, nodes, replicas, network, skipsBootstrap: true });
+    super(shards, seed, { ...options, reads, nodes, replicas, network, skipsBootstrap: true });
     const { cluster } = this;
     for (const machine of cluster.machines) {
       cluster.crash(machine, 'kill');
       const { settings } = machine;
       Object.assign(settings, { label: [`zone=${machine.name}`] });
       if (itemsMax !== undefined) Object.assign(settings, { memory: { max: 64 << 20, maxItems: itemsMax } });
+      if (electionTicks !== undefined) Object.assign(settings.raft, { electionTicks });
       this.start(machine);
     }
     cluster.init(() => undefined);
@@ -67,6 +73,11 @@ export class ReadWorld extends PlainWorld {
   /** The node's Raft core for the only shard, which it created last. */
   raftOf({ rafts }: Machine): Raft {
     return must(rafts.at(-1), 'a replica');
+  }
+
+  /** The node's state machine for the only shard. */
+  kvOf({ life }: Machine): Kv {
+    return must(life?.kvs.at(-1), 'a shard');
   }
 
   /** Adds to the time that the node's frames take. */

@@ -9,50 +9,11 @@ import type { CacheClient } from '../../../src/client/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { runUnderFaults } from './faults-run.js';
-import { MODES, ReadWorld, type Connection, type Mode } from './read-world.js';
-
-type Options = ConstructorParameters<typeof ReadWorld>[2];
-
-/** A writer at the leader of shard 1, and a reader at one of its followers. */
-class Stage {
-  readonly world: ReadWorld;
-  readonly follower: Machine;
-  readonly writer: Connection;
-  readonly reader: Connection;
-
-  constructor(seed: number, mode: Mode, options: Options = {}) {
-    const world = (this.world = new ReadWorld(seed, mode, options));
-    this.follower = world.followers[0];
-    this.writer = world.connect(world.leader);
-    this.reader = world.connect(this.follower);
-  }
-
-  /** Lets the follower apply these writes, and get a lease if there are any. */
-  setUp(...writes: string[]): void {
-    this.writer.ask('FLUSHALL', ...writes);
-    for (let i = 0; i < 3; i++) {
-      this.world.run(60);
-      this.reader.ask('GET b');
-    }
-  }
-
-  whileHung(run: () => void): void {
-    const resume = this.world.hang(this.follower);
-    run();
-    resume();
-  }
-
-  expectRead(read: string, expected: string, after: string): void {
-    const reply = this.reader.ask(read);
-    assert.equal(reply, expected, `${read} returned ${reply} after ${after.slice(0, 80)}`);
-  }
-}
-
-function inBothModes(scenario: (stage: Stage) => void, options?: Options): (seed: number) => void {
-  return (seed) => {
-    for (const mode of MODES) scenario(new Stage(seed, mode, options));
-  };
-}
+import { ORDER_SCENARIOS } from './order-scenarios.js';
+import { PROMISE_SCENARIOS } from './promise-scenarios.js';
+import { ROUND_TRIP_MS, type Connection, type ReadWorld } from './read-world.js';
+import { SHARD_SCENARIOS } from './shard-scenarios.js';
+import { holdBack, inBothModes, Stage } from './stage.js';
 
 /** Each write, a read whose result it changes, and the new result. */
 const CHANGES: readonly [readonly string[], string, string][] = [
@@ -112,6 +73,27 @@ function expiredKeys(seed: number): void {
     });
     follower.clock.wallOffsetMs = 0;
   }
+}
+
+/** The follower's clock is ahead, so a key expires there first. */
+function fastFollowerClock(seed: number): void {
+  const stage = new Stage(seed, 'quorum');
+  stage.setUp('SET a 0 PX 300');
+  stage.follower.clock.wallOffsetMs = 40;
+  while (stage.reader.ask('GET a') === '0');
+  assert.equal(stage.writer.ask('GET a'), '(nil)', 'a key came back after it had expired');
+}
+
+/** The read waits at the follower for two round trips and 2 ms, and takes two more round trips through the leader. */
+function lateRead(seed: number): void {
+  const stage = new Stage(seed, 'quorum');
+  stage.setUp('SET a 0');
+  stage.whileHung(() => {
+    stage.writer.ask('SET a 1');
+    stage.reader.send(['GET a']);
+    stage.world.run(6 * ROUND_TRIP_MS);
+    assert.equal(stage.reader.pendingCount, 0, "a read kept waiting for the follower's disk");
+  });
 }
 
 /** An internal command undoes a pop whose client has gone. */
@@ -180,8 +162,7 @@ function divergedLog(seed: number): void {
   appendUncommitted(world, former);
   assert.equal(electWithout(world, [former]).ask('SET a 1'), 'OK');
   const raft = world.raftOf(former);
-  const step = raft.step.bind(raft);
-  raft.step = (message) => (message.type === 'append' ? 'taken' : step(message));
+  holdBack(raft, 'append');
   world.network.heal();
   world.stepUntil('it follows', 5000, () => raft.role === 'follower' && raft.leader !== 0);
   world.run(200);
@@ -294,10 +275,14 @@ async function quorumRead({ world, holder, writer, reader }: SdkStage): Promise<
   await writer.set('a', 1);
   assert.equal(await reader.get('a'), 0, 'the holder has lost its lease');
   const read = reader.get('a', { consistency: 'quorum' });
-  await world.sleep(50);
+  await world.sleep(25);
+  // This one may use the lease, but must not confirm the earlier one with it.
+  const later = reader.get('a');
+  await world.sleep(25);
   holder.clock.setRate(0);
   world.network.heal();
   assert.equal(await read, 1, 'a quorum read relied on a lease');
+  await later;
 }
 
 /** A lease's read index is known sooner than the leader's, and may be higher. */
@@ -325,6 +310,8 @@ export const LOCAL_READ_SCENARIOS = {
   unappliedWrites: inBothModes(unappliedWrites),
   evictedKeys: inBothModes(evictedKeys, { itemsMax: 100 }),
   expiredKeys,
+  fastFollowerClock,
+  lateRead,
   requeuedPop: inBothModes(requeuedPop),
   crossShardWrites: inBothModes(crossShardWrites, { shards: 2 }),
   divergedLog,
@@ -334,5 +321,8 @@ export const LOCAL_READ_SCENARIOS = {
   readsBehindExpired: inBothModes(readsInOrder('expired')),
   quorumReadAtHolder: atHolder(quorumRead),
   mixedLevelsAtHolder: atHolder(mixedLevels),
+  ...ORDER_SCENARIOS,
+  ...PROMISE_SCENARIOS,
+  ...SHARD_SCENARIOS,
   underFaults: runUnderFaults,
 };

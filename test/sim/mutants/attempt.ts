@@ -78,6 +78,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { LOCAL_READ_SCENARIOS } = await import('../local-reads/scenarios.js');
       return throwing(LOCAL_READ_SCENARIOS[arena.scenario]);
     }
+    case 'features': {
+      const { FEATURE_SCENARIOS } = await import('../local-reads/feature-scenarios.js');
+      return throwing((seed) => FEATURE_SCENARIOS[arena.scenario](seed % 2 === 0 ? 'lease' : 'quorum'));
+    }
     case 'comparison': {
       const { runComparison } = await import('../comparison/run.js');
       return throwing(runComparison);

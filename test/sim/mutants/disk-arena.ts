@@ -2,8 +2,18 @@
  * Tests the log store against its model, on a disk that crashes and is sometimes corrupted. A replica that isn't
  * suspect must have the state from some flush that is no older than the last acknowledged flush.
  */
+import { notEqual } from 'node:assert/strict';
+
 import { Prng } from '../../../src/foundation/base/index.js';
-import { damageBatch, generationsOf, JOURNAL, STORE } from '../../unit/replication/storage/harness.js';
+import { readRecordKey, RecordKind } from '../../../src/replication/codec/index.js';
+import {
+  damageBatch,
+  generationsOf,
+  groupOf,
+  JOURNAL,
+  makeNode,
+  STORE,
+} from '../../unit/replication/storage/harness.js';
 import { LogModel, playCrashes, tinyWorld } from '../../unit/replication/storage/log-model.js';
 
 /** Longer than the maximum time between the watermark's fsyncs. */
@@ -16,6 +26,7 @@ export function runDiskArena(seed: number): void {
   crashDuringStalledDrain(seed);
   crashDuringJournalWrites(seed);
   loseBatchBetweenOthers(seed);
+  corruptPromiseRecord(seed);
 }
 
 /** Random changes rarely lap the journal during one drain, because any large batch waits for that drain. */
@@ -63,6 +74,19 @@ function loseBatchBetweenOthers(seed: number): void {
   }
   model.crash('kill');
   model.recover();
+}
+
+/** The model has no promises. A replica that doesn't know how long it has promised for must not vote. */
+function corruptPromiseRecord(seed: number): void {
+  const world = tinyWorld(seed);
+  const log = makeNode(world, 1, 1);
+  log.savePromise(1, 1000);
+  world.flush(log);
+  world.drain();
+  world.endLife('kill');
+  const at = { group: 0, kind: 0, index: 0 };
+  world.disk.flipStoredValue(STORE, (key) => readRecordKey(key, at) && at.kind === RecordKind.promise);
+  notEqual(groupOf(world.open(), 1).suspect, null, 'a corrupt promise record went unnoticed');
 }
 
 export function damage(model: LogModel, prng: Prng): void {

@@ -1,10 +1,13 @@
 /**
  * Scripted attacks on leases and witnesses (docs/decisions/0187-local-reads.md), on the consensus core alone. Each ends
- * with a stale read if one condition is missing. Random schedules rarely produce these orders of events. The checkers
- * are those of the `core` arena. In every scenario, replica 1 starts as the leader.
+ * with a stale read, or a failed expectation, if one condition is missing. Random schedules rarely produce these orders
+ * of events. The checkers are those of the `core` arena. In every scenario, replica 1 starts as the leader.
  */
+import { equal } from 'node:assert/strict';
+
 import { assert, must } from '../../../src/foundation/base/index.js';
 import type { MembershipChange } from '../../../src/replication/raft/index.js';
+import { makeMessage } from '../../support/raft/builders.js';
 import {
   HEARTBEAT_MS,
   isType,
@@ -80,6 +83,21 @@ function promiserCampaigns(): void {
   replaceLeader(withOnePromise());
 }
 
+/** A voter is asked for a promise in the middle of its own campaign. */
+function campaignerPromises(): void {
+  const stage = new LeaseStage({ readers: [1], allowsLeases: false });
+  stage.cut(1, 3);
+  stage.lose(({ type }) => type === 'heartbeat' || type === 'vote_response');
+  stage.raft(3).loseLeader(1);
+  stage.raft(2).campaign();
+  const support = stage.next(isType('vote_response', 3));
+  allowAll(stage);
+  stage.until(() => stage.holds(1));
+  stage.heal();
+  stage.isolate(1);
+  stage.deliver(support);
+}
+
 /** A response to a follower's old vote request raises its term, and that term's vote request arrives next. */
 function newTerm(): void {
   const stage = new LeaseStage({ readers: [1], allowsLeases: false, raft: { preVote: false } });
@@ -121,6 +139,28 @@ function newVoters(): void {
   replaceLeader(stage);
 }
 
+/** Replicas 1 and 4 are a majority of the new voters. The others don't know that the change is committed, and elect 2. */
+function deposedInJoint(allowsLeases: boolean): LeaseStage {
+  const stage = new LeaseStage({ readers: [1], allowsLeases, learners: [4] });
+  stage.delay(isType('append_response'), 1);
+  change(stage, { promote: [4], remove: [3] });
+  stage.isolate(1, 4);
+  stage.run(WARM_UP_MS);
+  assert(stage.raft(1).configuration.outgoing.length > 0, 'the configuration is joint');
+  stage.usurp(2, 3);
+  return stage;
+}
+
+const promisesOfNewVoters = (): void => void deposedInJoint(true);
+
+/** The followers commit an entry that the leader can't apply yet. */
+function slowLeaderDisk(): void {
+  const stage = withLeases([1]);
+  stage.cluster.at(1).slow = true;
+  stage.write();
+  stage.read(3);
+}
+
 /** The leader steps down, and is elected again before its lease would have ended. It has missed a commit. */
 function leadsAgain(): void {
   const stage = withOnePromise();
@@ -131,6 +171,14 @@ function leadsAgain(): void {
   stage.lose((message) => message.from === 3 && message.type !== 'timeout_now');
   stage.raft(3).transferLeader(1);
   stage.until(() => stage.raft(1).leaderReady);
+}
+
+/** Without leases, no read relies on a clock, even if the last promises still hold. */
+function leasesTurnedOff(): void {
+  const stage = withLeases([1]);
+  stage.allowed.clear();
+  stage.run(1);
+  equal(stage.holds(1), false, 'a lease was used after leases were turned off');
 }
 
 // ---- the promise record ----
@@ -147,6 +195,23 @@ function voterRestartsTwice(): void {
   stage.isolate(1);
   stage.restart(2, { promiseMs: TICK_MS });
   stage.run(2 * TICK_MS);
+  stage.restart(2);
+  replaceLeader(stage);
+}
+
+/** The voter restarts with a shorter election timeout, and makes a promise that ends before its last one. */
+function voterPromisesLess(): void {
+  const stage = withOnePromise();
+  stage.restart(2, { promiseMs: SHORT_PROMISE_MS });
+  stage.next(isType('read_round_response', 2));
+  replaceLeader(stage);
+}
+
+/** The voter restarts with a shorter election timeout, is asked for long promises, and lowers its record. */
+function voterShortensRecord(): void {
+  const stage = withOnePromise();
+  stage.restart(2, { promiseMs: SHORT_PROMISE_MS });
+  stage.until(() => stage.cluster.at(2).disk.promiseMs === SHORT_PROMISE_MS);
   stage.restart(2);
   replaceLeader(stage);
 }
@@ -202,6 +267,20 @@ function recordCleared(): void {
 function slowHolderClock(): void {
   const stage = withLeases([3], { rates: { 3: SLOW_RATE } });
   stage.isolate(3);
+  keepWriting(stage);
+}
+
+/** The lease isn't a whole number of milliseconds on the holder's clock, which rounds down. */
+function coarseHolderClock(): void {
+  const stage = withLeases([3], { rates: { 3: SLOW_RATE }, promisesMs: { 1: PROMISE_MS - 1 } });
+  stage.isolate(3);
+  keepWriting(stage);
+}
+
+function grantorTurnsLeasesOff(): void {
+  const stage = withLeases([3]);
+  stage.isolate(3);
+  stage.allowed.delete(1);
   keepWriting(stage);
 }
 
@@ -315,6 +394,76 @@ function oldReturn(): void {
   stage.write();
 }
 
+/** A return arrives in the leader's next term, whose newest grant has the same number. */
+function returnOfOldTerm(): void {
+  const stage = withLeases([3]);
+  stage.allowed.delete(3);
+  const returned = stage.next(isType('lease_return'));
+  assert(returned.type === 'lease_return', 'a return');
+  stage.raft(1).stepDown();
+  stage.usurp(1, 2, 3);
+  stage.allowed.add(3);
+  stage.next((message) => message.type === 'lease_grant' && message.grant === returned.grant);
+  stage.isolate(3);
+  stage.deliver(returned);
+  stage.write();
+}
+
+/** All replicas lose some entries in a restart, and a receipt for them arrives in the leader's next term. */
+function receiptOfOldTerm(): void {
+  const stage = withLeases([3]);
+  for (const id of stage.cluster.ids()) stage.cluster.at(id).slow = true;
+  for (let i = 0; i < 3; i++) stage.propose();
+  const receipt = must(stage.sent.findLast(isType('append_receipt')), 'receipt');
+  for (const id of stage.cluster.ids()) stage.restart(id);
+  stage.usurp(1, 2, 3);
+  stage.until(() => stage.holds(3));
+  stage.isolate(3);
+  stage.deliver(receipt);
+  stage.write();
+}
+
+/** Replica 1 follows replica 2, but still has its own entries. The new leader can't read those that replace them. */
+function withFormerEntries(): LeaseStage {
+  const stage = new LeaseStage({ readers: [], allowsLeases: false, raft: NO_TAIL });
+  stage.write();
+  stage.isolate(1);
+  for (let i = 0; i < 3; i++) stage.propose();
+  stage.usurp(2, 3);
+  stage.run(HEARTBEAT_MS);
+  stage.cluster.at(2).holdFetches = true;
+  stage.heal();
+  allowAll(stage);
+  stage.run(WARM_UP_MS);
+  const former = stage.raft(1);
+  assert(former.leader === 2 && former.termAt(former.lastIndex) === 1, 'the former leader has its entries');
+  stage.readers.add(1);
+  return stage;
+}
+
+function grantOfOtherEntry(): void {
+  withFormerEntries().next((message) => message.type === 'lease_grant' && message.durationMs > 0);
+}
+
+function commitOfOtherEntry(): void {
+  const stage = withFormerEntries();
+  const { term, commit } = stage.raft(2);
+  stage.deliver(makeMessage('commit', { from: 2, to: 1, term, index: commit }));
+}
+
+/** The follower gets an entry that it has in common with the new leader. */
+function receiptOfOtherEntry(): void {
+  const stage = withFormerEntries();
+  const common = stage.sent.findLast(
+    (message) => message.type === 'append' && message.from === 1 && message.entries[0]?.index === 2,
+  );
+  assert(common?.type === 'append', 'an append');
+  stage.settle();
+  stage.deliver({ ...common, from: 2, to: 1, term: stage.raft(2).term });
+  const receipt = stage.sent.findLast(isType('append_receipt'));
+  equal(receipt?.type === 'append_receipt' && receipt.index, 2, "a receipt named a former leader's entry");
+}
+
 /** A revocation overtakes a grant. The holder hears nothing of the election that follows. */
 function revocationFirst(): void {
   const stage = withLeases([3]);
@@ -358,6 +507,73 @@ function lateTimeoutNow(): void {
   assert(stage.raft(2).leaderReady, 'the transferee leads');
 }
 
+/**
+ * `transfer` leaves replica 2 with a `timeout_now` that hasn't made it the leader. The old leader then gets a lease in a
+ * new term, and is cut off. Only then does replica 2 apply its entries, which is when a waiting transferee campaigns.
+ */
+function afterFailedTransfer(transfer: (stage: LeaseStage) => void): LeaseStage {
+  const stage = withLeases([1], { raft: NO_TAIL });
+  const transferee = stage.cluster.at(2);
+  transferee.holdFetches = true;
+  transfer(stage);
+  stage.isolate(2);
+  stage.raft(1).stepDown();
+  stage.usurp(1, 3);
+  stage.heal();
+  stage.run(WARM_UP_MS);
+  assert(stage.holds(1) && stage.raft(2).leader === 1, 'the old leader has a lease again');
+  stage.isolate(1);
+  transferee.holdFetches = false;
+  stage.cluster.releaseFetches(2);
+  stage.settle();
+  return stage;
+}
+
+function loseInTransfer(stage: LeaseStage, type: 'timeout_now' | 'vote'): void {
+  stage.lose(isType(type, 2));
+  stage.raft(1).transferLeader(2);
+  stage.next(isType(type));
+  stage.heal();
+}
+
+function timeoutNowOfOldTerm(): void {
+  const stage = afterFailedTransfer((stage) => loseInTransfer(stage, 'timeout_now'));
+  stage.deliver(must(stage.sent.find(isType('timeout_now')), 'timeout_now'));
+}
+
+function transfereeLoses(): void {
+  afterFailedTransfer((stage) => loseInTransfer(stage, 'vote'));
+}
+
+function transfereeWaits(): void {
+  afterFailedTransfer((stage) => {
+    stage.write();
+    stage.raft(1).transferLeader(2);
+    stage.next(isType('timeout_now'));
+  });
+}
+
+/** The leader's own election ignores promises, and a holder wouldn't hear of it. */
+function noTransfer(): void {
+  const stage = withLeases([3]);
+  stage.run(3 * PROMISE_MS);
+  stage.isolate(3);
+  stage.decides = true;
+  stage.run(PROMISE_MS);
+}
+
+/** A new term is due after an abandoned transfer, but the host doesn't let the leader campaign yet. */
+function abandonedTransfer(): void {
+  const stage = withLeases([1]);
+  stage.lose(isType('timeout_now'));
+  stage.raft(1).transferLeader(2);
+  stage.run(5 * PROMISE_MS);
+  equal(stage.raft(1).term, 1, 'the leader campaigned on a tick that must not campaign');
+  stage.decides = true;
+  stage.run(TICK_MS + WARM_UP_MS);
+  equal(stage.holds(1), true, "leases didn't return after an abandoned transfer");
+}
+
 /** The holder receives its removal, but no revocation. */
 function holderRemoved(): void {
   const stage = withLeases([3]);
@@ -367,16 +583,33 @@ function holderRemoved(): void {
 }
 
 /** A follower asks for a lease when its removal is committed, but not applied anywhere. */
+function askWhenRemoved(stage: LeaseStage, leader: number): void {
+  stage.readers.add(3);
+  stage.next(isType('lease_grant'));
+  stage.cluster.at(leader).holdFetches = false;
+  stage.cluster.releaseFetches(leader);
+  stage.settle();
+  stage.write(leader);
+}
+
 function removalNotApplied(): void {
   const stage = withLeases([1], { raft: NO_TAIL });
   for (const id of [1, 3]) stage.cluster.at(id).holdFetches = true;
   change(stage, { remove: [3] });
-  stage.readers.add(3);
-  stage.next(isType('lease_grant'));
-  stage.cluster.at(1).holdFetches = false;
-  stage.cluster.releaseFetches(1);
-  stage.settle();
-  stage.write();
+  askWhenRemoved(stage, 1);
+}
+
+/** The next leader commits the removal. */
+function removalInherited(): void {
+  const stage = withLeases([1], { raft: NO_TAIL });
+  for (const id of stage.cluster.ids()) stage.cluster.at(id).holdFetches = true;
+  stage.lose(isType('append_response'));
+  change(stage, { remove: [3] });
+  stage.raft(1).stepDown();
+  stage.heal();
+  stage.usurp(2, 3);
+  stage.run(WARM_UP_MS);
+  askWhenRemoved(stage, 2);
 }
 
 // ---- witnesses ----
@@ -425,6 +658,20 @@ function witnessAtNewLeader(): void {
   stage.read(3);
 }
 
+function witnessOfNewVoters(): void {
+  const stage = deposedInJoint(false);
+  stage.read(4);
+  stage.run(HEARTBEAT_MS);
+}
+
+/** The leader has too many reads to take the follower's. */
+function refusedReadIndex(): void {
+  const stage = new LeaseStage({ allowsLeases: false, voters: 5, raft: { pendingReadsMax: 1 } });
+  stage.delay(isType('read_round_response'), LATE_MS);
+  stage.read(1);
+  stage.read(3);
+}
+
 /** A second read arrives while the first one's index is on its way, and after a write. */
 function lateReadIndex(): void {
   const stage = new LeaseStage({ allowsLeases: false });
@@ -450,16 +697,24 @@ export const LEASE_SCENARIOS = {
   latePromise,
   shortPromises,
   promiserCampaigns,
+  campaignerPromises,
   newTerm,
   soleVoter,
   newVoters,
+  promisesOfNewVoters,
+  slowLeaderDisk,
   leadsAgain,
+  leasesTurnedOff,
   voterRestarts,
   voterRestartsTwice,
+  voterPromisesLess,
+  voterShortensRecord,
   voterTurnsLeasesOff,
   recordNotDurable,
   recordCleared,
   slowHolderClock,
+  coarseHolderClock,
+  grantorTurnsLeasesOff,
   lateGrant,
   plainWrite,
   slowDisks,
@@ -473,15 +728,28 @@ export const LEASE_SCENARIOS = {
   lateReceipt,
   oldGrant,
   oldReturn,
+  returnOfOldTerm,
+  receiptOfOldTerm,
+  grantOfOtherEntry,
+  commitOfOtherEntry,
+  receiptOfOtherEntry,
   revocationFirst,
   transferWithoutHolder,
   promiseDuringTransfer,
   lateTimeoutNow,
+  timeoutNowOfOldTerm,
+  transfereeLoses,
+  transfereeWaits,
+  noTransfer,
+  abandonedTransfer,
   holderRemoved,
   removalNotApplied,
+  removalInherited,
   witnessOfLaterTerm,
   suspectWitness,
   witnessAtNewLeader,
   lateReadIndex,
   readIndexOfOtherEntry,
+  witnessOfNewVoters,
+  refusedReadIndex,
 };

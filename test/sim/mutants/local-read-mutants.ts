@@ -1,4 +1,5 @@
 /** Mutants that each remove one condition of reads at followers (docs/decisions/0187-local-reads.md). */
+import { Op } from '../../../src/shard/protocol/index.js';
 import type { LOCAL_READ_SCENARIOS } from '../local-reads/scenarios.js';
 import type { ArenaOptions, Mutant } from './mutant.js';
 
@@ -10,10 +11,12 @@ const arenaOf = (scenario: keyof typeof LOCAL_READ_SCENARIOS): ArenaOptions => (
 const CHANGED_KEYS = 'src/shard/kv/requests/changed-keys.ts';
 const UNAPPLIED = 'src/replication/group/reads/unapplied-writes.ts';
 const EXECUTOR = 'src/replication/group/reads/read-executor.ts';
+const QUEUE = 'src/replication/group/reads/read-queue.ts';
+const READ_INDEX = 'src/replication/group/reads/read-index.ts';
 const LOCAL_READS = 'src/server/gateway/routing/local-reads.ts';
 const ROUTER = 'src/server/gateway/routing/command-router.ts';
 
-export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
+const WAITING_MUTANTS: readonly Mutant[] = [
   {
     name: 'follower-reads-applied-state',
     rule: 'a follower examines the entries up to its read index',
@@ -202,7 +205,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'quorum-read-uses-lease',
     rule: 'a `quorum` read relies on no lease',
     arena: arenaOf('quorumReadAtHolder'),
-    file: 'src/replication/group/reads/read-queue.ts',
+    file: QUEUE,
     find: '    if (needsQuorum) batch.needsQuorum = true;\n',
     replace: '',
   },
@@ -210,7 +213,7 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     name: 'lease-read-passes-quorum-read',
     rule: 'a read under a lease follows earlier reads that need a quorum',
     arena: arenaOf('mixedLevelsAtHolder'),
-    file: 'src/replication/group/reads/read-index.ts',
+    file: READ_INDEX,
     find: '    if (reads.oldestRequested(source) !== null) return false;\n',
     replace: '',
   },
@@ -222,4 +225,317 @@ export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
     find: 'if (other.isWaiting) batch.index =',
     replace: 'if (false) batch.index =',
   },
+  {
+    name: 'waiting-read-runs-early',
+    rule: 'a read that an entry may change runs only after its read index is applied',
+    arena: arenaOf('readThenWrite'),
+    file: EXECUTOR,
+    find: 'batch.index = batch.readIndex = readIndex;',
+    replace: 'batch.readIndex = readIndex;',
+  },
+  {
+    name: 'follower-expires-by-clock',
+    rule: "a key that has expired only by a follower's clock is read at the leader",
+    arena: arenaOf('fastFollowerClock'),
+    file: EXECUTOR,
+    find: '(batch.source === ReadIndexSource.applied ? nowMs : 0)',
+    replace: '(batch.source !== ReadIndexSource.quorum ? nowMs : 0)',
+  },
+  {
+    name: 'late-read-stays',
+    rule: 'a read whose entries are late goes to the leader',
+    arena: arenaOf('lateRead'),
+    file: READ_INDEX,
+    find: '    if (late !== null) this.withdraw(late.has.bind(late));\n',
+    replace: '',
+  },
+];
+
+const RECALL_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'lease-confirms-quorum-read',
+    rule: "a later read's lease doesn't confirm a `quorum` read",
+    arena: arenaOf('quorumReadAtHolder'),
+    file: QUEUE,
+    find: 'batch === null || batch.needsQuorum ?',
+    replace: 'batch === null ?',
+  },
+  {
+    name: 'stale-read-keeps-order',
+    rule: "a stale read isn't forwarded because a linearizable one waits",
+    arena: arenaOf('staleBehindWaiting'),
+    file: LOCAL_READS,
+    find: 'consistencyOf(flags) === Consistency.stale ? NO_QUEUE : table',
+    replace: 'table',
+  },
+  {
+    name: 'later-index-passes-lost-one',
+    rule: 'a read index also confirms the reads that were requested before',
+    arena: arenaOf('lostReadIndex'),
+    file: 'src/replication/raft/read-state.ts',
+    find: '      if (id > lastId) return;\n',
+    replace: '      if (id !== lastId) continue;\n',
+  },
+  {
+    name: 'aborted-read-goes-alone',
+    rule: "a read whose index request is aborted takes its connection's other reads to the leader",
+    arena: arenaOf('abortedReadIndex'),
+    file: READ_INDEX,
+    find: 'if (batch.source !== ReadIndexSource.follower)\n        return batch.reject',
+    replace: 'if (true)\n        return batch.reject',
+  },
+  {
+    name: 'unrequested-read-goes-alone',
+    rule: "a read whose index can't be requested takes its connection's other reads to the leader",
+    arena: arenaOf('tooManyReadIndexes'),
+    file: READ_INDEX,
+    find: '        this.reads.addRequested(batch);\n        this.withdrawAll();\n',
+    replace: "        batch.reject('NOT_LEADER', this.nodeOf(result.leader));\n",
+  },
+  {
+    name: 'throw-rejects-out-of-order',
+    rule: 'if a read throws, the other reads are withdrawn in order',
+    arena: arenaOf('throwBehindWaiting'),
+    file: EXECUTOR,
+    find: '        readIndex.withdrawAll();\n',
+    replace: '',
+  },
+  {
+    name: 'batches-withdrawn-unsorted',
+    rule: 'batches are withdrawn in the order of their reads',
+    arena: arenaOf('throwBehindWaiting'),
+    file: QUEUE,
+    find: 'a.id - b.id || Number(b.isWaiting) - Number(a.isWaiting)',
+    replace: '(a.id === b.id ? Number(b.isWaiting) - Number(a.isWaiting) : 0)',
+  },
+  {
+    name: 'split-batch-withdrawn-last',
+    rule: "a batch's waiting reads are withdrawn before its remaining ones",
+    arena: arenaOf('throwBetweenReads'),
+    file: QUEUE,
+    find: ' || Number(b.isWaiting) - Number(a.isWaiting)',
+    replace: '',
+  },
+  {
+    name: 'split-off-not-withdrawn',
+    rule: 'reads are also withdrawn from the batch that is being split off',
+    arena: arenaOf('throwBetweenReads'),
+    file: QUEUE,
+    find: 'this.splitOff, ...this.requested',
+    replace: '...this.requested',
+  },
+  {
+    name: 'running-not-withdrawn',
+    rule: 'reads are also withdrawn from the batch that is running',
+    arena: arenaOf('writeOnResult'),
+    file: EXECUTOR,
+    find: '    if (isAtFollower) reads.running = batch;\n',
+    replace: '',
+  },
+  {
+    name: 'running-not-pending',
+    rule: 'a replica whose only batch is running still has reads to withdraw',
+    arena: arenaOf('writeOnResult'),
+    file: QUEUE,
+    find: ' || running !== null;',
+    replace: ';',
+  },
+  {
+    name: 'overdue-recall-fails',
+    rule: 'recalling a read never produces a reply',
+    arena: arenaOf('overdueRecall'),
+    file: 'src/server/gateway/routing/dispatcher.ts',
+    find: "const isWithdrawn = isLocal && reason === 'NOT_LEADER';",
+    replace: 'const isWithdrawn = false;',
+  },
+  {
+    name: 'recalled-read-passes-held',
+    rule: 'a recalled read stays behind the commands that wait for a leader',
+    arena: arenaOf('leaderChanges'),
+    file: ROUTER,
+    find: 'route.hold(handle, sequence, command',
+    replace: 'route.holdRejected(handle, sequence, command',
+  },
+  {
+    name: 'stop-rejects-out-of-order',
+    rule: 'a replica that stops withdraws its reads in order',
+    arena: arenaOf('applyThrows'),
+    file: 'src/replication/group/replica.ts',
+    find: "    this.rejectUnproposed('UNAVAILABLE');\n    this.readIndex.withdrawAll();\n",
+    replace: "    this.rejectUnproposed('UNAVAILABLE');\n",
+  },
+  {
+    name: 'snapshot-rejects-out-of-order',
+    rule: 'a replica that installs a snapshot withdraws its reads in order',
+    arena: arenaOf('snapshotArrives'),
+    file: 'src/replication/group/replica.ts',
+    find: "    this.readIndex.withdrawAll();\n    this.reads.rejectUnconfirmed('NOT_LEADER'",
+    replace: "    this.reads.rejectUnconfirmed('NOT_LEADER'",
+  },
+  {
+    name: 'any-reply-ends-wait',
+    rule: "a read waits until all of its connection's reads at the leader have their replies",
+    arena: arenaOf('otherShardReplies'),
+    file: LOCAL_READS,
+    find: '      if (queue.routedOf(shard) !== 0) continue;\n',
+    replace: '',
+  },
+];
+
+const SHARD_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'validation-passes-entries',
+    rule: "a follower's `validate` waits for the entries that change its keys",
+    arena: arenaOf('writesBetweenParts'),
+    file: UNAPPLIED,
+    find: '    if (this.mayChangeAll) return true;\n',
+    replace: `    if (this.mayChangeAll) return true;\n    if (bytes[start] === ${Op.validate}) return false;\n`,
+  },
+  {
+    name: 'validation-of-named-keys',
+    rule: "a follower's `validate` of a whole shard waits for every entry",
+    arena: arenaOf('newKeyBetweenParts'),
+    file: 'src/shard/kv/transactions/footprint.ts',
+    find: '    this.isWholeShard = isWholeShard;\n',
+    replace: '',
+  },
+  {
+    name: 'validation-ignores-locks',
+    rule: "a follower's `validate` of a locked key goes to the leader",
+    arena: arenaOf('transactionBetweenParts'),
+    file: 'src/shard/kv/transactions/parts.ts',
+    find: '    if (state.transactions.locks.blocks(stamp)) throw LOCK_CONFLICT;\n',
+    replace: '',
+  },
+  {
+    name: 'validation-passes-prepare',
+    rule: 'an unapplied `prepare` counts as a write for `validate`',
+    arena: arenaOf('transactionBetweenParts'),
+    file: CHANGED_KEYS,
+    find: '    case Op.prepare:\n    case Op.decide:\n',
+    replace: '    case Op.prepare:\n    case Op.decide:\n      if (op === Op.prepare) return true;\n',
+  },
+  {
+    name: 'parts-read-at-leader',
+    rule: 'followers serve the parts of a read across shards',
+    arena: { kind: 'features', scenario: 'readAcrossShards' },
+    file: LOCAL_READS,
+    find: '    op === Op.readPart ||\n',
+    replace: '',
+  },
+  {
+    name: 'parts-validated-at-leader',
+    rule: 'followers validate a read across shards',
+    arena: { kind: 'features', scenario: 'readAcrossShards' },
+    file: LOCAL_READS,
+    find: ' ||\n    op === Op.validate',
+    replace: '',
+  },
+  {
+    name: 'slot-migration-ignored',
+    rule: 'a step of a slot migration may change any key',
+    arena: arenaOf('movedKey'),
+    file: CHANGED_KEYS,
+    find: '    case Op.mark:\n',
+    replace:
+      '    case Op.mark:\n    case Op.setOwnership:\n    case Op.seal:\n    case Op.receive:\n    case Op.dropOrphans:\n',
+  },
+];
+
+const FEATURE_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'idle-time-at-follower',
+    rule: 'only the leader answers with an idle time',
+    arena: { kind: 'features', scenario: 'idleTimes' },
+    file: 'src/shard/kv/commands/keys.ts',
+    find: 'if (local?.state.deferAtFollower() === true) {',
+    replace: 'if (false) {',
+  },
+  {
+    name: 'idle-time-before-report',
+    rule: 'a follower reports its reads before it passes on OBJECT IDLETIME',
+    arena: { kind: 'features', scenario: 'idleTimes' },
+    file: 'src/shard/kv/commands/keys.ts',
+    find: '    local.state.followerReads.flush();\n',
+    replace: '',
+  },
+  {
+    name: 'follower-reads-unreported',
+    rule: 'a follower reports its reads to the leader regularly',
+    arena: { kind: 'features', scenario: 'idleTimes' },
+    file: 'src/cluster/replicas/use-exchange.ts',
+    find: '    reads.flush();\n',
+    replace: '',
+  },
+  {
+    name: 'cold-reads-unreported',
+    rule: "a follower's reads bring a cold key back into memory",
+    arena: { kind: 'features', scenario: 'coldKey' },
+    file: 'src/shard/kv/state/follower-reads.ts',
+    find: '    if (isCold) cold.push(hash);\n',
+    replace: '',
+  },
+  {
+    name: 'follower-reads-not-counted',
+    rule: "a follower's read counts for eviction",
+    arena: { kind: 'features', scenario: 'eviction' },
+    file: 'src/shard/kv/state/shard-state.ts',
+    find: '    countUse(this, this.lookupHash | 0,',
+    replace: '    if (!this.isFollowerRead) countUse(this, this.lookupHash | 0,',
+  },
+  {
+    name: 'version-kept-at-follower',
+    rule: "only the leader keeps a collection's version",
+    arena: arenaOf('keptVersion'),
+    file: 'src/shard/kv/commands/copies.ts',
+    find: '(keepsVersion || version !== 0) &&',
+    replace: 'false &&',
+  },
+  {
+    name: 'script-tracked-at-follower',
+    rule: 'only the leader runs a tracked script that uses an undeclared key',
+    arena: { kind: 'features', scenario: 'trackedScript' },
+    file: 'src/shard/kv/state/shard-state.ts',
+    find: 'if (!this.deferAtFollower()) this.observers',
+    replace: 'this.observers',
+  },
+  {
+    name: 'read-before-tracking',
+    rule: 'a read waits until the CLIENT TRACKING before it has taken effect',
+    arena: { kind: 'features', scenario: 'trackingBegins' },
+    file: 'src/server/api/resp/connection/command-runner.ts',
+    find: '(mayBlock || client.tracking?.isReady === false)',
+    replace: 'mayBlock',
+  },
+  {
+    name: 'blocked-read-at-follower',
+    rule: "a blocking command's reads go to the leader",
+    arena: { kind: 'features', scenario: 'blockedRead' },
+    file: LOCAL_READS,
+    find: ' || table.clientOf(pendingIndex).readsAtLeader',
+    replace: '',
+  },
+  {
+    name: 'follower-of-fast-shard',
+    rule: "a follower takes no reads while its shard's time is ahead",
+    arena: { kind: 'features', scenario: 'fastShardClock' },
+    file: 'src/replication/group/replica.ts',
+    find: ' && this.logClock.isFollowerAccurate',
+    replace: '',
+  },
+  {
+    name: 'invalidation-passes-read',
+    rule: "an invalidation waits for the replies to its client's earlier reads",
+    arena: { kind: 'features', scenario: 'lateReply' },
+    file: 'src/server/api/resp/connection/reply-encoder.ts',
+    find: 'const isNext = window.count === 0 || isWaiting;',
+    replace: 'const isNext = true;',
+  },
+];
+
+export const LOCAL_READ_MUTANTS: readonly Mutant[] = [
+  ...WAITING_MUTANTS,
+  ...RECALL_MUTANTS,
+  ...SHARD_MUTANTS,
+  ...FEATURE_MUTANTS,
 ];

@@ -17,6 +17,7 @@
  * - `disk`: Only the log store, on a disk that silently loses or corrupts data (`disk-arena.ts`).
  * - `witness`: Complete nodes in scripted scenarios that ask a deposed leader for a read index (`witness-arena.ts`).
  * - `localReads`: Complete nodes that read at followers, in a scenario (`local-reads/scenarios.ts`).
+ * - `features`: Complete nodes whose followers serve one feature, in a scenario (`local-reads/feature-scenarios.ts`).
  * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
  *   (`transactions/scenarios.ts`).
  * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`).
@@ -36,6 +37,7 @@ import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { RESUMABLE_SCENARIOS } from '../resumable/scenarios.js';
+import type { FEATURE_SCENARIOS } from '../local-reads/feature-scenarios.js';
 import type { LOCAL_READ_SCENARIOS } from '../local-reads/scenarios.js';
 import type { PROXY_SCENARIOS } from '../proxy/scenarios.js';
 import type { SDK_SCENARIOS } from '../sdk/failover-scenarios.js';
@@ -59,6 +61,7 @@ export type ArenaOptions =
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'resumable'; readonly scenario: keyof typeof RESUMABLE_SCENARIOS }
   | { readonly kind: 'localReads'; readonly scenario: keyof typeof LOCAL_READ_SCENARIOS }
+  | { readonly kind: 'features'; readonly scenario: keyof typeof FEATURE_SCENARIOS }
   | { readonly kind: 'comparison' }
   | { readonly kind: 'subscribers'; readonly scenario: keyof typeof SUBSCRIBER_SCENARIOS }
   | { readonly kind: 'proxy'; readonly scenario: keyof typeof PROXY_SCENARIOS }

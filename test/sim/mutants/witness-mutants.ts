@@ -66,4 +66,28 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     find: 'state.log.matches(message.index, message.term)',
     replace: 'message.index <= state.log.lastIndex',
   },
+  {
+    name: 'witness-reads-at-applied',
+    rule: "a witness gets the leader's commit index",
+    arena: { kind: 'lease', scenario: 'slowLeaderDisk' },
+    file: 'src/replication/raft/read-index.ts',
+    find: '{ from, context }, state.log.commit, true',
+    replace: '{ from, context }, state.log.applied, true',
+  },
+  {
+    name: 'witness-in-joint',
+    rule: 'a joint configuration has no witnesses',
+    arena: { kind: 'lease', scenario: 'witnessOfNewVoters' },
+    file: 'src/replication/raft/configuration.ts',
+    find: 'voters.length <= 3 && outgoing.length === 0',
+    replace: 'voters.length <= 3',
+  },
+  {
+    name: 'refusal-as-read-index',
+    rule: "a leader's refusal is no read index",
+    arena: { kind: 'lease', scenario: 'refusedReadIndex' },
+    file: 'src/replication/raft/read-index.ts',
+    find: '  if (!message.ok) return requests.abort(state.leader, outbox);\n',
+    replace: '',
+  },
 ];
