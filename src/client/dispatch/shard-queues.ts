@@ -69,6 +69,7 @@ import {
   type OperationBatch,
   type OperationList,
 } from './operation-table.js';
+import { WriteBatch } from './write-batch.js';
 
 /** With less time left, a write to a slow shard would probably still be waiting there at its deadline. */
 const WHOLE_ATTEMPT_MS = 2500;
@@ -100,6 +101,8 @@ export class ShardQueue<Stream> {
   readonly mayStepAside = new Set<ClientOperation>();
   /** What `sent` takes of the queue's send window. */
   readonly inFlight = new InFlight();
+  /** Only a main queue waits for it. */
+  readonly batch = new WriteBatch();
   /** The number of its writes with unknown keys. No read is independent of those in its shard's main queue. */
   unknownWrites = 0;
   /** The number of writes in `sent`, and their session. */
@@ -321,12 +324,13 @@ export class ShardQueues<Stream> {
 
   /**
    * Returns the time at which the queue can next send. 0 means now. Infinity means that it must wait for a response,
-   * which will mark the queue as ready.
+   * which will mark the queue as ready. A response may also end a shorter wait.
    */
   sendableAt(queue: ShardQueue<Stream>, now: MonoMs): MonoMs {
     if (this.isMapNew || !hasWaiting(queue)) return Infinity;
     if (queue.isLosingKeys && this.firstInDoubt(queue) === NO_INDEX) return Infinity;
-    if (queue.rejected.count === 0) return 0;
+    if (queue.rejected.count === 0)
+      return this.writeCount === 0 ? 0 : queue.batch.sendableAt(queue, queue.others[Lane.reads], now);
     if (queue.sent.count > 0 && !isUnordered(queue)) return Infinity;
     return now < queue.pausedUntil ? queue.pausedUntil : 0;
   }
@@ -592,6 +596,7 @@ export class ShardQueues<Stream> {
     table.remove(listOf(queue, table.placeOf(pendingIndex)), pendingIndex);
     table.insert(queue.sent, pendingIndex);
     if (!isRead(operation)) queue.sentWrites++;
+    if (queue.fresh.count === 0) queue.batch.onSent();
     if (operation.isScriptTrial === true && queue.lane === Lane.main)
       queue.scriptTrials.add(hashBytes(operation.key));
     if (this.waiters.size > 0) this.wakeWaitersOf(pendingIndex);
@@ -778,8 +783,11 @@ export class ShardQueues<Stream> {
   private onLeaving(queue: ShardQueue<Stream>, operation: ClientOperation): void {
     if (!isRead(operation) && hasUnknownKeys(operation)) queue.unknownWrites--;
     if (queue.lane === Lane.aside && queue.main.trialsAside.delete(operation)) this.markReady(queue.main);
-    // The main queue may have stopped for this read.
-    if (queue.lane === Lane.reads && queue.main.fresh.count > 0) this.markReady(queue.main);
+    // The main queue may have stopped for this read, or be collecting writes.
+    if (queue.lane === Lane.reads && queue.main.fresh.count > 0) {
+      queue.main.batch.onReadEnded();
+      this.markReady(queue.main);
+    }
   }
 
   /** A copy, so the lists may change while it is used. */

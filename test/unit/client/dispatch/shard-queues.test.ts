@@ -11,6 +11,7 @@ import { Consistency, OperationKind } from '../../../../src/foundation/cache-cod
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
 import { NO_INDEX } from '../../../../src/client/dispatch/operation-table.js';
 import { Lane, ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
+import { BATCH_WAIT_MS } from '../../../../src/client/dispatch/write-batch.js';
 import { expectEqual } from '../../../support/expect-equal.js';
 
 type Kind = 'get' | 'set' | 'transaction' | 'clear' | 'scan';
@@ -344,6 +345,65 @@ describe('an independent read', () => {
     else client.queues.release(inLog);
     expect(client.send('one')).toEqual(['get a', 'get a', ...(isFollowed ? ['set a'] : [])]);
     expect(laneOf(client, reads[1] as number)).toBe(isFollowed ? Lane.main : Lane.reads);
+  });
+});
+
+describe('the writes of a client that mostly reads', () => {
+  /** Returns a client with this many independent reads in flight, on the keys r0, r1 and so on. */
+  function reading(count: number): { client: Client; reads: number[] } {
+    const client = new Client();
+    const reads = Array.from({ length: count }, (_, i) => client.call('get', `r${i}`));
+    expect(client.send('one')).toHaveLength(count);
+    return { client, reads };
+  }
+
+  it('wait for the next result of a read, and hold up no read', () => {
+    const { client, reads } = reading(20);
+    client.call('set', 'a');
+    client.call('set', 'b');
+    client.call('get', 'c');
+    expect(client.send('one')).toEqual(['get c']);
+    client.queues.release(reads[0] as number);
+    client.call('set', 'd');
+    expect(client.send('one')).toEqual(['set a', 'set b', 'set d']);
+  });
+
+  it("don't wait if there is only one, and later ones wait for its result", () => {
+    const { client, reads } = reading(20);
+    const first = client.call('set', 'a');
+    expect(client.send('one')).toEqual(['set a']);
+    client.call('set', 'b');
+    expect(client.send('one')).toEqual([]);
+    client.queues.release(reads[0] as number);
+    client.call('set', 'c');
+    expect(client.send('one')).toEqual([]);
+    client.queues.release(first);
+    expect(client.send('one')).toEqual(['set b', 'set c']);
+  });
+
+  it('wait for a limited time, and only once, also if they then have to wait for a read of their key', () => {
+    const { client, reads } = reading(20);
+    const queue = client.queues.queueOf(client.call('set', 'a'));
+    client.call('set', 'r0');
+    client.call('set', 'b');
+    expect(client.send('one')).toEqual([]);
+    expect(client.queues.sendableAt(queue, BATCH_WAIT_MS / 2)).toBe(BATCH_WAIT_MS);
+    client.now = BATCH_WAIT_MS;
+    client.queues.wakeAll();
+    expect(client.send('one')).toEqual(['set a']);
+    client.queues.release(reads[0] as number);
+    expect(client.send('one')).toEqual(['set r0', 'set b']);
+    client.call('set', 'c');
+    expect(client.send('one')).toEqual([]);
+  });
+
+  it('stop waiting once the reads no longer outnumber them four times', () => {
+    const { client } = reading(8);
+    client.call('set', 'a');
+    client.call('set', 'b');
+    expect(client.send('one')).toEqual([]);
+    client.call('set', 'c');
+    expect(client.send('one')).toEqual(['set a', 'set b', 'set c']);
   });
 });
 
