@@ -12,6 +12,7 @@ import {
 } from '../foundation/base/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
 import type {
+  ClusterResponse,
   ControlClient,
   ControlMethod,
   ControlMethods,
@@ -78,15 +79,6 @@ export interface AdminPorts {
   onInterrupt?(listener: () => void): () => void;
 }
 
-interface Probed {
-  readonly address: string;
-  readonly status: StatusResponse | null;
-  readonly isRejected: boolean;
-  readonly isLate: boolean;
-  /** What was wrong with DNS, or ''. */
-  readonly dnsProblem: string;
-}
-
 /** Sends control calls to any responsive node of one cluster. */
 export class AdminClient {
   /** The node that responded most recently. */
@@ -130,6 +122,16 @@ export class AdminClient {
   addAddresses(addresses: readonly string[]): void {
     const known = this.book.all.map(({ address }) => address);
     this.book.advertise([...known, ...addresses].map((address) => ({ address })));
+  }
+
+  /** Describes the cluster, and adds its live nodes' addresses, because a long command may outlive the node that it uses. */
+  async describe(
+    request: ControlMethods['cluster']['request'],
+    deadlineMs?: number,
+  ): Promise<ClusterResponse> {
+    const cluster = await this.call('cluster', request, deadlineMs);
+    this.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
+    return cluster;
   }
 
   /** The address of the node that calls are sent to. */
@@ -190,49 +192,50 @@ export class AdminClient {
     const addresses = this.book.inOrder().map(({ address }) => address);
     const [first = '', ...others] = addresses;
     if (others.length === 0) return first;
-    const probeAll = (deadlineMs: number): Promise<Probed[]> =>
-      Promise.all(addresses.map((address) => this.probe(address, deadlineMs)));
+    const probeAll = (deadlineMs: number): Promise<(StatusResponse | QuorateError)[]> =>
+      Promise.all(
+        addresses.map((address) =>
+          orFailure(callControl(this.ports.control, address, 'status', {}, deadlineMs)),
+        ),
+      );
     let replies = await probeAll(PROBE_MS);
-    const isSlow =
-      replies.some(({ isLate }) => isLate) &&
-      replies.every(({ status, isRejected }) => status === null && !isRejected);
-    if (isSlow && this.timeoutMs > PROBE_MS)
+    if (
+      replies.every(isUnreachable) &&
+      replies.filter(QuorateError.is).some(isLate) &&
+      this.timeoutMs > PROBE_MS
+    )
       replies = await probeAll(Math.min(SLOW_PROBE_MS, this.timeoutMs - PROBE_MS));
-    const replying = replies.filter(({ status }) => status !== null);
-    // Default endpoints may belong to different clusters; the first that answers is used.
-    const isNamed = this.endpoints !== undefined;
-    const members = (isNamed ? replying : replying.slice(0, 1)).filter(
-      ({ status }) => status?.clusterId !== '',
+    const replying = replies.flatMap((reply, i) =>
+      QuorateError.is(reply) ? [] : { address: addresses[i], clusterId: reply.clusterId },
     );
-    const other = members.find(({ status }) => status?.clusterId !== members[0]?.status?.clusterId);
-    if (other !== undefined) {
-      const named = members.map(({ address, status }) => `${address} in ${status?.clusterId}`).join(', ');
+    // Default endpoints may belong to different clusters; the first that answers is used.
+    const compared = this.endpoints === undefined ? replying.slice(0, 1) : replying;
+    const members = compared.filter(({ clusterId }) => clusterId !== '');
+    if (members.some(({ clusterId }) => clusterId !== members[0]?.clusterId)) {
+      const named = members.map(({ address, clusterId }) => `${address} in ${clusterId}`).join(', ');
       throw new QuorateError('WRONG_CLUSTER', `the endpoints belong to different clusters: ${named}`, {
         next: 'nothing was changed; specify nodes from only one cluster',
       });
     }
-    // A node that denies access is running, and the actual call will report what is missing.
-    const found = members[0] ?? replying[0] ?? replies.find(({ isRejected }) => isRejected);
+    const found =
+      (members[0] ?? replying[0])?.address ?? addresses[replies.findIndex((reply) => !isUnreachable(reply))];
     if (found !== undefined) {
-      this.book.get(found.address).isProven = true;
-      return found.address;
+      this.book.get(found).isProven = true;
+      return found;
     }
-    const reasons = new Set(replies.map(({ dnsProblem }) => dnsProblem && `; ${dnsProblem}`));
-    throw new QuorateError('UNAVAILABLE', `no response from ${addresses.join(', ')}${[...reasons].join('')}`);
+    const reasons = new Set(replies.filter(QuorateError.is).map(({ message }) => dnsProblemIn(message)));
+    const parts = [`no response from ${addresses.join(', ')}`, ...reasons];
+    throw new QuorateError('UNAVAILABLE', parts.filter((part) => part !== '').join('; '));
   }
+}
 
-  private async probe(address: string, deadlineMs: number): Promise<Probed> {
-    const status = await orFailure(callControl(this.ports.control, address, 'status', {}, deadlineMs));
-    return QuorateError.is(status)
-      ? {
-          address,
-          status: null,
-          isRejected: isAccessError(status),
-          isLate: status.code === 'DEADLINE_EXCEEDED' || isStillResolving(status),
-          dnsProblem: dnsProblemIn(status.message),
-        }
-      : { address, status, isRejected: false, isLate: false, dnsProblem: '' };
-  }
+/** A node that denies access is running, and the actual call will report what is missing. */
+function isUnreachable(reply: StatusResponse | QuorateError): boolean {
+  return QuorateError.is(reply) && !isAccessError(reply);
+}
+
+function isLate(error: QuorateError): boolean {
+  return error.code === 'DEADLINE_EXCEEDED' || isStillResolving(error);
 }
 
 function bookOf(endpoints: readonly string[]): AddressBook {

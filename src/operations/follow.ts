@@ -7,7 +7,7 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { QuorateError, type ErrorReason } from '../foundation/base/errors/index.js';
+import { ERROR_REASONS, QuorateError } from '../foundation/base/errors/index.js';
 import { BulkClient, type CacheClient } from '../client/index.js';
 import { usageError, type AdminClient } from './cluster.js';
 import {
@@ -37,6 +37,7 @@ import { HistoryLost, historyLostWithChoices, LOST_HISTORY } from './copies/sour
 import type { DatabaseChoice } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 import { splitAhead, type ExpectedData } from './split-ahead.js';
+import { mayRetry } from './retries.js';
 
 /**
  * The `readOnly.check` setting holds one of these words and a number. `promote` sets `requested`, and the follower
@@ -50,15 +51,6 @@ const PROMOTION_POLL_MS = 100;
 const RETRY_MS = 2000;
 /** A smaller change of the clocks' offset may come from drift, and doesn't justify copying everything again. */
 const CLOCK_JUMP_MS_MIN = 2000;
-/** Errors that a retry wouldn't fix. */
-const FINAL: ReadonlySet<ErrorReason> = new Set([
-  'INVALID_ARGUMENT',
-  'UNAUTHENTICATED',
-  'PERMISSION_DENIED',
-  'REJECTED',
-  'WRONG_CLUSTER',
-  'UNSUPPORTED_VERSION',
-]);
 
 export interface FollowResult {
   readonly summary: CopySummary & {
@@ -218,11 +210,19 @@ async function storeStop(
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       const warning = `${stop}, but the cluster hasn't stored that (${error.message}). Don't restart this command: it could delete keys that the source has lost`;
-      if (FINAL.has(error.code)) return note(warning);
+      if (isFinal(error)) return note(warning);
       if (isFirst) note(`${warning}; retrying`);
       await admin.ports.sleep(RETRY_MS);
     }
   }
+}
+
+/**
+ * Every step of a copy can be repeated, so only a definite rejection can be final. `READ_ONLY` isn't, because the next attempt
+ * stores a new token.
+ */
+function isFinal(error: QuorateError): boolean {
+  return ERROR_REASONS[error.code].definite && !mayRetry(error) && error.code !== 'READ_ONLY';
 }
 
 function stopReasonOf({ message }: HistoryLost): string {
@@ -286,8 +286,7 @@ class Following {
           this.position = null;
           continue;
         }
-        if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
-          throw error;
+        if (signal.aborted || !QuorateError.is(error) || isFinal(error) || this.mirror === null) throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
         // The writer token lets this process write to the read-only cluster. READ_ONLY means that the token is no
         // longer valid. The error isn't reported here, because the next attempt finds out why.
@@ -367,7 +366,7 @@ class Following {
           if (Math.abs(await this.deps.syncClock()) >= CLOCK_JUMP_MS_MIN) throw new ClockJumped();
         } catch (error) {
           // Keep copying while the meta group is unavailable.
-          if (!QuorateError.is(error) || FINAL.has(error.code)) throw error;
+          if (!QuorateError.is(error) || isFinal(error)) throw error;
         }
       }
       if (isFirst) {

@@ -9,28 +9,18 @@ import {
   type PrefixRule,
 } from '../foundation/settings/rules/index.js';
 import type { AdminClient } from './cluster.js';
+import { retryWhile } from './retries.js';
 
 const RETRY_MS_MAX = 15_000;
-const PAUSE_MS = 200;
-
-/** Retries after OVERLOADED, which occurs when two applications place their keys at the same time. */
-async function callWithRetries(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
-  const { ports, timeoutMs } = admin;
-  const endMs = ports.monoMs() + Math.min(RETRY_MS_MAX, timeoutMs);
-  for (;;) {
-    try {
-      return await admin.call('place', request);
-    } catch (error) {
-      if (!QuorateError.is(error) || error.code !== 'OVERLOADED' || ports.monoMs() >= endMs) throw error;
-    }
-    await ports.sleep(PAUSE_MS);
-  }
-}
 
 /** Sends a `place` request. An OUTCOME_UNKNOWN or OVERLOADED error gets a hint to run the command again. */
 export async function place(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
+  const { ports, timeoutMs } = admin;
+  const endMs = ports.monoMs() + Math.min(RETRY_MS_MAX, timeoutMs);
+  // This occurs when two applications place their keys at the same time.
+  const isBusy = ({ code }: QuorateError): boolean => code === 'OVERLOADED' && ports.monoMs() < endMs;
   try {
-    return await callWithRetries(admin, request);
+    return await retryWhile(ports, isBusy, () => admin.call('place', request));
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     if (error.code === 'OUTCOME_UNKNOWN' || error.code === 'OVERLOADED')

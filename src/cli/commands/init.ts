@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { QuorateError, type NodeAddresses } from '../../foundation/base/index.js';
 import type { InitResponse } from '../../foundation/ports/index.js';
 import { Interrupt, orFailure, usageError } from '../../operations/cluster.js';
+import { mayRetry, retryWhile } from '../../operations/retries.js';
 import { count, durationText } from '../../operations/text.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
@@ -20,7 +21,6 @@ const WAIT_MS = 30_000;
  * short enough to report a wrong address quickly.
  */
 const FIRST_REPLY_MS = 5_000;
-const RETRY_MS = 250;
 /** A call that has been pending for longer than this has reached a node, because a refused connection fails sooner. */
 const REJECTED_MS = 2_000;
 /**
@@ -130,7 +130,7 @@ async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<vo
       const failure = await orFailure(attempt());
       if (!QuorateError.is(failure)) return;
       // If another process has just created the cluster, the next check of the endpoints finds it.
-      const isFinal = failure.retry === 'never' && failure.code !== 'ALREADY_INITIALIZED';
+      const isFinal = !mayRetry(failure) && failure.code !== 'ALREADY_INITIALIZED';
       if (isFinal || tty.monoMs() >= untilMs) throw failure;
       if (failure.message !== lastMessage) run.printNote(`waiting: ${failure.message}`);
       lastMessage = failure.message;
@@ -187,10 +187,14 @@ class ClusterCreation {
     return showProgress(this.command, this.ask(), this.beganMs, () => this.progress());
   }
 
-  private async ask(): Promise<InitResponse> {
+  private ask(): Promise<InitResponse> {
     const { shards, replicas, nodes, allowFewer, wait = FIRST_REPLY_MS } = this.options;
-    const { deps, timeoutMs } = this.command;
-    for (;;) {
+    const { ports, timeoutMs } = this.command;
+    const mayStart = ({ code, message }: QuorateError): boolean => {
+      this.unreachable = message;
+      return code === 'UNAVAILABLE' && this.leftMs(wait) > 0;
+    };
+    return retryWhile(ports, mayStart, () => {
       const waitMs = this.leftMs(this.waitMs);
       const request = {
         shards,
@@ -199,16 +203,9 @@ class ClusterCreation {
         allowFewer: allowFewer === true,
         ...(nodes === undefined ? {} : { nodes }),
       };
-      this.askedAtMs = deps.tty.monoMs();
-      try {
-        return await this.command.call('init', request, waitMs + timeoutMs, interrupted);
-      } catch (error) {
-        const mayStart = QuorateError.is(error) && error.code === 'UNAVAILABLE';
-        if (!mayStart || this.leftMs(wait) === 0) throw error;
-        this.unreachable = error.message;
-      }
-      await deps.tty.sleep(RETRY_MS);
-    }
+      this.askedAtMs = ports.monoMs();
+      return this.command.call('init', request, waitMs + timeoutMs, interrupted);
+    });
   }
 
   private leftMs(ofMs: number): number {

@@ -6,11 +6,12 @@
 import { count, machineOf, QuorateError, type NodeId } from '../../foundation/base/index.js';
 import { Interrupt, orFailure } from '../../operations/cluster.js';
 import { isMoveFinished, isOver, planName } from '../../operations/plans.js';
+import { mayRetry } from '../../operations/retries.js';
 import type { ClusterResponse, NodeInfo, PlanInfo } from '../../foundation/ports/index.js';
 import { splitAddress } from '../../foundation/settings/index.js';
 import type { CommandRun } from './command-run.js';
 import { clusterIdAtEndpoints } from './membership-probe.js';
-import { mayPollAgain, SILENCE_MS_MAX } from './plans.js';
+import { SILENCE_MS_MAX } from './plans.js';
 
 const POLL_MS = 500;
 const CALL_MS = 15_000;
@@ -191,8 +192,7 @@ class Waiter {
         if (QuorateError.is(result)) {
           const isSilent = timeout === undefined && nowMs - this.respondedMs > SILENCE_MS_MAX;
           // A server that is joining the cluster reports that it isn't initialized.
-          const isTransient = mayPollAgain(result);
-          if (!isTransient || isLate || isSilent) throw result;
+          if (!mayRetry(result) || isLate || isSilent) throw result;
         } else {
           this.respondedMs = nowMs;
           if (result !== null) return result;
@@ -212,11 +212,8 @@ function stoppedWaiting(why: string): QuorateError {
   return new QuorateError('OUTCOME_UNKNOWN', what, { next: SEE_PLANS });
 }
 
-async function readCluster(run: CommandRun): Promise<ClusterResponse> {
-  const cluster = await run.call('cluster', { forwarded: false }, CALL_MS);
-  // Remember all live nodes' addresses, because the command may remove the node that it is querying.
-  run.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
-  return cluster;
+function readCluster(run: CommandRun): Promise<ClusterResponse> {
+  return run.describe({ forwarded: false }, CALL_MS);
 }
 
 function openPlan({ plans }: ClusterResponse, kind: LeaveAction, node: NodeId): PlanInfo | undefined {

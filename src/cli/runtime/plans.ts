@@ -7,6 +7,7 @@ import { Backoff } from '../../foundation/base/index.js';
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { dangerOf, isMoveFinished, isOver, planName, sentShare } from '../../operations/plans.js';
+import { mayRetry } from '../../operations/retries.js';
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../foundation/ports/index.js';
 import { describePlan, outcomeLine, planData, progressLine } from '../output/cluster-text.js';
 import type { CommandRun } from './command-run.js';
@@ -72,11 +73,6 @@ const POLL_BACKOFF = new Backoff(100, 1_000);
 /** How long to tolerate a missing coordinator. The cluster normally elects a new one quickly. */
 export const SILENCE_MS_MAX = 60_000;
 
-/** Whether to keep polling. After `NODE_REMOVED`, the next call goes to another node. */
-export function mayPollAgain({ code, retry }: QuorateError): boolean {
-  return retry !== 'never' || code === 'NODE_REMOVED';
-}
-
 /** Resolves to the finished plan. */
 export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
   const { tty } = run.deps;
@@ -125,13 +121,11 @@ export function followPlanWithId(run: CommandRun, id: number, kind: string): Pro
 /** Fetches the plan's current state. Returns null while the coordinator is unavailable. */
 async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
   try {
-    const { nodes, plans } = await run.call('cluster', { forwarded: false });
-    // Remember all live nodes' addresses, because the plan may remove the node that was queried.
-    run.addAddresses(nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
+    const { plans } = await run.describe({ forwarded: false });
     const plan = plans.find((other) => other.id === id);
     if (plan !== undefined) return plan;
   } catch (error) {
-    if (QuorateError.is(error) && mayPollAgain(error)) return null;
+    if (QuorateError.is(error) && mayRetry(error)) return null;
     throw error;
   }
   throw new QuorateError(

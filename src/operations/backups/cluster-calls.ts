@@ -4,7 +4,6 @@
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
-  Backoff,
   KeyPlacements,
   META_GROUP,
   hasSlots,
@@ -19,11 +18,11 @@ import type {
   ShardInfo,
 } from '../../foundation/ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
+import { mayRetry, retryWhile } from '../retries.js';
 import { TargetError } from './errors.js';
 
 /** The limit for one call, so that an unresponsive node can't use up the whole timeout. */
 const CALL_MS_MAX = 10_000;
-const RETRY_BACKOFF = new Backoff(20, 1000);
 
 type Request<M extends ControlMethod> = ControlMethods[M]['request'];
 type Response<M extends ControlMethod> = Promise<ControlMethods[M]['response']>;
@@ -148,35 +147,19 @@ export class ClusterCalls {
   }
 }
 
-async function describe(admin: AdminClient): Promise<ClusterResponse> {
-  const cluster = await admin.call(
-    'cluster',
-    { forwarded: false, noWait: true },
-    Math.min(admin.timeoutMs, CALL_MS_MAX),
-  );
-  admin.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
-  return cluster;
+function describe(admin: AdminClient): Promise<ClusterResponse> {
+  return admin.describe({ forwarded: false, noWait: true }, Math.min(admin.timeoutMs, CALL_MS_MAX));
 }
 
 /** The timeout starts at the first failure, because a single attempt can legitimately take a long time. */
-async function persist<T>(
-  { ports, timeoutMs }: AdminClient,
-  work: (attempt: number) => Promise<T>,
-): Promise<T> {
-  let endMs = Infinity;
-  for (let attempt = 0; ; attempt++) {
-    try {
-      return await work(attempt);
-    } catch (error) {
-      endMs = Math.min(endMs, ports.monoMs() + timeoutMs);
-      if (!isTransient(error) || ports.monoMs() >= endMs) throw error;
-    }
-    await ports.sleep(RETRY_BACKOFF.delayMs(attempt + 1));
-  }
+function persist<T>({ ports, timeoutMs }: AdminClient, work: (attempt: number) => Promise<T>): Promise<T> {
+  let endMs: number | undefined;
+  const hasTime = (): boolean => ports.monoMs() < (endMs ??= ports.monoMs() + timeoutMs);
+  return retryWhile(ports, (error) => isTransient(error) && hasTime(), work);
 }
 
 export function isTransient(error: unknown): boolean {
   if (!QuorateError.is(error) || error instanceof TargetError) return false;
   // These two last until an operator acts.
-  return error.retry !== 'never' && error.code !== 'PREFIX_FULL' && error.code !== 'DISK_FULL';
+  return mayRetry(error) && error.code !== 'PREFIX_FULL' && error.code !== 'DISK_FULL';
 }
