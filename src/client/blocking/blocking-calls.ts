@@ -64,9 +64,9 @@ interface Attempt {
 export class BlockingCalls {
   /** The number of calls in progress. */
   count = 0;
-  /** The number of pops that have been sent, and haven't ended. */
+  /** The number of pops that have been sent and haven't ended, or were abandoned and may have to be requeued. */
   private popCount = 0;
-  /** The number of abandoned pops that may have to be requeued. */
+  /** The number of the latter. */
   private abandonedCount = 0;
   private onNoPops: (() => void) | null = null;
   /** The waits of abandoned pops, which outlast the client's other waits. */
@@ -87,13 +87,16 @@ export class BlockingCalls {
       for (const stream of [...this.streams.values()]) stream.close('the client was closed');
       done();
     };
-    if (this.popCount + this.abandonedCount === 0) return finish();
+    if (this.popCount === 0) return finish();
     this.onNoPops = finish;
     this.requeueWaits.after(CLOSE_MS_MAX, finish);
   }
 
-  private onPopEnded(): void {
-    if (this.popCount + this.abandonedCount === 0) this.onNoPops?.();
+  private delaysClose<T>(pop: Promise<T>): Promise<T> {
+    this.popCount++;
+    return pop.finally(() => {
+      if (--this.popCount === 0) this.onNoPops?.();
+    });
   }
 
   /** Resolves to the command's reply, which is nil after its timeout. An error reply rejects. */
@@ -131,7 +134,9 @@ export class BlockingCalls {
       do {
         if (command.relativeIds.size > 0 && addressOf() !== '') await this.resolveIds(wait);
         const address = command.relativeIds.size > 0 ? '' : addressOf();
-        const reply = address === '' ? null : await this.countedAttempt(wait, address);
+        if (address === '') continue;
+        const attempt = this.attempt(wait, address);
+        const reply = await (command.effect === 'pop' ? this.delaysClose(attempt) : attempt);
         if (reply !== null) return reply;
       } while (await polling.next());
     } finally {
@@ -210,15 +215,6 @@ export class BlockingCalls {
     if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
   }
 
-  private countedAttempt(wait: Wait, address: string): Promise<DecodedReply | null> {
-    if (wait.command.effect !== 'pop') return this.attempt(wait, address);
-    this.popCount++;
-    return this.attempt(wait, address).finally(() => {
-      this.popCount--;
-      this.onPopEnded();
-    });
-  }
-
   /** Resolves to null if there was no reply, and the wait may continue. */
   private async attempt(wait: Wait, address: string): Promise<DecodedReply | null> {
     const { command } = wait;
@@ -268,12 +264,7 @@ export class BlockingCalls {
       this.abandon(wait, address, attempt, sent);
       throw error;
     }
-    if (
-      current !== null &&
-      outcome !== null &&
-      'error' in outcome &&
-      outcome.error.code === 'SESSION_EXPIRED'
-    )
+    if (current !== null && errorIn(outcome)?.code === 'SESSION_EXPIRED')
       dispatcher.onSessionExpired(current);
     const hasPopped = command.effect === 'pop' && hasElements(reply);
     if (session !== null && !hasPopped) void stream.confirm(id);
@@ -310,12 +301,7 @@ export class BlockingCalls {
       );
     };
     this.abandonedCount++;
-    void requeueAll()
-      .catch(report)
-      .finally(() => {
-        this.abandonedCount--;
-        this.onPopEnded();
-      });
+    void this.delaysClose(requeueAll().catch(report)).finally(() => this.abandonedCount--);
   }
 
   /** Has one shard undo the pop. It does so only once, even if the pop's node asks for the same. */
@@ -328,10 +314,8 @@ export class BlockingCalls {
       const sent = address === '' ? null : this.streamTo(address).send(call, wait.traceParent, request);
       const outcome = sent && (await this.outcomeWithin(sent.outcome, LOOKUP_MS + CANCEL_MS_MAX));
       if (outcome !== null && 'reply' in outcome && readReply(outcome.reply).type === 'integer') return;
-      if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
-      const error = outcome !== null && 'error' in outcome ? outcome.error : null;
-      if (error?.code === 'INCOMPLETE') throw notLookedUp('its shard no longer has the reply');
-      if (error?.code === 'SESSION_EXPIRED') throw withoutSession(notLookedUp(error.message));
+      if (this.lookupErrorOf(outcome)?.code === 'INCOMPLETE')
+        throw notLookedUp('its shard no longer has the reply');
       wait.avoided.add(address);
       if (!(await polling.next())) throw notLookedUp('its shard did not respond in time');
     }
@@ -368,15 +352,22 @@ export class BlockingCalls {
           return reply;
         }
       }
-      if (dispatcher.wrongCluster !== null) throw dispatcher.wrongCluster;
-      const error = outcome !== null && 'error' in outcome ? outcome.error : null;
+      const error = this.lookupErrorOf(outcome);
       if (error?.code !== 'NOT_APPLIED') wait.avoided.add(address);
       if (error?.code === 'NOT_APPLIED') lookups.shift();
-      else if (error?.code === 'SESSION_EXPIRED') throw withoutSession(notLookedUp(error.message));
       else if (error !== null && isOutcome(error.code)) throw error;
       else if (!(await polling.next())) throw notLookedUp('its shard did not respond in time');
     }
     return null;
+  }
+
+  /** Throws if no shard can answer for the attempt anymore. */
+  private lookupErrorOf(outcome: Outcome | null): QuorateError | null {
+    const { wrongCluster } = this.deps.dispatcher;
+    if (wrongCluster !== null) throw wrongCluster;
+    const error = errorIn(outcome);
+    if (error?.code === 'SESSION_EXPIRED') throw withoutSession(notLookedUp(error.message));
+    return error;
   }
 
   /** Resolves to null if the node takes too long, unless the command may have written something. */
@@ -438,6 +429,10 @@ function continuesAfter(error: QuorateError): boolean {
 
 function hasElements(reply: DecodedReply | null): boolean {
   return reply !== null && 'items' in reply;
+}
+
+function errorIn(outcome: Outcome | null): QuorateError | null {
+  return outcome !== null && 'error' in outcome ? outcome.error : null;
 }
 
 /** Whether the command may have run although no reply came. */

@@ -80,13 +80,14 @@ export class LinkPool {
 
   /** Like `choose`, but it prefers a replica in the client's zone. */
   chooseLocal(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
-    const local = this.local(shard, now);
+    const local = this.preferAny(this.routes.localAddresses(shard), now);
     return local === undefined ? this.choose(shard, present, now) : local;
   }
 
-  private local(shard: GroupId, now: MonoMs): NodeLink | null | undefined {
-    for (const address of this.routes.localAddresses(shard)) {
-      const link = this.prefer(address, now);
+  /** Like `prefer`, for each address in turn, beginning at index `first`. */
+  private preferAny(addresses: readonly string[], now: MonoMs, first = 0): NodeLink | null | undefined {
+    for (let i = 0; i < addresses.length; i++) {
+      const link = this.prefer(addresses[(first + i) % addresses.length] as string, now);
       if (link !== undefined) return link;
     }
     return undefined;
@@ -107,17 +108,12 @@ export class LinkPool {
    * leader's node. `present` is kept as long as it is usable and its node has a replica of the shard.
    */
   chooseReplica(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
-    const local = this.local(shard, now);
+    const local = this.preferAny(this.routes.localAddresses(shard), now);
     if (local !== undefined) return local;
     const addresses = this.routes.replicaAddresses(shard);
     if (present?.isUsable && !present.isTrial && addresses.includes(present.address)) return present;
-    const followers = addresses.length - 1;
-    const first = followers > 0 ? this.turn++ % followers : 0;
-    for (let i = 0; i < followers; i++) {
-      const link = this.prefer(addresses[(first + i) % followers] as string, now);
-      if (link !== undefined) return link;
-    }
-    return this.choose(shard, null, now);
+    const follower = this.preferAny(addresses.slice(0, -1), now, this.turn++);
+    return follower === undefined ? this.choose(shard, null, now) : follower;
   }
 
   /**
@@ -210,8 +206,8 @@ export class LinkPool {
     return false;
   }
 
-  *[Symbol.iterator](): IterableIterator<NodeLink> {
-    yield* this.links.values();
+  [Symbol.iterator](): IterableIterator<NodeLink> {
+    return this.links.values();
   }
 
   close(): void {

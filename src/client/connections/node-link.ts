@@ -73,7 +73,6 @@ export class NodeLink {
   /** How much of `addedBytes` has reached the node. It is an estimate, which `StreamLimits` makes. */
   carriedBytes = 0;
   private writtenBytes = 0;
-  private attempt = 0;
   private stream: ClientStream | null = null;
   private readonly writer = new PipelineRequestWriter();
   private batchCount = 0;
@@ -139,13 +138,12 @@ export class NodeLink {
   /** Does nothing unless the stream is idle, and its address is due for another attempt. */
   open(now: MonoMs): void {
     if (this.state !== 'idle' || now < this.known.retryAt) return;
-    const attempt = ++this.attempt;
     this.state = 'opening';
     this.openingSince = now;
     this.arrivingBytes = this.writtenBytes = this.carriedBytes = 0;
     this.isFull = false;
-    const isCurrent = (): boolean => attempt === this.attempt;
-    this.stream = this.ports.transport.openPipeline(this.address, {
+    const isCurrent = (): boolean => stream === this.stream;
+    const stream: ClientStream = this.ports.transport.openPipeline(this.address, {
       onOpen: () => {
         if (!isCurrent()) return;
         this.known.isProven = true;
@@ -172,6 +170,7 @@ export class NodeLink {
         if (isCurrent()) this.lose(failure.message);
       },
     });
+    this.stream = stream;
   }
 
   /** Closes the stream, and handles that like a broken connection. */
@@ -186,7 +185,6 @@ export class NodeLink {
 
   /** Closes the stream without notifying the owner. */
   close(): void {
-    this.attempt++;
     this.stream?.close();
     this.stream = null;
     this.parts = new ReplyParts();

@@ -6,7 +6,6 @@
  * shard. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
-  AddressRounds,
   historyOfTerm,
   NO_PLACEMENTS,
   SLOT_COUNT,
@@ -20,12 +19,18 @@ import {
 } from '../../foundation/base/index.js';
 import {
   decodeMapMessage,
-  MalformedMessage,
   placementsIn,
   type MapMessage,
   type MapShardMessage,
 } from '../../foundation/cache-codec/index.js';
-import type { CancelTimer, ClientTransport, Timers } from '../../foundation/ports/index.js';
+import type {
+  CancelTimer,
+  ClientStreamHandler,
+  ClientTransport,
+  Timers,
+  TransportFailure,
+} from '../../foundation/ports/index.js';
+import { RoamingStream } from './roaming-stream.js';
 
 /** The shard ID returned for a slot that has no known shard. That includes all slots until the first map arrives. */
 export const NO_SHARD: GroupId = -1;
@@ -203,26 +208,18 @@ export interface MapWatchPorts extends AddressPorts {
 export interface MapWatchOwner {
   /** A map arrived. Returns the reason to stop using this node, or an empty string. */
   onMap(map: MapMessage): string;
-  /** A node rejected the login, and no other node has sent a map. The client keeps trying. */
-  onLoginRejected(why: string): void;
-  /** All addresses were tried, and none sent a map. The client keeps trying. */
-  onUnreachable(why: string): void;
+  /** All addresses were tried, and none sent a map. `loginRejection` is empty unless a node rejected the login. */
+  onUnreachable(why: string, loginRejection: string): void;
 }
 
 /**
  * Keeps a stream of shard maps open to one node, and passes on every map. If the stream closes, or delivers no map
  * within two seconds, it tries the next address.
  */
-export class MapWatch {
-  private attempt = 0;
-  private readonly rounds: AddressRounds;
-  private stream: { close(): void } | null = null;
-  private cancelTimer: CancelTimer | null = null;
-  private isClosed = false;
+export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
+  private isStopped = false;
   /** Why a node rejected the login since the last map arrived, or empty if none did. */
   private loginRejection = '';
-  /** The most recent failure, for error messages. */
-  lastFailure = 'no node has been contacted yet';
   private clusterId = '';
   private version: MapVersion = 0;
   /** The newest map version that any node has reported, and that node's address. */
@@ -232,13 +229,10 @@ export class MapWatch {
 
   constructor(
     private readonly ports: MapWatchPorts,
-    private readonly book: AddressBook,
+    book: AddressBook,
     private readonly owner: MapWatchOwner,
   ) {
-    this.rounds = new AddressRounds(book, ports);
-    book.silenceListeners.add((address) => {
-      if (this.stream !== null && this.rounds.shouldLeave(address)) this.moveTo('');
-    });
+    super(book, ports, ports.timers, decodeMapMessage);
   }
 
   /** The address that the stream is connected to. */
@@ -267,60 +261,30 @@ export class MapWatch {
     this.newerAddress = address;
     this.cancelNewerTimer ??= this.ports.timers.after(NEWER_MAP_MS, () => {
       this.cancelNewerTimer = null;
-      if (this.newerVersion > this.version) this.moveTo(this.newerAddress);
+      if (this.isStopped || this.newerVersion <= this.version || this.newerAddress === this.address) return;
+      this.close();
+      this.open(this.newerAddress);
     });
   }
 
-  close(): void {
-    this.isClosed = true;
+  stop(): void {
+    this.isStopped = true;
     this.cancelNewerTimer?.();
-    this.drop();
+    this.close();
   }
 
-  private moveTo(address: string): void {
-    if (this.isClosed || address === this.address) return;
-    this.drop();
-    this.open(address);
-  }
-
-  private open(preferred = ''): void {
-    const attempt = ++this.attempt;
-    this.rounds.next(preferred);
-    // A stream may still report something after it was dropped.
-    const isCurrent = (): boolean => attempt === this.attempt && !this.isClosed;
-    this.cancelTimer = this.ports.timers.after(FIRST_MAP_MS_MAX, () => {
-      if (!isCurrent()) return;
-      const dns = this.ports.transport.dnsProblemOf?.(this.address) ?? '';
-      this.fail(`${this.address} sent no shard map within ${FIRST_MAP_MS_MAX} ms${dns && `; ${dns}`}`);
+  protected connect(address: string, handler: ClientStreamHandler): { close(): void } {
+    const { timers, transport } = this.ports;
+    this.cancelTimer = timers.after(FIRST_MAP_MS_MAX, () => {
+      const dns = transport.dnsProblemOf?.(address) ?? '';
+      this.fail(`no shard map within ${FIRST_MAP_MS_MAX} ms${dns && `; ${dns}`}`);
     });
-    this.stream = this.ports.transport.watchShardMap(this.address, {
-      onOpen: () => undefined,
-      onMessage: (bytes) => {
-        if (isCurrent()) this.take(bytes);
-      },
-      onDrain: () => undefined,
-      onEnd: (failure) => {
-        if (!isCurrent()) return;
-        if (failure.code === 'UNAUTHENTICATED') this.loginRejection ||= failure.message;
-        this.fail(`${this.address}: ${failure.message}`);
-      },
-    });
+    return transport.watchShardMap(address, handler);
   }
 
-  private take(bytes: Uint8Array): void {
-    let map: MapMessage;
-    try {
-      map = decodeMapMessage(bytes);
-    } catch (error) {
-      if (!(error instanceof MalformedMessage)) throw error;
-      this.fail(`${this.address} sent an invalid shard map: ${error.message}`);
-      return;
-    }
+  protected onMessage(map: MapMessage): void {
     const problem = this.owner.onMap(map);
-    if (problem !== '') {
-      this.fail(`${this.address}: ${problem}`);
-      return;
-    }
+    if (problem !== '') return this.fail(problem);
     if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;
     this.clusterId = map.clusterId;
     this.version = Math.max(this.version, map.version);
@@ -330,26 +294,15 @@ export class MapWatch {
     if (!known.isSilent) this.book.onAnswer(known);
     this.loginRejection = '';
     this.cancelTimer?.();
-    this.cancelTimer = null;
   }
 
-  private fail(why: string): void {
-    this.lastFailure = why;
-    this.drop();
-    this.book.onFailure(this.book.get(this.address), this.ports);
-    this.cancelTimer = this.ports.timers.after(this.rounds.leave(), () => {
-      if (!this.isClosed) this.open();
-    });
-    if (!this.hasTriedAll) return;
-    if (this.loginRejection !== '') this.owner.onLoginRejected(this.loginRejection);
-    this.owner.onUnreachable(why);
+  /** Every node that is of any use serves the map. */
+  protected blamesNode(): boolean {
+    return true;
   }
 
-  private drop(): void {
-    this.attempt++;
-    this.cancelTimer?.();
-    this.cancelTimer = null;
-    this.stream?.close();
-    this.stream = null;
+  protected onLeft({ code, message }: TransportFailure): void {
+    if (code === 'UNAUTHENTICATED') this.loginRejection ||= message;
+    if (this.hasTriedAll) this.owner.onUnreachable(this.lastFailure, this.loginRejection);
   }
 }

@@ -65,7 +65,11 @@ export class StreamLimits {
   }
 
   private isLimited({ address }: NodeLink, now: MonoMs): boolean {
-    return this.limitedUntil.size > 0 && now < (this.limitedUntil.get(address) ?? 0);
+    const { limitedUntil } = this;
+    if (limitedUntil.size === 0) return false;
+    // This runs for every operation, so one broken stream must not cost a lookup forever.
+    for (const [each, until] of limitedUntil) if (now >= until) limitedUntil.delete(each);
+    return limitedUntil.has(address);
   }
 
   private shareOf({ address }: NodeLink, fraction: number): number {

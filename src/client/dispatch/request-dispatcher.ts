@@ -95,8 +95,6 @@ export class RequestDispatcher {
   /** All of the client's streams share it. */
   readonly book: AddressBook;
   readonly routes: RouteTable;
-  /** Whether the client is receiving shard map updates from a node. */
-  isConnected = false;
   /**
    * Called when `isConnected` changes, and when the first attempts to connect have all failed. `detail` is the node's
    * address if the client is connected, and otherwise the reason for the failure.
@@ -115,7 +113,7 @@ export class RequestDispatcher {
   /** About how long operations have waited for long requests in total. Overlapping waits count once. */
   waitedMs = 0;
   private busyAt: MonoMs = -Infinity;
-  private hasReportedUnreachable = false;
+  private connection: 'connecting' | 'connected' | 'unreachable' = 'connecting';
   private readonly queues: ShardQueues<NodeLink>;
   private readonly reader = new PipelineResponseReader();
   private readonly links: LinkPool;
@@ -166,8 +164,7 @@ export class RequestDispatcher {
     });
     this.watch = new MapWatch(ports, this.book, {
       onMap: (map) => this.onMap(map),
-      onLoginRejected: (why) => this.onLoginRejected(why),
-      onUnreachable: (why) => this.onUnreachable(why),
+      onUnreachable: (why, loginRejection) => this.onUnreachable(why, loginRejection),
     });
     this.deadlineTimer = new SingleTimer(clock, timers, () => this.failOverdue());
     this.sendTimer = new SingleTimer(clock, timers, () => this.wakeAll());
@@ -179,6 +176,11 @@ export class RequestDispatcher {
   start(onReady: (rejection: QuorateError | null) => void): void {
     this.onReady = onReady;
     this.watch.start();
+  }
+
+  /** Whether the client is receiving shard map updates from a node. */
+  get isConnected(): boolean {
+    return this.connection === 'connected';
   }
 
   /** The last node that was queried for the map, and what went wrong. */
@@ -290,7 +292,7 @@ export class RequestDispatcher {
     if (this.isClosed) return this.ports.timers.soon(done);
     this.isClosed = true;
     this.acceptsOperations = false;
-    this.watch.close();
+    this.watch.stop();
     // Closing a stream discards what it hasn't sent. So each one is asked for a session, just to get a response.
     const closing = this.closingLinks;
     this.closeSessions();
@@ -603,25 +605,15 @@ export class RequestDispatcher {
     // An operation that is rerouted to the shard's leader doesn't delay this queue.
     const needsNoPause = reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS';
     if (failure !== null || queues.queueOf(pendingIndex) !== queue || needsNoPause) return failure;
-    if (isMoving) this.pauseForMove(queue, now);
-    else this.pause(queue, leaderNode !== 0, retryAfterMs, now);
-    return null;
-  }
-
-  private pauseForMove(queue: ShardQueue<NodeLink>, now: MonoMs): void {
-    const failures = this.queues.countRejection(queue);
-    if (failures === 0) return;
-    queue.pausedUntil = now + MOVING_BACKOFF.jitteredMs(failures, this.ports.entropy);
-  }
-
-  private pause(queue: ShardQueue<NodeLink>, knowsLeader: boolean, retryAfterMs: number, now: MonoMs): void {
-    const failures = this.queues.countRejection(queue);
+    const failures = queues.countRejection(queue);
     if (failures > 0) {
       // The first redirect is followed immediately.
-      const isFollowed = knowsLeader && failures === 1;
-      queue.pausedUntil = now + (isFollowed ? 0 : RETRY_BACKOFF.jitteredMs(failures, this.ports.entropy));
+      const isFollowed = !isMoving && leaderNode !== 0 && failures === 1;
+      const backoff = isMoving ? MOVING_BACKOFF : RETRY_BACKOFF;
+      queue.pausedUntil = now + (isFollowed ? 0 : backoff.jitteredMs(failures, this.ports.entropy));
     }
-    queue.pausedUntil = Math.max(queue.pausedUntil, now + retryAfterMs);
+    if (!isMoving) queue.pausedUntil = Math.max(queue.pausedUntil, now + retryAfterMs);
+    return null;
   }
 
   // Streams and deadlines
@@ -702,17 +694,21 @@ export class RequestDispatcher {
     return this.links.mapAddress;
   }
 
-  private onLoginRejected(why: string): void {
-    this.loginRejection = new QuorateError('UNAUTHENTICATED', why);
-    this.onReady?.(this.loginRejection);
+  private onUnreachable(why: string, loginRejection: string): void {
+    if (loginRejection !== '') this.onLogin(new QuorateError('UNAUTHENTICATED', loginRejection));
+    this.setConnection('unreachable', why);
+  }
+
+  private onLogin(rejection: QuorateError | null): void {
+    this.loginRejection = rejection;
+    this.onReady?.(rejection);
     this.onReady = null;
   }
 
-  private onUnreachable(why: string): void {
-    this.isConnected = false;
-    if (this.hasReportedUnreachable) return;
-    this.hasReportedUnreachable = true;
-    this.onConnection?.(false, why);
+  private setConnection(connection: 'connected' | 'unreachable', detail: string): void {
+    if (connection === this.connection) return;
+    this.connection = connection;
+    this.onConnection?.(this.isConnected, detail);
   }
 
   private onMap(map: MapMessage): string {
@@ -733,13 +729,8 @@ export class RequestDispatcher {
     if (change === 'slots') this.queues.onSlotsMoved();
     if (isOther) this.leaveCluster(previousClusterId);
     if (change !== 'none') this.wakeAll();
-    this.loginRejection = null;
-    const wasConnected = this.isConnected;
-    this.isConnected = true;
-    this.hasReportedUnreachable = false;
-    if (!wasConnected) this.onConnection?.(true, this.watch.address);
-    this.onReady?.(null);
-    this.onReady = null;
+    this.onLogin(null);
+    this.setConnection('connected', this.watch.address);
     return '';
   }
 

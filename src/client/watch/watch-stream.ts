@@ -5,23 +5,17 @@
  * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
  * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.
  */
+import { isTransient, QuorateError, type GroupId, type MonoMs } from '../../foundation/base/index.js';
 import {
-  AddressRounds,
-  isTransient,
-  QuorateError,
-  type GroupId,
-  type MonoMs,
-} from '../../foundation/base/index.js';
-import {
-  MalformedMessage,
   WATCH_REQUEST,
   WATCH_RESPONSE,
   type PositionMessage,
   type ShardChangesMessage,
   type WatchResponse,
 } from '../../foundation/cache-codec/index.js';
-import type { CancelTimer, ClientStream, TransportFailure } from '../../foundation/ports/index.js';
+import type { ClientStream, ClientStreamHandler, TransportFailure } from '../../foundation/ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
+import { RoamingStream } from '../connections/roaming-stream.js';
 
 const PROBE_MS = 2000;
 
@@ -52,12 +46,11 @@ export interface WatchStreamOwner {
   onFailure(error: QuorateError): void;
 }
 
-export class WatchStream {
-  /** The most recent failure, for error messages. */
-  lastFailure = 'no node has responded yet';
-  private stream: ClientStream | null = null;
-  private cancelTimer: CancelTimer | null = null;
-  private readonly rounds: AddressRounds;
+/**
+ * After `close`, the owner gets no more calls, with one exception. A slot migration is reported with one message per shard. If
+ * the owner calls `close` while handling one of those messages, it still gets the rest of them.
+ */
+export class WatchStream extends RoamingStream<WatchResponse, ClientStream> {
   /** Whether anything has arrived since the last regular probe. */
   private hasHeard = false;
   /** The number of streams since the last response that failed with an error that a retry doesn't fix. */
@@ -78,7 +71,7 @@ export class WatchStream {
     private readonly positions: Map<GroupId, PositionMessage>,
     private readonly owner: WatchStreamOwner,
   ) {
-    this.rounds = new AddressRounds(deps.dispatcher.book, deps);
+    super(deps.dispatcher.book, deps, deps.waits, (bytes) => WATCH_RESPONSE.decode(bytes));
   }
 
   /** The shards that have watched keys. Empty until the shard map arrives. */
@@ -94,31 +87,16 @@ export class WatchStream {
   }
 
   /** Starts the stream, or resumes it after `close`. It prefers its last address, or the node that sent the shard map. */
-  open(preferred = this.rounds.address || this.deps.dispatcher.mapAddress): void {
+  override open(preferred = this.rounds.address || this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
-    const { book } = this.deps.dispatcher;
-    const known = book.get(this.rounds.next(preferred));
-    book.silenceListeners.add(this.onSilence);
-    const stream = this.deps.transport.openWatch(known.address, {
-      onOpen: () => void (known.isProven = true),
-      onDrain: () => undefined,
-      onMessage: (bytes) => {
-        if (stream === this.stream) this.onResponse(bytes, stream);
-      },
-      onEnd: (failure) => {
-        if (stream !== this.stream) return;
-        if (failure.code === 'UNAVAILABLE') book.onFailure(known, this.deps);
-        this.onLost(failure);
-      },
-    });
-    this.stream = stream;
+    super.open(preferred);
     if (this.isClusterNew) {
       this.positions.clear();
       this.lost = new Set(this.shards);
     }
     this.clusterId = this.deps.dispatcher.routes.clusterId;
     const from = [...this.positions].map(([shard, position]) => ({ shard, position }));
-    stream.write(WATCH_REQUEST.encode({ ...this.watched, from, clusterId: this.clusterId }));
+    this.stream?.write(WATCH_REQUEST.encode({ ...this.watched, from, clusterId: this.clusterId }));
     this.probeRegularly();
   }
 
@@ -138,22 +116,14 @@ export class WatchStream {
     this.stream?.write(WATCH_REQUEST.encode({ hitKeys }));
   }
 
-  /**
-   * Closes the stream. The owner gets no more calls, with one exception. A slot migration is reported with one message
-   * per shard. If the owner calls `close` while handling one of those messages, it still gets the rest of them.
-   */
-  close(): void {
-    this.deps.dispatcher.book.silenceListeners.delete(this.onSilence);
-    this.cancelTimer?.();
-    this.cancelTimer = null;
-    this.stream?.close();
-    this.stream = null;
+  protected connect(address: string, handler: ClientStreamHandler): ClientStream {
+    return this.deps.transport.openWatch(address, handler);
   }
 
-  private readonly onSilence = (address: string): void => {
-    if (this.rounds.shouldLeave(address))
-      this.onLost({ code: 'UNAVAILABLE', message: 'the node stopped responding' });
-  };
+  /** Other errors may concern only this watch, such as a limit on watches or a forbidden key. */
+  protected blamesNode(code: TransportFailure['code']): boolean {
+    return code === 'UNAVAILABLE';
+  }
 
   private probeRegularly(): void {
     this.silent = new Set(this.shards);
@@ -162,21 +132,14 @@ export class WatchStream {
     this.cancelTimer = this.deps.waits.after(PROBE_MS, () => {
       const [shard] = this.silent;
       if (shard === undefined) return this.probeRegularly();
-      this.onLost({ code: 'UNAVAILABLE', message: `shard ${shard} did not respond within ${PROBE_MS} ms` });
-      const { book } = this.deps.dispatcher;
-      if (!this.hasHeard) book.onSilence(book.get(this.rounds.address), this.deps);
+      this.leave(`shard ${shard} did not respond within ${PROBE_MS} ms`);
+      if (!this.hasHeard) this.book.onSilence(this.book.get(this.rounds.address), this.deps);
     });
   }
 
-  private onResponse(bytes: Uint8Array, stream: ClientStream): void {
-    if (this.isClusterNew) return this.onLost({ code: 'UNAVAILABLE', message: 'the cluster was replaced' });
-    let response: WatchResponse;
-    try {
-      response = WATCH_RESPONSE.decode(bytes);
-    } catch (error) {
-      if (!(error instanceof MalformedMessage)) throw error;
-      return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
-    }
+  protected onMessage(response: WatchResponse): void {
+    if (this.isClusterNew) return this.leave('the cluster was replaced');
+    const { stream } = this;
     this.hasHeard = true;
     this.rejections = 0;
     if (response.listsHotKeys) this.owner.onHotKeys?.(response.hotKeys);
@@ -194,19 +157,17 @@ export class WatchStream {
     // All shards have responded. Clear the whole set, because the node's list of shards may differ from this client's.
     this.silent.clear();
     this.rounds.reset();
-    const { book } = this.deps.dispatcher;
-    book.onAnswer(book.get(this.rounds.address));
+    this.book.onAnswer(this.book.get(this.rounds.address));
     this.owner.onComplete?.(response.probe - 1);
   }
 
-  private onLost({ code, message }: TransportFailure): void {
-    const { dispatcher, waits } = this.deps;
-    this.close();
-    this.lastFailure = `${this.rounds.address}: ${message}`;
-    if (dispatcher.wrongCluster !== null) return this.owner.onFailure(dispatcher.wrongCluster);
+  protected onLeft({ code, message }: TransportFailure): void {
+    const { wrongCluster } = this.deps.dispatcher;
     // One rejection isn't enough, because it may come from a login that has just expired. The shard map decides about clusters.
-    if (!isTransient(code) && code !== 'WRONG_CLUSTER' && ++this.rejections > dispatcher.book.all.length)
-      return this.owner.onFailure(new QuorateError(code, message));
-    this.cancelTimer = waits.after(this.rounds.leave(), () => this.open(''));
+    const isFinal =
+      !isTransient(code) && code !== 'WRONG_CLUSTER' && ++this.rejections > this.book.all.length;
+    if (wrongCluster === null && !isFinal) return;
+    this.close();
+    this.owner.onFailure(wrongCluster ?? new QuorateError(code, message));
   }
 }
