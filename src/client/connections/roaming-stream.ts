@@ -86,9 +86,9 @@ export abstract class RoamingStream<Message, Stream extends { close(): void }> {
 
   /** This doesn't count toward a round, because the node may still serve this stream. */
   private readonly onSilence = (address: string): void => {
-    if (this.stream === null || !this.rounds.shouldLeave(address)) return;
-    this.book.passOver(this.book.get(this.rounds.address));
+    const better = this.stream === null ? undefined : this.rounds.awayFrom(address);
+    if (better === undefined) return;
     this.close();
-    this.open('');
+    this.open(better);
   };
 }

@@ -253,7 +253,7 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
 
   /**
    * A node reported a map with this version. If the current stream doesn't deliver it soon, the watch switches to that
-   * node.
+   * node. It does so even if the address is its own, because behind a load balancer this stream may be at a frozen node.
    */
   onVersion(version: MapVersion, address: string): void {
     if (version <= this.version || version <= this.newerVersion) return;
@@ -261,7 +261,7 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
     this.newerAddress = address;
     this.cancelNewerTimer ??= this.ports.timers.after(NEWER_MAP_MS, () => {
       this.cancelNewerTimer = null;
-      if (this.isStopped || this.newerVersion <= this.version || this.newerAddress === this.address) return;
+      if (this.isStopped || this.newerVersion <= this.version) return;
       this.close();
       this.open(this.newerAddress);
     });
@@ -288,6 +288,8 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
     if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;
     this.clusterId = map.clusterId;
     this.version = Math.max(this.version, map.version);
+    // If the new stream's node is behind too, the next report starts another switch.
+    if (this.cancelNewerTimer === null) this.newerVersion = 0;
     this.rounds.reset();
     // A node that is cut off still sends maps.
     const known = this.book.get(this.address);

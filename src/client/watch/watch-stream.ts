@@ -18,6 +18,11 @@ import type { ClientDeps } from '../client-deps.js';
 import { RoamingStream } from '../connections/roaming-stream.js';
 
 const PROBE_MS = 2000;
+/**
+ * After a failure, the first address that has never been reached gets only this long to accept the stream. It may drop packets,
+ * while the endpoint is a load balancer that has another node.
+ */
+const FIRST_GUESS_MS = 500;
 
 export interface WatchedKeys {
   readonly prefixes: readonly Uint8Array[];
@@ -96,8 +101,14 @@ export class WatchStream extends RoamingStream<WatchResponse, ClientStream> {
     }
     this.clusterId = this.deps.dispatcher.routes.clusterId;
     const from = [...this.positions].map(([shard, position]) => ({ shard, position }));
-    this.stream?.write(WATCH_REQUEST.encode({ ...this.watched, from, clusterId: this.clusterId }));
+    const { stream, rounds } = this;
+    stream?.write(WATCH_REQUEST.encode({ ...this.watched, from, clusterId: this.clusterId }));
     this.probeRegularly();
+    const known = this.book.get(rounds.address);
+    if (known.isProven || !rounds.isFirstMove) return;
+    this.deps.waits.after(FIRST_GUESS_MS, () => {
+      if (stream === this.stream && !known.isProven) this.leave(`no connection within ${FIRST_GUESS_MS} ms`);
+    });
   }
 
   /**

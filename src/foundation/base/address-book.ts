@@ -151,6 +151,11 @@ export class AddressRounds {
     return (this.address = (known ?? book.next())?.address ?? '');
   }
 
+  /** Whether the stream has left at most one address since it last worked. */
+  get isFirstMove(): boolean {
+    return this.failedCount === 0 && this.left.size <= 1;
+  }
+
   /** The stream has left its address. Returns how long to wait before `next`. */
   leave(): number {
     this.left.add(this.address);
@@ -161,14 +166,14 @@ export class AddressRounds {
     return this.failedCount === 0 ? 0 : RECONNECT_BACKOFF.jitteredMs(this.failedCount, this.ports.entropy);
   }
 
-  /** Whether the stream may be at this silent node, and has a better one to go to. An endpoint may lead to any node. */
-  shouldLeave(silent: string): boolean {
+  /** Returns a better address if the stream may be at this silent node. An endpoint may lead to any node. */
+  awayFrom(silent: string): string | undefined {
     const { isAdvertised } = this.book.get(silent);
     const own = this.book.get(this.address);
-    if (silent !== own.address && (own.isAdvertised || !isAdvertised)) return false;
-    return this.book.all.some(
+    if (silent !== own.address && (own.isAdvertised || !isAdvertised)) return undefined;
+    return this.book.next(
       (known) => known !== own && known.status !== 'failing' && (known.isProven || isAdvertised),
-    );
+    )?.address;
   }
 
   /** The stream works. */

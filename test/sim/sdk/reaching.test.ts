@@ -151,6 +151,60 @@ test.each(['its advertised address', 'another name'])(
   },
 );
 
+/** The endpoint leads each new stream to the node that `target` returns. The advertised addresses drop packets. */
+function connectBalanced(
+  world: CacheWorld,
+  target: (stream: 'map' | 'other') => Machine,
+): Promise<CacheClient> {
+  const inner = world.network.cacheTransport(world.loop.owner());
+  const transport: ClientTransport = {
+    openPipeline: (address, handler) =>
+      address === 'lb:443' ? inner.openPipeline(target('other').settings.grpc, handler) : HANGING,
+    openWatch: (address, handler) =>
+      address === 'lb:443' ? inner.openWatch(target('other').settings.grpc, handler) : HANGING,
+    watchShardMap: (address, handler) =>
+      address === 'lb:443' ? inner.watchShardMap(target('map').settings.grpc, handler) : HANGING,
+    close: () => inner.close(),
+  };
+  return world.connect({ ...OPTIONS, endpoints: ['lb:443'] }, { transport });
+}
+
+describe.each(['freezes', 'is cut off'])('behind a load balancer, if a node %s', (fault) => {
+  test('a client that only watches recovers in time, although the node has just answered a probe', () => {
+    const world = new CacheWorld({ shards: 1, nodes: 9 });
+    let target = world.leaderOf(1);
+    return world.play(async () => {
+      const writer = await world.connect(OPTIONS);
+      const watch = (await connectBalanced(world, () => target)).watch({ key: 'k' });
+      await watch.ready();
+      FAULTS[fault]?.(world, target);
+      target = must(
+        world.cluster.machines.find((each) => each !== target),
+        'another node',
+      );
+      const seen = Promise.all([watch[Symbol.asyncIterator]().next(), writer.set('k', 1)]);
+      expect(await world.timeOf(seen)).toBeLessThan(RECOVERY_MS_MAX);
+    });
+  });
+
+  test("calls follow a split, although that node has the client's stream of maps", async () => {
+    const world = new CacheWorld({ shards: 1, nodes: 9 });
+    const healthy = world.leaderOf(1);
+    const faulty = must(
+      world.cluster.machines.findLast((each) => each !== healthy),
+      'another node',
+    );
+    // The first new stream goes there too.
+    const mapNodes = [faulty, faulty];
+    const cache = await world.play(() =>
+      connectBalanced(world, (stream) => (stream === 'map' ? (mapNodes.shift() ?? healthy) : healthy)),
+    );
+    FAULTS[fault]?.(world, faulty);
+    world.split(1);
+    await world.play(() => Promise.all(Array.from({ length: 20 }, (_, i) => cache.set(`k${i}`, 1))));
+  });
+});
+
 /** Like nginx, the route stops passing on a stream's data beyond this size. */
 const STREAM_BYTES_MAX = 1 << 20;
 
