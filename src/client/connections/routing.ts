@@ -220,8 +220,6 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
   private isStopped = false;
   /** Why a node rejected the login since the last map arrived, or empty if none did. */
   private loginRejection = '';
-  private clusterId = '';
-  private version: MapVersion = 0;
   /** The newest map version that any node has reported, and that node's address. */
   private newerVersion: MapVersion = 0;
   private newerAddress = '';
@@ -230,6 +228,7 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
   constructor(
     private readonly ports: MapWatchPorts,
     book: AddressBook,
+    private readonly routes: RouteTable,
     private readonly owner: MapWatchOwner,
   ) {
     super(book, ports, ports.timers, decodeMapMessage);
@@ -256,12 +255,12 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
    * node. It does so even if the address is its own, because behind a load balancer this stream may be at a frozen node.
    */
   onVersion(version: MapVersion, address: string): void {
-    if (version <= this.version || version <= this.newerVersion) return;
+    if (version <= this.routes.version || version <= this.newerVersion) return;
     this.newerVersion = version;
     this.newerAddress = address;
     this.cancelNewerTimer ??= this.ports.timers.after(NEWER_MAP_MS, () => {
       this.cancelNewerTimer = null;
-      if (this.isStopped || this.newerVersion <= this.version) return;
+      if (this.isStopped || this.newerVersion <= this.routes.version) return;
       this.close();
       this.open(this.newerAddress);
     });
@@ -285,9 +284,6 @@ export class MapWatch extends RoamingStream<MapMessage, { close(): void }> {
   protected onMessage(map: MapMessage): void {
     const problem = this.owner.onMap(map);
     if (problem !== '') return this.fail(problem);
-    if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;
-    this.clusterId = map.clusterId;
-    this.version = Math.max(this.version, map.version);
     // If the new stream's node is behind too, the next report starts another switch.
     if (this.cancelNewerTimer === null) this.newerVersion = 0;
     this.rounds.reset();

@@ -162,7 +162,7 @@ export class RequestDispatcher {
       onMessage: (link, bytes) => this.onResponse(link, bytes),
       onLost: (link, why) => this.onLinkLost(link, why),
     });
-    this.watch = new MapWatch(ports, this.book, {
+    this.watch = new MapWatch(ports, this.book, this.routes, {
       onMap: (map) => this.onMap(map),
       onUnreachable: (why, loginRejection) => this.onUnreachable(why, loginRejection),
     });
