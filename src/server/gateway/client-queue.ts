@@ -7,7 +7,7 @@
  *
  *   not holding --a request must wait, or was routed by an outdated view--> holding --none is held--> not holding
  */
-import { assert, type GroupId, type MonoMs } from '../../foundation/base/index.js';
+import { assert, type GroupId, type MonoMs, type NodeId } from '../../foundation/base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../../replication/group/index.js';
 import type { ShardMap } from '../../foundation/topology/index.js';
 import { divide, type Indivisible, type Origin } from './fan-out/division.js';
@@ -137,6 +137,8 @@ export class ClientQueue {
    */
   private counters: Int32Array | null = null;
   private overflow: Map<number, number> | null = null;
+  /** See `neighborOf`. */
+  private neighbors: Map<GroupId, NodeId> | null = null;
   /** The number of committed cross-shard transactions that some of their shards have yet to apply. */
   private finishingCount = 0;
   private onFinished: (() => void) | null = null;
@@ -155,9 +157,18 @@ export class ClientQueue {
     return this.countOf(shard, ORDERED);
   }
 
-  /** The number of reads that a follower on this node has, or will get (routing/local-reads.ts). */
+  /** The number of reads that a follower on this node or a neighbor has, or will get (routing/local-reads.ts). */
   localOf(shard: GroupId): number {
     return this.countOf(shard, LOCAL);
+  }
+
+  /** The neighbor that gets the shard's local reads, or 0 if this node's follower does. */
+  neighborOf(shard: GroupId): NodeId {
+    return this.neighbors === null ? 0 : (this.neighbors.get(shard) ?? 0);
+  }
+
+  setNeighbor(shard: GroupId, node: NodeId): void {
+    (this.neighbors ??= new Map()).set(shard, node);
   }
 
   /** The number of requests other than local reads. */

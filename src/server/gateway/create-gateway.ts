@@ -21,6 +21,7 @@ import { ResultStreams } from './streams/result-streams.js';
 export interface CreateGatewayDeps extends Omit<
   DispatcherDeps,
   | 'relays'
+  | 'zoneOf'
   | 'streams'
   | 'limits'
   | 'metrics'
@@ -44,6 +45,7 @@ export interface CreateGatewayDeps extends Omit<
   readonly bus: MessageBus;
   readonly directory: ClusterDirectory;
   readonly canReach: Reachability['canReach'];
+  readonly isShuttingDown: () => boolean;
   /** Returns the group's known leader, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
 }
@@ -79,6 +81,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     sessions,
     limits,
     metrics,
+    zoneOf: (node) => directory.zoneOf(node),
     firstBatch: entropy.u32(),
     coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
     slicedReplyBytesMax: slicedReplyBytesMaxOf(dataBytesMaxOf(settings)),

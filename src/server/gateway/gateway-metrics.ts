@@ -13,7 +13,7 @@ const ATTEMPT_OUTCOMES = ['committed', 'read', 'aborted', 'conflict', 'rerouted'
 export type AttemptOutcome = (typeof ATTEMPT_OUTCOMES)[number];
 
 export interface GatewayMetrics {
-  readonly clientReads: Readonly<Record<'local' | 'forwarded' | 'crossShard', Counter>>;
+  readonly clientReads: Readonly<Record<'local' | 'neighbor' | 'forwarded' | 'crossShard', Counter>>;
   readonly forwards: Counter;
   readonly forwardSuccess: Counter;
   readonly forwardFailures: (reason: string) => Counter;
@@ -42,11 +42,16 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
   const reads = (path: string): Counter =>
     registry.counter(
       'client_reads_total',
-      "Reads of this node's clients, by what answered them: this node's replica (local), another node (forwarded), or several shards, on any nodes (cross_shard)",
+      "Reads of this node's clients, by what answered them: this node's replica (local), a follower on another node in its zone (neighbor), the leader on another node (forwarded), or several shards, on any nodes (cross_shard)",
       { path },
     );
   return {
-    clientReads: { local: reads('local'), forwarded: reads('forwarded'), crossShard: reads('cross_shard') },
+    clientReads: {
+      local: reads('local'),
+      neighbor: reads('neighbor'),
+      forwarded: reads('forwarded'),
+      crossShard: reads('cross_shard'),
+    },
     forwards: registry.counter('forward_total', 'Commands forwarded to the node that leads their shard'),
     forwardSuccess: registry.counter('forward_success_total', 'Forwarded commands that received a response'),
     forwardFailures: (reason) =>

@@ -251,6 +251,7 @@ export class ClusterNode {
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
       isRestoring: () => this.admin.isRestoring(),
+      isShuttingDown: () => this.shutdown.isInProgress,
       whyLoading: (shard) => loadingNodes.whyWaiting(shard),
       isAnyShardLoading: () => loadingNodes.hasWaitingShards,
       placer: {

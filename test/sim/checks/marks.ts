@@ -32,6 +32,7 @@ export const MARKS = [
   'read_in_log',
   'follower_read_by_index',
   'follower_read_by_lease',
+  'neighbor_read',
   'proposal_rejected',
   'overloaded',
   'snapshot_wanted',
@@ -114,13 +115,14 @@ const MARK_BY_LOG_EVENT: Readonly<Record<string, Mark>> = {
   "this node's clock differs from most other nodes; transferring leadership away where possible":
     'clock_skew',
 };
-/** A key is a metric's name, optionally followed by its `kind` label. */
+/** A key is a metric's name, optionally followed by its `kind` or `path` label. */
 const MARK_BY_METRIC: Readonly<Record<string, Mark>> = {
   log_journal_bypasses_total: 'journal_bypassed',
   log_relocated_bytes_total: 'log_bytes_relocated',
   raft_reads_in_log_total: 'read_in_log',
   'follower_reads_total read_index': 'follower_read_by_index',
   'follower_reads_total lease': 'follower_read_by_lease',
+  'client_reads_total neighbor': 'neighbor_read',
   raft_proposals_failed_total: 'proposal_rejected',
   forward_failures_total: 'forward_failed',
   cross_shard_batched_total: 'cross_shard_batched',
@@ -155,7 +157,7 @@ export class Marks implements ClusterMarks {
   onMetrics(metrics: MetricsRegistry): void {
     for (const { name, cells } of metrics.list()) {
       for (const { labels, cell } of cells) {
-        const mark = MARK_BY_METRIC[name] ?? MARK_BY_METRIC[`${name} ${labels['kind']}`];
+        const mark = MARK_BY_METRIC[name] ?? MARK_BY_METRIC[`${name} ${labels['kind'] ?? labels['path']}`];
         if (mark !== undefined && 'value' in cell) this.hit(mark, cell.value);
       }
     }

@@ -27,6 +27,12 @@ const WRITES: readonly ((key: string, number: number) => string[])[] = [
   (key, number) => [`EVAL return\tredis.call('zadd',ARGV[1],'gt',ARGV[2],'m') 1 {b}other ${key} ${number}`],
 ];
 
+interface Layout {
+  readonly nodes: number;
+  readonly replicas: number;
+  readonly zones?: number;
+}
+
 class Run {
   readonly world: ReadWorld;
   readonly prng: Prng;
@@ -37,12 +43,11 @@ class Run {
   private writer: Connection;
   private splitSlot = SLOT - 100;
 
-  constructor(seed: number) {
+  constructor(seed: number, layout: Layout) {
     this.prng = new Prng(seed).stream('local reads');
     const world = (this.world = new ReadWorld(seed, seed % 2 === 0 ? 'lease' : 'quorum', {
       shards: 2,
-      nodes: 4,
-      replicas: 3,
+      ...layout,
     }));
     this.writer = world.connect(world.leader);
     this.writer.ask(`ZADD ${keyOf(0)} 0 m`, `ZADD ${keyOf(1)} 1 m`);
@@ -181,8 +186,8 @@ class Reader {
 }
 
 /** Even seeds begin with leases. */
-export function runUnderFaults(seed: number): void {
-  const run = new Run(seed);
+export function runUnderFaults(seed: number, layout: Layout = { nodes: 4, replicas: 3 }): void {
+  const run = new Run(seed, layout);
   const { world, prng } = run;
   for (let i = 0; i < FAULTS; i++) {
     const end = run.strike();

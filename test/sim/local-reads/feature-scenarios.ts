@@ -13,8 +13,8 @@ import type { Mode } from './read-world.js';
 export const UNDECLARED = "EVAL_RO return(redis.call('get',ARGV[1])) 0 k";
 
 /** A client reads k while it is being written. `mode` has the options of CLIENT TRACKING. */
-export function trackedRead(reads: Mode, mode: string, read: readonly string[]): void {
-  const world = new FollowerWorld(reads, 1, { network: { ...STEADY, delayMs: [0.2, 3] } });
+export function trackedRead(reads: Mode, mode: string, read: readonly string[], layout = {}): void {
+  const world = new FollowerWorld(reads, 1, { ...layout, network: { ...STEADY, delayMs: [0.2, 3] } });
   const { atLeader, atFollower, prng } = world;
   const target = mode === ' REDIRECT' ? world.open(world.leader) : atFollower;
   const id = mode === ' REDIRECT' ? ` ${target.ask('CLIENT ID')}` : '';
@@ -67,8 +67,8 @@ function readBehindSlowWrite(reads: Mode, isTrackingOn: boolean): string | null 
   return cached;
 }
 
-function eviction(reads: Mode): void {
-  const world = new FollowerWorld(reads);
+function eviction(reads: Mode, layout = {}): void {
+  const world = new FollowerWorld(reads, 1, layout);
   world.set('eviction.policy', 'lru');
   world.set('memory.maxItems', '200');
   world.run(3000);

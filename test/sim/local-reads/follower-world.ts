@@ -10,6 +10,9 @@ import type { Mode } from './read-world.js';
 
 export const STEADY = { delayMs: [1, 1], loss: 0, duplicate: 0, reorder: 0, resetChance: 0 } as const;
 
+/** With these options, `atFollower` is at a node without a replica, whose neighbor is `follower`. */
+export const AT_NEIGHBOR = { nodes: 6, zones: 3 } as const;
+
 export function forwardsOf({ life }: Machine): number {
   return must(life, 'a running node').metrics.sum('forward_total');
 }
@@ -26,6 +29,8 @@ export function followerOf(world: PlainWorld, shards = [1]): Machine {
 export class FollowerWorld extends CacheWorld {
   readonly leader: Machine;
   readonly follower: Machine;
+  /** The node of `atFollower`. */
+  private readonly entry: Machine;
   readonly atLeader: Connection;
   readonly atFollower: Connection;
 
@@ -33,20 +38,32 @@ export class FollowerWorld extends CacheWorld {
     super({ shards, reads, network: STEADY, ...options });
     this.set('rebalance', 'manual');
     this.leader = this.leaderOf(1);
-    this.follower = followerOf(this, [1, shards]);
+    if (options.zones === undefined) this.entry = this.follower = followerOf(this, [1, shards]);
+    else {
+      const { machines } = this.cluster;
+      this.follower = must(
+        machines.find((each) => each !== this.leader && this.hasReplica(each)),
+        'a follower',
+      );
+      this.entry = must(
+        machines[(this.follower.index + options.zones) % machines.length],
+        'a node in its zone',
+      );
+      assert.ok(!this.hasReplica(this.entry));
+    }
     this.atLeader = this.open(this.leader);
-    this.atFollower = this.open(this.follower);
+    this.atFollower = this.open(this.entry);
   }
 
   open({ settings }: Machine, listener = 0): Connection {
     return new Connection(this, settings.resp[listener]?.address ?? '');
   }
 
-  /** Fails if the follower's node forwards a command meanwhile. */
+  /** Fails if the node of `atFollower` forwards a command to a leader meanwhile. */
   locally<T>(work: () => T): T {
-    const before = forwardsOf(this.follower);
+    const before = forwardsOf(this.entry);
     const result = work();
-    assert.equal(forwardsOf(this.follower), before, 'the follower forwarded a command');
+    assert.equal(forwardsOf(this.entry), before, 'the follower forwarded a command');
     return result;
   }
 

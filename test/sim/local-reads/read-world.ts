@@ -1,5 +1,5 @@
-/** A cluster with one node in each zone, and Redis connections whose timing a test controls. */
-import { must } from '../../../src/foundation/base/index.js';
+/** A cluster whose nodes are in different zones by default, and Redis connections whose timing a test controls. */
+import { must, type NodeId } from '../../../src/foundation/base/index.js';
 import type { Kv } from '../../../src/shard/kv/index.js';
 import type { ByteStream } from '../../../src/foundation/ports/index.js';
 import type { Raft } from '../../../src/replication/raft/index.js';
@@ -25,6 +25,8 @@ interface Options {
   readonly shards?: number;
   readonly nodes?: number;
   readonly replicas?: number;
+  /** The nodes are put in this many zones by turns. */
+  readonly zones?: number;
   readonly itemsMax?: number;
   readonly sync?: boolean;
   readonly checkpointEntries?: number;
@@ -32,7 +34,13 @@ interface Options {
   readonly electionTicks?: number;
 }
 
+/** Half of these nodes have no replica of a shard, and read at a neighbor. */
+export const SIX_NODES = { nodes: 6, replicas: 3, zones: 3 } as const;
+
 export class ReadWorld extends PlainWorld {
+  private readonly zoneCount: number;
+  private readonly linkDelaysMs = new Map<string, number>();
+
   constructor(
     seed: number,
     reads: Mode,
@@ -40,11 +48,12 @@ export class ReadWorld extends PlainWorld {
   ) {
     const network = { delayMs: [IN_ZONE_MS, IN_ZONE_MS], piecesMax: 1, idleMs: 1000 } as const;
     super(shards, seed, { ...options, reads, nodes, replicas, network, skipsBootstrap: true });
+    this.zoneCount = options.zones ?? nodes;
     const { cluster } = this;
     for (const machine of cluster.machines) {
       cluster.crash(machine, 'kill');
       const { settings } = machine;
-      Object.assign(settings, { label: [`zone=${machine.name}`] });
+      Object.assign(settings, { label: [`zone=${this.zoneOf(machine.index)}`] });
       if (itemsMax !== undefined) Object.assign(settings, { memory: { max: 64 << 20, maxItems: itemsMax } });
       if (electionTicks !== undefined) Object.assign(settings.raft, { electionTicks });
       this.start(machine);
@@ -57,6 +66,29 @@ export class ReadWorld extends PlainWorld {
   start(machine: Machine): void {
     this.cluster.start(machine);
     this.delay(machine, 0);
+  }
+
+  /** A zone has the name of its first machine. */
+  zoneOf(machineIndex: number): string {
+    return `n${(machineIndex % this.zoneCount) + 1}`;
+  }
+
+  areInOneZone(a: NodeId, b: NodeId): boolean {
+    const [first, second] = this.cluster.machines.filter(({ nodeId }) => nodeId === a || nodeId === b);
+    return first !== undefined && second !== undefined && (first.index - second.index) % this.zoneCount === 0;
+  }
+
+  /** A node without a replica of shard 1 that isn't in its leader's zone, and the followers in that node's zone. */
+  get outsider(): { machine: Machine; neighbors: [Machine, ...Machine[]] } {
+    const { followers, leader } = this;
+    const machine = must(
+      followers.find((each) => !this.hasReplica(each) && !this.areInOneZone(each.nodeId, leader.nodeId)),
+      'a node without a replica',
+    );
+    const neighbors = followers.filter(
+      (each) => this.hasReplica(each) && this.areInOneZone(each.nodeId, machine.nodeId),
+    );
+    return { machine, neighbors: neighbors as [Machine, ...Machine[]] };
   }
 
   get leader(): Machine {
@@ -83,7 +115,16 @@ export class ReadWorld extends PlainWorld {
   /** Adds to the time that the node's frames take. */
   delay(machine: Machine, extraMs: number): void {
     const peers = this.peersOf(machine);
-    if (peers !== undefined) peers.extraDelayMs = () => BETWEEN_ZONES_MS - IN_ZONE_MS + extraMs;
+    if (peers === undefined) return;
+    peers.extraDelayMs = (to) =>
+      (this.areInOneZone(machine.nodeId, to) ? 0 : BETWEEN_ZONES_MS - IN_ZONE_MS) +
+      extraMs +
+      (this.linkDelaysMs.get(`${machine.nodeId} ${to}`) ?? 0);
+  }
+
+  /** Adds to the time that frames take in one direction between two nodes. */
+  delayLink(from: Machine, to: Machine, extraMs: number): void {
+    this.linkDelaysMs.set(`${from.nodeId} ${to.nodeId}`, extraMs);
   }
 
   private peersOf({ life }: Machine): SimPeers | undefined {
@@ -121,8 +162,8 @@ export class ReadWorld extends PlainWorld {
   }
 
   /** Returns a connection that is open. */
-  connect(machine: Machine): Connection {
-    const connection = new Connection(this, machine);
+  connect(to: Machine | string): Connection {
+    const connection = new Connection(this, to);
     connection.ask('PING');
     return connection;
   }
@@ -141,10 +182,12 @@ export class Connection {
 
   constructor(
     private readonly world: ReadWorld,
-    { settings }: Machine,
+    /** A node, or a proxy's address. */
+    to: Machine | string,
   ) {
+    const address = typeof to === 'string' ? to : (to.settings.resp[0]?.address ?? '');
     const parser = new RespReplies();
-    this.stream = world.network.connectStream(world.loop.owner(), settings.resp[0]?.address ?? '', {
+    this.stream = world.network.connectStream(world.loop.owner(), address, {
       onData: (bytes) => parser.push(bytes).forEach((reply) => this.onReply(reply)),
       onDrain: () => undefined,
       onClose: () => {
@@ -209,8 +252,13 @@ export class Load {
   readonly errors: (string | null)[] = [];
   readonly stop: () => void;
 
-  constructor(world: ReadWorld, machine: Machine, intervalMs: number, commandOf: (count: number) => string) {
-    const connection = world.connect(machine);
+  constructor(
+    world: ReadWorld,
+    to: Machine | string,
+    intervalMs: number,
+    commandOf: (count: number) => string,
+  ) {
+    const connection = world.connect(to);
     let count = 0;
     const done: OnReply = (reply, tookMs, isError) => {
       if (isError) return void this.errors.push(reply);

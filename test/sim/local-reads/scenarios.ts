@@ -9,9 +9,10 @@ import type { CacheClient } from '../../../src/client/index.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { runUnderFaults } from './faults-run.js';
+import { NEIGHBOR_SCENARIOS } from './neighbor-scenarios.js';
 import { ORDER_SCENARIOS } from './order-scenarios.js';
 import { PROMISE_SCENARIOS } from './promise-scenarios.js';
-import { ROUND_TRIP_MS, type Connection, type ReadWorld } from './read-world.js';
+import { ROUND_TRIP_MS, SIX_NODES, type Connection, type ReadWorld } from './read-world.js';
 import { SHARD_SCENARIOS } from './shard-scenarios.js';
 import { holdBack, inBothModes, Stage } from './stage.js';
 
@@ -324,5 +325,11 @@ export const LOCAL_READ_SCENARIOS = {
   ...ORDER_SCENARIOS,
   ...PROMISE_SCENARIOS,
   ...SHARD_SCENARIOS,
-  underFaults: runUnderFaults,
+  ...NEIGHBOR_SCENARIOS,
+  readThenWriteAtNeighbor: inBothModes(readThenWrite, SIX_NODES),
+  readsBehindUnappliedAtNeighbor: inBothModes(readsInOrder('unapplied'), SIX_NODES),
+  readsBehindExpiredAtNeighbor: inBothModes(readsInOrder('expired'), SIX_NODES),
+  crossShardWritesAtNeighbor: inBothModes(crossShardWrites, { ...SIX_NODES, shards: 2 }),
+  underFaults: (seed: number) => runUnderFaults(seed),
+  neighborsUnderFaults: (seed: number) => runUnderFaults(seed, SIX_NODES),
 };

@@ -8,22 +8,29 @@ import { MODES, ReadWorld, type Connection, type Mode } from './read-world.js';
 
 type Options = ConstructorParameters<typeof ReadWorld>[2];
 
-/** A writer at the leader of shard 1, and a reader at a node that leads no shard. */
+/** A writer at the leader of shard 1, and a reader at a node that leads no shard. With `zones`, `follower` is that node's neighbor. */
 export class Stage {
   readonly world: ReadWorld;
   readonly follower: Machine;
+  /** The reader's node. */
+  readonly entry: Machine;
   readonly writer: Connection;
   readonly reader: Connection;
 
-  constructor(seed: number, mode: Mode, options: Options = {}) {
+  constructor(seed: number, mode: Mode, options: Options = {}, prepare?: (world: ReadWorld) => void) {
     const world = (this.world = new ReadWorld(seed, mode, options));
+    prepare?.(world);
+    const outsider = options.zones === undefined ? null : world.outsider;
     const leaders = world.cluster.shardIds.map((shard) => world.leaderOf(shard));
-    this.follower = must(
-      world.followers.find((machine) => !leaders.includes(machine)),
-      'a follower',
-    );
+    this.follower =
+      outsider?.neighbors[0] ??
+      must(
+        world.followers.find((machine) => !leaders.includes(machine)),
+        'a follower',
+      );
+    this.entry = outsider?.machine ?? this.follower;
     this.writer = world.connect(world.leader);
-    this.reader = world.connect(this.follower);
+    this.reader = world.connect(this.entry);
   }
 
   /** Lets the follower apply these writes, and get a lease if there are any. */

@@ -11,6 +11,7 @@ import { LEASE_MUTANTS } from './lease-mutants.js';
 import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import { LOCAL_READ_MUTANTS } from './local-read-mutants.js';
 import type { Mutant } from './mutant.js';
+import { NEIGHBOR_MUTANTS } from './neighbor-mutants.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { ORDER_MUTANTS } from './order-mutants.js';
 import { PROXY_MUTANTS } from './proxy-mutants.js';
@@ -38,6 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...GROUP_MUTANTS,
   ...SLOT_MIGRATION_MUTANTS,
   ...LOCAL_READ_MUTANTS,
+  ...NEIGHBOR_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
   ...ORDER_MUTANTS,

@@ -7,7 +7,7 @@ import { FakeCaller } from '../../support/access.js';
 import { show } from '../clients/resp-call.js';
 import { Connection } from '../clients/resp-connection.js';
 import { FEATURE_SCENARIOS, trackedRead, UNDECLARED } from '../local-reads/feature-scenarios.js';
-import { followerOf, FollowerWorld, forwardsOf, STEADY } from '../local-reads/follower-world.js';
+import { AT_NEIGHBOR, followerOf, FollowerWorld, forwardsOf, STEADY } from '../local-reads/follower-world.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
 import { startSimProxy } from '../world/proxy.js';
 import { HttpWorld } from '../worlds/http-world.js';
@@ -117,8 +117,11 @@ describe.each(['quorum', 'lease'] as const)('with reads: %s', (reads) => {
     });
   });
 
-  test('WATCH at a follower that has writes to apply aborts exactly if its key changes', () => {
-    const world = new FollowerWorld(reads);
+  test.each([
+    ['follower', {}],
+    ['neighbor', AT_NEIGHBOR],
+  ])('WATCH at a %s that has writes to apply aborts exactly if its key changes', (_place, layout) => {
+    const world = new FollowerWorld(reads, 1, layout);
     const { atLeader, atFollower } = world;
     const commit = (): string => atFollower.ask('MULTI', 'SET done 1', 'EXEC');
     const rounds: [before: string, after: string, reply: string][] = [
@@ -149,6 +152,14 @@ describe.each(['quorum', 'lease'] as const)('with reads: %s', (reads) => {
   ])('E467 CLIENT TRACKING ON%s invalidates what %j has read during a write', (mode, read) =>
     trackedRead(reads, mode, read),
   );
+
+  test.each(['GET k', UNDECLARED])(
+    'E467 CLIENT TRACKING invalidates what %s has read at a neighbor',
+    (read) => trackedRead(reads, '', [read], AT_NEIGHBOR),
+  );
+
+  test('a read at a neighbor counts for eviction at the leader', () =>
+    FEATURE_SCENARIOS.eviction(reads, AT_NEIGHBOR));
 
   test('E467 a read that is sent with CLIENT TRACKING ON is tracked', () =>
     FEATURE_SCENARIOS.trackingBegins(reads));

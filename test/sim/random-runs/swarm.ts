@@ -19,6 +19,8 @@ export interface Swarm {
   readonly nodes: number;
   readonly shards: number;
   readonly replicas: number;
+  /** See `ClusterOptions`. */
+  readonly zones?: number;
   readonly clients: ClientCounts;
   /** The number of additional clients that send transactions. */
   readonly transactionClients: number;
@@ -246,6 +248,7 @@ export function describeSwarm(swarm: Swarm): string {
   const weak = swarm.weakMachine === null ? 'none' : `n${swarm.weakMachine + 1}`;
   return [
     `${swarm.nodes} nodes`,
+    ...(swarm.zones === undefined ? [] : [`${swarm.zones} zones`]),
     `${swarm.shards} shards`,
     `${swarm.replicas} replicas`,
     `clients ${clients.resp} resp ${clients.sdk} sdk ${clients.scanners} scan ${swarm.transactionClients} transactions`,

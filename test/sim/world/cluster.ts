@@ -80,6 +80,8 @@ export interface ClusterOptions {
   readonly nodes: number;
   readonly shards: number;
   readonly replicas: number;
+  /** The number of zones, which the machines are put in by turns. By default, they have no labels. */
+  readonly zones?: number | undefined;
   readonly checkpointEntries: number;
   readonly checkpointBytes: number;
   readonly inflightBytesMax: number;
@@ -577,6 +579,7 @@ export class SimCluster {
           resp: [address(index, 7379), ...(options.moreListeners ?? []).map((rest) => `${name}:${rest}`)],
           http: address(index, 7700),
           join: others.map((i) => address(i, 7600)),
+          ...(options.zones === undefined ? null : { label: [`zone=z${(index % options.zones) + 1}`] }),
           insecure: true,
           logLevel: 'debug',
           // The whole cluster uses the same random choice.

@@ -119,7 +119,7 @@ class End {
 export class SimPeerWorld {
   readonly all: SimPeers[] = [];
   /** Called with every frame that a node sends. Set by tests that send modified frames. */
-  onSent: ((channel: PeerChannel, frame: Uint8Array) => void) | null = null;
+  onSent: ((channel: PeerChannel, frame: Uint8Array, from: NodeId, to: NodeId) => void) | null = null;
 
   constructor(
     readonly wire: SimWire,
@@ -154,8 +154,8 @@ export class SimPeers implements PeerNetwork, SimListener {
   readonly kind = 'peer';
   /** What the TCP adapter would count in its metrics, except for handshakes and keepalives. */
   readonly traffic = { nonRaftFramesSent: 0, bytesSent: 0, bytesReceived: 0, socketWrites: 0 };
-  /** Added to the delay of everything that this node sends. Later frames wait behind a delayed one, as with TCP. */
-  extraDelayMs: (() => number) | null = null;
+  /** Added to the delay of everything that this node sends. Later frames wait behind a delayed one, as with TCP. `to` is 0 except for frames. */
+  extraDelayMs: ((to: NodeId) => number) | null = null;
   private flushes = 0;
   /** The moment of the last write to each connection. */
   private readonly writtenAt = new Map<number, number>();
@@ -235,7 +235,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     }
     this.wire.counters.framesSent++;
     this.countSent(to, channel, frame);
-    this.world.onSent?.(channel, frame);
+    this.world.onSent?.(channel, frame, this.guard.self.nodeId, to);
     if (connection.broken) this.wire.counters.framesDropped++;
     else if (channel === 'raft') this.sendLoose(connection, direction, frame);
     else this.sendInOrder(connection, direction, frame);
@@ -322,7 +322,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       counters.framesDuplicated++;
     }
     for (let i = 0; i < copies; i++) {
-      let atMs = this.wire.loop.now() + this.delay();
+      let atMs = this.wire.loop.now() + this.delay(direction.from.node);
       if (prng.chance(options.reorder)) {
         atMs += prng.unit() * options.reorderMs;
       } else {
@@ -344,7 +344,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       this.breakLink(connection, this.delay());
       return;
     }
-    direction.lastAtMs = Math.max(direction.lastAtMs, this.wire.loop.now() + this.delay());
+    direction.lastAtMs = Math.max(direction.lastAtMs, this.wire.loop.now() + this.delay(direction.from.node));
     this.putInFlight(connection, direction, this.slab.copy(frame), direction.lastAtMs);
   }
 
@@ -620,8 +620,8 @@ export class SimPeers implements PeerNetwork, SimListener {
     this.wire.loop.schedule(this.owner, this.delay(), run);
   }
 
-  private delay(): number {
-    return this.wire.drawDelay(this.world.prng) + (this.extraDelayMs?.() ?? 0);
+  private delay(to: NodeId = 0): number {
+    return this.wire.drawDelay(this.world.prng) + (this.extraDelayMs?.(to) ?? 0);
   }
 
   private end(node: NodeId, channel: PeerChannel): End {

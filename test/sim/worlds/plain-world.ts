@@ -42,6 +42,7 @@ export class PlainWorld {
       readonly reads?: 'lease' | 'quorum';
       readonly nodes?: number;
       readonly replicas?: number;
+      readonly zones?: number;
       readonly sync?: boolean;
       readonly checkpointEntries?: number;
       readonly requestTimeoutMs?: number;
@@ -65,6 +66,7 @@ export class PlainWorld {
         nodes: options.nodes ?? 3,
         shards,
         replicas: options.replicas ?? Math.min(3, options.nodes ?? 3),
+        zones: options.zones,
         requestTimeoutMs: options.requestTimeoutMs,
         checkpointEntries: options.checkpointEntries ?? 1000,
         checkpointBytes: 1 << 20,
@@ -112,6 +114,11 @@ export class PlainWorld {
     const [machine] = this.cluster.leaders(group);
     if (machine === undefined) throw new Error(`group ${group} is not led`);
     return machine;
+  }
+
+  hasReplica(machine: Machine, shard = 1): boolean {
+    const replicas = this.checkers.truth.state?.shards.find(({ id }) => id === shard)?.replicas ?? [];
+    return replicas.some(({ node }) => node === machine.nodeId);
   }
 
   /** Starts one writer per machine, each with its own key. */

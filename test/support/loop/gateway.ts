@@ -242,6 +242,7 @@ export class GatewayNode {
       timers,
       relays,
       hints: this.hints,
+      zoneOf: () => '',
       map: () => this.map,
       ownershipOf: (shard) => {
         const { epoch = 0, firstSlot, lastSlot } = this.map.shard(shard) as ShardEntry;
@@ -264,6 +265,7 @@ export class GatewayNode {
       relays,
       metrics,
       isRestoring: () => this.isRestoring,
+      isShuttingDown: () => false,
       mapVersion: () => this.map.version,
       leaderOf: (group) => this.replicas.get(group)?.leaderNode ?? this.hints.nodeOf(group),
       writeRejection: () => this.rejection,

@@ -1,6 +1,7 @@
 /**
- * Runs the commands that other nodes forward to this node's shard leaders. It never forwards a command again, which
- * could cause loops. If another node is the leader, the command is rejected with that node's ID.
+ * Runs the commands that other nodes forward to this node's shard leaders, and the reads that its neighbors forward to its
+ * followers. It never forwards a command again, which could cause loops. If another node is the leader, a command for the
+ * leader is rejected with that node's ID.
  *
  * Responses to the same node share a frame, which is sent at the end of the current turn of the replica loop
  * (src/replication/host). If the link is full, frames are buffered until it drains. If a third node relayed the
@@ -38,7 +39,7 @@ import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
 import type { RequestKind, ResultSources } from '../streams/result-sources.js';
-import { decodeHops, hopCountOf } from './shard-forwarder.js';
+import { decodeHops, hopCountOf, isForFollower } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
 
 /** A request that has been forwarded more often than this is rejected. */
@@ -75,6 +76,12 @@ const UNIT_BYTES = 64;
  */
 const UNIT_FACTOR = 4294967296;
 
+/** Whether the replica is a follower that should get linearizable reads. */
+export function servesReads(replica: Replica, relays: Relays): boolean {
+  // Commands can reach the leader through a relay, but Raft's messages can't.
+  return replica.servesFollowerReads && relays.viaOf(replica.leaderNode) === 0;
+}
+
 export interface ForwardServerDeps {
   readonly host: Host;
   readonly relays: Relays;
@@ -90,6 +97,7 @@ export interface ForwardServerDeps {
    * yet.
    */
   readonly isRestoring: () => boolean;
+  readonly isShuttingDown: () => boolean;
 }
 
 /** The responses to one node, sent either directly or through one relay. */
@@ -261,13 +269,16 @@ export class ForwardServer {
     if (remainingMs <= 0) return 'DEADLINE_EXCEEDED';
     if (end - start < 4) return 'INVALID_ARGUMENT';
     if (replica === null) return 'SHARD_NOT_LOCAL';
-    if (!replica.accepts) return 'NOT_LEADER';
-    if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) return 'RESTORING';
+    const op = bytes[start] as number;
+    if (isForFollower(hops, isWriteOp(op))) {
+      // Shutdown waits until no forwarded command is pending.
+      if (!servesReads(replica, this.deps.relays) || this.deps.isShuttingDown()) return 'UNAVAILABLE';
+    } else if (!replica.accepts) return 'NOT_LEADER';
+    if (this.deps.isRestoring() && !isCoordinatorOp(op)) return 'RESTORING';
     const isBehind = replies.heldBytes > HELD_BYTES_MAX / 2;
     // A single command may exceed the limit if nothing else is pending.
     const isFull =
       replies.pendingUnits > 0 && replies.pendingUnits * UNIT_BYTES + (end - start) > PENDING_BYTES_MAX;
-    const op = bytes[start] as number;
     // A lookup that is rejected would leave its write's outcome unknown.
     if ((isBehind && op !== Op.resolve) || isFull) {
       this.deps.metrics.overloaded('forward').inc();

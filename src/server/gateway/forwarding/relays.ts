@@ -45,6 +45,10 @@ export class Relays {
 
   constructor(private readonly deps: RelaysDeps) {}
 
+  isDown(node: NodeId): boolean {
+    return this.downSince.has(node);
+  }
+
   /** Whether the links to half of these nodes are down. */
   lacksMajority(nodes: readonly { readonly node: NodeId }[]): boolean {
     const { downSince } = this;

@@ -1,6 +1,7 @@
 /**
- * Forwards commands to the nodes that lead their shards. Commands for the same node are collected in a batch, and are
- * sent as one frame at the end of the current turn (`Host.atTurnEnd`).
+ * Forwards commands to the nodes that lead their shards, and reads to neighbors (routing/neighbors.ts). Commands for the
+ * same node are collected in a batch, and are sent as one frame at the end of the current turn (`Host.atTurnEnd`). Reads
+ * for a neighbor's followers have batches of their own.
  *
  * Each frame is kept until all of its commands have responses, so a rejected command can be sent elsewhere without a
  * separate copy. The forwarder never resends anything itself. When a link breaks, it reports the commands that were in
@@ -12,6 +13,7 @@ import {
   ERROR_REASONS,
   InFlightMap,
   keepShape,
+  must,
   reasonFromNumber,
   Slab,
   type Histogram,
@@ -41,6 +43,8 @@ const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
 /** A batch is dropped this long after its last deadline, unless one of its commands is still pending. */
 const BATCH_GRACE_MS = 2000;
+/** A neighbor that takes longer than this to respond to a read is silent, unless it is sending a long result. */
+const NEIGHBOR_WAIT_MS_MAX = 250;
 
 /** The commands of one frame. */
 class Batch {
@@ -59,6 +63,7 @@ class Batch {
     readonly node: NodeId,
     /** The relay, or 0. */
     readonly via: NodeId,
+    readonly isToFollower: boolean,
     /**
      * Each command's remaining time is measured from this point. That is close to the time of sending, because a batch
      * is opened and sent in the same turn.
@@ -67,11 +72,13 @@ class Batch {
   ) {}
 }
 
-keepShape(new Batch(0, 0, 0, -Infinity));
+keepShape(new Batch(0, 0, 0, false, -Infinity));
 
 interface Route {
   readonly target: NodeId;
   readonly via: NodeId;
+  /** True for a neighbor, and false for a leader. */
+  readonly isToFollower: boolean;
 }
 
 /** The frame that is being built for one node. */
@@ -98,6 +105,8 @@ export interface ShardForwarderDeps {
   readonly contextOf?: ((handle: number, node: NodeId, via: NodeId) => string) | undefined;
   /** Receives results and rejections by handle. */
   readonly sink: CommandSink;
+  /** Called when a neighbor hasn't responded in time. `onLost` then gets the reads. */
+  readonly onSilent: (neighbor: NodeId) => void;
   /** Called if the link broke before the command's response arrived. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
   /**
@@ -110,11 +119,13 @@ export interface ShardForwarderDeps {
 export class ShardForwarder {
   /** When each node last sent a slice of a long result. */
   private readonly lastSliceMs = new Map<NodeId, MonoMs>();
-  private readonly outboxes = new Map<NodeId, Outbox>();
+  /** Keyed by the node's ID, which is negated for the reads for its followers. */
+  private readonly outboxes = new Map<number, Outbox>();
   private readonly batches = new InFlightMap<number, Batch>();
   private readonly slab = new Slab();
   private nextNumber: number;
   private receivedAtMs: MonoMs = 0;
+  private sweptAtMs: MonoMs = -Infinity;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly wholeResults: WholeResults;
   stopped = false;
@@ -131,25 +142,25 @@ export class ShardForwarder {
     return count;
   }
 
-  /** Adds a pending command to this turn's frame for the node `target`. `via` is the relay, or 0. */
+  /** Adds a pending command to this turn's frame for the node `target`. `via` is the relay, or 0. Returns its ID. */
   send(
-    { target: node, via }: Route,
+    { target: node, via, isToFollower }: Route,
     pendingIndex: number,
     flags: number,
     command: Uint8Array,
     start: number,
     end: number,
-  ): void {
+  ): number {
     const { table } = this.deps;
     const handle = table.handleOf(pendingIndex);
     const shard = table.shardOf(pendingIndex);
     const deadline = table.deadlineOf(pendingIndex);
-    const outbox = this.outboxOf(node);
+    const outbox = this.outboxOf(isToFollower ? -node : node);
     const { batch: last } = outbox;
     const isFull = outbox.writer.bytes + end - start > BATCH_BYTES_MAX;
     if (last !== null && (isFull || last.handles.length >= BATCH_COMMANDS_MAX || last.via !== via))
       this.flushOutbox(outbox);
-    const batch = outbox.batch ?? this.openBatch(outbox, node, via);
+    const batch = outbox.batch ?? this.openBatch(outbox, node, via, isToFollower);
     const position = batch.handles.length;
     const id = batch.number * BATCH_COMMANDS_MAX + position;
     const context = this.deps.contextOf?.(handle, node, via) ?? '';
@@ -157,7 +168,7 @@ export class ShardForwarder {
     outbox.writer.add(
       id,
       shard,
-      encodeHops(flags),
+      encodeHops(flags) | (isToFollower ? HopFlag.follower : 0),
       remainingMs,
       command,
       start,
@@ -171,6 +182,15 @@ export class ShardForwarder {
     if (deadline > batch.lastDeadlineMs) batch.lastDeadlineMs = deadline;
     // The second call tells the host that the request is not alone.
     if (position < 2) this.deps.host.atTurnEnd(this.onTurnEnd);
+    return id;
+  }
+
+  /** Returns a copy of a read that a neighbor has, or whose rejection or loss is being reported. */
+  copyOf(id: number): Uint8Array {
+    const position = id & (BATCH_COMMANDS_MAX - 1);
+    const { frame, node, commands } = must(this.batches.get((id - position) / BATCH_COMMANDS_MAX), 'a batch');
+    const bytes = frame ?? this.outboxOf(-node).writer.finish();
+    return this.slab.copy(bytes, commands[position * 2], commands[position * 2 + 1]);
   }
 
   /**
@@ -234,8 +254,9 @@ export class ShardForwarder {
       this.onResponses();
       if (result !== null) return this.onResponse(batch.node, id, result, 0, result.length);
       batch.handles[position] = -1;
-      if (--batch.pending === 0) this.batches.delete(batch.number);
+      batch.pending--;
       this.handTo(onLost, batch, position, handle);
+      if (batch.pending === 0) this.batches.delete(batch.number);
     };
     if (onProgress()) table.mark(table.indexOf(handle), Mark.fetching);
     this.wholeResults.fetch(stream, { onProgress, onFetched });
@@ -248,8 +269,7 @@ export class ShardForwarder {
   onLinkDown(node: NodeId): void {
     for (const batch of [...this.batches.values()]) {
       if (firstHop(batch.node, batch.via) !== node || batch.frame === null) continue;
-      this.batches.delete(batch.number);
-      this.takePending(batch, (handle, frame, start, end) => this.deps.onLost(handle, frame, start, end));
+      this.takePending(batch, this.deps.onLost);
     }
   }
 
@@ -260,8 +280,8 @@ export class ShardForwarder {
   }
 
   /**
-   * Calls `take` with every command that the node hasn't responded to. If `take` returns true, a later response is
-   * dropped.
+   * Calls `take` with every command that the node hasn't responded to as a leader. If `take` returns true, a later
+   * response is dropped.
    */
   recall(
     node: NodeId,
@@ -270,7 +290,7 @@ export class ShardForwarder {
     // The commands of this turn's frame count as sent too.
     this.flush();
     for (const batch of [...this.batches.values()]) {
-      if (batch.node !== node || batch.frame === null) continue;
+      if (batch.node !== node || batch.frame === null || batch.isToFollower) continue;
       for (let i = 0; i < batch.handles.length; i++) {
         const handle = batch.handles[i] as number;
         if (handle < 0 || !this.handTo(take, batch, i, handle)) continue;
@@ -292,13 +312,27 @@ export class ShardForwarder {
     return receiver(handle, batch.frame as Uint8Array, start, end);
   }
 
-  /** Drops batches whose deadlines passed long ago, once the gateway has responded to their commands. */
+  /**
+   * Gives up on silent neighbors. Drops batches whose deadlines passed long ago, once the gateway has responded to their
+   * commands.
+   */
   sweep(nowMs: MonoMs): void {
+    // If this process has just paused, it has yet to read the responses that arrived since the previous sweep.
+    const lateBeforeMs = this.sweptAtMs - NEIGHBOR_WAIT_MS_MAX;
+    this.sweptAtMs = nowMs;
+    const late: Batch[] = [];
     const isPending = (handle: number): boolean => handle >= 0 && this.deps.table.indexOf(handle) >= 0;
     for (const batch of this.batches.values()) {
-      if (batch.frame === null || nowMs <= batch.lastDeadlineMs + BATCH_GRACE_MS) continue;
-      if (batch.handles.some(isPending)) batch.lastDeadlineMs = nowMs;
+      if (batch.frame === null) continue;
+      if (batch.isToFollower && batch.sentAtMs < lateBeforeMs) late.push(batch);
+      else if (nowMs <= batch.lastDeadlineMs + BATCH_GRACE_MS) continue;
+      else if (batch.handles.some(isPending)) batch.lastDeadlineMs = nowMs;
       else this.batches.delete(batch.number);
+    }
+    for (const batch of late) {
+      if (this.hasSentSliceWithin(batch.node, NEIGHBOR_WAIT_MS_MAX)) continue;
+      this.deps.onSilent(batch.node);
+      this.takePending(batch, this.deps.onLost);
     }
   }
 
@@ -330,20 +364,20 @@ export class ShardForwarder {
     );
   }
 
-  private outboxOf(node: NodeId): Outbox {
-    let outbox = this.outboxes.get(node);
+  private outboxOf(key: number): Outbox {
+    let outbox = this.outboxes.get(key);
     if (outbox === undefined) {
       outbox = { writer: new ForwardRequestWriter(), batch: null };
-      this.outboxes.set(node, outbox);
+      this.outboxes.set(key, outbox);
     }
     return outbox;
   }
 
-  private openBatch(outbox: Outbox, node: NodeId, via: NodeId): Batch {
+  private openBatch(outbox: Outbox, node: NodeId, via: NodeId, isToFollower: boolean): Batch {
     do {
       this.nextNumber = (this.nextNumber + 1) % BATCH_NUMBERS;
     } while (this.batches.has(this.nextNumber));
-    const batch = new Batch(this.nextNumber, node, via, this.deps.now());
+    const batch = new Batch(this.nextNumber, node, via, isToFollower, this.deps.now());
     this.batches.set(batch.number, batch);
     outbox.batch = batch;
     outbox.writer.begin(this.deps.mapVersion());
@@ -365,13 +399,15 @@ export class ShardForwarder {
   }
 
   private reject(batch: Batch): void {
-    this.batches.delete(batch.number);
     this.takePending(batch, (handle, bytes, start, end) =>
       this.deps.sink.onRejected(handle, 'UNAVAILABLE', 0, bytes, start, end),
     );
   }
 
-  /** A command is reported only once, although a batch that couldn't be sent may lose its link before it is rejected. */
+  /**
+   * Reports the batch's commands, and then drops it. A command is reported only once, although a batch that couldn't be sent
+   * may lose its link before it is rejected.
+   */
   private takePending(
     batch: Batch,
     visit: (handle: number, frame: Uint8Array, start: number, end: number) => void,
@@ -383,6 +419,7 @@ export class ShardForwarder {
       batch.handles[i] = -1;
       visit(handle, frame, batch.commands[i * 2] as number, batch.commands[i * 2 + 1] as number);
     }
+    this.batches.delete(batch.number);
   }
 }
 
@@ -393,8 +430,15 @@ export class ShardForwarder {
 //
 // One bit has one meaning on a read, and another on a write (see `CommandFlag`).
 
-const HopFlag = { independent: 0x10, quorum: 0x20, newPop: 0x20, readInLog: 0x40, afterReads: 0x80 } as const;
-const HOP_COUNT_MASK = 0x0f;
+const HopFlag = {
+  follower: 0x08,
+  independent: 0x10,
+  quorum: 0x20,
+  newPop: 0x20,
+  readInLog: 0x40,
+  afterReads: 0x80,
+} as const;
+const HOP_COUNT_MASK = 0x07;
 
 /** Encodes a command's flags with a hop count of 1, for the first hop from the node that the client is connected to. */
 export function encodeHops(flags: number): number {
@@ -410,6 +454,11 @@ export function encodeHops(flags: number): number {
 
 export function hopCountOf(hops: number): number {
   return hops & HOP_COUNT_MASK;
+}
+
+/** Whether the sender chose this node as its neighbor, and not as the leader. */
+export function isForFollower(hops: number, isWrite: boolean): boolean {
+  return (hops & (HopFlag.follower | HopFlag.readInLog)) === HopFlag.follower && !isWrite;
 }
 
 /** Returns the command's flags for the replica that runs it. */

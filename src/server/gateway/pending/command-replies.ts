@@ -110,8 +110,9 @@ export class CommandReplies {
     const state = table.stateOf(pendingIndex);
     // A read that is still held or queued was answered without any replica.
     if (table.queueOf(pendingIndex).transactionShards !== null) clientReads.crossShard.inc();
-    else if (state !== PendingState.held && state !== PendingState.queued)
-      (table.targetOf(pendingIndex) === nodeId ? clientReads.local : clientReads.forwarded).inc();
+    else if (state === PendingState.held || state === PendingState.queued) return;
+    else if (table.targetOf(pendingIndex) === nodeId) clientReads.local.inc();
+    else (state === PendingState.local ? clientReads.neighbor : clientReads.forwarded).inc();
   }
 
   /** Does nothing if the command has already finished. `leaderNode` is the shard's leader, if known. */

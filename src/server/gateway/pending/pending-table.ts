@@ -23,7 +23,7 @@ const SEARCHED_COMMANDS_MAX = 32;
 /**
  * - `held`: waiting in its shard's route to the leader (routing/shard-route.ts). A new command starts in this state.
  * - `sent`: in flight on that route.
- * - `local`: a read that bypassed the route, for a follower on this node (routing/local-reads.ts).
+ * - `local`: a read that bypassed the route, for a follower on this node or on a neighbor (routing/local-reads.ts).
  * - `queued`: held by its client's queue, outside of any route.
  * - `transaction`: running as a cross-shard transaction.
  * - `detached`: a read that has run, and whose long result is being fetched. Its route no longer waits for it.
@@ -110,6 +110,8 @@ export class PendingTable {
   private generations = new Float64Array(this.capacity);
   private sizes = new Int32Array(this.capacity);
   private targets = new Int32Array(this.capacity);
+  /** The forwarder's ID of each read that is at a neighbor. */
+  private forwardIds = new Int32Array(this.capacity);
   /** Each write's sequence in the node's own session, or 0 if it has none. */
   private readonly sessionSequences: number[] = [];
   /** See `Request.commandNumber` and `Request.shape`. They are valid only with `Mark.tagged`. */
@@ -276,6 +278,21 @@ export class PendingTable {
     this.targets[pendingIndex] = target;
   }
 
+  /** Records that a local read has been sent to a neighbor. */
+  setAtNeighbor(pendingIndex: number, neighbor: NodeId, forwardId: number): void {
+    this.targets[pendingIndex] = neighbor;
+    this.forwardIds[pendingIndex] = forwardId;
+  }
+
+  /** `nodeId` is this node's ID. */
+  isAtNeighbor(pendingIndex: number, nodeId: NodeId): boolean {
+    return this.states[pendingIndex] === PendingState.local && this.targets[pendingIndex] !== nodeId;
+  }
+
+  forwardIdOf(pendingIndex: number): number {
+    return (this.forwardIds[pendingIndex] as number) >>> 0;
+  }
+
   private leaveLocal(pendingIndex: number): void {
     if (this.states[pendingIndex] === PendingState.local)
       this.queueOf(pendingIndex).countLocal(this.shardOf(pendingIndex), -1);
@@ -303,6 +320,7 @@ export class PendingTable {
   }
 
   setDetached(pendingIndex: number): void {
+    this.leaveLocal(pendingIndex);
     this.states[pendingIndex] = PendingState.detached;
   }
 
@@ -541,6 +559,7 @@ export class PendingTable {
     this.renewalsMs = f64(this.renewalsMs);
     this.reservedMs = f64(this.reservedMs);
     this.sequences = f64(this.sequences);
+    this.forwardIds = i32(this.forwardIds);
     const marks = new Uint16Array(this.capacity);
     marks.set(this.marks);
     this.marks = marks;

@@ -22,32 +22,27 @@ import {
 } from '../../../replication/group/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import { COMMAND_HEADER_BYTES } from '../../../shard/protocol/index.js';
-import type { Clock, Timers } from '../../../foundation/ports/index.js';
-import type { LeaderHints } from '../../../foundation/topology/index.js';
+import type { Timers } from '../../../foundation/ports/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import type { ClientQueue } from '../client-queue.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
-import type { Relays } from '../forwarding/relays.js';
 import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { Deadlines } from '../replies/deadline.js';
 import type { ConnectionWait } from '../sessions/connection-shard.js';
 import type { SessionWrites } from '../sessions/session-writes.js';
 import { LocalReads } from './local-reads.js';
+import type { NeighborsDeps } from './neighbors.js';
 import { REROUTE_GRACE_MS, ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
 
 /** The room before a large command's copy, for its session fields and the header of its frame. */
 const HEADROOM_BYTES = 1024;
 
-export interface CommandRouterDeps {
-  readonly nodeId: NodeId;
+export interface CommandRouterDeps extends NeighborsDeps {
   readonly host: Host;
-  readonly clock: Clock;
   readonly timers: Timers;
-  readonly relays: Relays;
-  readonly hints: LeaderHints;
   readonly metrics: GatewayMetrics;
   readonly table: PendingTable;
   readonly deadlines: Deadlines;
@@ -76,8 +71,8 @@ export class CommandRouter {
   readonly localReads: LocalReads;
 
   constructor(private readonly deps: CommandRouterDeps) {
-    this.localReads = new LocalReads(deps, (pendingIndex, bytes) =>
-      this.sendToLeader(pendingIndex, bytes, 0, bytes.length, true),
+    this.localReads = new LocalReads(deps, (pendingIndex, bytes, mayFollowLog) =>
+      this.sendToLeader(pendingIndex, bytes, 0, bytes.length, mayFollowLog),
     );
   }
 
@@ -93,7 +88,7 @@ export class CommandRouter {
 
   // Sending.
 
-  /** Gives a new command to this node's follower, or sends it to its shard's leader as soon as the route allows it. */
+  /** Gives a new command to a follower nearby, or sends it to its shard's leader as soon as the route allows it. */
   submit(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): void {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
@@ -112,7 +107,7 @@ export class CommandRouter {
   }
 
   /**
-   * Sends a read that the local follower didn't serve. `mayFollowLog` means that earlier commands of its client may be
+   * Sends a read that a follower didn't serve. `mayFollowLog` means that earlier commands of its client may be
    * in the log. That can't be the case for a linearizable read that the follower had accepted.
    */
   sendToLeader(

@@ -131,6 +131,8 @@ export interface DispatcherDeps {
   readonly limits: { readonly requestTimeoutMs: number };
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
+  /** Returns the value of a node's `zone` label, or an empty string. */
+  readonly zoneOf: (node: NodeId) => string;
   /** Returns what a shard should own according to `map`. */
   readonly ownershipOf: (shard: GroupId) => Ownership;
   readonly metrics: GatewayMetrics;
@@ -240,6 +242,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       contextOf: spans === null ? undefined : (handle, node, via) => spans.onForwarded(handle, node, via),
       firstBatch: deps.firstBatch,
       latency: metrics.forwardLatency,
+      onSilent: (neighbor) => this.router.localReads.neighbors.onSilent(neighbor),
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
       keep: (handle, command, start, end) => this.keep(handle, command, start, end),
     });
@@ -661,6 +664,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const { table, sessionWrites, isStopped } = this;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
+    if (reason !== 'STALE_MAP' && table.isAtNeighbor(pendingIndex, this.deps.nodeId))
+      return this.router.localReads.onNeighborFailed(pendingIndex, reason);
     this.countLimitHit(pendingIndex, reason);
     const cause = reason === 'LOW_MEMORY' ? `node ${leaderNode} is low on memory` : 'the command was not run';
     if (reason === 'LOW_MEMORY') leaderNode = 0;
@@ -709,11 +714,15 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     sequencer.onRejected(pendingIndex, command, start, end);
   }
 
-  /** The link broke while the command was in flight. */
+  /** The link broke while the command was in flight, or a neighbor is silent. */
   private onLost(handle: number, command: Uint8Array, start: number, end: number): void {
     const { table, router } = this;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
+    if (table.isAtNeighbor(pendingIndex, this.deps.nodeId)) {
+      router.localReads.onNeighborFailed(pendingIndex, 'UNAVAILABLE');
+      if (table.stateOf(pendingIndex) !== PendingState.detached) return;
+    }
     // Its client's later commands may have run, so it can't be resent.
     if (table.stateOf(pendingIndex) === PendingState.detached)
       return this.replies.fail(handle, 'UNAVAILABLE', 'the node that had the reply stopped responding');

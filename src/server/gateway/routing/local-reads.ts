@@ -1,7 +1,8 @@
 /**
  * Gives reads to this node's follower instead of sending them to the leader (docs/decisions/0187-local-reads.md).
+ * If this node has no replica of the shard, a neighbor's follower takes its place (neighbors.ts).
  *
- * Invariant: a client's linearizable reads on a shard are either all here or all on their way to the leader, so
+ * Invariant: a client's linearizable reads on a shard are either all at one follower or all on their way to the leader, so
  * they keep their order. Before any other command of the client enters the shard's route, its reads are *recalled*, and
  * enter the route first.
  *
@@ -10,10 +11,11 @@
  */
 import {
   Consistency,
+  isLarge,
   keepCommand,
+  type ErrorReason,
   type GroupId,
   type MonoMs,
-  type NodeId,
 } from '../../../foundation/base/index.js';
 import {
   CommandFlag,
@@ -25,12 +27,13 @@ import {
   type Replica,
 } from '../../../replication/group/index.js';
 import type { Host } from '../../../replication/host/index.js';
-import type { Clock } from '../../../foundation/ports/index.js';
 import { Op } from '../../../shard/protocol/index.js';
 import type { ClientQueue } from '../client-queue.js';
-import type { Relays } from '../forwarding/relays.js';
+import { servesReads } from '../forwarding/forward-server.js';
+import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, type PendingTable } from '../pending/pending-table.js';
+import { Neighbor, Neighbors, type NeighborsDeps } from './neighbors.js';
 
 /**
  * How long reads wait for their client's reads at the leader. Their replies would have to wait for those anyway.
@@ -38,11 +41,11 @@ import { Mark, type PendingTable } from '../pending/pending-table.js';
  */
 const ORDERED_WAIT_MS_MAX = 250;
 
-export interface LocalReadsDeps {
-  readonly nodeId: NodeId;
+type Follower = Replica | Neighbor;
+
+export interface LocalReadsDeps extends NeighborsDeps {
   readonly host: Pick<Host, 'replica'>;
-  readonly clock: Clock;
-  readonly relays: Relays;
+  readonly forwarder: ShardForwarder;
   readonly table: PendingTable;
   readonly spans: CommandSpans | null;
   readonly sink: CommandSink;
@@ -55,13 +58,16 @@ interface Waiting {
 }
 
 export class LocalReads {
+  readonly neighbors: Neighbors;
   private readonly waiting = new Map<ClientQueue, Map<GroupId, Waiting>>();
 
   constructor(
     private readonly deps: LocalReadsDeps,
-    /** Sends a read that had been waiting to the leader, behind its client's pending commands. */
-    private readonly forward: (pendingIndex: number, bytes: Uint8Array) => void,
-  ) {}
+    /** See `CommandRouter.sendToLeader`. */
+    private readonly forward: (pendingIndex: number, bytes: Uint8Array, mayFollowLog: boolean) => void,
+  ) {
+    this.neighbors = new Neighbors(deps);
+  }
 
   /** Returns false if the new command must go to the leader. The caller then calls `recall`. */
   take(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
@@ -70,21 +76,24 @@ export class LocalReads {
     // Only the route can make a repeated read wait for room, and only the log stores a tagged read's reply.
     if (isInLog(flags) || table.has(pendingIndex, Mark.tagged | Mark.repeat)) return false;
     const shard = table.shardOf(pendingIndex);
-    const replica = this.followerOf(shard);
-    if (replica === null || !readsData(bytes[start] as number)) return false;
-    if (consistencyOf(flags) === Consistency.stale || table.clientOf(pendingIndex).readsAtLeader)
-      return false;
+    const follower = this.followerOf(shard);
+    if (follower === null || !readsData(bytes[start] as number)) return false;
+    // Only the route copies a large command in slices. A neighbor gets a stale read as a linearizable one.
+    const needsRoute =
+      follower instanceof Neighbor ? isLarge(end - start) : consistencyOf(flags) === Consistency.stale;
+    if (needsRoute || table.clientOf(pendingIndex).readsAtLeader) return false;
     const queue = table.queueOf(pendingIndex);
+    if (!turnTo(follower, queue, shard)) return false;
     let waiting = this.waiting.size === 0 ? undefined : this.waiting.get(queue)?.get(shard);
     // The count includes the new read.
     if (waiting === undefined && queue.routedOf(shard) === 1) {
       table.setLocal(pendingIndex, nodeId);
-      this.submit(replica, pendingIndex, bytes, start, end);
+      this.submit(follower, pendingIndex, bytes, start, end);
       return true;
     }
     if (queue.isHolding || (queue.writes > 0 && queue.orderedOf(shard) > 0)) return false;
     if (waiting === undefined) {
-      const waitMs = hasFlag(flags, CommandFlag.independent) ? replica.readWaitMsMax : ORDERED_WAIT_MS_MAX;
+      const waitMs = hasFlag(flags, CommandFlag.independent) ? follower.readWaitMsMax : ORDERED_WAIT_MS_MAX;
       waiting = { untilMs: clock.monoMs() + waitMs, reads: [] };
       this.waiting.set(queue, (this.waiting.get(queue) ?? new Map<GroupId, Waiting>()).set(shard, waiting));
     }
@@ -109,8 +118,41 @@ export class LocalReads {
   /** Sends the client's unanswered linearizable reads on the shard to the leader, in order. */
   recall(queue: ClientQueue, shard: GroupId): void {
     if (queue.localOf(shard) === 0) return;
-    this.deps.host.replica(shard)?.withdrawReads(queue.id);
+    if (queue.neighborOf(shard) !== 0) this.withdrawFromNeighbor(queue, shard);
+    else this.deps.host.replica(shard)?.withdrawReads(queue.id);
     this.endWait(queue, shard, null);
+  }
+
+  /** A neighbor won't answer this read. `NOT_LEADER` means that it still serves other reads. */
+  onNeighborFailed(pendingIndex: number, reason: ErrorReason): void {
+    const { table } = this.deps;
+    const shard = table.shardOf(pendingIndex);
+    if (reason !== 'NOT_LEADER') this.neighbors.onRefused(shard);
+    this.recall(table.queueOf(pendingIndex), shard);
+  }
+
+  /** The neighbor isn't told. It may still run the reads, and see later writes, so its responses must be dropped. */
+  private withdrawFromNeighbor(queue: ClientQueue, shard: GroupId): void {
+    const { table, nodeId, forwarder, spans } = this.deps;
+    const reads: number[] = [];
+    const count = queue.localOf(shard);
+    for (let at = queue.newestIndex; at >= 0 && reads.length < count; at = table.olderOf(at))
+      if (table.shardOf(at) === shard && table.isAtNeighbor(at, nodeId)) reads.push(at);
+    for (const pendingIndex of reads.reverse()) {
+      // Later reads overtake one whose long result is being fetched. It must not run again after them.
+      if (
+        table.has(pendingIndex, Mark.fetching) &&
+        queue.lastRepliedSequence > table.sequenceOf(pendingIndex)
+      ) {
+        table.setDetached(pendingIndex);
+        continue;
+      }
+      const former = table.handleOf(pendingIndex);
+      spans?.onAttemptFailed(former, 'NOT_LEADER');
+      table.renewHandle(pendingIndex);
+      spans?.rename(former, table.handleOf(pendingIndex));
+      this.forward(pendingIndex, forwarder.copyOf(table.forwardIdOf(pendingIndex)), false);
+    }
   }
 
   /** Call this after one of the client's commands has finished. */
@@ -119,9 +161,9 @@ export class LocalReads {
     if (shards === undefined) return;
     for (const shard of shards.keys()) {
       if (queue.routedOf(shard) !== 0) continue;
-      const replica = this.followerOf(shard);
-      if (replica === null) this.recall(queue, shard);
-      this.endWait(queue, shard, replica);
+      const follower = this.followerOf(shard);
+      if (follower === null || !turnTo(follower, queue, shard)) this.recall(queue, shard);
+      else this.endWait(queue, shard, follower);
     }
   }
 
@@ -138,8 +180,8 @@ export class LocalReads {
     }
   }
 
-  /** Passes the waiting reads to `replica`, or to the leader if it is null. */
-  private endWait(queue: ClientQueue, shard: GroupId, replica: Replica | null): void {
+  /** Passes the waiting reads to `follower`, or to the leader if it is null. */
+  private endWait(queue: ClientQueue, shard: GroupId, follower: Follower | null): void {
     const shards = this.waiting.get(queue);
     const waiting = shards?.get(shard);
     if (shards === undefined || waiting === undefined) return;
@@ -148,32 +190,45 @@ export class LocalReads {
     for (const { handle, bytes } of waiting.reads) {
       const pendingIndex = this.deps.table.indexOf(handle);
       if (pendingIndex < 0) continue;
-      if (replica === null) this.forward(pendingIndex, bytes);
-      else this.submit(replica, pendingIndex, bytes, 0, bytes.length);
+      if (follower === null) this.forward(pendingIndex, bytes, true);
+      else this.submit(follower, pendingIndex, bytes, 0, bytes.length);
     }
   }
 
-  private followerOf(shard: GroupId): Replica | null {
+  private followerOf(shard: GroupId): Follower | null {
     const { host, relays } = this.deps;
     const replica = host.replica(shard);
-    // Commands can reach the leader through a relay, but Raft's messages can't.
-    return replica?.servesFollowerReads === true && relays.viaOf(replica.leaderNode) === 0 ? replica : null;
+    if (replica === null) return this.neighbors.of(shard);
+    return servesReads(replica, relays) ? replica : null;
   }
 
   private submit(
-    replica: Replica,
+    follower: Follower,
     pendingIndex: number,
     bytes: Uint8Array,
     start: number,
     end: number,
   ): void {
     const { table, spans, sink } = this.deps;
-    const handle = table.handleOf(pendingIndex);
     const flags = table.flagsOf(pendingIndex);
-    spans?.onSubmitted(handle, replica, flags);
+    if (follower instanceof Neighbor) {
+      const id = this.deps.forwarder.send(follower, pendingIndex, flags, bytes, start, end);
+      return table.setAtNeighbor(pendingIndex, follower.target, id);
+    }
+    const handle = table.handleOf(pendingIndex);
+    spans?.onSubmitted(handle, follower, flags);
     const queueId = consistencyOf(flags) === Consistency.stale ? NO_QUEUE : table.queueOf(pendingIndex).id;
-    replica.submitRead(bytes, start, end, sink, handle, flags, queueId);
+    follower.submitRead(bytes, start, end, sink, handle, flags, queueId);
   }
+}
+
+/** Makes this the client's follower for the shard. Returns false if the client still has reads for another one. */
+function turnTo(follower: Follower, queue: ClientQueue, shard: GroupId): boolean {
+  const neighbor = follower instanceof Neighbor ? follower.target : 0;
+  if (neighbor === queue.neighborOf(shard)) return true;
+  if (queue.localOf(shard) > 0) return false;
+  queue.setNeighbor(shard, neighbor);
+  return true;
 }
 
 /** The other reads ask about the leader's own state, or are steps of a protocol that the leader takes part in. */

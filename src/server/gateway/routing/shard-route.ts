@@ -59,6 +59,7 @@ export class ShardRoute {
   target: NodeId = 0;
   /** The node that relays commands to the target (relays.ts), or 0 if they are sent directly. */
   via: NodeId = 0;
+  readonly isToFollower = false;
   isRerouting = false;
   /** The number of commands in flight. */
   pending = 0;
