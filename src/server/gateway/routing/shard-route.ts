@@ -34,6 +34,13 @@ export const REROUTE_GRACE_MS = 1000;
 export const DRAIN_MS = 10;
 /** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
 const AVOID_MS = 25;
+/**
+ * Each attempt copies its commands several times, even if the target can't be reached. So a target that rejects commands
+ * again is avoided in proportion to their size. Otherwise, one value of 2 MiB would create hundreds of MiB of garbage a
+ * second while its shard has no leader.
+ */
+const RESENT_BYTES_PER_MS = 8 * 1024;
+const AVOID_MS_MAX = 250;
 /** How long to wait before resending the commands that a busy shard has rejected. */
 const BUSY_RETRY_MS = 250;
 /**
@@ -78,7 +85,9 @@ export class ShardRoute {
   private reroutesInRow = 0;
   /** The target that most recently rejected a command. */
   private avoided: NodeId = 0;
-  private avoidedUntilMs: MonoMs = 0;
+  private avoidedSinceMs: MonoMs = -Infinity;
+  /** The size of the commands in `rejected`. */
+  private rejectedBytes = 0;
   /** The leader that `avoided` suggested, or 0 if it suggested none. */
   private suggestedLeader: NodeId = 0;
   private resendAtMs: MonoMs = -Infinity;
@@ -115,8 +124,13 @@ export class ShardRoute {
    * suggested, or 0.
    */
   targetFor(leader: NodeId, nowMs: MonoMs): NodeId {
-    if (leader !== this.avoided || nowMs >= this.avoidedUntilMs) return leader;
+    if (leader !== this.avoided || !this.isAvoiding(nowMs)) return leader;
     return this.suggestedLeader === this.avoided ? 0 : this.suggestedLeader;
+  }
+
+  private isAvoiding(nowMs: MonoMs): boolean {
+    const resendMs = this.reroutesInRow > 1 ? this.rejectedBytes / RESENT_BYTES_PER_MS : 0;
+    return nowMs < this.avoidedSinceMs + Math.min(AVOID_MS_MAX, Math.max(AVOID_MS, resendMs));
   }
 
   /** Switches to this target. Returns false if commands must not be sent there yet. */
@@ -148,7 +162,7 @@ export class ShardRoute {
     this.onFinished();
     if (suggested === null) return this.onRan();
     this.avoided = from;
-    this.avoidedUntilMs = nowMs + AVOID_MS;
+    this.avoidedSinceMs = nowMs;
     this.suggestedLeader = suggested;
   }
 
@@ -190,6 +204,7 @@ export class ShardRoute {
   /** Keeps a command that was sent but didn't run. */
   holdRejected(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
     this.rejected.push({ handle, sequence, bytes: keepCommand(bytes, start, end) });
+    this.rejectedBytes += end - start;
   }
 
   /** Adds a delayed command. One that was sent and rejected is older than the commands that are already delayed. */
@@ -240,7 +255,7 @@ export class ShardRoute {
       return this.waiting > 0 && (target === 0 || nowMs < this.resendAtMs) ? 'wait' : 'resume';
     // A target that still leads will respond, even if its commands wait for a lock or their path has changed. Giving up
     // would only make their outcomes unknown, because the other commands go to the same node.
-    const isOnlyAvoided = target === 0 && this.avoided === this.target && nowMs < this.avoidedUntilMs;
+    const isOnlyAvoided = target === 0 && this.avoided === this.target && this.isAvoiding(nowMs);
     if (target === this.target || isOnlyAvoided) return 'wait';
     return nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }
@@ -273,6 +288,7 @@ export class ShardRoute {
   resume(isStillWanted: (command: HeldCommand) => boolean): readonly HeldCommand[] {
     const waiting = this.rejected.sort((a, b) => a.sequence - b.sequence).concat(this.held);
     this.rejected = [];
+    this.rejectedBytes = 0;
     this.held = [];
     const wanted = waiting.filter(isStillWanted);
     // `isStillWanted` fails the commands that won't be resent. In response, their connections may have submitted more

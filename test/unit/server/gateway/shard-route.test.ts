@@ -104,6 +104,35 @@ test('a target that rejected a command is avoided for a while, unless the leader
   expect(route.targetFor(2, 210)).toBe(0);
 });
 
+/** Rejects a command whenever it is sent to node 2, for a second. Returns the route, and the times of the attempts. */
+function rejectForOneSecond(commandBytes: number): { route: ShardRoute; attemptsMs: number[] } {
+  const route = new ShardRoute(1);
+  const command = new Uint8Array(commandBytes);
+  const attemptsMs: number[] = [];
+  for (let nowMs = 0; nowMs < 1000; nowMs++) {
+    if (route.targetFor(2, nowMs) === 0) continue;
+    resume(route);
+    route.turnTo(2, 0);
+    route.onSent();
+    route.onRejected(0, nowMs);
+    route.holdRejected(1, 1, command, 0, command.length);
+    attemptsMs.push(nowMs);
+  }
+  return { route, attemptsMs };
+}
+
+test('long commands are resent less often to a target that keeps rejecting them', () => {
+  expect(rejectForOneSecond(100).attemptsMs).toHaveLength(40);
+  expect(rejectForOneSecond(1024 * 1024).attemptsMs).toEqual([0, 25, 153, 281, 409, 537, 665, 793, 921]);
+  expect(rejectForOneSecond(8 * 1024 * 1024).attemptsMs).toEqual([0, 25, 275, 525, 775]);
+});
+
+test('long commands go to a new leader immediately', () => {
+  const { route } = rejectForOneSecond(8 * 1024 * 1024);
+  expect([route.targetFor(2, 1000), route.targetFor(3, 1000)]).toEqual([0, 3]);
+  expect(route.step(3, 1000)).toBe('resume');
+});
+
 test('the first few consecutive reroutes happen immediately, and later ones wait for the timer', () => {
   const route = new ShardRoute(1);
   const quick: boolean[] = [];
