@@ -21,7 +21,7 @@ export {
   keepYoungGenerationSmall,
   scavengeOnMainThread,
   limitDeadBuffers,
-  trimNearBound,
+  releaseNearBound,
 } from './process/garbage-collection.js';
 export { createProcessMemory, limitMemory } from './process/process-memory.js';
 export { inlineSmallFunctions } from './process/compiler.js';

@@ -17,7 +17,7 @@ import {
   endOnUncaught,
   fatalReasonOf,
   limitDeadBuffers,
-  trimNearBound,
+  releaseNearBound,
   limitMemory,
   loadNodeCertificates,
   collectOldGenerationRarely,
@@ -155,7 +155,7 @@ function runNode(
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
   if (plan.keepsYoungGenerationSmall && settings.memory.max !== 'auto')
-    trimNearBound(residentBytesBound(settings.storage, settings.memory.max, 1, false));
+    releaseNearBound(residentBytesBound(settings.storage, settings.memory.max, 1, false));
   scavengeOnMainThread();
   inlineSmallFunctions();
   collectWhenIdle(!plan.keepsYoungGenerationSmall);

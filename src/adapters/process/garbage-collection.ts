@@ -2,7 +2,7 @@
 import v8 from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
-import { trimNativeHeap } from './native-heap.js';
+import { keepThreadHeapsSmall, trimNativeHeap } from './native-heap.js';
 
 import type { ArenaRecycler, DroppedArena } from '../../foundation/ports/index.js';
 
@@ -110,32 +110,42 @@ export function collectGarbageNow(): void {
   trimNativeHeap();
 }
 
-const TRIM_CHECK_MS = 500;
-/** A busy process is trimmed above this share of its bound, whenever it has grown by `TRIM_GROWTH_BYTES`. */
-const TRIM_BOUND_RATIO = 0.8;
-const TRIM_GROWTH_BYTES = 16 * 1024 * 1024;
+const RESIDENT_CHECK_MS = 200;
+/** The rest of the bound is for what a process allocates before a collection has finished. */
+const NEAR_BOUND_RATIO = 3 / 4;
+const RESIDENT_GROWTH_BYTES = 16 * 1024 * 1024;
+/** A marking has normally finished after this time. */
+const MARKING_MS = 1000;
 
-/** Decides when a busy process returns the C library's free memory. It would reuse that memory, so it does so only near its bound. */
-export class NativeGrowth {
-  /** The lowest resident size since the last trim. */
+/** Decides when a busy process releases memory. That costs CPU time, so it does so only near its bound. */
+export class ResidentGrowth {
+  /** The lowest resident size since memory was last released. */
   private leastBytes = 0;
 
   constructor(private readonly boundBytes: number) {}
 
   isDue(residentBytes: number): boolean {
     this.leastBytes = Math.min(this.leastBytes, residentBytes);
-    const hasGrown = residentBytes - this.leastBytes >= TRIM_GROWTH_BYTES;
-    if (!hasGrown || residentBytes < TRIM_BOUND_RATIO * this.boundBytes) return false;
+    const hasGrown = residentBytes - this.leastBytes >= RESIDENT_GROWTH_BYTES;
+    if (!hasGrown || residentBytes < NEAR_BOUND_RATIO * this.boundBytes) return false;
     this.leastBytes = residentBytes;
     return true;
   }
 }
 
-/** Keeps the free memory between the C library's allocations from taking a node that is never idle above `boundBytes`. */
-export function trimNearBound(boundBytes: number): void {
-  const growth = new NativeGrowth(boundBytes);
-  sampleWhileBusy(TRIM_CHECK_MS, () => {
-    if (growth.isDue(process.memoryUsage.rss())) trimNativeHeap();
+/**
+ * Keeps unused memory from taking a node that is never idle above `boundBytes`. Neither V8 nor the C library knows the
+ * bound: V8 lets its heap grow to four times the live objects, and the C library keeps what each thread has freed.
+ */
+export function releaseNearBound(boundBytes: number): void {
+  const growth = new ResidentGrowth(boundBytes);
+  sampleWhileBusy(RESIDENT_CHECK_MS, () => {
+    if (!growth.isDue(process.memoryUsage.rss())) return;
+    keepThreadHeapsSmall();
+    trimNativeHeap();
+    triggerMarking();
+    // The buffers that the marking frees go to the C library.
+    setTimeout(trimNativeHeap, MARKING_MS).unref();
   });
 }
 

@@ -2,7 +2,7 @@
  * When a collection of dead buffers is triggered: once after growth, and again only after that collection has finished.
  */
 import { expect, test } from 'vitest';
-import { BufferGrowth, NativeGrowth } from '../../../../src/adapters/process/garbage-collection.js';
+import { BufferGrowth, ResidentGrowth } from '../../../../src/adapters/process/garbage-collection.js';
 
 const MIB = 1024 * 1024;
 const MADE = 64 * MIB;
@@ -29,8 +29,8 @@ test('it is not repeated before the last one has ended, nor too soon after', () 
   expect(growth.isDue(120 * MIB, 3600)).toBe(true);
 });
 
-test('trims a busy process only near its bound, and again only after it has grown', () => {
-  const growth = new NativeGrowth(400 * 2 ** 20);
-  const sizesMib = [100, 319, 320, 330, 290, 319, 321, 336, 337];
-  expect(sizesMib.filter((mib) => growth.isDue(mib * 2 ** 20))).toEqual([320, 321, 337]);
+test('a busy process releases memory only near its bound, and again only after it has grown', () => {
+  const growth = new ResidentGrowth(400 * 2 ** 20);
+  const sizesMib = [100, 299, 300, 310, 270, 299, 301, 316, 317];
+  expect(sizesMib.filter((mib) => growth.isDue(mib * 2 ** 20))).toEqual([300, 301, 317]);
 });

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { expect, test } from 'vitest';
+import { expect, test, type TestContext } from 'vitest';
 import { trimNativeHeap } from '../../../../src/adapters/process/native-heap.js';
 
 const MODULE = new URL('../../../../src/adapters/process/native-heap.ts', import.meta.url).href;
@@ -16,7 +16,34 @@ const PROGRAM = `
   console.log((before - process.memoryUsage.rss()) / 2 ** 20, buffers.every((buffer) => buffer.at(-1) === 1));
 `;
 
-test('trimming returns the memory between live buffers', (context) => {
+/**
+ * Uses and frees 28 MiB of a pool thread's heap. Prints by how many MiB the process has grown after trimming, and after
+ * also lowering the limit.
+ */
+const THREAD_PROGRAM = `
+  const libc = (await import('koffi')).default.load('libc.so.6');
+  const malloc = libc.func('void *malloc(size_t)');
+  const memset = libc.func('void *memset(void *, int, size_t)');
+  const free = libc.func('void free(void *)');
+  const { keepThreadHeapsSmall, trimNativeHeap } = await import(${JSON.stringify(MODULE)});
+  const bytes = 28 * 2 ** 20;
+  async function work() {
+    const block = await new Promise((done) => malloc.async(bytes, (_, pointer) => done(pointer)));
+    free(memset(block, 1, bytes));
+  }
+  const trimmedMiB = () => (trimNativeHeap(), process.memoryUsage.rss() / 2 ** 20);
+  // The first block is mapped on its own. Freeing it raises glibc's limits.
+  await work();
+  const before = trimmedMiB();
+  await work();
+  const kept = trimmedMiB() - before;
+  keepThreadHeapsSmall();
+  await work();
+  console.log(kept, trimmedMiB() - before);
+`;
+
+/** Returns the words that the program prints. */
+function runWithGlibc(context: TestContext, program: string): string[] {
   const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } };
   if (process.platform !== 'linux' || header.glibcVersionRuntime === undefined) {
     expect(trimNativeHeap()).toBe(false);
@@ -29,8 +56,19 @@ test('trimming returns the memory between live buffers', (context) => {
     '--no-concurrent-array-buffer-sweeping',
     '--input-type=module',
   ];
-  const output = execFileSync(process.execPath, [...flags, '-e', PROGRAM], { encoding: 'utf8' });
-  const [releasedMiB, isIntact] = output.trim().split(' ');
+  const env = { ...process.env, UV_THREADPOOL_SIZE: '1' };
+  const output = execFileSync(process.execPath, [...flags, '-e', program], { encoding: 'utf8', env });
+  return output.trim().split(' ');
+}
+
+test('trimming returns the memory between live buffers', (context) => {
+  const [releasedMiB, isIntact] = runWithGlibc(context, PROGRAM);
   expect(Number(releasedMiB)).toBeGreaterThan(90);
   expect(isIntact).toBe('true');
+});
+
+test("the top of another thread's heap survives trimming, and is returned once its limit is lower", (context) => {
+  const [keptMiB, leftMiB] = runWithGlibc(context, THREAD_PROGRAM).map(Number) as [number, number];
+  expect(keptMiB).toBeGreaterThan(14);
+  expect(keptMiB - leftMiB).toBeGreaterThan(14);
 });
