@@ -71,6 +71,40 @@ test('the leaderships of hot shards move apart, and stay there under a new coord
   expect(world.plans).toEqual([]);
 });
 
+test('balancing resumes and comes to rest, although nodes fail right after its first move', () => {
+  const world = new BalancedWorld(9, 4);
+  const { cluster, network } = world;
+  const [keys, isSpread] = world.keysOfNodeOne();
+  const preferred = (): string => world.shards.map(({ replicas }) => replicas[0]?.node).join();
+  const before = preferred();
+  // Reads at followers aren't load, so this writes, with one command for each hot shard.
+  const commands = [0, 40, 80].map((at) => ['DEL', ...keys.slice(at, at + 40)]);
+  const write = (ms: number, isDone = (): boolean => false): void => {
+    for (const endMs = world.loop.now() + ms; world.loop.now() < endMs && !isDone(); world.run(230))
+      expect(world.ask(...commands).join()).not.toContain('error');
+  };
+  write(90_000, () => preferred() !== before);
+  expect([preferred() === before, isSpread()]).toEqual([false, false]);
+  for (const kind of ['kill', 'power'] as const) {
+    const coordinator = world.leaderOf(0);
+    cluster.crash(coordinator, kind);
+    world.run(3000);
+    write(2 * WINDOW_MS);
+    cluster.start(coordinator);
+    world.until('restarted', 30_000, () => (cluster.ready ? null : 'not ready'));
+  }
+  network.isolate(2);
+  world.run(3000);
+  write(2 * WINDOW_MS);
+  network.heal();
+  world.run(3000);
+  write(12 * WINDOW_MS);
+  const settled = preferred();
+  expect(isSpread()).toBe(true);
+  write(12 * WINDOW_MS);
+  expect([isSpread(), preferred()]).toEqual([true, settled]);
+});
+
 test('a hot replica is exchanged for an idle replica, and the planner does not undo that', () => {
   const world = new BalancedWorld(6, 2, { replicas: 1 });
   const [keys, isSpread] = world.keysOfNodeOne();

@@ -7,6 +7,7 @@ import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 /** Commands are words separated by spaces. */
 export class Connection {
   onPush: (keys: RespReply | undefined) => void = () => undefined;
+  onClose: () => void = () => undefined;
   isClosed = false;
   private readonly waiting: ((reply: RespReply) => void)[] = [];
   private readonly stream: ByteStream;
@@ -25,7 +26,10 @@ export class Connection {
         }
       },
       onDrain: () => undefined,
-      onClose: () => (this.isClosed = true),
+      onClose: () => {
+        this.isClosed = true;
+        this.onClose();
+      },
     });
   }
 
