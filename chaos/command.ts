@@ -51,6 +51,10 @@ function ownCommandLine(flags: ChaosFlags): CommandLine {
   const { options, directory } = readCommandLine(words, drawSeed) as CommandLine;
   if (options.workloads.includes('feed'))
     throw new UsageError('--workload feed needs a patched build: use npm run chaos in the repository');
+  if (options.workloads.includes('cluster-client'))
+    throw new UsageError(
+      '--workload cluster-client needs ioredis and node-redis: use npm run chaos in the repository',
+    );
   // The machine's firewall is changed only on request.
   const faults = options.faults.filter((name) => name !== 'loss' || flags.faults !== undefined);
   return { options: { ...options, faults }, directory };

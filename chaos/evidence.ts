@@ -4,6 +4,7 @@ import type { SlotRange } from '../src/foundation/base/index.js';
 import type { ClusterResponse } from '../src/foundation/ports/index.js';
 import type { History, RecordedOperation } from './history/history-record.js';
 import type { BugName } from './bugs/planted-bugs.js';
+import type { CoordinationFindings } from './clients/coordination.js';
 import type { WatchFindings } from './clients/key-watcher.js';
 import type { LastReads } from './clients/last-reads.js';
 import type { NearFindings } from './clients/near-clients.js';
@@ -15,7 +16,9 @@ import type { CpuRecord } from './processes/cpu-meter.js';
 import type { ReportedFault } from './report/reported-outages.js';
 import type { AppendFindings } from './verdict/check-appends.js';
 import type { BackupFindings } from './verdict/check-backups.js';
+import type { BalanceFindings } from './verdict/check-balancing.js';
 import type { BankFindings } from './verdict/check-bank.js';
+import type { LibraryFindings } from './verdict/check-cluster-clients.js';
 import type { DiskContents } from './verdict/check-disks.js';
 import type { QueueFindings } from './verdict/check-queues.js';
 import type { Delay } from './verdict/verdict.js';
@@ -83,6 +86,10 @@ export interface Evidence {
   readonly appends: AppendFindings | null;
   /** The `proxy` workload's findings, or null if the run doesn't include it. */
   readonly proxyCalls: CallCounts | null;
+  /** The findings of the workloads that run only on request, if the run includes them. */
+  readonly coordination?: CoordinationFindings | null;
+  readonly libraries?: readonly LibraryFindings[] | null;
+  readonly balance?: BalanceFindings | null;
   /** The nodes' metrics after the final reads. Only collected if the run uses a cold tier. */
   readonly metrics?: readonly string[] | null;
   /** For each node, in position order. Not collected from an existing cluster. */

@@ -30,7 +30,10 @@ export interface Disturbance {
   readonly untilMs: number;
 }
 
-export function expiryBounds(played: readonly Disturbance[]): ExpiryBounds {
+/** How many milliseconds from its deadline a key that lived during this time may expire. */
+export type ExpiryTolerance = (fromMs: number, untilMs: number) => number;
+
+export function expiryBounds(played: readonly Disturbance[]): Record<keyof ExpiryBounds, ExpiryTolerance> {
   const timely = played.filter(({ kind }) => ['clock', 'slow-net', 'loss'].includes(kind));
   const earlyMs = (fromMs: number, untilMs: number): number => {
     const on = faultsExcusing(timely, { fromMs, untilMs }, AFTERWARDS_MS);

@@ -6,7 +6,7 @@
  */
 import { parseArgs } from 'node:util';
 
-import { WORKLOADS } from './clients/workloads.js';
+import { DEFAULT_WORKLOADS } from './clients/workloads.js';
 import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { exitCodeOf } from './verdict/verdict.js';
@@ -16,7 +16,7 @@ const RUNS = new Map([
   ['tier', ['--tier']],
   ['secure', ['--secure']],
   ['evict', ['--evict', '--reads', 'quorum']],
-  ['feed', ['--workload', WORKLOADS.join(','), '--reads', 'lease']],
+  ['feed', ['--workload', [...DEFAULT_WORKLOADS, 'feed'].join(','), '--reads', 'lease']],
 ]);
 const MINUTES = 20;
 /** In a run of the usual length. Together, the runs inject each kind of fault more than 20 times. */

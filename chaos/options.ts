@@ -4,7 +4,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { BUGS, PLANTED_BUGS, type BugName } from './bugs/planted-bugs.js';
-import { ATOMIC_WORKLOADS, WORKLOADS, type WorkloadName } from './clients/workloads.js';
+import { ATOMIC_WORKLOADS, DEFAULT_WORKLOADS, WORKLOADS, type WorkloadName } from './clients/workloads.js';
 import { FAULTS, type FaultName } from './faults.js';
 import { whyNoPacketLoss } from './cluster/packet-loss.js';
 import { READS_MODES, type ChaosOptions } from './evidence.js';
@@ -16,7 +16,8 @@ export const HELP = `npm run chaos -- [options]
   --minutes N      how long to inject faults (default 5)
   --seed N         random seed (default: random, and printed); timing still varies between runs
   --faults LIST    ${FAULTS.join(',')} (default: all; loss requires root and nft), or none
-  --workload LIST  ${WORKLOADS.join(',')} (default: all except feed, which needs a patched build)
+  --workload LIST  ${WORKLOADS.join(',')}
+                   (default: those before feed, which needs a patched build)
   --reads MODE     the cluster setting reads: ${READS_MODES.join(' or ')} (default: lease if the seed is odd)
   --evict          limit memory so that nodes evict keys (uses a patched build that records evictions)
   --tier           keep only a few keys in memory and the rest in the cold tier; can't be used with --evict
@@ -34,7 +35,6 @@ ${VERDICT_EXIT_HELP}`;
 export const DEFAULT_SHARDS = Math.min(16, 4 * availableParallelism());
 /** Selects a run without faults, as a baseline for the machine. */
 export const NONE = 'none';
-const USUAL_WORKLOADS = WORKLOADS.filter((name) => name !== 'feed');
 
 /** Invalid options. The message names the option and lists the valid choices. */
 export class UsageError extends Error {
@@ -53,7 +53,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const bug = values.break === undefined ? null : nameOf<BugName>(values.break, BUGS, 'break');
   const whyNoLoss = whyNoPacketLoss();
   const possible = FAULTS.filter((name) => name !== 'loss' || whyNoLoss === null);
-  const usual = bug === null ? { faults: possible, workloads: USUAL_WORKLOADS } : PLANTED_BUGS[bug];
+  const usual = bug === null ? { faults: possible, workloads: DEFAULT_WORKLOADS } : PLANTED_BUGS[bug];
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
   if (evicts && values.tier)
     throw new UsageError('--tier cannot be used with --evict, because no key would be evicted');
@@ -65,6 +65,12 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const workloads = listOf<WorkloadName>(values.workload, possibleWorkloads, 'workload', usualWorkloads);
   if (bug !== null && workloads.includes('feed'))
     throw new UsageError('--break cannot be used with the workload "feed", which needs its own build');
+  if (evicts && workloads.includes('rate-limit'))
+    throw new UsageError(
+      '--evict cannot be used with the workload "rate-limit", whose counters would be evicted',
+    );
+  if (values.secure && workloads.includes('cluster-client'))
+    throw new UsageError('--secure cannot be used with the workload "cluster-client"');
   const faults =
     values.faults === NONE ? [] : listOf<FaultName>(values.faults, FAULTS, 'faults', usual.faults);
   if (faults.includes('loss') && whyNoLoss !== null) throw new UsageError(`--faults loss: ${whyNoLoss}`);

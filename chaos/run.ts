@@ -16,9 +16,13 @@ import { until, type Sandbox } from './processes/process-cluster.js';
 import { startProxy } from './processes/proxy-process.js';
 import { Attempts } from './attempts.js';
 import { Backups } from './backups.js';
+import { BALANCE_SETTINGS, SteadyLoad } from './balancing.js';
 import { AppendClients } from './clients/appends.js';
 import { Bank } from './clients/bank.js';
 import { CallOrder } from './clients/call-order.js';
+import { ClusterClients, REACH_MS } from './clients/cluster-clients.js';
+import { connectIoredis, connectNodeRedis } from './clients/cluster-libraries.js';
+import { COORDINATION_WORKLOADS, CoordinationClients, FREE_MS } from './clients/coordination.js';
 import { runFinalReads } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
@@ -117,6 +121,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   if (hasQueues) for (const [name, rule] of Object.entries(QUEUE_RULES)) await cluster.configure(name, rule);
   const hasSlotMigrations = options.faults.some(isSlotMigrationFault);
   if (hasSlotMigrations) await cluster.configure('internal.retireAfterMs', String(RETIRE_AFTER_MS));
+  const balances = options.workloads.includes('balance');
+  if (balances)
+    for (const [name, value] of Object.entries(BALANCE_SETTINGS)) await cluster.configure(name, value);
   const { shards } = await clusterOf(cluster);
   const ranges = rangesOf(shards, hasSlotMigrations);
   const socketsBefore = cluster.pids().map(socketsOf);
@@ -138,6 +145,11 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     ),
     warmUp(sdk, ranges),
   ]);
+  const libraries = await Promise.all(
+    (options.workloads.includes('cluster-client') ? [connectIoredis, connectNodeRedis] : []).map((connect) =>
+      connect(() => cluster.addressesFor('moved')),
+    ),
+  );
 
   const beganNs = process.hrtime.bigint();
   const beganMs = performance.now();
@@ -187,8 +199,18 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     : null;
   const proxyClients =
     proxy && new ProxyClients(context, prng.stream('proxy'), () => access.connectProxy(proxy.address));
+  const coordinationClients = options.workloads.some((name) => COORDINATION_WORKLOADS.includes(name))
+    ? new CoordinationClients(context, prng.stream('coordination'), options.workloads, () =>
+        tryToConnect({ endpoints: cluster.grpcAddresses, ...access.sdkOptions }),
+      )
+    : null;
+  const clusterClients = libraries.map(
+    (library) => new ClusterClients(context, prng.stream(library.name), library),
+  );
   const clients = [
-    ...[queueClients, bank, appendClients, proxyClients].flatMap((own) => (own === null ? [] : [own.run()])),
+    ...[queueClients, bank, appendClients, proxyClients, coordinationClients, ...clusterClients].flatMap(
+      (own) => (own === null ? [] : [own.run()]),
+    ),
     near.run(),
     watcher.run(),
     ...workersOf(context, prng, options, callOrder).map((worker) => worker.run()),
@@ -222,6 +244,21 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const timeoutMs = isHealed === null ? UNHEALED_INSPECTION_MS : INSPECTION_MS;
   const inspect = <T>(what: string, work: Promise<T>): Promise<T | null> =>
     attempts.run(what, work, timeoutMs);
+  const patientMs = (limitMs: number): number =>
+    Math.min(timeoutMs / 2, cluster.limits.stuckAfterMs(limitMs));
+  const [coordination, reached] = await Promise.all([
+    coordinationClients && inspect('acquiring the locks', coordinationClients.finish(patientMs(FREE_MS))),
+    inspect(
+      'reaching every slot range',
+      Promise.all(clusterClients.map((own) => own.finish(tagsOf(ranges), patientMs(REACH_MS)))),
+    ),
+  ]);
+  let balance: Evidence['balance'] = null;
+  if (balances && isHealed !== null) {
+    note('waiting for the balancer to come to rest');
+    const load = new SteadyLoad(cluster, context, () => clusterOf(cluster));
+    balance = await attempts.run('balancing', load.run(watch.samples));
+  }
   const zombies = await inspect('checking for zombie replicas', cluster.zombies(ZOMBIE_MS));
   const locks = await inspect('checking for leftover locks', cluster.locks(LOCKS_MS));
   const cpu = stopCpuMeter();
@@ -271,6 +308,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       bank: audited,
       appends,
       proxyCalls,
+      coordination,
+      libraries: libraries.length > 0 ? reached : null,
+      balance,
       metrics,
       followerReads: followerReads.counts,
       feeds: found,
@@ -299,17 +339,17 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
  */
 export async function connected(options: ConnectOptions, order?: CallOrder): Promise<CacheClient> {
   let sdk: CacheClient | null = null;
-  const isThere = async (): Promise<boolean> => {
-    const ports = await createSdkPorts(options);
-    order?.observe(ports.transport);
-    sdk = await connectWith(ports, options).catch((error: unknown) => {
-      if (QuorateError.is(error) && error.code === 'UNAVAILABLE') return null;
-      throw error;
-    });
-    return sdk !== null;
-  };
-  await until(isThere, 'a client is connected');
+  await until(async () => (sdk = await tryToConnect(options, order)) !== null, 'a client is connected');
   return sdk as unknown as CacheClient;
+}
+
+async function tryToConnect(options: ConnectOptions, order?: CallOrder): Promise<CacheClient | null> {
+  const ports = await createSdkPorts(options);
+  order?.observe(ports.transport);
+  return connectWith(ports, options).catch((error: unknown) => {
+    if (QuorateError.is(error) && error.code === 'UNAVAILABLE') return null;
+    throw error;
+  });
 }
 
 export function workersOf(

@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util';
 
 import { Sandbox } from '../processes/process-cluster.js';
-import { ATOMIC_WORKLOADS, CLIENT_WORKLOADS } from '../clients/workloads.js';
+import { ATOMIC_WORKLOADS, CLIENT_WORKLOADS, EXTRA_WORKLOADS } from '../clients/workloads.js';
 import type { ChaosOptions } from '../evidence.js';
 import { runChaos } from '../run.js';
 import { checkRun } from '../verdict/check-run.js';
@@ -17,15 +17,21 @@ const RUNS_MAX = 4;
 const NO_BUG = 'none';
 const HELP = `npm run chaos -- bugs [options]
   --only BUG     one of ${BUGS.join(', ')}, or ${NO_BUG} for the unmodified build; may be repeated (default: all, then the unmodified build)
+  --extra        test the bugs of the workloads on request instead, which are otherwise left out
   --seconds N    how long each run injects faults (default 30); the unmodified build runs longer
   --seed N       seed of each bug's first run (default 1); each bug gets up to ${RUNS_MAX} runs
   --help
 The exit code is 0 only if each bug was found by a checker for its rule, and the unmodified build passed the safety checks.`;
 const NODES = 5;
+const EXTRA_BUGS = BUGS.filter((name) =>
+  EXTRA_WORKLOADS.some((extra) => PLANTED_BUGS[name].workloads.includes(extra)),
+);
+const USUAL_BUGS = BUGS.filter((name) => !EXTRA_BUGS.includes(name));
 
 const { values } = parseArgs({
   options: {
     only: { type: 'string', multiple: true },
+    extra: { type: 'boolean', default: false },
     seconds: { type: 'string', default: '30' },
     seed: { type: 'string', default: '1' },
     help: { type: 'boolean', default: false },
@@ -71,7 +77,7 @@ async function hunt(name: BugName): Promise<boolean> {
 
 /** Runs with each configuration that a planted bug uses. */
 async function unmodifiedBuildPasses(): Promise<boolean> {
-  const faults = [...new Set(BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
+  const faults = [...new Set(USUAL_BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
   let hasPassed = true;
   for (const [name, evicts, reads] of [
     ['unmodified', false, 'quorum'],
@@ -98,10 +104,12 @@ if (values.help) {
     process.stderr.write(`chaos bugs: unknown bug "${unknown}"; valid values are ${BUGS.join(', ')}\n`);
     process.exit(2);
   }
-  const chosen = BUGS.filter((name) => values.only?.includes(name) ?? true);
+  const usual = values.extra ? EXTRA_BUGS : USUAL_BUGS;
+  const chosen = BUGS.filter((name) => (values.only ?? usual).includes(name));
   let missed = 0;
   for (const name of chosen) if (!(await hunt(name))) missed++;
-  const isWhole = values.only?.includes(NO_BUG) === false || (await unmodifiedBuildPasses());
+  const testsUnmodified = values.only?.includes(NO_BUG) ?? !values.extra;
+  const isWhole = !testsUnmodified || (await unmodifiedBuildPasses());
   process.stdout.write(`${chosen.length - missed} bugs found, ${missed} missed\n`);
   process.exitCode = missed === 0 && isWhole ? 0 : 1;
 }

@@ -22,6 +22,13 @@ export const BUGS = [
   'commit-forgotten',
   'reads-unvalidated',
   'stored-replies-dropped',
+  'lock-stolen',
+  'versions-restarted',
+  'lease-unending',
+  'window-restarted',
+  'redirects-outdated',
+  'balancer-restless',
+  'balancer-idle',
 ] as const;
 export type BugName = (typeof BUGS)[number];
 
@@ -234,5 +241,101 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     faults: ['kill', 'pause', 'partition'],
     workloads: ['proxy'],
     seenBy: ['proxy'],
+  },
+  'lock-stolen': {
+    rule: 'a lock is granted only if its key is free',
+    edits: [
+      {
+        file: 'shard/kv/commands/strings.js',
+        from: 'if (version !== expected)\n        return putCompared(c, false, version);\n    putCompared(c, true, c.store',
+        to: 'if (version !== expected && expected !== 0)\n        return putCompared(c, false, version);\n    putCompared(c, true, c.store',
+      },
+    ],
+    faults: ['kill'],
+    workloads: ['lock'],
+    seenBy: ['sdk-locks'],
+  },
+  'versions-restarted': {
+    rule: 'fencing tokens keep increasing when their key moves to another shard',
+    edits: [
+      {
+        file: 'shard/kv/state/shard-state.js',
+        from: 'this.lastVersion = Math.max(this.lastVersion, slotMigration.versionFloor);',
+        to: ';',
+      },
+    ],
+    faults: ['split'],
+    workloads: ['semaphore'],
+    seenBy: ['semaphores'],
+  },
+  'lease-unending': {
+    rule: 'the leadership of a crashed process expires',
+    edits: [
+      {
+        file: 'shard/kv/commands/strings.js',
+        from: 'c.storeArgument(exists, expiryMs, 2) ? c.state.lastVersion',
+        to: 'c.storeArgument(exists, NO_EXPIRY, 2) ? c.state.lastVersion',
+      },
+    ],
+    faults: ['kill'],
+    workloads: ['election'],
+    seenBy: ['elections'],
+  },
+  'window-restarted': {
+    rule: "a rate limit's counter is created only if it doesn't exist",
+    edits: [
+      {
+        file: 'server/api/grpc/operation.js',
+        from: 'const condition = isSet ?',
+        to: "const condition = isSet && form !== 'nested' ?",
+      },
+    ],
+    faults: ['kill'],
+    workloads: ['rate-limit'],
+    seenBy: ['rate-limits'],
+  },
+  'redirects-outdated': {
+    rule: 'a redirect names the leader of the shard that owns the slot now',
+    edits: [
+      {
+        file: 'server/api/resp/listener-routing.js',
+        from: 'this.map = this.directory.map();',
+        to: 'if (this.map.shardIdOfSlot(0) < 0) this.map = this.directory.map();',
+      },
+      {
+        file: 'server/api/resp/listener-routing.js',
+        from: 'const shard = directory.map().shardIdOfSlot(slot);',
+        to: 'const shard = this.map.shardIdOfSlot(slot);',
+      },
+    ],
+    faults: ['split', 'transfer'],
+    workloads: ['cluster-client'],
+    seenBy: ['cluster-clients'],
+  },
+  'balancer-restless': {
+    rule: 'the balancer moves a leader only if that makes the load more even',
+    edits: [
+      {
+        file: 'foundation/topology/load-spread.js',
+        from: 'return highestAfter < highestBefore && gain >= 2 * moved * margin ? { moves, gain } : none;',
+        to: 'return { moves, gain: Math.abs(gain) + 1 };',
+      },
+    ],
+    faults: ['transfer'],
+    workloads: ['balance'],
+    seenBy: ['balancing'],
+  },
+  'balancer-idle': {
+    rule: 'the balancer relieves an overloaded node',
+    edits: [
+      {
+        file: 'cluster/coordinator/balancing/policy.js',
+        from: 'highest >= loadMin &&',
+        to: 'highest < loadMin &&',
+      },
+    ],
+    faults: ['transfer'],
+    workloads: ['balance'],
+    seenBy: ['balancing'],
   },
 };

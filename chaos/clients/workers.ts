@@ -270,7 +270,7 @@ function callFor(connection: RespConnection, asked: ClientRequest, isScript: boo
 }
 
 /** Returns the Redis command for a request. The Redis protocol has no versions, so no command compares them. */
-function wordsOf({ op, key, value, text = String(value), ttlMs }: ClientRequest): (string | number)[] {
+export function wordsOf({ op, key, value, text = String(value), ttlMs }: ClientRequest): (string | number)[] {
   const ending = ttlMs === undefined ? [] : ['PX', ttlMs];
   switch (op) {
     case 'get':
@@ -288,7 +288,7 @@ function wordsOf({ op, key, value, text = String(value), ttlMs }: ClientRequest)
   }
 }
 
-function outputOf({ op }: ClientRequest, reply: Reply): HistoryValue {
+export function outputOf({ op }: ClientRequest, reply: Reply): HistoryValue {
   if (op === 'put') return null;
   if (op === 'put_if_absent') return reply === null ? 0 : 1;
   if (typeof reply === 'string') return recordedValue(reply);

@@ -18,8 +18,12 @@
  * | proxy | counters and lists, through `quorate proxy` (proxy-clients.ts) | lost, duplicated or failed calls |
  * | backup | the other workloads' keys (../backups.ts) | inconsistent backups and point-in-time restores |
  * | feed | the other workloads' keys (../feeds/feed-readers.ts) | duplicated, reordered or missing changes |
+ * | lock, semaphore, election | three each (coordination.ts) | too many holders, tokens that don't increase |
+ * | rate-limit | three (coordination.ts) | windows that admit too much |
+ * | cluster-client | those of `register` and `counter` (cluster-clients.ts) | redirects that lead nowhere |
+ * | balance | a few in each shard, after the faults (../balancing.ts) | moves that never end, uneven load |
  *
- * `bank`, `append`, `queue` and `proxy` have their own clients. chaos/verdict/check-sets.ts checks `set`.
+ * The workloads from `bank` on have their own clients. chaos/verdict/check-sets.ts checks `set`.
  */
 import type { Prng } from '../../src/foundation/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../history/history-record.js';
@@ -38,7 +42,17 @@ export const CLIENT_WORKLOADS = [
 ] as const;
 export type ClientWorkload = (typeof CLIENT_WORKLOADS)[number];
 
-export const WORKLOADS = [...CLIENT_WORKLOADS, 'bank', 'append', 'queue', 'proxy', 'backup', 'feed'] as const;
+export const DEFAULT_WORKLOADS = [...CLIENT_WORKLOADS, 'bank', 'append', 'queue', 'proxy', 'backup'] as const;
+/** Together with the default workloads, these would overload a small machine, so they run only on request. */
+export const EXTRA_WORKLOADS = [
+  'lock',
+  'semaphore',
+  'election',
+  'rate-limit',
+  'cluster-client',
+  'balance',
+] as const;
+export const WORKLOADS = [...DEFAULT_WORKLOADS, 'feed', ...EXTRA_WORKLOADS] as const;
 export type WorkloadName = (typeof WORKLOADS)[number];
 
 /** These workloads check that several keys change together, which eviction would break. */

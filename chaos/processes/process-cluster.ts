@@ -216,7 +216,12 @@ export class ServerNode {
       `--${name}`,
       `127.0.0.1:${this.ports[name]}`,
     ]);
-    flags.push('--resp', this.listenerAt(this.resp), '--resp', `${this.moved},routing=moved`);
+    flags.push(
+      '--resp',
+      this.listenerAt(this.resp),
+      '--resp',
+      `${this.listenerAt(this.moved)},routing=moved`,
+    );
     flags.push('--resp', `${this.listenerAt(this.sentinel)},routing=sentinel`);
     const join =
       this.join.length > 0 ? ['--join', this.join.map((ports) => `127.0.0.1:${ports.grpc}`).join(',')] : [];

@@ -6,6 +6,7 @@
 import type { RecordedOperation } from '../history/history-record.js';
 import { workloadOf, type ClientWorkload } from '../clients/workloads.js';
 import type { Evidence } from '../evidence.js';
+import { contendedCount } from './check-holds.js';
 import type { Check } from './check.js';
 
 const PER_SECOND_MIN = 100;
@@ -20,6 +21,8 @@ const WATCH_EVENTS_MIN = 1;
 const DELIVERIES_MIN = 1;
 /** The minimum rate for each kind of request in the `bank` and `append` workloads. */
 const TRANSACTIONS_MIN = 1 / 30;
+/** The minimum rate for each thing that the checks of locks, rate limits and Redis Cluster clients rely on. */
+const EXTRAS_MIN = 1 / 30;
 
 export interface WatchedCounts {
   /**
@@ -33,6 +36,8 @@ export interface WatchedCounts {
   readonly deliveries?: readonly number[];
   /** Acknowledged requests of the `bank` and `append` workloads, by kind. */
   readonly transactions?: readonly (readonly [string, number])[];
+  /** What the workloads on request did, by description. */
+  readonly extras?: readonly (readonly [string, number])[];
 }
 
 export function watchedCounts({
@@ -41,7 +46,11 @@ export function watchedCounts({
   queues,
   bank,
   appends,
-}: Pick<Evidence, 'near' | 'keyWatch' | 'queues' | 'bank' | 'appends'>): WatchedCounts {
+  ...extra
+}: Pick<
+  Evidence,
+  'near' | 'keyWatch' | 'queues' | 'bank' | 'appends' | 'coordination' | 'libraries'
+>): WatchedCounts {
   return {
     nearHits: near.reads.filter(({ reliesOnWatch }) => reliesOnWatch).length,
     events: keyWatch?.events.filter(({ key }) => key !== null).length ?? 0,
@@ -49,7 +58,28 @@ export function watchedCounts({
     transactions: Object.entries({ bank, append: appends }).flatMap(([workload, found]) =>
       [...(found?.acknowledged ?? [])].map(([way, count]) => [`${workload}: ${way}`, count] as const),
     ),
+    extras: extraCounts(extra),
   };
+}
+
+export function extraCounts({
+  coordination,
+  libraries,
+}: Pick<Evidence, 'coordination' | 'libraries'>): [string, number][] {
+  const counts: [string, number][] = [];
+  for (const { kind, holds, sightings } of coordination?.holds ?? []) {
+    counts.push([`callers of "${kind}" had to wait`, contendedCount({ kind, holds })]);
+    if (kind === 'election')
+      counts.push(['observations named a leader', sightings.filter(({ leader }) => leader).length]);
+  }
+  if (coordination?.requests) {
+    const admitted = coordination.requests.filter(({ allowed }) => allowed).length;
+    counts.push(['requests were within a rate limit', admitted]);
+    counts.push(['requests exceeded a rate limit', coordination.requests.length - admitted]);
+  }
+  for (const { name, successes, redirects } of libraries ?? [])
+    counts.push([`calls of ${name} succeeded`, successes], [`calls of ${name} were redirected`, redirects]);
+  return counts;
 }
 
 /** Acknowledged operations per second, by workload. */
@@ -71,7 +101,7 @@ export function checkEnough(
   operations: readonly RecordedOperation[],
   workloads: readonly ClientWorkload[],
   durationMs: number,
-  { nearHits, events, deliveries = [], transactions = [] }: WatchedCounts,
+  { nearHits, events, deliveries = [], transactions = [], extras = [] }: WatchedCounts,
 ): Check {
   const rates = ratesOf(operations, workloads, durationMs);
   const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
@@ -90,6 +120,8 @@ export function checkEnough(
   for (const [kind, count] of transactions)
     if (count < (TRANSACTIONS_MIN * durationMs) / 1000)
       problems.push(`only ${count} requests of "${kind}" were acknowledged`);
+  for (const [what, count] of extras)
+    if (count < (EXTRAS_MIN * durationMs) / 1000) problems.push(`only ${count} ${what}`);
   if (perSecond < PER_SECOND_MIN)
     problems.unshift(
       `only ${perSecond} operations per second were acknowledged; a meaningful run needs at least ${PER_SECOND_MIN}`,

@@ -13,18 +13,22 @@ import { firstFew, type Check } from './check.js';
 import { clientWorkloads } from '../clients/workloads.js';
 import { checkAppends } from './check-appends.js';
 import { checkBackups } from './check-backups.js';
+import { checkBalancing } from './check-balancing.js';
 import { checkBank } from './check-bank.js';
 import { checkCalls, checkTimeouts } from './check-calls.js';
+import { checkClusterClients } from './check-cluster-clients.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
 import { checkFollowerReads } from './check-follower-reads.js';
+import { checkHolds } from './check-holds.js';
 import { checkSlotMigrations } from './check-slot-migrations.js';
 import { checkKeys } from './check-keys.js';
 import { checkLocks } from './check-locks.js';
 import { checkNear } from './check-near.js';
 import { countOfKind, rareKinds } from '../faults.js';
 import { checkQueues } from './check-queues.js';
+import { checkRateLimits } from './check-rate-limits.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
@@ -48,6 +52,7 @@ export function checkRun(run: Evidence): Check[] {
   if (run.appends !== null) checks.push(checkAppends(run.appends));
   if (run.queues !== null) checks.push(checkQueues(run.queues, run.faults));
   if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults));
+  checks.push(...checkExtraWorkloads(run));
   if (feeds !== null) checks.push(checkFeeds(feeds));
   if (run.backups !== null) {
     const { operations } = withEvictions(run);
@@ -78,6 +83,14 @@ export function checkRun(run: Evidence): Check[] {
   if (run.proxyCalls !== null)
     checks.push(checkTimeouts(run.proxyCalls, cpu, run.faults.filter(mayCauseErrors), outagesOf(run)));
   return checks;
+}
+
+function checkExtraWorkloads({ coordination, libraries, balance, faults, cpu }: Evidence): Check[] {
+  const { earlyMs } = expiryBounds(faults);
+  const checks = coordination?.holds.map((found) => checkHolds(found, earlyMs)) ?? [];
+  if (coordination?.requests) checks.push(checkRateLimits(coordination.requests, earlyMs));
+  if (libraries) checks.push(checkClusterClients(libraries));
+  return balance ? [...checks, ...checkBalancing(balance, cpu)] : checks;
 }
 
 export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [

@@ -76,6 +76,9 @@ const EVERY_RUN: Parts = {
   ],
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
+  'chaos-coordination': [
+    'npm run chaos -- --seed $seed --minutes 6 --report data/chaos-coordination --workload register,counter,lock,semaphore,election,rate-limit,cluster-client,balance',
+  ],
   containers: ['install_container_tools; npm run e2e -- containers'],
   'power-cuts': ['install_power_cut_tools; npm run e2e -- power-cuts --seed $seed'],
   'scale-out': ['npm run bench -- scale-out --only simulator'],
@@ -119,6 +122,7 @@ const TURNS: readonly Parts[] = [
   },
   {
     'chaos-bugs': ['npm run chaos -- bugs'],
+    'chaos-extra-bugs': ['npm run chaos -- bugs --extra'],
     'queues-others': ['npm run e2e -- queues --library bee-queue,sidekiq --system quorate'],
   },
   {

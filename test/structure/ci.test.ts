@@ -29,6 +29,7 @@ const HELP_FILES: Readonly<Record<string, string>> = {
   'fuzz differential': 'test/differential/main.ts',
   'fuzz lua': 'test/fuzz/lua/main.ts',
   chaos: 'chaos/options.ts',
+  'chaos bugs': 'chaos/bugs/main.ts',
   'chaos long': 'chaos/nightly.ts',
   'e2e failover': 'test/failover/main.ts',
   'e2e memory': 'test/memory/main.ts',

@@ -25,7 +25,7 @@ The test writes only keys that start with quorate-chaos: and deletes them afterw
 disconnect, migrate, membership (a drain) and split (followed by a merge). Ctrl-C undoes any changes in progress.
 
 The workloads are register, counter, transaction, cas, set, ttl, steady and large. A temporary cluster also runs
-bank, append, queue, proxy and backup.`;
+bank, append, queue, proxy and backup, and on request lock, semaphore, election, rate-limit and balance.`;
 const EXITS = `Exit codes: 0 safety and speed passed; 1 safety failed; 2 usage error; 3 the cluster doesn't allow chaos tests;
 4 timed out; 5 unreachable; 6 only speed failed; 77 safety passed, and the machine was too busy to measure speed;
 ${INTERRUPTED} interrupted.`;
@@ -35,7 +35,7 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
     .option('--running', 'test the running cluster that other commands would connect to')
     .option('--minutes <NUMBER>', 'how long to inject faults (default: 5)')
     .option('--faults <LIST>', 'comma-separated faults, or none (default: all)')
-    .option('--workload <LIST>', 'comma-separated workloads (default: all)')
+    .option('--workload <LIST>', 'comma-separated workloads (default: all, except those on request)')
     .option('--seed <NUMBER>', 'seed for choosing faults and requests (default: random)')
     .option('--report <DIR>', 'directory for the report (default: data/chaos)')
     .option('--nodes <COUNT>', 'size of the temporary cluster, from 3 to 9 (default: 5)')
