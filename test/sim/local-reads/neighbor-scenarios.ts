@@ -60,9 +60,12 @@ function lateAtNeighbor(stage: Stage): void {
   assert.deepEqual(reader.begin('GET a', 'SET a 1', 'GET a')(), ['0', 'OK', '1']);
 }
 
+function longRead(bytes: number): string {
+  return `EVAL_RO return{redis.call('get',KEYS[1]),string.rep('v',${bytes})} 1 a`;
+}
+
 /** A read passes one whose long result is being fetched. Then the connection writes, or the neighbor dies. */
 function longResultAtNeighbor(seed: number): void {
-  const longRead = "EVAL_RO return{redis.call('get',KEYS[1]),string.rep('v',1100000)} 1 a";
   for (const [after, event, expected] of [
     [['GET a'], 'write', /^\[0 v+, 0, OK$/],
     [['GET a'], 'crash', /^CLUSTERDOWN .*, 0$/],
@@ -71,15 +74,50 @@ function longResultAtNeighbor(seed: number): void {
     const stage = new Stage(seed, 'lease', SIX_NODES);
     const { world, writer, reader, entry, follower } = stage;
     stage.setUp('SET a 0');
-    reader.ask(longRead);
+    reader.ask(longRead(1_100_000));
     world.delayLink(follower, entry, 30);
-    const reads = reader.begin(longRead, ...after);
+    const reads = reader.begin(longRead(1_100_000), ...after);
     world.run(45);
     writer.ask('SET a 1');
     if (event === 'crash') world.cluster.crash(follower, 'kill');
     const write = event === 'write' ? reader.begin('SET b 1') : () => [];
     assert.match([...reads(), ...write()].map((reply) => reply.slice(0, 40)).join(', '), expected);
   }
+}
+
+/** A read that can't run again outlasts a pause of the neighbor that has its long result. */
+function pausedWithLongResult(seed: number): void {
+  const stage = new Stage(seed, 'lease', SIX_NODES);
+  const { world, reader, entry, follower } = stage;
+  stage.setUp('SET a 0');
+  reader.ask(longRead(1_100_000));
+  world.delayLink(follower, entry, 30);
+  const reads = reader.begin(longRead(1_100_000), 'GET a');
+  world.run(45);
+  world.cluster.pause(follower);
+  world.run(400);
+  world.cluster.resume(follower);
+  const replies = reads().map((reply) => reply.slice(0, 80));
+  assert.match(replies.join(', '), /^\[0 v+, 0$/);
+}
+
+/** The reader's node pauses while it fetches a long result, and runs its timers before it gets the next slice. */
+function pausedWhileFetching(seed: number): void {
+  const stage = new Stage(seed, 'lease', SIX_NODES);
+  const { world, writer, reader, entry, follower } = stage;
+  stage.setUp('SET a 0');
+  reader.ask(longRead(2_200_000));
+  world.delayLink(follower, entry, 100);
+  const read = reader.begin(longRead(2_200_000));
+  world.run(290);
+  world.delayLink(follower, entry, 330);
+  world.run(30);
+  world.delayLink(follower, entry, 0);
+  world.cluster.pause(entry);
+  writer.send(['SET a 1']);
+  world.run(305);
+  world.cluster.resume(entry);
+  assert.equal(read()[0]?.slice(0, 4), '[0 v', 'the read ran again');
 }
 
 /** The node returns to a neighbor that had been silent, while a connection still has reads at its other, slow one. */
@@ -194,6 +232,8 @@ export const NEIGHBOR_SCENARIOS = {
   lateAtNeighbor: inBothModes(lateAtNeighbor, SIX_NODES),
   withdrawnAtNeighbor: inBothModes(withdrawnAtNeighbor, SIX_NODES),
   longResultAtNeighbor,
+  pausedWithLongResult,
+  pausedWhileFetching,
   changedNeighbor,
   movedFromNeighbor,
   stoppingNeighbor,

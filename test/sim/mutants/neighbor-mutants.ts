@@ -50,7 +50,7 @@ export const NEIGHBOR_MUTANTS: readonly Mutant[] = [
     rule: "a read whose long result was overtaken doesn't run again",
     arena: arenaOf('longResultAtNeighbor'),
     file: LOCAL_READS,
-    find: 'table.has(pendingIndex, Mark.fetching)',
+    find: 'table.isOvertaken(pendingIndex)',
     replace: 'false',
   },
   {
@@ -58,8 +58,8 @@ export const NEIGHBOR_MUTANTS: readonly Mutant[] = [
     rule: 'a read whose long result was lost runs again, unless it was overtaken',
     arena: arenaOf('longResultAtNeighbor'),
     file: LOCAL_READS,
-    find: 'queue.lastRepliedSequence > table.sequenceOf(pendingIndex)',
-    replace: 'true',
+    find: 'table.isOvertaken(pendingIndex)',
+    replace: 'table.has(pendingIndex, Mark.fetching)',
   },
   {
     name: 'reads-at-two-followers',

@@ -105,7 +105,7 @@ export interface ShardForwarderDeps {
   readonly contextOf?: ((handle: number, node: NodeId, via: NodeId) => string) | undefined;
   /** Receives results and rejections by handle. */
   readonly sink: CommandSink;
-  /** Called when a neighbor hasn't responded in time. `onLost` then gets the reads. */
+  /** Called when a neighbor hasn't responded in time. `onLost` then gets the reads that can run again. */
   readonly onSilent: (neighbor: NodeId) => void;
   /** Called if the link broke before the command's response arrived. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
@@ -330,10 +330,23 @@ export class ShardForwarder {
       else this.batches.delete(batch.number);
     }
     for (const batch of late) {
-      if (this.hasSentSliceWithin(batch.node, NEIGHBOR_WAIT_MS_MAX)) continue;
-      this.deps.onSilent(batch.node);
-      this.takePending(batch, this.deps.onLost);
+      if ((this.lastSliceMs.get(batch.node) ?? -Infinity) < lateBeforeMs) this.giveUpNeighbor(batch);
     }
+  }
+
+  /** A read that can't run again keeps waiting for its long result, because the neighbor may only have paused. */
+  private giveUpNeighbor(batch: Batch): void {
+    const { table, onSilent, onLost } = this.deps;
+    onSilent(batch.node);
+    for (const [position, handle] of batch.handles.entries()) {
+      if (handle < 0) continue;
+      const pendingIndex = table.indexOf(handle);
+      if (pendingIndex >= 0 && table.isOvertaken(pendingIndex)) continue;
+      batch.handles[position] = -1;
+      batch.pending--;
+      this.handTo(onLost, batch, position, handle);
+    }
+    if (batch.pending === 0) this.batches.delete(batch.number);
   }
 
   private onFailed(

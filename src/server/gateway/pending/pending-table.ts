@@ -289,6 +289,14 @@ export class PendingTable {
     return this.states[pendingIndex] === PendingState.local && this.targets[pendingIndex] !== nodeId;
   }
 
+  /** Later reads overtake one whose long result is being fetched. It must not run again after them. */
+  isOvertaken(pendingIndex: number): boolean {
+    return (
+      this.has(pendingIndex, Mark.fetching) &&
+      this.queueOf(pendingIndex).lastRepliedSequence > this.sequenceOf(pendingIndex)
+    );
+  }
+
   forwardIdOf(pendingIndex: number): number {
     return (this.forwardIds[pendingIndex] as number) >>> 0;
   }

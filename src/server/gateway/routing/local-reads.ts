@@ -139,11 +139,7 @@ export class LocalReads {
     for (let at = queue.newestIndex; at >= 0 && reads.length < count; at = table.olderOf(at))
       if (table.shardOf(at) === shard && table.isAtNeighbor(at, nodeId)) reads.push(at);
     for (const pendingIndex of reads.reverse()) {
-      // Later reads overtake one whose long result is being fetched. It must not run again after them.
-      if (
-        table.has(pendingIndex, Mark.fetching) &&
-        queue.lastRepliedSequence > table.sequenceOf(pendingIndex)
-      ) {
+      if (table.isOvertaken(pendingIndex)) {
         table.setDetached(pendingIndex);
         continue;
       }
