@@ -229,12 +229,22 @@ export class Outbox {
   /** The frames that were started in this turn. */
   private readonly pending: PeerFrame[] = [];
   private readonly largeWriter = new RaftFrameWriter();
+  /** The kinds of messages that have been added since the last flush. */
+  private hasCommit = false;
+  private hasOthers = false;
 
   constructor(private readonly deps: OutboxDeps) {}
+
+  /** Whether the open frames only tell lease holders about commits. No write waits for those. */
+  get hasOnlyCommits(): boolean {
+    return this.hasCommit && !this.hasOthers;
+  }
 
   add(to: NodeId, group: GroupId, message: Message): void {
     const { trace } = this.deps;
     if (trace.isOn) trace.write('message sent', { to, group, message: summarizeMessage(message) });
+    if (message.type === 'commit') this.hasCommit = true;
+    else this.hasOthers = true;
     const frame = this.frameOf(to);
     if (message.type === 'append' && (areLarge(message.entries) || this.hasLargeQueued(to, frame, group))) {
       this.sendLarge(to, frame, group, message);
@@ -252,6 +262,7 @@ export class Outbox {
 
   /** Queues the open frames. With `writesNow`, they don't wait for other frames to share their socket writes. */
   flush(writesNow = false): void {
+    this.hasCommit = this.hasOthers = false;
     if (this.pending.length === 0) return;
     for (const frame of this.pending) this.finish(frame);
     while (this.pending.length > 0) this.pending.pop();

@@ -6,6 +6,7 @@
  *   2. Submitted commands are proposed as log entries, and reads request a read index.
  *   3. Each replica's `Ready` is taken from its Raft core and processed.
  *   4. One frame is sent to each peer. While commands are being forwarded, the socket write happens after the turn.
+ *      Frames that only tell lease holders about commits wait until after step 6, so that they don't delay the replies.
  *   5. One log write for all groups is started, unless one is already in flight.
  *   6. Committed entries are applied, and replies are sent.
  *   7. Forwarded commands and their replies join the frames from step 4, so that each peer needs one socket write.
@@ -192,9 +193,12 @@ export class TurnLoop {
     else this.lastTurnWithoutTick = this.tickCount;
     this.proposeCommands();
     const visited = this.processReady();
-    this.deps.outbox.flush(this.tickCount >= this.sharesWritesUntilTick);
+    const { outbox } = this.deps;
+    const repliesFirst = outbox.hasOnlyCommits;
+    if (!repliesFirst) outbox.flush(this.tickCount >= this.sharesWritesUntilTick);
     this.writeLog();
     this.applyCommitted(visited);
+    if (repliesFirst) outbox.flush();
     this.wasShort = this.deps.clock.monoMs() - startMs < SHORT_TURN_MS;
     this.isRunning = false;
     if (this.longTickSinceMs !== null && this.needsTicks) this.endLongTick();

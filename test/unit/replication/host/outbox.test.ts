@@ -114,3 +114,17 @@ test('heartbeats and other groups pass a large append; appends of its own group 
   expect(messagesOf(frames)).toEqual(['1 append 2']);
   expect(messagesOf(large)).toEqual(['7 append 2', '7 append 2']);
 });
+
+test('only a turn that sends nothing but commits lets its replies go first', () => {
+  const { outbox } = recording();
+  expect(outbox.hasOnlyCommits).toBe(false);
+  outbox.add(2, 1, makeMessage('commit', { to: 2 }));
+  expect(outbox.hasOnlyCommits).toBe(true);
+  outbox.add(3, 5, appendOf(10));
+  expect(outbox.hasOnlyCommits).toBe(false);
+  outbox.flush();
+  outbox.add(3, 1, makeMessage('commit', { to: 3 }));
+  expect(outbox.hasOnlyCommits).toBe(true);
+  outbox.flush();
+  expect(outbox.hasOnlyCommits).toBe(false);
+});
