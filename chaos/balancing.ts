@@ -37,6 +37,8 @@ const IN_TIME_RATIO = 0.9;
 const LATE_MS = 250;
 /** More reads than this would only be late, and would keep an overloaded machine from recovering. */
 const PENDING_MAX = (2 * LATE_MS) / TICK_MS;
+/** If this many shards can't be loaded unevenly, more won't help, and the verdict says so. */
+const SHARDS_PER_NODE_MAX = 3;
 
 /** The reads of one shard. They follow redirects, because only a leader's reads count as load. */
 interface Stream {
@@ -59,10 +61,12 @@ export class SteadyLoad {
   /** `earlier` has the samples from the time of the faults. */
   async run(earlier: readonly Sample[]): Promise<BalanceFindings> {
     const { cluster } = this;
-    const first = await this.withEnoughShards();
-    const plans = [...earlier.flatMap((sample) => sample.cluster?.plans ?? []), ...first.plans];
+    const plans = earlier.flatMap((sample) => sample.cluster?.plans ?? []);
+    const first = await this.withEnoughShards(plans);
+    plans.push(...first.plans);
     const shards = shardsWithSlots(first.shards);
-    const loads = unevenLoads(shards, balancedNodes(first, plans));
+    const loads =
+      unevenLoads(shards, balancedNodes(first, plans)) ?? new Map(shards.map(({ id }) => [id, 1]));
     const tags = tagsOf(shards);
     const streams = shards.map(({ id }, i) => ({
       keys: Array.from({ length: loads.get(id) ?? 0 }, (_, at) => `balance:${tags[i]}:${at}`),
@@ -105,12 +109,20 @@ export class SteadyLoad {
     return this.context.nowNs() / 1e6;
   }
 
-  /** Merges may have left so few shards that no node leads two, and no move could help. */
-  private async withEnoughShards(): Promise<ClusterResponse> {
+  /**
+   * Splits shards until a load exists that needs balancing, and returns the status that showed it. After merges, there may
+   * be no node that leads two shards, or only one that the coordinator may be avoiding.
+   */
+  private async withEnoughShards(earlierPlans: readonly PlanInfo[]): Promise<ClusterResponse> {
     const { cluster } = this;
+    let status = await this.status();
     const hasEnough = async (): Promise<boolean> => {
-      const shards = shardsWithSlots((await this.status()).shards);
-      if (shards.length > cluster.size) return shards.every(({ leader }) => leader !== 0);
+      status = await this.status();
+      const shards = shardsWithSlots(status.shards);
+      if (shards.some(({ leader }) => leader === 0)) return false;
+      if (unevenLoads(shards, balancedNodes(status, [...earlierPlans, ...status.plans])) !== null)
+        return true;
+      if (shards.length >= SHARDS_PER_NODE_MAX * cluster.size) return true;
       const widthOf = ({ firstSlot, lastSlot }: ShardInfo): number => lastSlot - firstSlot;
       const { id, firstSlot, lastSlot } = shards.sort((a, b) => widthOf(b) - widthOf(a))[0] as ShardInfo;
       const at = Math.ceil((firstSlot + lastSlot) / 2);
@@ -125,8 +137,8 @@ export class SteadyLoad {
       if (reply?.plan) await followPlan(cluster, reply.plan.id);
       return false;
     };
-    await cluster.limits.until(hasEnough, 'there are more shards than nodes', SETTLE_MS);
-    return this.status();
+    await cluster.limits.until(hasEnough, 'there are enough shards to balance', SETTLE_MS);
+    return status;
   }
 
   private async send(streams: readonly Stream[]): Promise<void> {
@@ -157,8 +169,14 @@ export class SteadyLoad {
   }
 }
 
-/** Returns the number of keys in each shard's reads. Two shards with the same leader each get about a node's share. */
-function unevenLoads(shards: readonly ShardInfo[], nodes: readonly number[]): Map<number, number> {
+/**
+ * Returns the number of keys in each shard's reads, or null if no leader transfer would help with any such load. Two shards
+ * with the same leader each get about a node's share.
+ */
+export function unevenLoads(
+  shards: readonly ShardInfo[],
+  nodes: readonly number[],
+): Map<number, number> | null {
   const heavy = 1 + Math.ceil(shards.length / Math.max(1, nodes.length));
   const choices = nodes.map((node) => {
     const hot = shards.filter(({ leader }) => leader === node).slice(0, 2);
@@ -166,7 +184,7 @@ function unevenLoads(shards: readonly ShardInfo[], nodes: readonly number[]): Ma
   });
   const isUneven = (loads: Map<number, number>): boolean =>
     [...loads.values()].includes(heavy) && helpfulMoves(placedLoads(shards, loads), nodes).length > 0;
-  return choices.find(isUneven) ?? new Map(shards.map(({ id }) => [id, 1]));
+  return choices.find(isUneven) ?? null;
 }
 
 function placedLoads(shards: readonly ShardInfo[], loads: ReadonlyMap<number, number>): PlacedLoad[] {

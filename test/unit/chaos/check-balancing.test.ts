@@ -1,6 +1,7 @@
 /** The check of automatic balancing, on made-up samples. */
 import { expect, test } from 'vitest';
 
+import { unevenLoads } from '../../../chaos/balancing.js';
 import { NO_CPU_RECORD } from '../../../chaos/processes/cpu-meter.js';
 import {
   checkBalancing,
@@ -8,6 +9,7 @@ import {
   type BalanceSample,
   type PlacedLoad,
 } from '../../../chaos/verdict/check-balancing.js';
+import type { ShardInfo } from '../../../src/foundation/ports/index.js';
 
 const NODES = [1, 2, 3];
 
@@ -83,5 +85,15 @@ test("a run doesn't pass if its load wasn't steady, or was even from the start",
   });
   expect(problemsOf({ before: ledBy(1, 2, 3, 3) }).speed).toEqual([
     'the load gave the balancer nothing to do',
+  ]);
+});
+
+test('more shards than nodes are not enough for an uneven load, if the extra one is on a node that is left out', () => {
+  const replicas = [...NODES, 4].map((node) => ({ node }));
+  const shardsLedBy = (...leaders: number[]): ShardInfo[] =>
+    leaders.map((leader, i) => ({ id: i + 1, leader, replicas }) as ShardInfo);
+  expect(unevenLoads(shardsLedBy(1, 2, 3, 4, 4), NODES)).toBeNull();
+  expect([...(unevenLoads(shardsLedBy(1, 2, 3, 4, 4, 2), NODES)?.values() ?? [])]).toEqual([
+    1, 3, 1, 1, 1, 3,
   ]);
 });
