@@ -91,7 +91,7 @@ test("a run doesn't pass if its load wasn't steady, or was even from the start",
 test('more shards than nodes are not enough for an uneven load, if the extra one is on a node that is left out', () => {
   const replicas = [...NODES, 4].map((node) => ({ node }));
   const shardsLedBy = (...leaders: number[]): ShardInfo[] =>
-    leaders.map((leader, i) => ({ id: i + 1, leader, replicas }) as ShardInfo);
+    leaders.map((leader, i) => ({ id: i + 1, leader, replicas }) as unknown as ShardInfo);
   expect(unevenLoads(shardsLedBy(1, 2, 3, 4, 4), NODES)).toBeNull();
   expect([...(unevenLoads(shardsLedBy(1, 2, 3, 4, 4, 2), NODES)?.values() ?? [])]).toEqual([
     1, 3, 1, 1, 1, 3,
