@@ -11,7 +11,7 @@
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
-import { build } from 'esbuild';
+import { build, transform } from 'esbuild';
 import { rolldown } from 'rolldown';
 
 import { clientPages } from './client-pages.mjs';
@@ -24,6 +24,8 @@ const manifest = JSON.parse(readFileSync(path.join(clientDirectory, 'package.jso
 const clientExternals = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
 
 const EXTENSIONS = { cjs: '.js', esm: '.mjs' };
+/** Keeps the packages small. Names stay, and lines are short, so stack traces remain readable. */
+const COMPACT = { minifyWhitespace: true, lineLimit: 120 };
 const isIn = (packages, name) => packages.some((each) => name === each || name.startsWith(`${each}/`));
 
 /** Makes an entry point that imports another entry point load that file instead of bundling a copy. */
@@ -103,9 +105,7 @@ async function bundle(entries, directory, format, { plugins, external }) {
     target: 'node20',
     plugins: [sharedEntries(entries, format), ...plugins],
     legalComments: 'none', // full licenses are in a separate file
-    // Names stay, and lines are short, so stack traces remain readable.
-    minifyWhitespace: true,
-    lineLimit: 120,
+    ...COMPACT,
     metafile: true,
     logLevel: 'warning',
     external,
@@ -170,6 +170,15 @@ async function buildClient() {
   }
 }
 
+/** Rolldown's own minifier can't limit the length of lines. Entries stay as they are, so that Node.js finds their exports. */
+const compactParts = {
+  name: 'compact parts',
+  async generateBundle(_, files) {
+    for (const file of Object.values(files))
+      if (!file.isEntry) file.code = (await transform(file.code, COMPACT)).code;
+  },
+};
+
 /** Uses rolldown, because esbuild can't share code between CommonJS entries, and two of them contain the whole server. */
 async function buildServer() {
   const directory = emptyDirectory(path.join(root, 'dist', 'cjs'));
@@ -181,6 +190,7 @@ async function buildServer() {
     ),
     platform: 'node',
     external: [...EXTERNAL_PACKAGES, ...clientExternals],
+    plugins: [compactParts],
     logLevel: 'warn',
   });
   const { output } = await bundler.write({
