@@ -65,3 +65,23 @@ test('E127 a leader that reaches only one other node does not assume that the cl
   world.run(1000);
   expect(askRedis(world, via, ['GET', key])).toBe('b');
 });
+
+test('E127 a leader uses corrected clocks once it has heard a majority, and until then expires no key early', () => {
+  const world = new PlainWorld(2, 9, { nodes: 5 });
+  const { machines } = world.cluster;
+  const via = machines[0]!;
+  const ask = (...words: string[]): string => askRedis(world, via, words);
+  expect(ask('SET', KEY, 'a')).toBe('OK');
+  for (const { clock } of machines) clock.wallOffsetMs -= DAY_MS;
+  world.run(3000);
+  for (const { clock } of machines) clock.wallOffsetMs += DAY_MS;
+
+  // So far, the leader can't tell this from a jump of its own clock.
+  expect(ask('SET', KEY, 'b', 'PXAT', String(via.clock.wallMs() + 20_000))).toBe('OK');
+  world.run(500);
+  expect(Number(ask('PTTL', KEY))).toBeGreaterThan(19_000);
+
+  const endMs = via.clock.wallMs() + 20_000;
+  expect(ask('SET', KEY, 'c', 'PXAT', String(endMs))).toBe('OK');
+  expect(Math.abs(Number(ask('PEXPIRETIME', KEY)) - endMs)).toBeLessThan(20);
+});
