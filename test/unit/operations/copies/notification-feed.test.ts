@@ -1,8 +1,8 @@
 /** The scans that replace keyspace notifications when a server hides its settings, or a command sends none. */
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { NotificationFeed } from '../../../../../src/operations/copies/redis/notification-feed.js';
-import type { ServerFeedDeps } from '../../../../../src/operations/copies/redis/server-feed.js';
+import { NotificationFeed } from '../../../../src/operations/copies/redis/notification-feed.js';
+import type { ServerFeedDeps } from '../../../../src/operations/copies/redis/server-feed.js';
 
 afterEach(() => void vi.useRealTimers());
 

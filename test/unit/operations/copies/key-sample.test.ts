@@ -1,9 +1,9 @@
 /** The keys that a copy reads back are compared by their contents. */
 import { expect, test } from 'vitest';
 
-import { PieceWriter, type CollectionType } from '../../../../../src/foundation/base/index.js';
-import type { KeyState } from '../../../../../src/client/index.js';
-import { KeySample } from '../../../../../src/operations/copies/key-sample.js';
+import { PieceWriter, type CollectionType } from '../../../../src/foundation/base/index.js';
+import type { KeyState } from '../../../../src/client/index.js';
+import { KeySample } from '../../../../src/operations/copies/key-sample.js';
 
 /** `text` is the type and the pieces, such as `hash a=1 b=2|c=3`. */
 function statesOf(key: Uint8Array, text: string): KeyState[] {

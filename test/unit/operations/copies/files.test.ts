@@ -5,16 +5,16 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
 
-import { entriesOf } from '../../../../../src/operations/copies/file-entries.js';
-import { ExportWriter } from '../../../../../src/operations/copies/json-lines.js';
-import { StateFile } from '../../../../../src/operations/follow.js';
-import { checkEntries } from '../../../../../src/operations/import.js';
-import type { SourceEntry } from '../../../../../src/operations/copies/copy-counts.js';
-import { NO_PLACEMENTS, slotOfKey } from '../../../../../src/foundation/base/index.js';
-import { RdbReader } from '../../../../../src/shard/rdb/index.js';
-import { FakeCluster } from '../../../../support/clients/cluster-replies.js';
-import { describeKeys, stateOf } from '../../../../support/clients/cluster-keys.js';
-import { runCommand } from '../../../../support/clients/command-line.js';
+import { entriesOf } from '../../../../src/operations/copies/file-entries.js';
+import { ExportWriter } from '../../../../src/operations/copies/json-lines.js';
+import { StateFile } from '../../../../src/operations/follow.js';
+import { checkEntries } from '../../../../src/operations/import.js';
+import type { SourceEntry } from '../../../../src/operations/copies/copy-counts.js';
+import { NO_PLACEMENTS, slotOfKey } from '../../../../src/foundation/base/index.js';
+import { RdbReader } from '../../../../src/shard/rdb/index.js';
+import { FakeCluster } from '../../../support/clients/cluster-replies.js';
+import { describeKeys, stateOf } from '../../../support/clients/cluster-keys.js';
+import { runCommand } from '../../../support/clients/command-line.js';
 
 const STRINGS = {
   '0 text': 'hello',

@@ -1,10 +1,10 @@
 /** What a follower relies on before it stores its stop. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import type { BulkClient } from '../../../../../src/client/index.js';
-import type { AdminClient } from '../../../../../src/operations/cluster.js';
-import { Claim } from '../../../../../src/operations/copies/claim.js';
-import { readOnlyText } from '../../../../../src/foundation/settings/index.js';
+import type { BulkClient } from '../../../../src/client/index.js';
+import type { AdminClient } from '../../../../src/operations/cluster.js';
+import { Claim } from '../../../../src/operations/copies/claim.js';
+import { readOnlyText } from '../../../../src/foundation/settings/index.js';
 
 const reason = 'it follows a source';
 

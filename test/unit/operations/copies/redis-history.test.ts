@@ -1,7 +1,7 @@
 /** Which Redis servers a copy may continue from. */
 import { expect, test } from 'vitest';
 
-import { RedisHistory, serverStateOf } from '../../../../../src/operations/copies/redis/redis-history.js';
+import { RedisHistory, serverStateOf } from '../../../../src/operations/copies/redis/redis-history.js';
 
 type Info = Record<string, string | number>;
 

@@ -1,9 +1,9 @@
 /** When a standby takes its source's shards to have lost writes. */
 import { expect, test } from 'vitest';
 
-import type { BulkClient } from '../../../../../src/client/index.js';
-import { ClusterSource } from '../../../../../src/operations/copies/cluster-source.js';
-import { HistoryLost } from '../../../../../src/operations/copies/source-history.js';
+import type { BulkClient } from '../../../../src/client/index.js';
+import { ClusterSource } from '../../../../src/operations/copies/cluster-source.js';
+import { HistoryLost } from '../../../../src/operations/copies/source-history.js';
 
 test('I7 an old rewind of a shard that has no leader at the first contact is no loss, but a later one is', async () => {
   let history: number | null = null;

@@ -1,14 +1,14 @@
 /** The checks of `quorate assess` that would need large data or long scripts on a real server. */
 import { expect, it } from 'vitest';
 
-import { SUPPORT } from '../../../../../src/server/api/index.js';
-import { SCRIPT_BYTES_MAX } from '../../../../../src/shard/lua/index.js';
-import { sizingOf } from '../../../../../src/operations/assess.js';
-import { assessCommands } from '../../../../../src/operations/assessment/commands.js';
-import { Concerns } from '../../../../../src/operations/assessment/concerns.js';
-import { checkKey } from '../../../../../src/operations/assessment/keys.js';
-import { LineChecker } from '../../../../../src/operations/assessment/traffic.js';
-import type { RedisConnection } from '../../../../../src/operations/copies/redis/redis-connection.js';
+import { SUPPORT } from '../../../src/server/api/index.js';
+import { SCRIPT_BYTES_MAX } from '../../../src/shard/lua/index.js';
+import { sizingOf } from '../../../src/operations/assess.js';
+import { assessCommands } from '../../../src/operations/assessment/commands.js';
+import { Concerns } from '../../../src/operations/assessment/concerns.js';
+import { checkKey } from '../../../src/operations/assessment/keys.js';
+import { LineChecker } from '../../../src/operations/assessment/traffic.js';
+import type { RedisConnection } from '../../../src/operations/copies/redis/redis-connection.js';
 
 const GIB = 2 ** 30;
 

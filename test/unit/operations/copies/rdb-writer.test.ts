@@ -1,8 +1,8 @@
 /** The RDB writer's buffering, versions and rejections. Real servers load its files in round-trip.test.ts. */
 import { expect, it } from 'vitest';
 
-import { elementsOfPiece, type CollectionType } from '../../../../../src/foundation/base/index.js';
-import { RdbReader, RdbWriter, type Dialect } from '../../../../../src/shard/rdb/index.js';
+import { elementsOfPiece, type CollectionType } from '../../../../src/foundation/base/index.js';
+import { RdbReader, RdbWriter, type Dialect } from '../../../../src/shard/rdb/index.js';
 
 const NOW_MS = 1000;
 
