@@ -8,11 +8,11 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 
 import { SKIPPED_EXIT_CODE } from '../run-child.mjs';
 import { freeze, git, restore } from './frozen-copy.js';
-import { nightly, UsageError, type Host, type Request } from './nightly.js';
+import { nightly, type Host, type Request } from './nightly.js';
 import { SCHEDULE, type Schedule } from './parts.js';
-import { PART_MINUTES_MAX } from './progress.js';
+import { HUNG_PART_MINUTES, PART_MINUTES_MAX, UsageError } from './progress.js';
 import { RECORD_FILE, STATUS_PAGE, statusPage } from './report.js';
-import { runSteps } from './shell.js';
+import { runSteps, type StepOutcome } from './shell.js';
 
 /** The guard runs the base with this checkout's flags and settings. Update this when older commits no longer accept them. */
 const GUARD_BASE_OLDEST = '65f5b0d3';
@@ -64,8 +64,8 @@ Environment:
   GUARD_BASE         the commit that performance is compared with (default: a week old)
 
 The run needs an otherwise idle machine, and a checkout with full history. A part may take
-${PART_MINUTES_MAX} minutes. The exit code is ${SKIPPED_EXIT_CODE} if no part has failed, but one was skipped because the
-machine lacks a tool or a permission, or was too busy to measure speed.`,
+${PART_MINUTES_MAX} minutes, and is stopped after ${HUNG_PART_MINUTES}. The exit code is ${SKIPPED_EXIT_CODE} if no part has failed, but one was
+reduced, or the machine lacked a tool or a permission, or was too busy to measure speed.`,
   )
   .parse();
 
@@ -101,6 +101,29 @@ function lockCopy(): void {
   mkdirSync(directory, { recursive: true });
   writeFileSync(file, String(process.pid));
   process.on('exit', () => rmSync(file, { force: true }));
+}
+
+const INTERRUPTS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+/** Stops a part that hangs. An interrupt stops it too, and then this process exits without saving a result. */
+async function supervise(part: (signal: AbortSignal) => Promise<StepOutcome>): Promise<StepOutcome> {
+  const stop = new AbortController();
+  const timer = setTimeout(
+    () => stop.abort(`after ${HUNG_PART_MINUTES} minutes`),
+    HUNG_PART_MINUTES * 60_000,
+  );
+  let exitCode = 0;
+  const interrupt = (name: NodeJS.Signals): void => {
+    console.log('nightly: stopping the part; the same command starts it again');
+    exitCode = 128 + os.constants.signals[name];
+    stop.abort(`by ${name}`);
+  };
+  for (const name of INTERRUPTS) process.on(name, interrupt);
+  const outcome = await part(stop.signal);
+  if (exitCode !== 0) process.exit(exitCode);
+  for (const name of INTERRUPTS) process.off(name, interrupt);
+  clearTimeout(timer);
+  return outcome;
 }
 
 let environment = process.env;
@@ -142,10 +165,17 @@ const host: Host = {
     mkdirSync(attempt, { recursive: true });
     console.log(`nightly: the output goes to ${log}`);
     restore(copy);
-    const shell = { directory: copy, log, environment: { ...environment, QUORATE_TEST_SEED: String(seed) } };
-    // Two commands that run at the same time would otherwise both build.
-    const built = await runSteps(['node scripts/build.mjs --if-needed'], shell);
-    const outcome = built === 'passed' ? await runSteps(steps, shell) : built;
+    const outcome = await supervise(async (signal) => {
+      const shell = {
+        directory: copy,
+        log,
+        signal,
+        environment: { ...environment, QUORATE_TEST_SEED: String(seed) },
+      };
+      // Two commands that run at the same time would otherwise both build.
+      const built = await runSteps(['node scripts/build.mjs --if-needed'], shell);
+      return built === 'passed' ? runSteps(steps, shell) : built;
+    });
     if (outcome === 'passed') return outcome;
     const reports = path.join(copy, 'data');
     if (existsSync(reports)) renameSync(reports, path.join(attempt, 'data'));

@@ -10,6 +10,7 @@ import {
   readProgress,
   setResult,
   unfinishedParts,
+  UsageError,
   writeProgress,
   type Progress,
   type Result,
@@ -51,15 +52,13 @@ export interface Request {
   readonly seed?: number | undefined;
 }
 
-/** A request that can't be carried out. Nothing has been run. */
-export class UsageError extends Error {}
-
 const DAY_MS = 86_400_000;
 const SEED_LIMIT = 1_000_000_000;
 
 /** Returns the exit code. `schedule` is the checkout's, and decides only the turn and what `list` prints. */
 export async function nightly(schedule: Schedule, request: Request, host: Host): Promise<number> {
-  const saved = latestProgress(request, host);
+  const local = readProgress(fileOf(request, host));
+  const saved = latestProgress(local, request, host);
   const isRepeat = request.parts.length > 0 || request.retry === true;
   const open = saved !== null && !request.fresh && (isRepeat || !isOver(saved)) ? saved : null;
   const turn = turnOf(schedule, request, saved, host.nowMs());
@@ -105,8 +104,12 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
   const say = (line: string): void => host.print(`nightly: ${line}`);
   say(`${progress === open ? 'continuing the' : 'starting a'} run of ${describeRun(progress)}`);
   if (isOtherRun) say(`it won't be saved, because the saved run tests ${describeRun(open)}`);
-  else if (progress !== open) {
-    if (saved !== null) writeProgress(`${fileOf(request, host)}.previous`, saved);
+  else if (progress !== local) {
+    if (local !== null) {
+      const previous = `${fileOf(request, host)}.previous`;
+      writeProgress(previous, local);
+      say(`this machine's earlier results are in ${previous}`);
+    }
     writeProgress(fileOf(request, host), progress);
   }
   if (parts.length > 0 && !host.install()) return 1;
@@ -147,8 +150,7 @@ function fileOf({ all }: Request, host: Host): string {
 }
 
 /** The tier's results on this machine, or those in the checkout if they are newer. */
-function latestProgress(request: Request, host: Host): Progress | null {
-  const local = readProgress(fileOf(request, host));
+function latestProgress(local: Progress | null, request: Request, host: Host): Progress | null {
   const recorded = readProgress(host.recordFile);
   if (recorded === null || (recorded.turn === null) !== (request.all === true)) return local;
   return local !== null && local.updatedAt >= recorded.updatedAt ? local : recorded;
@@ -168,10 +170,11 @@ function stepsOf(schedule: Schedule, part: string, request: Request): readonly S
   return steps.map((step) => (typeof step === 'string' ? add(step) : [add(step[0]), add(step[1])]));
 }
 
-/** A run can end with parts that have neither passed nor failed, but then it doesn't count for a release. */
+/** A run can end with parts that were reduced, or have neither passed nor failed, but then it doesn't count for a release. */
 function exitCodeOf(results: readonly (Result | null)[]): number {
   if (results.some((result) => result === null || hasFailed(result))) return 1;
-  return results.every((result) => result?.outcome === 'passed') ? 0 : SKIPPED_EXIT_CODE;
+  const isFullPass = results.every((result) => result?.outcome === 'passed' && result.options === undefined);
+  return isFullPass ? 0 : SKIPPED_EXIT_CODE;
 }
 
 function isOver({ results }: Progress): boolean {

@@ -3,6 +3,11 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import path from 'node:path';
 
 export const PART_MINUTES_MAX = 40;
+/** A part that takes this long is stopped, and has failed. */
+export const HUNG_PART_MINUTES = 60;
+
+/** A request that can't be carried out. Nothing has been run. */
+export class UsageError extends Error {}
 
 /** `skipped` and `unmeasurable` are neither a pass nor a failure. */
 export type Outcome = 'passed' | 'failed' | 'slow' | 'skipped' | 'unmeasurable';
@@ -32,7 +37,13 @@ export interface Progress {
 }
 
 export function readProgress(file: string): Progress | null {
-  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Progress | null) : null;
+  if (!existsSync(file)) return null;
+  const text = readFileSync(file, 'utf8');
+  try {
+    return JSON.parse(text) as Progress | null;
+  } catch (error) {
+    throw new UsageError(`${file} isn't valid JSON (${(error as Error).message}); repair or delete it`);
+  }
 }
 
 /** Replaces the file atomically, so that the run can be killed at any moment. */

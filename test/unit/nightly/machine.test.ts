@@ -2,18 +2,22 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { describeVerdict, VERDICT_EXIT } from '../../../chaos/verdict/verdict.js';
 import { freeze, git, restore } from '../../../scripts/nightly/frozen-copy.js';
 import type { Step } from '../../../scripts/nightly/parts.js';
-import { runSteps } from '../../../scripts/nightly/shell.js';
+import { runSteps, type Shell } from '../../../scripts/nightly/shell.js';
 import { skipWithout } from '../../support/platforms/features.js';
 
 function temporaryDirectory(): string {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-nightly-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   return directory;
+}
+
+function shellOf(log: string, signal: AbortSignal): Shell {
+  return { directory: '.', log, signal, environment: { ...process.env, QUORATE_TEST_SEED: '7' } };
 }
 
 it('the frozen copy has only the files of its commit, whatever happens to the checkout', (context) => {
@@ -49,7 +53,7 @@ it("a part has its commands' worst outcome, runs all of them, and logs their out
   const log = path.join(temporaryDirectory(), 'output.log');
   const run = (...steps: Step[]): Promise<string> => {
     rmSync(log, { force: true });
-    return runSteps(steps, { directory: '.', log, environment: { ...process.env, QUORATE_TEST_SEED: '7' } });
+    return runSteps(steps, shellOf(log, new AbortController().signal));
   };
   const verdict = describeVerdict({ safety: 'passed', speed: 'not measurable', cores: 1 }, []);
   const starved = `echo '${verdict.join('\n')}'; exit ${VERDICT_EXIT['not measurable']}`;
@@ -62,4 +66,17 @@ it("a part has its commands' worst outcome, runs all of them, and logs their out
   expect(await run('exit 77', starved, 'false')).toBe('failed');
   expect(await run('false', ['echo $((seed + 1))', 'echo $((seed + 2)) >&2'])).toBe('failed');
   expect(readFileSync(log, 'utf8').match(/^\d+$/gm)).toEqual(['8', '9']);
+});
+
+it('a part that is stopped has failed, lets its programs clean up, and starts no further step', async (context) => {
+  skipWithout('a Unix shell', context);
+  const log = path.join(temporaryDirectory(), 'output.log');
+  const stop = new AbortController();
+  const program = `sh -c 'trap "sleep 0.1; echo cleaned; exit" TERM; echo started; while :; do sleep 0.1; done'; true`;
+  const outcome = runSteps([program, ['echo next', 'echo next']], shellOf(log, stop.signal));
+  await vi.waitFor(() => expect(readFileSync(log, 'utf8')).toMatch(/^started$/m), 60_000);
+  stop.abort('by a test');
+  expect(await outcome).toBe('failed');
+  expect(readFileSync(log, 'utf8')).toMatch(/^cleaned\nnightly: stopped by a test\n$/m);
+  expect(readFileSync(log, 'utf8')).not.toContain('next');
 });

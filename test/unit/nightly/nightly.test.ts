@@ -1,5 +1,5 @@
 /** A nightly run keeps its commit and seed, continues where it stopped, and reports the commit of each part. */
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -147,6 +147,26 @@ it("the checkout's results replace older ones on the machine", async () => {
   expect(await here.nightly()).toEqual([0, 'x on c1']);
 });
 
+it("the machine's results are kept when another run's results replace them", async () => {
+  const [here, there] = [new FakeHost(), new FakeHost()];
+  await here.nightly({ seed: 1 });
+  const file = path.join(here.directory, 'default.json');
+  const own = readFileSync(file, 'utf8');
+  there.timeMs = here.timeMs;
+  await there.nightly({ seed: 7 });
+  await there.nightly({ record: true });
+  Object.assign(here, { recordFile: there.recordFile });
+  await here.nightly({ parts: ['a'] });
+  expect(here.output).toContain(`earlier results are in ${file}.previous`);
+  expect(readFileSync(`${file}.previous`, 'utf8')).toBe(own);
+});
+
+it('damaged results get an error that names their file', async () => {
+  const host = new FakeHost();
+  writeFileSync(host.recordFile, '<<<<<<< HEAD');
+  await expect(host.nightly()).rejects.toThrow(`${host.recordFile} isn't valid JSON`);
+});
+
 it('a run has the parts and commands of its own commit', async () => {
   const host = new FakeHost();
   host.schedules['c2'] = { ...SCHEDULE, everyRun: { a: ['A'], c: ['C'] } };
@@ -194,10 +214,10 @@ it('named parts count toward the run, and run on HEAD even if they have passed',
   expect(host.ran).toBe('');
 });
 
-it('reduced settings reach every command of a part, and the table shows them', async () => {
+it('reduced settings reach every command of a part, and the table and the exit code show them', async () => {
   const host = new FakeHost();
   await expect(host.nightly({ with: '-1' })).rejects.toThrow('needs the names');
-  expect(await host.nightly({ parts: ['n'], with: '-1' })).toEqual([0, 'n -1l -1r -1 on c1']);
+  expect(await host.nightly({ parts: ['n'], with: '-1' })).toEqual([77, 'n -1l -1r -1 on c1']);
   expect(host.output).toContain('| `n` | passed | c1 | 26.0.0 | 1 min 00 s | Reduced with `-1`. |');
   expect(host.output).toContain('Of 4 parts: 1 passed; 3 not run yet. 1 ran with reduced settings.');
 });
