@@ -43,6 +43,7 @@ const inputs = [
   'scripts/build.mjs',
   'scripts/packages',
   'package.json',
+  'package-lock.json',
   'tsconfig.json',
   'tsconfig.build.json',
 ];
