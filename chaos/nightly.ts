@@ -6,16 +6,22 @@
  */
 import { parseArgs } from 'node:util';
 
-import { DEFAULT_WORKLOADS } from './clients/workloads.js';
+import { COORDINATION_WORKLOADS } from './clients/coordination.js';
+import { ATOMIC_WORKLOADS, DEFAULT_WORKLOADS } from './clients/workloads.js';
 import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { exitCodeOf } from './verdict/verdict.js';
 
+/** The locks, permits, leaderships and rate limits must not be evicted. */
+const EVICT_WORKLOADS = [
+  ...DEFAULT_WORKLOADS.filter((name) => !ATOMIC_WORKLOADS.includes(name)),
+  ...COORDINATION_WORKLOADS,
+];
 /** The extra arguments for each run. */
 const RUNS = new Map([
   ['tier', ['--tier']],
   ['secure', ['--secure']],
-  ['evict', ['--evict', '--reads', 'quorum']],
+  ['evict', ['--evict', '--workload', EVICT_WORKLOADS.join(','), '--reads', 'quorum']],
   ['feed', ['--workload', [...DEFAULT_WORKLOADS, 'feed'].join(','), '--reads', 'lease']],
 ]);
 const MINUTES = 20;

@@ -65,10 +65,6 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const workloads = listOf<WorkloadName>(values.workload, possibleWorkloads, 'workload', usualWorkloads);
   if (bug !== null && workloads.includes('feed'))
     throw new UsageError('--break cannot be used with the workload "feed", which needs its own build');
-  if (evicts && workloads.includes('rate-limit'))
-    throw new UsageError(
-      '--evict cannot be used with the workload "rate-limit", whose counters would be evicted',
-    );
   if (values.secure && workloads.includes('cluster-client'))
     throw new UsageError('--secure cannot be used with the workload "cluster-client"');
   const faults =

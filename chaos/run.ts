@@ -22,7 +22,12 @@ import { Bank } from './clients/bank.js';
 import { CallOrder } from './clients/call-order.js';
 import { ClusterClients, REACH_MS } from './clients/cluster-clients.js';
 import { connectIoredis, connectNodeRedis } from './clients/cluster-libraries.js';
-import { COORDINATION_WORKLOADS, CoordinationClients, FREE_MS } from './clients/coordination.js';
+import {
+  COORDINATION_WORKLOADS,
+  CoordinationClients,
+  FREE_MS,
+  RATE_LIMIT_RULE,
+} from './clients/coordination.js';
 import { runFinalReads } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
@@ -119,6 +124,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
   const hasQueues = options.workloads.includes('queue');
   if (hasQueues) for (const [name, rule] of Object.entries(QUEUE_RULES)) await cluster.configure(name, rule);
+  if (options.workloads.includes('rate-limit')) await cluster.configure(...RATE_LIMIT_RULE);
   const hasSlotMigrations = options.faults.some(isSlotMigrationFault);
   if (hasSlotMigrations) await cluster.configure('internal.retireAfterMs', String(RETIRE_AFTER_MS));
   const balances = options.workloads.includes('balance');

@@ -26,6 +26,7 @@ export const BUGS = [
   'versions-restarted',
   'lease-unending',
   'window-restarted',
+  'window-unending',
   'redirects-outdated',
   'balancer-restless',
   'balancer-idle',
@@ -288,6 +289,19 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
         file: 'server/api/grpc/operation.js',
         from: 'const condition = isSet ?',
         to: "const condition = isSet && form !== 'nested' ?",
+      },
+    ],
+    faults: ['kill'],
+    workloads: ['rate-limit'],
+    seenBy: ['rate-limits'],
+  },
+  'window-unending': {
+    rule: "a rate limit's counter expires at the end of its window",
+    edits: [
+      {
+        file: 'server/api/grpc/operation.js',
+        from: "putWord(w, 'keepttl');",
+        to: "putWord(w, 'keepttl');\nif (form === 'nested') return null;",
       },
     ],
     faults: ['kill'],

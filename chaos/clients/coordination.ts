@@ -16,11 +16,13 @@ import {
   type HoldKind,
   type Sighting,
 } from '../verdict/check-holds.js';
-import { RATE_LIMIT, type LimitedRequest } from '../verdict/check-rate-limits.js';
+import { RATE_LIMIT, type LimitedRequest, type RateLimitFindings } from '../verdict/check-rate-limits.js';
 import { AFTER_FAILURE_MS, rest, type ClientContext } from './workers.js';
 import type { WorkloadName } from './workloads.js';
 
 export const COORDINATION_WORKLOADS: readonly WorkloadName[] = [...HOLD_KINDS, 'rate-limit'];
+/** Unlike a lock, a rate limit's counter needs a prefix rule to be safe from eviction. */
+export const RATE_LIMIT_RULE = ['rule:rate-limit:*', 'evict=never'] as const;
 
 const PROCESSES = 4;
 const KEYS = 3;
@@ -41,7 +43,7 @@ const LEASE = { ttl: LEASE_TTL_MS };
 export interface CoordinationFindings {
   readonly holds: readonly HoldFindings[];
   /** Null without the `rate-limit` workload. */
-  readonly requests: readonly LimitedRequest[] | null;
+  readonly rateLimits: RateLimitFindings | null;
 }
 
 type OpenHold = { -readonly [Field in keyof Hold]: Hold[Field] };
@@ -78,7 +80,10 @@ export class CoordinationClients {
     );
   }
 
-  /** Acquires every key once more, with all of its permits. A key that isn't free within `waitMs` is stuck. */
+  /**
+   * Acquires every key once more, with all of its permits, and waits for a new window of every rate limit. A key is stuck
+   * if that takes longer than `waitMs`.
+   */
   async finish(waitMs: number): Promise<CoordinationFindings> {
     const { holds, sightings, requests, limitedKeys } = this;
     const findingsOf = async (kind: HoldKind): Promise<HoldFindings> => {
@@ -91,8 +96,12 @@ export class CoordinationClients {
         stuck: keys.filter((_, i) => areFree[i] !== true),
       };
     };
-    const found = await Promise.all(this.kinds.map(findingsOf));
-    return { holds: found, requests: limitedKeys.length > 0 ? requests : null };
+    const [found, areRenewed] = await Promise.all([
+      Promise.all(this.kinds.map(findingsOf)),
+      Promise.all(limitedKeys.map((key) => this.awaitNewWindow(key, waitMs))),
+    ]);
+    const stuck = limitedKeys.filter((_, i) => areRenewed[i] !== true);
+    return { holds: found, rateLimits: limitedKeys.length > 0 ? { requests, stuck } : null };
   }
 
   private nowMs(): number {
@@ -174,6 +183,17 @@ export class CoordinationClients {
     }
     await Promise.all(locks.map((lock) => lock.release().catch(ignoreFailedCall)));
     return locks.length === PERMITS[kind];
+  }
+
+  /** Resolves to whether a request was the first of its window within `waitMs`. */
+  private async awaitNewWindow(key: string, waitMs: number): Promise<boolean> {
+    const endMs = this.nowMs() + waitMs;
+    while (this.nowMs() < endMs) {
+      const result = await this.context.sdk.rateLimit(key, RATE_LIMIT).catch(ignoreFailedCall);
+      if (result?.remaining === RATE_LIMIT.limit - 1) return true;
+      await sleep(LOOK_MS);
+    }
+    return false;
   }
 
   private begin(key: string): OpenHold {

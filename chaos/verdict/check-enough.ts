@@ -72,10 +72,11 @@ export function extraCounts({
     if (kind === 'election')
       counts.push(['observations named a leader', sightings.filter(({ leader }) => leader).length]);
   }
-  if (coordination?.requests) {
-    const admitted = coordination.requests.filter(({ allowed }) => allowed).length;
+  if (coordination?.rateLimits) {
+    const { requests } = coordination.rateLimits;
+    const admitted = requests.filter(({ allowed }) => allowed).length;
     counts.push(['requests were within a rate limit', admitted]);
-    counts.push(['requests exceeded a rate limit', coordination.requests.length - admitted]);
+    counts.push(['requests exceeded a rate limit', requests.length - admitted]);
   }
   for (const { name, successes, redirects } of libraries ?? [])
     counts.push([`calls of ${name} succeeded`, successes], [`calls of ${name} were redirected`, redirects]);

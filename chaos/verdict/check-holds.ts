@@ -71,11 +71,12 @@ export function contendedCount({ kind, holds }: Pick<HoldFindings, 'kind' | 'hol
   return holds.filter(hadToWait).length;
 }
 
-/** Shortens a hold that may have expired by as much as it may have expired early. */
+/** Ends a hold at the earliest time that it may have expired. That is never much less than a TTL after its call. */
 function guaranteedPart(hold: Hold, earlyMs: ExpiryTolerance): Hold {
   if (hold.isConfirmed) return hold;
-  const { untilMs } = hold;
-  return { ...hold, untilMs: untilMs - earlyMs(untilMs - LEASE_TTL_MS, untilMs) };
+  const { calledMs, untilMs } = hold;
+  const expiryMs = Math.max(untilMs, calledMs + LEASE_TTL_MS) - earlyMs(untilMs - LEASE_TTL_MS, untilMs);
+  return { ...hold, untilMs: Math.min(untilMs, expiryMs) };
 }
 
 function holdersAt(holds: readonly Hold[], atMs: number): Hold[] {

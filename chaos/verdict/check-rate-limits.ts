@@ -14,16 +14,23 @@ export interface LimitedRequest extends Span, RateLimitResult {
   readonly key: string;
 }
 
-export function checkRateLimits(requests: readonly LimitedRequest[], earlyMs: ExpiryTolerance): Check {
+export interface RateLimitFindings {
+  readonly requests: readonly LimitedRequest[];
+  /** The keys that admitted no further request, after the faults had ended. */
+  readonly stuck: readonly string[];
+}
+
+export function checkRateLimits({ requests, stuck }: RateLimitFindings, earlyMs: ExpiryTolerance): Check {
   const admitted = requests.filter(({ allowed }) => allowed).sort((a, b) => a.fromMs - b.fromMs);
   const rejected = requests.length - admitted.length;
   const problems = [...new Set(admitted.map(({ key }) => key))].flatMap((key) => {
     const own = admitted.filter((request) => request.key === key);
     return [...sharedPlaces(own, earlyMs), ...bursts(own, earlyMs)];
   });
+  problems.push(...stuck.map((key) => `the last window of ${key} never ended`));
   return {
     name: 'rate-limits',
-    holds: `no window admitted more than ${RATE_LIMIT.limit} requests (${admitted.length} were admitted, and ${rejected} rejected)`,
+    holds: `every window ended, and none admitted more than ${RATE_LIMIT.limit} requests (${admitted.length} were admitted, and ${rejected} rejected)`,
     problems: firstFew(problems),
   };
 }

@@ -88,7 +88,7 @@ export function checkRun(run: Evidence): Check[] {
 function checkExtraWorkloads({ coordination, libraries, balance, faults, cpu }: Evidence): Check[] {
   const { earlyMs } = expiryBounds(faults);
   const checks = coordination?.holds.map((found) => checkHolds(found, earlyMs)) ?? [];
-  if (coordination?.requests) checks.push(checkRateLimits(coordination.requests, earlyMs));
+  if (coordination?.rateLimits) checks.push(checkRateLimits(coordination.rateLimits, earlyMs));
   if (libraries) checks.push(checkClusterClients(libraries));
   return balance ? [...checks, ...checkBalancing(balance, cpu)] : checks;
 }

@@ -59,6 +59,12 @@ describe('holders', () => {
     expect(problemsOf('lock', overlapping(400, false), EARLIER_WRONG_CLOCK)).toHaveLength(1);
   });
 
+  test('nothing excuses an overlap long before the TTL ends', () => {
+    const holds = [hold(1, 10, 100, { isConfirmed: false }), hold(2, 15, 300)];
+    expect(problemsOf('lock', { holds })).toHaveLength(1);
+    expect(problemsOf('lock', { holds }, WRONG_CLOCK)).toHaveLength(1);
+  });
+
   test('a key that stays taken fails the check', () => {
     expect(problemsOf('lock', { stuck: ['k'] })).toEqual(['k never became free after its holders had gone']);
   });
@@ -111,7 +117,7 @@ describe('rate limits', () => {
       resetMs: lengthMs - 10 * i,
     }));
   const problems = (requests: LimitedRequest[], earlyMs = USUAL): readonly string[] =>
-    checkRateLimits(requests, earlyMs).problems;
+    checkRateLimits({ requests, stuck: [] }, earlyMs).problems;
 
   test('each window admits the limit, and no more', () => {
     const requests = [...windowAt(0), ...windowAt(2_000)];
@@ -122,6 +128,12 @@ describe('rate limits', () => {
       expect.stringContaining('without counting'),
     ]);
     expect(problems([...requests, { ...sixth, key: 'other' }])).toEqual([]);
+  });
+
+  test('a window that never ends fails the check', () => {
+    expect(checkRateLimits({ requests: windowAt(0), stuck: ['k'] }, USUAL).problems).toEqual([
+      'the last window of k never ended',
+    ]);
   });
 
   test('a slow request may count toward a later window than one that was sent after it', () => {
@@ -146,14 +158,15 @@ test('a run without contention, leaders, rejections or redirects is safe, but no
   const holds = [hold(1, 10, 20), hold(2, 30, 40), hold(3, 30, 40, { key: 'other', calledMs: 15 })];
   const found: HoldFindings = { kind: 'election', holds, sightings: [sighting(22, 23)], stuck: [] };
   const requests = [{ key: 'k', fromMs: 0, untilMs: 5, allowed: true, remaining: 4, resetMs: 2_000 }];
-  expect([checkHolds(found, USUAL).problems, checkRateLimits(requests, USUAL).problems]).toEqual([[], []]);
+  const rateLimits = { requests, stuck: [] };
+  expect([checkHolds(found, USUAL).problems, checkRateLimits(rateLimits, USUAL).problems]).toEqual([[], []]);
   const waited: HoldFindings = {
     ...found,
     kind: 'lock',
     holds: [...holds, hold(4, 50, 60, { calledMs: 35 })],
   };
   const extras = extraCounts({
-    coordination: { holds: [found, waited], requests },
+    coordination: { holds: [found, waited], rateLimits },
     libraries: [{ name: 'ioredis', successes: 1, redirects: 0, doubts: 0, unreached: [] }],
   });
   expect(checkEnough([], [], 10_000, { nearHits: null, events: 10, extras }).problems.slice(1)).toEqual([

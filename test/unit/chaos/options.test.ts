@@ -69,7 +69,6 @@ test('a run without faults can be requested', () => {
 test.each([
   ['--workload sets', 'unknown value "sets"; valid values are register, counter'],
   ['--faults kil', 'unknown value "kil"; valid values are kill'],
-  ['--evict --workload rate-limit', 'would be evicted'],
   ['--secure --workload cluster-client', '--secure cannot be used'],
   ['--nodes 2', '--nodes: expected a number from 3 to 9, not "2"'],
   ['--nodes 3.5', 'a whole number'],
