@@ -98,17 +98,21 @@ export function hitRatioTables(figures: Figures): string {
   return `${equalItems}\n${equalMemory}`;
 }
 
-/** Each server's mean over all traces, with the best result of each comparison in bold. */
+/** A lead of up to this many points may not be there in the next run. */
+const NOISE_POINTS = 0.5;
+
+/** Each server's mean over all traces. A result is bold if it is clearly the best of its comparison. */
 export function hitRatioSummary(figures: Figures): string {
   const traces = tracesIn(figures);
   const tunedCount = traces.filter((trace) => TUNING_TRACES.has(trace)).length;
   const setups = ['quorate-lfu', 'redis-lfu', 'memcached'] as const;
   const lines = (['items', 'large', 'small'] as const).map((comparison) => {
     const percents = setups.map((setup) => hitRatio(figures, comparison, setup, traces).toFixed(1));
-    const best = Math.max(...percents.map(Number));
+    const [best = 0, second = 0] = percents.map(Number).sort((a, b) => b - a);
+    const isClear = Number((best - second).toFixed(1)) > NOISE_POINTS;
     return [
       `${comparison === 'items' ? 'Equal capacity' : 'Equal memory'}: ${titleOf(figures, comparison)}`,
-      ...percents.map((percent) => (Number(percent) === best ? `**${percent}%**` : `${percent}%`)),
+      ...percents.map((percent) => (isClear && Number(percent) === best ? `**${percent}%**` : `${percent}%`)),
     ];
   });
   const title = `Mean of ${traces.length} traces (${tunedCount} used for tuning)`;
