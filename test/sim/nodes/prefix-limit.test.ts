@@ -1,5 +1,6 @@
 /** A prefix's limit holds through slot migrations (docs/decisions/0183-what-is-evictable.md#prefix-limits). */
 import { expect, test } from 'vitest';
+import { whatIsAwake } from '../checks/converge.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 const KEYS_MAX = 200;
@@ -34,3 +35,17 @@ test.each(['{a}', '{b}'])(
     expect(fill('t:')).toHaveLength(KEYS_MAX);
   },
 );
+
+test.each(['quorum', 'lease'])('idle shards quiesce while one withholds bytes, with reads: %s', (reads) => {
+  const world = new ReshardingWorld(1, 1);
+  world.set('reads', reads);
+  world.set('rule:t:*', `max-memory=${KEYS_MAX}kb`);
+  world.run(2000);
+  world.ask(...Array.from({ length: KEYS_MAX }, (_, i) => set(`t:{a}${i}`)));
+  world.split(1);
+  world.run(20_000);
+  for (let i = 0; i < 20; i++) {
+    expect(whatIsAwake(world.cluster)).toBe(null);
+    world.run(250);
+  }
+});
