@@ -320,14 +320,12 @@ function putOrphan(state: ShardState, exists: boolean, usage: number): void {
   orphans.count(database, incoming.version, 1);
   incoming.isCold = false;
   if (!rules.isEmpty) {
-    const { expiryMs } = incoming;
     rules.addOrphaned(database, incoming, chargeOfItem(incoming) - (exists ? chargeOfItem(present) : 0));
     rules.areLimitsSuspended = true;
-    rules.beforePut(state, incoming, null);
-    rules.areLimitsSuspended = false;
     // Keep the source's expiry, because this shard's time or rules may lag behind the source's. The shard applies its
     // own rules after the commit.
-    incoming.expiryMs = expiryMs;
+    rules.beforePut(state, incoming, null, true);
+    rules.areLimitsSuspended = false;
   }
   state.work.shortenSlice(stepsForWrite(incoming));
   table.putAtLookup(incoming);

@@ -296,11 +296,11 @@ export class ShardRules {
   }
 
   /**
-   * Call before `item` is stored. Caps its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`. `moved` is an
-   * item that the same command removes afterward, as in a rename. Only the key and the value length of `moved` are
-   * read.
+   * Call before `item` is stored. Caps its expiry unless `keepsExpiry` is set, chooses its tier, and counts it. Throws
+   * `PREFIX_FULL`. `moved` is an item that the same command removes afterward, as in a rename. Only the key and the value
+   * length of `moved` are read.
    */
-  beforePut(shard: WrittenShard, item: StoredItem, moved: StoredItem | null): void {
+  beforePut(shard: WrittenShard, item: StoredItem, moved: StoredItem | null, keepsExpiry = false): void {
     const { table, database, timestampMs: nowMs } = shard;
     const rule = this.ruleOf(item);
     item.isCold = false;
@@ -322,7 +322,8 @@ export class ShardRules {
       shard.isDraining,
     );
     if (replaced === 0) addToIndexes(rule, database, item, shard.work);
-    limitExpiry(rule, item, nowMs);
+    if (!keepsExpiry) limitExpiry(rule, item, nowMs);
+    noteCandidate(rule, item);
     const coldBefore = replacedLifetime === null ? replaced : 0;
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
     if (replacedLifetime !== null) addInMemory(rule, database, item.hash, replacedLifetime, -replaced);
@@ -341,7 +342,10 @@ export class ShardRules {
     const rule = this.ruleOf(item);
     if (!item.isCold) addInMemory(rule, database, item.hash, lifetimeOf(item), -chargeOfItem(item));
     item.expiryMs = expiryMs;
-    if (rule !== null) limitExpiry(rule, item, timestampMs);
+    if (rule !== null) {
+      limitExpiry(rule, item, timestampMs);
+      noteCandidate(rule, item);
+    }
     if (!item.isCold) addInMemory(rule, database, item.hash, lifetimeOf(item), chargeOfItem(item));
   }
 
@@ -402,6 +406,10 @@ export function outlives(rule: Pick<Rule, 'ttlMs'>, item: StoredItem, nowMs: num
 
 function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
   if (outlives(longest, item, nowMs)) item.expiryMs = nowMs + longest.ttlMs;
+}
+
+/** Restarts the rule's search for items to evict or demote, if this may be one. */
+function noteCandidate(longest: Rule, item: StoredItem): void {
   if (longest.hasTier || isInScope(item, longest.scope ?? 'none')) longest.searchAgain();
 }
 

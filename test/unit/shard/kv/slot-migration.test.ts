@@ -45,6 +45,7 @@ import {
 } from '../../../../src/shard/kv/index.js';
 import { Item } from '../../../../src/shard/store/table/item.js';
 import { KeptVersions } from '../../../../src/shard/store/types/kept-collections.js';
+import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import {
@@ -733,6 +734,13 @@ test('a key under a rule keeps its expiry in a shard whose clock is behind', () 
   pair.source.nowMs += 400;
   pair.source.run(cmd.set('{a}', 'v'));
   expect(pair.begin().finish().target.run(call('pttl', '{a}'))).toBe(1000n);
+});
+
+test("a copied key without a TTL isn't counted as expiring by a rule that only the target has", () => {
+  const pair = new Pair();
+  pair.source.run(cmd.set('{a}', 'v'));
+  pair.target.run(setRule(1, { ttlMs: 1000 }));
+  checkRuleUsage(pair.begin().finish().target.kv);
 });
 
 test('a large string that keeps changing is not sent again with every batch', () => {
