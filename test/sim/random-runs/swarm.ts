@@ -109,6 +109,8 @@ const HOSTILE_ON = 0.4;
 const COLLECTIONS_ON = 0.3;
 const CROSS_SHARD_ON = 0.3;
 const ERASURE_ON = 0.15;
+const ZONES_ON = 0.3;
+const ZONES = 3;
 const UNSYNCED = 0.1;
 /** Runs in which all clocks step have weaker checks for early expiry. */
 const CLOCKS_STEP_ON = 0.2;
@@ -173,6 +175,8 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     hasCollections: only === null && prng.chance(COLLECTIONS_ON),
     hasCrossShardClients: only === null && prng.stream('cross-shard').chance(CROSS_SHARD_ON),
     hasErasure: only === null && prng.stream('has erasure').chance(ERASURE_ON),
+    // Only a node without a replica reads at a neighbor in its zone.
+    ...(only === null && nodes > replicas && prng.stream('zones').chance(ZONES_ON) && { zones: ZONES }),
     copySpeed: prng.stream('copy speed').pick(['40kb', '200kb', '32mb']),
     ...fixed,
   };
