@@ -31,6 +31,8 @@ export interface ClientWorld {
   readonly wallMs: () => number;
   /** The longest pause between two requests. */
   readonly thinkMsMax: number;
+  /** Whether a write of this value may fail with `TOO_LARGE`. By default, none may. */
+  readonly mayBeTooLarge?: (value: HistoryValue) => boolean;
 }
 
 /** Longer than a node's request timeout, so that the node reports an unknown outcome first. */
@@ -244,6 +246,9 @@ export class SimConnection {
     const pending = this.pending.shift();
     if (pending === null) return checkSelected(reply);
     if (!pending) throw new UnexpectedReply(`connection ${this.number} got ${JSON.stringify(reply)} unasked`);
+    const isTooLarge = reply.kind === 'error' && reply.text.startsWith('ERR the command is too large');
+    if (isTooLarge && this.world.mayBeTooLarge?.(pending.request.value) === true)
+      return this.finish(pending, 'fail', null);
     const outcome = interpretReply(pending.request, reply);
     if (outcome === null) {
       const asked = pending.request.parts.join(' ').slice(0, 100);

@@ -19,7 +19,12 @@ import type {
   ClientOperation,
 } from '../../../src/client/index.js';
 import type { ClientTransport } from '../../../src/foundation/ports/index.js';
-import type { History, HistoryStatus, OpenOperation } from '../../../chaos/history/history-record.js';
+import type {
+  History,
+  HistoryStatus,
+  HistoryValue,
+  OpenOperation,
+} from '../../../chaos/history/history-record.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import { nowNs } from './clients.js';
 import {
@@ -56,6 +61,8 @@ export interface SdkWorld {
   readonly counters: SdkCounters;
   /** The longest pause between two calls. */
   readonly thinkMsMax: number;
+  /** Whether a write of this value may fail with `TOO_LARGE`. By default, none may. */
+  readonly mayBeTooLarge?: (value: HistoryValue) => boolean;
 }
 
 /** Call outcomes across all clients. */
@@ -315,7 +322,8 @@ export class SimSdkClient {
   private onFailure(call: Call, error: QuorateError): void {
     const { counters } = this.world;
     if (call.settled) this.fail(call, `fails after it was settled: ${error.message}`);
-    const status = statusOfFailure(call.request, error);
+    const isTooLarge = error.code === 'TOO_LARGE' && this.world.mayBeTooLarge?.(call.request.value) === true;
+    const status = isTooLarge ? 'fail' : statusOfFailure(call.request, error);
     if (status === null) this.fail(call, `failed with ${error.code}: ${error.message}`);
     const isEarly = this.clock.monoMs() < call.dueMs;
     if (status === 'unknown' && isEarly && error.details['reason'] !== 'SESSION_EXPIRED')

@@ -10,6 +10,7 @@ import { checkHistory } from '../../../chaos/history/check-history.js';
 import {
   encodeHistory,
   History,
+  type HistoryValue,
   toHistoryLine,
   type RecordedOperation,
 } from '../../../chaos/history/history-record.js';
@@ -18,6 +19,7 @@ import { SimConnection } from '../clients/clients.js';
 import { SimCollectionClient } from '../clients/collection-client.js';
 import { whatIsAwake, whatIsMissing, whatIsPlanned } from '../checks/converge.js';
 import { EvictionRecord } from '../checks/eviction-record.js';
+import { exceedsEvenShare } from '../checks/too-large.js';
 import { expiryBounds } from '../faults/expiry-bounds.js';
 import { planFaults, type FaultKind, type PlannedFault } from '../faults/fault-plan.js';
 import { Faults } from '../faults/faults.js';
@@ -231,6 +233,8 @@ class Run {
   private createClients(prng: Prng): void {
     const { loop, history, checkers, network, options } = this;
     const { clients: counts, thinkMsMax } = this.swarm;
+    const mayBeTooLarge = (value: HistoryValue): boolean =>
+      exceedsEvenShare(value, this.swarm.memory, checkers.truth.state?.shards.length ?? 1);
     const world = {
       loop,
       history,
@@ -239,6 +243,7 @@ class Run {
       connect: network.connectStream.bind(network),
       wallMs: () => this.cluster.usualWallMs(),
       thinkMsMax,
+      mayBeTooLarge,
     };
     const sdkWorld = {
       loop,
@@ -249,6 +254,7 @@ class Run {
       createEngine: options.createEngine ?? ((ports, engine) => new RequestDispatcher(ports, engine)),
       counters: this.sdk,
       thinkMsMax,
+      mayBeTooLarge,
     } satisfies SdkWorld;
     for (let i = 0; i < counts.resp; i++) {
       const queues = prng.between(2, RESP_QUEUES_MAX);
