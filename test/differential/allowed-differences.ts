@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs';
 import { formatDouble } from '../../src/shard/compute/index.js';
 import { withoutEmptyNackedCount } from '../support/clients/stream-replies.js';
 import { withoutHelpDescriptions } from '../support/clients/help-replies.js';
+import { DUMP_AND_RESTORE } from './collection-streams.js';
 import type { Command } from './raw-client.js';
 import { elementsOf } from './raw-client.js';
 
@@ -181,6 +182,7 @@ export class AllowedDifferences {
     if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
     if (CALL.test(command[1] ?? ''))
       return this.compare({ ...exchange, command: command.slice(3 + Number(command[2])) }, [], true);
+    if (rejectsOwnDump(exchange)) return Verdict.ends;
     if (quotesLess(exchange)) return Verdict.same;
     const shortest = HAS_DOUBLES.test(name) ? withShortestDoubles(redis) : redis;
     if (shortest !== redis) return this.compare({ ...exchange, redis: shortest });
@@ -298,6 +300,11 @@ function sameScan(exchange: Exchange): boolean {
   });
   // Only cursor 0 has the same meaning on both servers.
   return redis === null || quorate === null || redis === quorate || exchange.command[2] !== '0';
+}
+
+/** If XTRIM removes the entries that XDEL has left in a node, Redis keeps the empty node, and then can't load it. */
+function rejectsOwnDump({ command, redis, quorate }: Exchange): boolean {
+  return command[1] === DUMP_AND_RESTORE && redis.startsWith('-ERR Bad data format') && quorate === '+OK\r\n';
 }
 
 /** Whether two errors differ only in how much of a long argument they quote. */

@@ -28,7 +28,7 @@ const WHOLE_SCAN = `local found, seen, cursor = {}, {}, '0'
   table.sort(found)
   return found`;
 
-const DUMP_AND_RESTORE = `local payload = redis.call('DUMP', KEYS[1])
+export const DUMP_AND_RESTORE = `local payload = redis.call('DUMP', KEYS[1])
   return payload and redis.call('RESTORE', KEYS[1], 0, payload, 'REPLACE')`;
 
 const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {

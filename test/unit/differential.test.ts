@@ -7,6 +7,7 @@ import { expect, it } from 'vitest';
 import { DATA_COMMAND_LIST } from '../../src/shard/kv/index.js';
 import { generatorsOf, TYPE_NAMES } from '../support/collection-commands.js';
 import { AllowedDifferences, Verdict } from '../differential/allowed-differences.js';
+import { DUMP_AND_RESTORE } from '../differential/collection-streams.js';
 import { commandListsOf, streamsOf } from '../differential/streams.js';
 import { multibulk } from './server/api/resp/resp-harness.js';
 
@@ -14,6 +15,7 @@ const CROSS_SLOT = '-CROSSSLOT no\r\n';
 const NOT_IN_SCRIPT = '-ERR This Redis command is not allowed from script\r\n';
 const PARTIAL = "-ERR 'keys' in a script would miss the keys of other shards\r\n";
 const NON_LOCAL = '-ERR Script attempted to access a non local key\r\n';
+const BAD_FORMAT = '-ERR Bad data format\r\n';
 const CALL = 'EVAL|return redis.call(unpack(ARGV))|0';
 const array = (words: string): string => multibulk(...words.split(' '));
 
@@ -44,6 +46,9 @@ it.each([
   [1, 'SPOP|a|2', array('a b'), array('a'), Verdict.different],
   [1, 'SRANDMEMBER|a', '$1\r\na\r\n', '$-1\r\n', Verdict.different],
   [1, 'SSCAN|a|0', `*2\r\n$1\r\n0\r\n${array('a b')}`, `*2\r\n$1\r\n0\r\n${array('a')}`, Verdict.different],
+  [1, `EVAL|${DUMP_AND_RESTORE}|1|a`, BAD_FORMAT, '+OK\r\n', Verdict.ends],
+  [1, `EVAL|${DUMP_AND_RESTORE}|1|a`, '+OK\r\n', BAD_FORMAT, Verdict.different],
+  [1, 'RESTORE|a|0|x', BAD_FORMAT, '+OK\r\n', Verdict.different],
   [1, 'TTL|a', ':-1\r\n', ':-2\r\n', Verdict.different],
   [1, 'LPOS|a|b|RANK|-1', ':1\r\n', '$-1\r\n', Verdict.different],
   [
