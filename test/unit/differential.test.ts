@@ -49,6 +49,8 @@ it.each([
   [1, `EVAL|${DUMP_AND_RESTORE}|1|a`, BAD_FORMAT, '+OK\r\n', Verdict.ends],
   [1, `EVAL|${DUMP_AND_RESTORE}|1|a`, '+OK\r\n', BAD_FORMAT, Verdict.different],
   [1, 'RESTORE|a|0|x', BAD_FORMAT, '+OK\r\n', Verdict.different],
+  [1, 'ZRANK|a|b|WITHSCORE', '*2\r\n:7\r\n$2\r\n-0\r\n', '*2\r\n:7\r\n$1\r\n0\r\n', Verdict.same],
+  [1, 'ZRANK|a|b|WITHSCORE', '*2\r\n:7\r\n$2\r\n-0\r\n', '*2\r\n:8\r\n$1\r\n0\r\n', Verdict.different],
   [1, 'TTL|a', ':-1\r\n', ':-2\r\n', Verdict.different],
   [1, 'LPOS|a|b|RANK|-1', ':1\r\n', '$-1\r\n', Verdict.different],
   [
