@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 import { loopbackAddresses, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { hasTool, REDIS_PROGRAM } from '../processes/children.js';
 import { driveApplication, fillResp } from '../processes/drivers.js';
-import { describeConditions, readConditions } from '../processes/machine.js';
+import { describeConditions, firstLine, readConditions } from '../processes/machine.js';
 import { saveFigures, versionIn } from '../results/docs-table.js';
 import { decimals, verdictTable } from '../results/report.js';
 import { rotate } from '../results/rows.js';
@@ -113,7 +113,8 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     DISKS.flatMap((disk) => workloadsOf(setup, disk).map((workload) => ycsbRowId(setup, workload, disk))),
   );
   if (ids.some((id) => results.of(id).length < options.rounds)) return 1;
-  const method = `etcd ${versionIn(conditions.etcd)}, ${options.keys.toLocaleString('en')} keys, ${options.rounds} rounds of ${options.seconds} s`;
+  const memcached = versionIn(firstLine('memcached', ['--version']));
+  const method = `Memcached ${memcached}, etcd ${versionIn(conditions.etcd)}, ${options.keys.toLocaleString('en')} keys, ${options.rounds} rounds of ${options.seconds} s`;
   if (values.docs) saveFigures(context.root, 'ycsb', { ...conditions, method }, figures);
   return 0;
 }
