@@ -65,6 +65,7 @@ export class ClusterClock {
   /** Who found a majority at the last update. */
   private foundBy: 'self' | 'peer' | 'nobody' = 'nobody';
   private hasNewReading = false;
+  private hasPeerJumped = false;
   private mapVersion: MapVersion = -1;
   private machines: ReadonlyMap<NodeId, string | number> = new Map();
   private majority = 1;
@@ -73,13 +74,18 @@ export class ClusterClock {
 
   /** Records a peer's frame. Its times exclude any time that a test has skipped (`Clock.skippedMs`). */
   note(node: NodeId, { wallMs, timeSource, timeAheadMs, mapVersion }: ClockHeader, monoMs: MonoMs): void {
+    const wallBaseMs = wallMs - monoMs;
+    const clusterBaseMs = wallBaseMs + timeAheadMs;
     let reading = this.readings.get(node);
     if (reading === undefined) {
-      reading = { wallBaseMs: 0, clusterBaseMs: 0, source: timeSource, mapVersion, heardAtMs: monoMs };
+      reading = { wallBaseMs, clusterBaseMs, source: timeSource, mapVersion, heardAtMs: monoMs };
       this.readings.set(node, reading);
     }
-    reading.wallBaseMs = wallMs - monoMs;
-    reading.clusterBaseMs = reading.wallBaseMs + timeAheadMs;
+    this.hasPeerJumped ||=
+      Math.abs(wallBaseMs - reading.wallBaseMs) > CLOCK_OFFSET_MAX_MS ||
+      Math.abs(clusterBaseMs - reading.clusterBaseMs) > CLOCK_OFFSET_MAX_MS;
+    reading.wallBaseMs = wallBaseMs;
+    reading.clusterBaseMs = clusterBaseMs;
     reading.source = timeSource;
     reading.mapVersion = mapVersion;
     reading.heardAtMs = monoMs;
@@ -98,9 +104,10 @@ export class ClusterClock {
     const wallMs = clock.wallMs();
     const skippedMs = clock.skippedMs ?? 0;
     const ownBaseMs = wallMs - skippedMs - monoMs;
-    // While a majority agrees and this node's clock doesn't jump, the update at each tick is enough.
+    // While a majority agrees and no clock jumps, the update at each tick is enough.
     const isOutdated =
       Math.abs(ownBaseMs - this.ownBaseMs) > JITTER_MS ||
+      this.hasPeerJumped ||
       (this.hasNewReading && !this.isAgreed) ||
       this.source === TimeSource.none ||
       this.mapVersion !== this.deps.mapVersion();
@@ -164,7 +171,7 @@ export class ClusterClock {
 
   private update(ownBaseMs: number, monoMs: MonoMs): void {
     this.ownBaseMs = ownBaseMs;
-    this.hasNewReading = false;
+    this.hasNewReading = this.hasPeerJumped = false;
     this.readMap();
     for (const [node, { heardAtMs }] of this.readings)
       if (monoMs - heardAtMs >= READING_MS) this.readings.delete(node);

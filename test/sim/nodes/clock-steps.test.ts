@@ -66,7 +66,7 @@ test('E127 a leader that reaches only one other node does not assume that the cl
   expect(askRedis(world, via, ['GET', key])).toBe('b');
 });
 
-test('E127 a leader uses corrected clocks once it has heard a majority, and until then expires no key early', () => {
+test('E127 a leader uses slow clocks that were corrected once it has heard a majority, and until then expires no key early', () => {
   const world = new PlainWorld(2, 9, { nodes: 5 });
   const { machines } = world.cluster;
   const via = machines[0]!;

@@ -36,6 +36,10 @@ class Node {
   }
 
   hear(node: number, offsetMs: number, more: Partial<ClockHeader> = {}): this {
+    return this.hearBetweenTicks(node, offsetMs, more).pass(0);
+  }
+
+  hearBetweenTicks(node: number, offsetMs: number, more: Partial<ClockHeader> = {}): this {
     const header = {
       wallMs: this.trueMs + offsetMs,
       timeSource: TimeSource.none,
@@ -43,7 +47,7 @@ class Node {
       mapVersion: 7,
     };
     this.cluster.note(node, { ...header, ...more }, this.monoMs);
-    return this.pass(0);
+    return this;
   }
 
   pass(ms: number): this {
@@ -104,6 +108,23 @@ test('without a majority, the time continues by the monotonic clock', () => {
   expect([node.errorMs, node.cluster.source]).toEqual([0, TimeSource.majority]);
   expect([node.pass(HOUR_MS).errorMs, node.cluster.source]).toEqual([0, TimeSource.holdover]);
 });
+
+test.each([HOUR_MS, -HOUR_MS])(
+  'E127 a correction of clocks that were off by %i ms counts before the next tick',
+  (offMs) => {
+    const node = new Node('abc');
+    node.ownOffsetMs = offMs;
+    node.hear(2, offMs).hear(3, offMs);
+    node.ownOffsetMs = 0;
+    expect(node.errorMs).toBe(offMs);
+    expect(node.hearBetweenTicks(2, 0).errorMs).toBe(0);
+
+    // In a large cluster, a node may only hear the result from a peer, whose own clock needn't have jumped.
+    const distant = new Node('abcde').hear(2, 0, { timeSource: TimeSource.majority, timeAheadMs: offMs });
+    expect(distant.errorMs).toBe(offMs);
+    expect(distant.hearBetweenTicks(2, 0, { timeSource: TimeSource.majority }).errorMs).toBe(0);
+  },
+);
 
 test('a jump of all clocks is followed once one peer reports it', () => {
   const node = new Node('abc').hear(2, 0).hear(3, 0);
