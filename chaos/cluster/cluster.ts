@@ -374,9 +374,11 @@ export class ChaosCluster {
     const endMs = performance.now() + DRAIN_MS;
     const isEmpty = async (): Promise<boolean> =>
       (await this.fetchStatus())?.nodes.some(({ id, state }) => id === node && state === 'drained') === true;
-    while (performance.now() < endMs && !(await isEmpty())) await sleep(POLL_MS);
+    // A corrupted node may be replaced meanwhile. Putting it back in service would cancel its removal.
+    const isReplaced = (): boolean => this.ids[place - 1] !== node;
+    while (performance.now() < endMs && !isReplaced() && !(await isEmpty())) await sleep(POLL_MS);
     await this.limits.until(
-      async () => (await this.manage({ action: 'undrain', node })) !== null,
+      async () => isReplaced() || (await this.manage({ action: 'undrain', node })) !== null,
       `node ${place} has rejoined`,
       PLAN_MS,
     );
