@@ -143,7 +143,8 @@ function drawRates(prng: Prng): number[] {
 test('E7 E8 no read misses an acknowledged write, under leases and any clock drift that they allow', () => {
   const totals = new Map<Way, number>();
   let underLease = 0;
-  const seeds = seedsToPlay(8);
+  // The minimum counts below are averages, which fewer seeds don't reach.
+  const seeds = 8;
   for (let seed = 1; seed <= seeds; seed++) {
     const counts = play(seed, drawRates(new Prng(seed).stream('rates')), LEASE);
     expect(counts.acknowledged).toBeGreaterThan(100);
