@@ -316,7 +316,7 @@ function quotesLess({ command, redis, quorate }: Exchange): boolean {
 }
 
 /** For about one double in a thousand, Redis prints other last digits than necessary, or too many. */
-function withShortestDoubles(reply: string): string {
+export function withShortestDoubles(reply: string): string {
   return reply.replace(
     /(?:\$\d+\r\n|(,))(-?\d[\d.]{16,}(?:e[+-]\d+)?)(?=\r\n)/g,
     (whole, type: string | undefined, number: string) => {

@@ -1,4 +1,5 @@
 /** The differential mode: runs each program in a Redis server and in Quorate, and compares the replies and the data. */
+import { withShortestDoubles } from '../../differential/allowed-differences.js';
 import { elementsOf, RawClient, type Command } from '../../differential/raw-client.js';
 import { startRedis } from '../../differential/servers.js';
 import type { Sandbox } from '../../../chaos/processes/process-cluster.js';
@@ -29,6 +30,12 @@ export async function redisIn(sandbox: Sandbox): Promise<Server> {
 function withoutWording(reply: string): string {
   if (reply.startsWith('-ERR Error compiling script')) return '-ERR Error compiling script';
   return reply.includes('OWN') ? reply : reply.replace(/^(-ERR user_script:\d+:).*( script: )/s, '$1$2');
+}
+
+/** A program's last result may have `{double = x}`, for which Redis may print other last digits. The trace stays exact. */
+function withShortestResult(reply: string): string {
+  const result = reply.startsWith('*') ? (elementsOf(reply).at(-1) ?? '') : '';
+  return reply.slice(0, reply.length - result.length) + withShortestDoubles(result);
 }
 
 /** Describes the innermost elements that differ. */
@@ -65,7 +72,8 @@ export class DifferentialMode implements Mode {
       this.run(this.quorate, commands),
     ]);
     this.count(redis.reply);
-    if (redis.reply !== quorate.reply) return describeDifference(redis.reply, quorate.reply, 'the reply');
+    if (redis.reply !== quorate.reply && withShortestResult(redis.reply) !== quorate.reply)
+      return describeDifference(redis.reply, quorate.reply, 'the reply');
     // Only Quorate rolls back a script that fails.
     if (redis.reply.startsWith('-') || redis.data === quorate.data) return null;
     return describeDifference(redis.data, quorate.data, 'the data');
