@@ -105,11 +105,11 @@ export function* imageOfFound(
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
   const form = !exists
     ? Form.absent
-    : change !== 'value'
-      ? Form[change]
-      : isString
-        ? Form.string
-        : Form.collection;
+    : hasValue && isString
+      ? Form.string
+      : change === 'value'
+        ? Form.collection
+        : Form[change];
   // A transaction keeps the offset of its first round, even if the shard has corrected it since.
   const { wallOffset } = c.state;
   const isEstimated = wallOffset.isEstimated || c.aheadOfWallMs > aheadOfWallMsOf(wallOffset);

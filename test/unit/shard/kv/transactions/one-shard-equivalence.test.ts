@@ -115,7 +115,10 @@ function drawCommand(prng: Prng): Uint8Array {
 
 function drawRequest(prng: Prng): Uint8Array {
   if (prng.below(4) > 0) return drawCommand(prng);
-  const commands = Array.from({ length: 1 + prng.below(4) }, () => drawCommand(prng));
+  return transactionOf(Array.from({ length: 1 + prng.below(4) }, () => drawCommand(prng)));
+}
+
+function transactionOf(commands: readonly Uint8Array[]): Uint8Array {
   const w = new ByteWriter();
   beginTransaction(w, 0);
   const commandsAt = beginNestedCommands(w);
@@ -207,6 +210,19 @@ test.each([
     }
   }
   clusters.close();
+});
+
+test('a string that is changed without a notification returns to its shard as a string', () => {
+  for (const key of KEYS) {
+    const clusters = new Clusters(new Prng(1));
+    const [from = '', to = ''] = KEYS.filter((other) => other !== key);
+    clusters.compare(call('sadd', from, ...Array.from({ length: 300 }, (_, i) => `m${i}`)), 'sadd');
+    clusters.compare(call('pfadd', key, 'a'), 'pfadd');
+    const commands = [call('sunionstore', to, from), call('pfdebug', 'TODENSE', key)];
+    clusters.compare(transactionOf(commands), `todense ${key}`);
+    clusters.compare(call('get', key), `get ${key}`);
+    clusters.close();
+  }
 });
 
 test('XREADGROUP reads streams that are too large to be copied between shards', () => {
