@@ -321,7 +321,9 @@ export function withShortestDoubles(reply: string): string {
     /(?:\$\d+\r\n|(,))(-?\d[\d.]{16,}(?:e[+-]\d+)?)(?=\r\n)/g,
     (whole, type: string | undefined, number: string) => {
       const text = formatDouble(Number(number));
-      if (Number.isNaN(Number(number)) || /^-?\d{1,19}$/.test(number)) return whole;
+      // Redis prints integers of up to 2^62 exactly, and pads the digits of larger ones with zeros.
+      const isPadded = Math.abs(Number(number)) > 2 ** 62 && number.endsWith('00');
+      if (Number.isNaN(Number(number)) || (/^-?\d{1,19}$/.test(number) && !isPadded)) return whole;
       return type === undefined ? `$${text.length}\r\n${text}` : `,${text}`;
     },
   );

@@ -135,6 +135,8 @@ it('allows only Redis to print a double with more digits than necessary', () => 
   const verdict = (redis: string, quorate: string): Verdict =>
     new AllowedDifferences(1).compare({ command: ['ZSCORE'], redis, quorate, elapsedMs: 0 });
   expect(verdict(',99999999999999990000000\r\n', ',1e+23\r\n')).toBe(Verdict.same);
+  expect(verdict(',5080060379673919000\r\n', ',5080060379673920000\r\n')).toBe(Verdict.same);
+  expect(verdict(',5080060379673918000\r\n', ',5080060379673920000\r\n')).toBe(Verdict.different);
   expect(verdict(',0.10000000000000002\r\n', ',0.1\r\n')).toBe(Verdict.different);
   expect(verdict(',0.1\r\n', ',0.10000000000000001\r\n')).toBe(Verdict.different);
   expect(verdict(',0.1\r\n', '$3\r\n0.1\r\n')).toBe(Verdict.different);
