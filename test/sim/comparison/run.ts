@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 
-import { Prng } from '../../../src/foundation/base/index.js';
+import { hasSlots, Prng } from '../../../src/foundation/base/index.js';
 import type { Host } from '../../../src/replication/host/index.js';
 import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
 import { SessionState, type Session } from '../../../src/shard/kv/sessions/session.js';
@@ -250,9 +250,10 @@ class Comparison {
     );
     const partial = choices.filter(({ lost }) => lost.length > 0 && lost.length < shards.length);
     const { machines, lost } = prng.pick(partial.length > 0 ? partial : choices);
-    // A node that hears no majority of any shard sends its clients away.
+    // A node that hears no majority of any shard sends its clients away. A merged shard has no keys, and doesn't count.
     const hasMoved =
-      lost.length === shards.length || machines.some((each) => this.usedMachines.includes(each));
+      shards.filter(hasSlots).every(({ id }) => lost.includes(id)) ||
+      machines.some((each) => this.usedMachines.includes(each));
     const outage = { shards: lost, hasMoved };
     this.beginFaults();
     this.note(`lost the shards [${lost.join()}]${outage.hasMoved ? ', moved' : ''}`);
