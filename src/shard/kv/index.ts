@@ -144,7 +144,7 @@ export { CompiledScripts } from './scripts/compiled-scripts.js';
 export { scriptErrorOf, type ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';
-export { MARKER_BYTES_MAX, MARKER_LEASE_MS } from './state/key-watches.js';
+export { MARKER_BYTES_MAX, MARKER_GAP_MS_MAX, MARKER_LEASE_MS } from './state/key-watches.js';
 export { shiftRecords } from './state/shifted-records.js';
 export { NO_LINKS } from './state/key-links.js';
 export { encodeExportKey, encodeImportKey, IMAGE_HEAD_BYTES } from './commands/key-images.js';

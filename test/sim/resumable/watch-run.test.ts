@@ -34,6 +34,19 @@ test('a watch outlasts the lease of its markers, also if its connection moves wh
   for (const client of [moved, direct]) expect(client.ask('MULTI', 'SET c 1', 'EXEC')[2]).toBe('[OK]');
 });
 
+test('a watch outlasts a step of all clocks, also just before its renewal', () => {
+  const world = new ProxyWorld();
+  const client = world.connect(world.cluster.addresses[0]);
+  client.ask('WATCH a');
+  world.run(55_000);
+  for (const { clock } of world.cluster.machines) clock.wallOffsetMs = 3_600_000;
+  for (let i = 0; i < 12; i++) {
+    world.ask(['SET', '{a}other', '1']);
+    world.run(10_000);
+  }
+  expect(client.ask('MULTI', 'SET c 1', 'EXEC')[2]).toBe('[OK]');
+});
+
 test.each([false, true])('markers are removed however a watch ends (proxy: %s)', (usesProxy) => {
   const world = new ProxyWorld();
   const connect = () => world.connect(usesProxy ? undefined : world.cluster.addresses[0]);

@@ -23,6 +23,11 @@ import { lockOf } from '../lock-table.js';
 
 // These limits affect command results, so changing them requires a new cluster version.
 export const MARKER_LEASE_MS = 5 * 60_000;
+/**
+ * The time between two entries uses up at most this much of a lease. A longer gap may be a step of the clocks, after which
+ * a marker's node needs time for its next renewal.
+ */
+export const MARKER_GAP_MS_MAX = 210_000;
 export const MARKER_BYTES_MAX = 32 * 1024 * 1024;
 /** Once half of the memory is in use, a user may have only this much. */
 const USER_SHARE_BYTES = 1024 * 1024;
@@ -99,11 +104,9 @@ export class KeyWatches implements WatchEpochs {
   }
 
   renew(marker: Marker, nowMs: number): void {
-    this.count(marker, -1);
     this.markers.delete(marker.id);
-    marker.expiresMs = nowMs + MARKER_LEASE_MS;
     this.markers.set(marker.id, marker);
-    this.count(marker, 1);
+    this.setExpiry(marker, nowMs + MARKER_LEASE_MS);
   }
 
   remove(marker: Marker): void {
@@ -113,8 +116,12 @@ export class KeyWatches implements WatchEpochs {
   }
 
   /** Call this when the shard's time advances. A marker keeps working until it is removed. */
-  onTime(nowMs: number): void {
-    if (this.bytes === 0 || nowMs < this.nextExpiryMs) return;
+  onTime(beforeMs: number, nowMs: number): void {
+    if (this.bytes === 0) return;
+    const uncountedMs = nowMs - beforeMs - MARKER_GAP_MS_MAX;
+    if (uncountedMs > 0)
+      for (const marker of this.markers.values()) this.setExpiry(marker, marker.expiresMs + uncountedMs);
+    if (nowMs < this.nextExpiryMs) return;
     let left = EXPIRED_PER_ENTRY_MAX;
     for (const marker of this.markers.values()) {
       this.nextExpiryMs = marker.expiresMs;
@@ -194,6 +201,12 @@ export class KeyWatches implements WatchEpochs {
   private setFlag(marker: Marker, isSet: boolean): void {
     this.count(marker, -1);
     marker.isSet = isSet;
+    this.count(marker, 1);
+  }
+
+  private setExpiry(marker: Marker, expiresMs: number): void {
+    this.count(marker, -1);
+    marker.expiresMs = expiresMs;
     this.count(marker, 1);
   }
 

@@ -481,7 +481,7 @@ export class ShardState {
     this.sessions.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
     this.keptVersions.onTime(timestampMs);
-    this.watches.onTime(timestampMs);
+    this.watches.onTime(this.timestampMs, timestampMs);
     this.timestampMs = timestampMs;
   }
 

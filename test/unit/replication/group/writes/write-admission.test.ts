@@ -744,8 +744,10 @@ describe('what a shard keeps for its clients', () => {
       return shard.told().join();
     };
     expect(set()).toContain('OUT_OF_MEMORY');
-    shard.t.world.run(MARKER_LEASE_MS + 1000);
-    expect(set()).toContain('OUT_OF_MEMORY');
+    for (let half = 0; half < 2; half++) {
+      shard.t.world.run(MARKER_LEASE_MS / 2 + 1000);
+      expect(set()).toContain('OUT_OF_MEMORY');
+    }
     expect(set()).toBe('1: ok');
   });
 });

@@ -5,6 +5,7 @@ import { appendCommand, ByteWriter } from '../../../../../src/foundation/base/in
 import {
   encodeImportKey,
   MARKER_BYTES_MAX,
+  MARKER_GAP_MS_MAX,
   MARKER_LEASE_MS,
   type KvOptions,
 } from '../../../../../src/shard/kv/index.js';
@@ -29,6 +30,14 @@ class Shard extends KvDriver {
 
   marker(action: MarkerAction, key: string, id: number, owner = 0): Shown {
     return this.run(call('watch-marker', key, action, id, owner));
+  }
+
+  /** Lets time pass, with an entry at least once a minute. */
+  pass(ms: number): void {
+    for (let leftMs = ms; leftMs > 0; leftMs -= 60_000) {
+      this.nowMs += Math.min(leftMs, 60_000);
+      this.apply();
+    }
   }
 
   /** Returns a transaction that watches the key. */
@@ -142,7 +151,7 @@ test.each([
 test('a prepared transaction is applied although its marker has expired', () => {
   const shard = new Shard();
   shard.run(step.prepare(1, [shard.watch()]));
-  shard.nowMs += MARKER_LEASE_MS;
+  shard.pass(MARKER_LEASE_MS);
   shard.run(step.finish(1));
   expect(shard.run(cmd.get('result'))).toBe('$1');
 });
@@ -150,13 +159,25 @@ test('a prepared transaction is applied although its marker has expired', () => 
 test('X13 a marker that is gone gives an error, unless the key is known to have changed', () => {
   const shard = new Shard();
   const execs = ['renewed', 'expired', 'created'].map((key) => shard.watch(key));
-  shard.nowMs += MARKER_LEASE_MS - 1;
+  shard.pass(MARKER_LEASE_MS - 1);
   shard.marker(MarkerAction.renew, 'renewed', 1);
   shard.nowMs++;
   shard.marker(MarkerAction.renew, 'expired', 2);
   shard.marker(MarkerAction.remove, 'another key', 1);
   shard.do('set created 1');
   expect(shard.apply(...execs)).toEqual([RUNS, LOST, CHANGED]);
+});
+
+test('a step of the clocks leaves time to renew a marker, and an abandoned one still expires', () => {
+  const shard = new Shard();
+  const execs = ['renewed', 'abandoned'].map((key) => shard.watch(key));
+  shard.nowMs += 3_600_000;
+  shard.apply();
+  expect(loadedFrom(chunksOf(shard.kv)).stateHash()).toBe(shard.kv.stateHash());
+  shard.nowMs += MARKER_LEASE_MS - MARKER_GAP_MS_MAX - 1;
+  shard.marker(MarkerAction.renew, 'renewed', 1);
+  shard.nowMs++;
+  expect(shard.apply(...execs)).toEqual([RUNS, LOST]);
 });
 
 test('X13 a watch from before a rewind gives an error', () => {
