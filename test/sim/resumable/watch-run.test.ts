@@ -47,6 +47,23 @@ test('a watch outlasts a step of all clocks, also just before its renewal', () =
   expect(client.ask('MULTI', 'SET c 1', 'EXEC')[2]).toBe('[OK]');
 });
 
+test.each([190_000, 555_000])('a watch outlasts %i ms without a majority', (outageMs) => {
+  const world = new ProxyWorld();
+  const { cluster } = world;
+  const client = world.connect(cluster.addresses[0]);
+  client.ask('WATCH a');
+  world.run(55_000);
+  client.ask('SET {a}other 1');
+  for (const machine of cluster.machines.slice(1)) cluster.crash(machine, 'kill');
+  world.run(outageMs);
+  for (const machine of cluster.machines.slice(1)) cluster.start(machine);
+  for (let i = 0; i < 14; i++) {
+    world.run(5000);
+    client.ask('SET {a}other 1');
+  }
+  expect(client.ask('MULTI', 'SET c 1', 'EXEC')[2]).toBe('[OK]');
+});
+
 test.each([false, true])('markers are removed however a watch ends (proxy: %s)', (usesProxy) => {
   const world = new ProxyWorld();
   const connect = () => world.connect(usesProxy ? undefined : world.cluster.addresses[0]);

@@ -9,6 +9,7 @@ import {
   markerIdOf,
   putStampedKey,
   readStampedKey,
+  Tag,
   type MarkerName,
   type StampedKey,
 } from '../../../../shard/protocol/index.js';
@@ -19,6 +20,8 @@ export const WATCH_FAILED = 'a WATCH failed';
 const WATCHED_BYTES_INITIAL = 64;
 /** Several renewals in a row may fail before a marker expires. */
 const RENEW_MS = MARKER_LEASE_MS / 5;
+/** After a failed renewal, the next one comes sooner, because a shard that recovers leaves a marker little time. */
+const RETRY_MS = 10_000;
 /** Removals wait this long, or until there are this many, so that they share log entries. */
 const REMOVE_MS = 100;
 const DELAYED_MAX = 1024;
@@ -123,7 +126,7 @@ export interface MarkerKeeperDeps {
   readonly limits: { readonly requestTimeoutMs: number };
 }
 
-/** Renews the markers of the node's connections, and removes them afterward. A call that fails isn't repeated. */
+/** Renews the markers of the node's connections, and removes them afterward. A removal that fails isn't repeated. */
 export class MarkerKeeper {
   /** The watches that have markers. Each is added by `WatchedKeys`. */
   readonly watches = new Set<WatchedKeys>();
@@ -138,8 +141,10 @@ export class MarkerKeeper {
   private removalBytes = 0;
   private inFlight = 0;
   private isRenewalScheduled = false;
-  private readonly client = internalClient(() => {
+  private isRetryScheduled = false;
+  private readonly client = internalClient((action, bytes, start) => {
     this.inFlight--;
+    if (action === MarkerAction.renew && bytes[start] === Tag.failed) this.retrySoon();
     this.send();
   });
 
@@ -151,6 +156,15 @@ export class MarkerKeeper {
     this.isRenewalScheduled = true;
     this.deps.timers.after(RENEW_MS, () => {
       this.isRenewalScheduled = false;
+      this.renew(this.watches);
+    });
+  }
+
+  private retrySoon(): void {
+    if (this.isRetryScheduled) return;
+    this.isRetryScheduled = true;
+    this.deps.timers.after(RETRY_MS, () => {
+      this.isRetryScheduled = false;
       this.renew(this.watches);
     });
   }
@@ -203,6 +217,7 @@ export class MarkerKeeper {
     const w = new ByteWriter(64 + marker.key.length);
     encodeMarkerCall(w, action, marker);
     const request = Request.of(w.view(), clock.monoMs() + limits.requestTimeoutMs);
+    request.token = action;
     this.inFlight++;
     gateway.submit(this.client, request.toSlot(gateway.placements.slotOf(marker.database, marker.key)));
   }
