@@ -146,6 +146,8 @@ function withFirmReply(given: Command): Command {
   const [name = ''] = given;
   // Redis' PFCOUNT changes a value's bytes, so HyperLogLogs don't share the keys that GET reads.
   if (/^pf/i.test(name)) return given.map((word) => (KEYS.includes(word) ? `${word}:hll` : word));
+  // Redis 8.8 quotes an unknown argument with its line breaks, which isn't a valid reply.
+  if (/^function list /i.test(given.join(' '))) return given.map((word) => word.replace(/[\r\n]/g, ''));
   if (/^sort/i.test(name)) return withFirmOrder(given);
   const isLex = /lex/i.test(name) || given.includes('BYLEX');
   return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i, words) => {

@@ -125,8 +125,7 @@ function runList(c: CommandContext): void {
   for (let at = 2; at < args.count; at++) {
     if (!withCode && isWord(args, at, 'withcode')) withCode = true;
     else if (patternIndex !== 0 || !isWord(args, at, 'libraryname'))
-      // Unlike most errors of Redis, this one keeps a final newline, as spaces.
-      reject(`ERR Unknown argument ${quoted(args, at).replace(/[\r\n]/g, ' ')}`);
+      reject(`ERR Unknown argument ${quoted(args, at)}`);
     else if ((patternIndex = ++at) === args.count) reject('ERR library name argument was not given');
   }
   const pattern = patternIndex === 0 ? null : patternAt(args, patternIndex);
