@@ -394,6 +394,7 @@ const EVENT_NAMES = new Map<number, string>([
     .filter(([, number]) => EVENT_CLASSES.charAt(number / 10) !== '$')
     .map(([names, number]) => [number, names.split(' ')[0] as string] as const),
   [EventName.ofKind, ''],
+  [EventName.expire, ''],
   [EventName.persist, ''],
   [EventName.silent, 'xgroup-update'],
 ]);

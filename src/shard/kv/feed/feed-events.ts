@@ -51,9 +51,10 @@ export const EventName = {
   'xgroup-delconsumer': 67, 'xgroup-destroy': 68, 'xgroup-setid': 69,
   'set expire': 70, 'expire set': 71, incrby: 72, incrbyfloat: 73, append: 74, setrange: 75, setbit: 76, pfadd: 77,
   'incrby expire': 80, 'incrby persist': 81, 'incrbyfloat expire': 82, 'incrbyfloat persist': 83,
+  expire: 90,
 } as const;
 export type EventName = (typeof EventName)[keyof typeof EventName];
-export const EVENT_CLASSES = 'glhszzt$$';
+export const EVENT_CLASSES = 'glhszzt$$g';
 
 /**
  * What the key of a `set` event held before. `expired` is a value that had expired, but hadn't been reaped. A `deleted`

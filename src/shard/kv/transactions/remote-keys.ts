@@ -51,7 +51,11 @@ interface ScratchKey {
   /** All of the request's changes together, or null if it has made none. */
   change: KeyChange | null;
   event: EventName;
+  eventRank: number;
 }
+
+/** Of a key's changes, the last one with the highest rank names its event. So an XACK hides neither XADD nor EXPIRE. */
+const EVENT_RANKS = { silent: 0, expiry: 1, groups: 2, value: 3 } as const;
 
 /** Tracks the scratch state's keys. It observes their changes by acting as that state's change feed. */
 class ScratchKeys extends ChangeFeed implements KeyGuard {
@@ -85,6 +89,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
       isRemoteKey: this.loads === 'remote',
       change: null,
       event: EventName.ofKind,
+      eventRank: 0,
     });
   }
 
@@ -109,8 +114,12 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
     if (key === undefined || this.loads !== null) return;
     const isOfGroups = kind === EventKind.set && prior === Prior.sameType && keepsEntries(name);
     const change = kind === EventKind.expiry ? 'expiry' : isOfGroups ? 'groups' : 'value';
-    // The event of a later XACK must not hide that of an XADD.
-    if (change === 'value' || (change === 'groups' && key.change !== 'value')) key.event = name;
+    const rank = EVENT_RANKS[isOfGroups && name === EventName.silent ? 'silent' : change];
+    if (rank >= key.eventRank) {
+      key.eventRank = rank;
+      // With a second change, the whole key is stored, and the event's kind no longer says what happened.
+      key.event = change === 'expiry' && name === EventName.ofKind ? EventName.expire : name;
+    }
     key.change = key.change === null || key.change === change ? change : 'value';
   }
 }
@@ -227,6 +236,7 @@ function* runScripts(
       }
       key.change = null;
       key.event = EventName.ofKind;
+      key.eventRank = 0;
       if (c.shouldPause()) yield;
     }
     c.work.setHeapBytes(0);

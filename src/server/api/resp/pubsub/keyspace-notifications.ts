@@ -121,7 +121,7 @@ function namesOf(kind: number, name: number, prior: number): string[] {
   if (prior === Prior.expired) return ['expired', 'new', ...names];
   const replaced = prior === Prior.otherType ? ['overwritten', 'type_changed'] : ['overwritten'];
   // To Redis, the target of RENAME, COPY or RESTORE is always a new key.
-  if (isGeneric && name !== EventName.ofKind) return ['new', ...names, ...replaced];
+  if (name >= EventName.rename_from && name <= EventName.restore) return ['new', ...names, ...replaced];
   return names.some((each) => each === 'set' || each.endsWith('store')) ? [...replaced, ...names] : names;
 }
 
