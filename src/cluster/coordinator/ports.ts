@@ -88,8 +88,6 @@ export interface CoordinatorPorts {
    * by default).
    */
   askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void, waitMs?: number): void;
-  /** Like `askShard`, for a read that accepts any staleness. It doesn't wake a quiesced shard. */
-  readStale(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void): void;
   /** Returns the commands that apply the current cluster settings to a shard through its log. */
   settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings;
   readonly copyMemory: CopyMemory;

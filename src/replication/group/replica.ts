@@ -8,7 +8,7 @@
  * A Ready is one batch of the core's output, as in etcd's Raft library. The host calls the methods in the "one turn"
  * section in the order in which they appear. The replica has no timers of its own.
  */
-import { maySetExpiry } from '../../shard/protocol/index.js';
+import { acceptsAnyStaleness, maySetExpiry } from '../../shard/protocol/index.js';
 import {
   assert,
   Consistency,
@@ -49,6 +49,7 @@ import {
   NO_QUEUE,
   withFlag,
   type CommandSink,
+  ReadIndexSource,
   type WriteGate,
 } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
@@ -512,7 +513,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     flags: number,
     queueId: number,
   ): void {
-    const source = this.readIndex.sourceOf(flags, queueId);
+    const source = acceptsAnyStaleness(command[start] as number)
+      ? ReadIndexSource.applied
+      : this.readIndex.sourceOf(flags, queueId);
     const needsQuorum = consistencyOf(flags) === Consistency.quorum;
     this.reads.add(command, start, end, sink, token, source, needsQuorum, lineOf(queueId, flags));
     this.markDirty();

@@ -4,8 +4,6 @@
  * is idle while another node leads the meta group.
  */
 import {
-  ANY_STALENESS_MS,
-  Consistency,
   FENCED_HELP,
   META_GROUP,
   type GroupId,
@@ -23,7 +21,6 @@ import {
   type WhyCopyDoesNotFit,
 } from '../../cluster/coordinator/index.js';
 import type { Dispatcher } from '../gateway/index.js';
-import { readFlags } from '../../replication/group/index.js';
 import { TRANSFER_PAUSE_MS_MAX, type Host } from '../../replication/host/index.js';
 import {
   isPlanFinished,
@@ -205,8 +202,6 @@ export class Coordination {
         else timers.after(Math.round(delayMs), runUnlessStopped);
       },
       askShard: (shard, command, done, waitMs) => dispatcher.askShard(shard, command, done, waitMs),
-      readStale: (shard, command, done) =>
-        dispatcher.askShard(shard, command, done, undefined, readFlags(Consistency.stale, ANY_STALENESS_MS)),
       settingsOfShard,
       copyMemory: this.deps.copyMemory,
       wake: () => this.wake(),

@@ -825,6 +825,11 @@ export function isSubjectToWorkSettings(op: number): boolean {
   );
 }
 
+/** Whether a read needs no read index, and so doesn't wake a quiesced shard. The coordinator may repeat it indefinitely. */
+export function acceptsAnyStaleness(op: number): boolean {
+  return op === Op.readWithheld;
+}
+
 const COORDINATOR_OPS: readonly number[] = [
   Op.setOwnership,
   Op.readWithheld,

@@ -63,6 +63,7 @@ export interface WithheldStatus {
   readonly excess: RuleAmounts;
 }
 
+/** The leader answers from its applied state, so the result may be stale (see `acceptsAnyStaleness`). */
 export function encodeReadWithheld(w: ByteWriter): void {
   beginCommand(w, Op.readWithheld);
 }

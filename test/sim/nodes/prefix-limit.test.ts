@@ -36,14 +36,26 @@ test.each(['{a}', '{b}'])(
   },
 );
 
-test.each(['quorum', 'lease'])('idle shards quiesce while one withholds bytes, with reads: %s', (reads) => {
-  const world = new ReshardingWorld(1, 1);
+test.each([
+  ['quorum', 3],
+  ['lease', 3],
+  ['quorum', 7],
+  ['lease', 7],
+])('idle shards quiesce while one withholds bytes, with %s reads and %i nodes', (reads, nodes) => {
+  const world = new ReshardingWorld(1, 1, undefined, { nodes });
   world.set('reads', reads);
+  world.set('rebalance', 'manual');
   world.set('rule:t:*', `max-memory=${KEYS_MAX}kb`);
   world.run(2000);
   world.ask(...Array.from({ length: KEYS_MAX }, (_, i) => set(`t:{a}${i}`)));
   world.split(1);
   world.run(20_000);
+  if (nodes > 3) {
+    // The coordinator's reads have to be forwarded.
+    const others = world.state.nodes.map(({ id }) => id).filter((id) => id !== world.leaderOf(0).nodeId);
+    for (const shard of [1, 2]) world.moveShard(shard, others.slice(0, 3));
+    world.run(30_000);
+  }
   for (let i = 0; i < 20; i++) {
     expect(whatIsAwake(world.cluster)).toBe(null);
     world.run(250);

@@ -80,7 +80,6 @@ export class FakedCoordinatorWorld {
     canReach: (_, node) => !this.dead.has(node),
     leaderOf: (group) => this.leaders.get(group) ?? 0,
     askShard: () => undefined,
-    readStale: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),
     copyMemory: AMPLE_MEMORY,
     wallMs: () => 0,

@@ -25,7 +25,7 @@ export class WithheldLimits {
   private dueMs: MonoMs = 0;
   private isAsking = false;
 
-  constructor(private readonly ports: Pick<CoordinatorPorts, 'askShard' | 'readStale'>) {}
+  constructor(private readonly ports: Pick<CoordinatorPorts, 'askShard'>) {}
 
   forget(): void {
     this.epochs = '';
@@ -48,9 +48,8 @@ export class WithheldLimits {
     const statuses = new Map<GroupId, WithheldStatus>();
     const w = new ByteWriter(16);
     encodeReadWithheld(w);
-    // An excess lasts until someone deletes keys. Linearizable reads would keep the shards awake for all that time.
     const ask = (shard: GroupId, done: () => void): void =>
-      this.ports.readStale(shard, w.view(), (result) => {
+      this.ports.askShard(shard, w.view(), (result) => {
         const status = readWithheldStatus(result);
         if (status !== null && status.epoch === state.shards.find(({ id }) => id === shard)?.epoch)
           statuses.set(shard, status);

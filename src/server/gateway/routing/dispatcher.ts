@@ -425,21 +425,15 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (pendingIndex >= 0) this.replies.replySoon(this.table.handleOf(pendingIndex), result);
   }
 
-  /**
-   * Runs a coordinator command in the given shard, without routing by slot. `done` gets a copy of the result. For `flags`, see
-   * `Request.flags`.
-   */
+  /** Runs a coordinator command in the given shard, without routing by slot. `done` gets a copy of the result. */
   askShard(
     shard: GroupId,
     command: Uint8Array,
     done: (result: Uint8Array) => void,
     waitMs = OWN_WRITE_MS,
-    flags = 0,
   ): void {
     const client = internalClient((_token, bytes, start, end) => done(copyBytes(bytes, start, end)));
-    const request = Request.of(command, this.deps.clock.monoMs() + waitMs).toShard(shard);
-    request.flags = flags;
-    this.submit(client, request);
+    this.submit(client, Request.of(command, this.deps.clock.monoMs() + waitMs).toShard(shard));
   }
 
   /** Adds a request to the table. Returns its index, or -1 if it is rejected because the table is full. */

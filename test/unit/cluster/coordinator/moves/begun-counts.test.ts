@@ -44,7 +44,6 @@ it('a plan and a move that the meta group rejected at first are counted once', (
     leaderOf: () => 0,
     wallMs: () => 0,
     askShard: () => undefined,
-    readStale: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),
     copyMemory: AMPLE_MEMORY,
     monoMs: () => 0,
