@@ -19,8 +19,10 @@ import type { Host } from '../../replication/host/index.js';
 import {
   membersOf,
   placementsOf,
+  isReplaced,
   isRetired,
   lacksSlotMigrationsOf,
+  replacementsOf,
   type MetaReplica,
   type MetaState,
 } from '../meta/index.js';
@@ -119,10 +121,19 @@ export class ClusterView {
     return membersOf(this.current, group)?.replicas ?? [];
   }
 
-  /** The machine of each member. A node without a machine label is its own machine. */
+  /**
+   * The machine of each member. A node without a machine label is its own machine, and a replaced node shares that of the
+   * node which has taken its address.
+   */
   machines(): Map<NodeId, string | NodeId> {
-    const labels = new Map(this.current.profiles.map((profile) => [profile.node, profile.labels]));
-    return new Map(this.shardMap.nodes.map(({ id }) => [id, machineOf(labels.get(id), id)]));
+    const state = this.current;
+    const labels = new Map(state.profiles.map((profile) => [profile.node, profile.labels]));
+    return new Map(
+      this.shardMap.nodes.map(({ id }) => {
+        const holder = replacementsOf(state, id).find((node) => !isReplaced(state, node.id))?.id ?? id;
+        return [id, machineOf(labels.get(holder), holder)];
+      }),
+    );
   }
 
   /** The group's newest configuration version according to the meta group, or 0 for an unknown group. */

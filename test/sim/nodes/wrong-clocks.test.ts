@@ -81,6 +81,19 @@ test('E106 a machine that runs most of the processes has one vote', () => {
   check();
 });
 
+test('E106 a machine whose node was replaced has one vote', () => {
+  const world = newWorld();
+  world.set('repair.afterMs', 'off');
+  const check = world.setKeys();
+  world.cluster.crash(world.at(2), 'kill');
+  world.at(2).disk.removeAll();
+  world.cluster.start(world.at(2));
+  world.settle(({ nodes }) => nodes.length === 4);
+  world.run(2000);
+  world.restartTogether([0, 1, 2], OUTAGE_MS, 2);
+  check();
+});
+
 test('E106 in a cluster where most nodes share no shard, a restart of all nodes counts the outage', () => {
   const world = newWorld(9);
   const check = world.setKeys();
