@@ -473,12 +473,12 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   }
 
   /** Repeats as many reads as there is room for. Call this in every turn while `hasReadsToRepeat`. */
-  advance(client: GatewayClient): void {
+  advance(client: GatewayClient, timeoutMs: number): void {
     const { pending, roomBytes } = this;
     const { memory, clock, gateway } = this.deps;
     // The results of later reads that are still in flight must be dropped first, or they could show an older state.
     if (this.queries.count > 0 || pending.pendingCount > 0 || !this.needsOutput) return;
-    const deadline = clock.monoMs() + this.limits.requestTimeoutMs;
+    const deadline = clock.monoMs() + timeoutMs;
     for (let totalBytes = 0; pending.toRepeatCount > 0;) {
       const isFirst = pending.pendingCount === 0;
       totalBytes += pending.toRepeatBytes;

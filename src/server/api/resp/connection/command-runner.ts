@@ -670,7 +670,7 @@ export class CommandRunner
       continuation();
     }
     this.encoder.queries.sendScanQueries(this, this.wake);
-    if (this.replies.hasReadsToRepeat) this.replies.advance(this);
+    if (this.replies.hasReadsToRepeat) this.replies.advance(this, this.timeoutMs);
   }
 
   /** Encodes the next slice of a long reply, if it is due. Returns false if the reply can't be completed. */
@@ -882,7 +882,7 @@ export class CommandRunner
 
   /** Each query gets the full timeout, because a scan of many keys has no overall time limit. */
   sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void {
-    const { gateway, request, scratch, clock, limits } = this.server;
+    const { gateway, request, scratch, clock } = this.server;
     scratch.reset();
     const slot = scan.encodeQuery(cursor, scratch);
     putDatabase(scratch.buffer, 0, scan.database);
@@ -892,7 +892,7 @@ export class CommandRunner
       this.server.tracking.onFlush(tracking);
       tracking.writes?.onSent(token);
     }
-    const deadline = clock.monoMs() + limits.requestTimeoutMs;
+    const deadline = clock.monoMs() + this.timeoutMs;
     request.reset(scratch.buffer, 0, scratch.length, token, deadline);
     gateway.submit(this, request.until(Infinity).toSlot(slot));
   }
