@@ -54,7 +54,10 @@ interface ScratchKey {
   eventRank: number;
 }
 
-/** Of a key's changes, the last one with the highest rank names its event. So an XACK hides neither XADD nor EXPIRE. */
+/**
+ * If a request changes a key several times, the event of the highest-ranked change is reported. If ranks are equal, the
+ * later change wins. For example, XADD followed by XACK is reported as `xadd`.
+ */
 const EVENT_RANKS = { silent: 0, expiry: 1, groups: 2, value: 3 } as const;
 
 /** Tracks the scratch state's keys. It observes their changes by acting as that state's change feed. */

@@ -20,7 +20,7 @@ export const WATCH_FAILED = 'a WATCH failed';
 const WATCHED_BYTES_INITIAL = 64;
 /** Several renewals in a row may fail before a marker expires. */
 const RENEW_MS = MARKER_LEASE_MS / 5;
-/** After a failed renewal, the next one comes sooner, because a shard that recovers leaves a marker little time. */
+/** The delay before a failed renewal is retried. After an outage, a marker may expire before the next regular renewal. */
 const RETRY_MS = 10_000;
 /** Removals wait this long, or until there are this many, so that they share log entries. */
 const REMOVE_MS = 100;

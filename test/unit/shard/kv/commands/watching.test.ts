@@ -201,6 +201,16 @@ test("a user who reaches the limit on markers affects neither earlier watches no
   expect(loadedFrom(chunksOf(shard.kv)).stateHash()).toBe(shard.kv.stateHash());
 });
 
+test('erasure removes an abandoned marker from an idle shard within seven minutes', () => {
+  const shard = new Shard();
+  shard.watch();
+  const check = shard.kv.watchRetainedValues(shard.nowMs);
+  const endMs = shard.nowMs + 7 * 60_000;
+  // Erasure appends an entry only when the marker is due.
+  for (; shard.nowMs < endMs; shard.nowMs += 1000) if (check(shard.nowMs) === 'expiredWatch') shard.apply();
+  expect(check(shard.nowMs)).toBeNull();
+});
+
 test('erasure waits for a marker, which has the name of its key', () => {
   const shard = new Shard();
   shard.watch();
