@@ -10,8 +10,11 @@
  */
 export const FIRST_CLUSTER_VERSION = 7;
 
+/** The version that follows release 0.1.0. Whatever that release would apply or read differently waits for it. */
+export const CLUSTER_VERSION_8 = 8;
+
 /** The newest supported version. The upgrade test raises it to create a newer build. */
-const CLUSTER_VERSION_MAX = 7;
+const CLUSTER_VERSION_MAX = 8;
 /** The oldest supported version. */
 const CLUSTER_VERSION_MIN = FIRST_CLUSTER_VERSION;
 
