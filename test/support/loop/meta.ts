@@ -40,8 +40,14 @@ export function makeRegistration(instanceId: string, i: number, versions = KNOWN
   });
 }
 
-export function makeState(nodes: number, shards = 4, replicas = 3, clusterId = 'cluster-a'): MetaState {
-  const instances = Array.from({ length: nodes }, (_, i) => makeInstance(i + 1));
+export function makeState(
+  nodes: number,
+  shards = 4,
+  replicas = 3,
+  clusterId = 'cluster-a',
+  versions = KNOWN_VERSIONS,
+): MetaState {
+  const instances = Array.from({ length: nodes }, (_, i) => ({ ...makeInstance(i + 1), versions }));
   return planGenesis({ clusterId, instances, shards, replicas });
 }
 

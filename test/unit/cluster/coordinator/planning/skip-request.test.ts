@@ -84,8 +84,9 @@ it('the meta group rejects a skip if a node has registered since the survey', ()
 });
 
 it('a skip is recorded once, and survives encoding with and without users', () => {
-  const command = encodeSkipRequest(STATE.mapVersion, REQUEST);
-  const { state } = applyMetaCommand(STATE, command);
+  const before = makeState(3, 4, 3, 'cluster-a', { min: 7, max: 7 });
+  const command = encodeSkipRequest(before.mapVersion, REQUEST);
+  const { state } = applyMetaCommand(before, command);
   expect(state.skipped).toEqual([REQUEST]);
   expect(applyMetaCommand(state, command)).toEqual({ state, nodeId: 0 });
   for (const one of [state, { ...state, users: { version: 4, table: Uint8Array.of(1, 2) } }])

@@ -2,7 +2,13 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8, must } from '../../../../../src/foundation/base/index.js';
-import { encodeEvict, encodePromote, encodeSetBudget, growthOf } from '../../../../../src/shard/kv/index.js';
+import {
+  encodeEvict,
+  encodePromote,
+  encodeSetBudget,
+  growthOf,
+  type KvOptions,
+} from '../../../../../src/shard/kv/index.js';
 import { Op } from '../../../../../src/shard/protocol/index.js';
 import type { ItemRef } from '../../../../../src/shard/store/index.js';
 import { checkRuleUsage } from '../../../../sim/checks/rule-usage.js';
@@ -19,8 +25,9 @@ class TierDriver extends RuleDriver {
   constructor(
     rules: Rules,
     readonly store = new CountingStore(),
+    options: Partial<KvOptions> = {},
   ) {
-    super(rules, { cold: { store } });
+    super(rules, { cold: { store }, ...options });
   }
 
   get usage() {
@@ -239,7 +246,7 @@ describe('the bytes match test/golden/kv-cold-v1.json', () => {
   ) as { 'kv snapshot': string[]; 'kv state hash': string };
 
   test('this build writes the same bytes as the sample', () => {
-    const shard = new TierDriver({ 'k:': { diskBytesMax: 2000 } });
+    const shard = new TierDriver({ 'k:': { diskBytesMax: 2000 } }, undefined, { initialClusterVersion: 7 });
     shard.apply(cmd.set('k:1', 'one'), cmd.set('k:2', 'two', { px: 5000 }));
     shard.run(cmd.inDatabase(2, cmd.set('k:3', 'three')));
     shard.setBudget(200);

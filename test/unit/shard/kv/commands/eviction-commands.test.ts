@@ -10,18 +10,20 @@ import {
   growth,
   growthOf,
   type Kv,
+  type KvOptions,
 } from '../../../../../src/shard/kv/index.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
-function makeKv(): Kv {
+function makeKv(options: Partial<KvOptions> = {}): Kv {
   return createKv({
     hashSeed: 99,
     valueBytesMax: 1 << 20,
     firstSlot: 0,
     lastSlot: 16383,
+    ...options,
   });
 }
 
@@ -38,8 +40,9 @@ function setBudget(budget: Budget): Uint8Array {
 }
 
 class Log {
-  readonly kv = makeKv();
   readonly entries: Uint8Array[] = [];
+
+  constructor(readonly kv = makeKv()) {}
 
   apply(...commands: Uint8Array[]): string[] {
     const entry = encodeEntry(NOW_MS + this.entries.length, commands);
@@ -165,7 +168,7 @@ describe('encoding of the budget’s commands and of a snapshot', () => {
   ) as Record<string, string | string[]>;
 
   function samples(): Record<string, string | string[]> {
-    const log = new Log();
+    const log = new Log(makeKv({ initialClusterVersion: 7 }));
     const results = [
       ...log.apply(setBudget({ version: 2 ** 33 + 1, bytesMax: 2 ** 35, itemsMax: 77 }), cmd.set('a', 'one')),
       ...log.apply(evict([{ hash: 2 ** 32 - 1, version: 2 ** 34 }])),

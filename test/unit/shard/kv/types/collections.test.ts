@@ -487,7 +487,7 @@ test('E198 to a script, a command that is newer than the cluster version is the 
 });
 
 test('the bytes of collections match test/golden/kv-types-v1.json', () => {
-  const d = new TypesDriver();
+  const d = new TypesDriver({}, { initialClusterVersion: 7 });
   d.apply(
     command('rpush list a b'),
     command('hset hash f v'),

@@ -302,7 +302,7 @@ describe('limits', () => {
 });
 
 test('the bytes of streams match test/golden/kv-streams-v1.json', () => {
-  const d = withStreams(['s'], 2);
+  const d = withStreams(['s'], 2, new TypesDriver({}, { initialClusterVersion: 7 }));
   d.apply(command('xadd s * a b c d'), command('xadd s * a 1000 c -1'));
   d.apply(command('xadd s * a b'), command(`xadd s ${U64_MAX}-300 e f`), command('xdel s 2'));
   d.apply(command('xreadgroup group g', ['c\0d', 'count', 2, 'streams', 's', '>']));
