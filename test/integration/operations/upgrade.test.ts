@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import { describeVersions, KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { connect, QuorateError, type CacheClient } from '../../../src/roots/sdk.js';
 import { makeNewerBuild, NEXT_VERSION } from '../../support/processes/newer-build.js';
 import {
@@ -29,6 +29,7 @@ const DEADLINE = '40s';
 /** The pause between a counter's increments while the test only waits for a process to start. */
 const STARTING_PAUSE_MS = 200;
 const CURRENT = KNOWN_VERSIONS.max;
+const SUPPORTED = describeVersions(KNOWN_VERSIONS);
 
 let sandbox: Sandbox;
 let newer = '';
@@ -131,7 +132,9 @@ it(
     const early = await upgrade('finish', '--yes');
     expect(early.code).toBe(3);
     expect(early.err).toMatch(
-      /not all nodes support version \d+: node \d \(.*\) supports \d+, node \d \(.*\) supports \d+\. Upgrade those nodes/,
+      new RegExp(
+        `not all nodes support version ${NEXT_VERSION}: node \\d \\(.*\\) supports ${SUPPORTED}, node \\d \\(.*\\) supports ${SUPPORTED}\\. Upgrade those nodes`,
+      ),
     );
     expect(early.err).not.toContain(first.grpc);
     await restartWith(first, PROGRAM);
@@ -165,7 +168,9 @@ it(
     // join.
     await second.kill('SIGTERM');
     expect(await rejectedStart(['--data', second.directory])).toMatch(
-      new RegExp(`data directory .* has cluster version ${NEXT_VERSION}, but this build supports ${CURRENT}`),
+      new RegExp(
+        `data directory .* has cluster version ${NEXT_VERSION}, but this build supports ${SUPPORTED}`,
+      ),
     );
     const format = path.join(second.directory, 'FORMAT');
     writeFileSync(
@@ -182,7 +187,7 @@ it(
     ]);
     expect(await rejectedStart(['--data', sandbox.path('late'), '--join', first.grpc, ...flags])).toMatch(
       new RegExp(
-        `the cluster is at version ${NEXT_VERSION}, but the new node at .* supports ${CURRENT}; start it with a build that supports version ${NEXT_VERSION}`,
+        `the cluster is at version ${NEXT_VERSION}, but the new node at .* supports ${SUPPORTED}; start it with a build that supports version ${NEXT_VERSION}`,
       ),
     );
     await restartWith(second, newer);

@@ -4,6 +4,7 @@
  * upgrade-cluster.ts.
  */
 import { expect, test } from 'vitest';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
 import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 
@@ -20,7 +21,7 @@ test('E125 clusters upgrade to the next version under faults, and nothing is los
     });
     expect([seed, failure]).toEqual([seed, null]);
     for (const { kv, isNewer } of upgrade.kvs) {
-      if (!isNewer) expect(kv.clusterVersion).toBe(NEXT_VERSION - 1);
+      if (!isNewer) expect(kv.clusterVersion).toBe(KNOWN_VERSIONS.min);
       else if (kv.clusterVersion === NEXT_VERSION) raised++;
     }
     if (upgrade.finishes > 0) rejections += upgrade.rejections;

@@ -1,7 +1,7 @@
 /**
- * A cluster that is upgraded node by node, in any order and with faults. Each machine starts on the current build.
- * After one or two restarts, it also supports a synthetic next cluster version, and repeatedly requests that the
- * upgrade be finished.
+ * A cluster that is upgraded node by node, in any order and with faults. Each machine starts with only the oldest
+ * cluster version, so that the upgrade switches on everything that came later. After one or two restarts, it supports
+ * every version up to a synthetic next one, and repeatedly requests that the upgrade be finished.
  */
 import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { createKv, type Kv } from '../../../src/shard/kv/index.js';
@@ -58,7 +58,7 @@ export class Upgrade {
       ports.timers.after(FINISH_EVERY_MS, finish);
     }
     return createNode(ports, settings, {
-      versions: isNewer ? { ...KNOWN_VERSIONS, max: NEXT_VERSION } : KNOWN_VERSIONS,
+      versions: { ...KNOWN_VERSIONS, max: isNewer ? NEXT_VERSION : KNOWN_VERSIONS.min },
       createRaft: (options, initial) => {
         const raft = createRaft(options, initial);
         onRaft(raft);
