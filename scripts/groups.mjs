@@ -124,6 +124,11 @@ export const GROUPS = {
       steps: [SETUP, BUILD, ['scripts/packages/build.mjs', 'client'], bundled('scripts/smoke/main.ts')],
       hasHelp: true,
     },
+    install: {
+      about: "install the package from an archive and from a Git URL, and run the README's first example",
+      steps: [SETUP, tsx('scripts/install/main.ts')],
+      hasHelp: true,
+    },
     libraries: {
       about: 'install third-party Redis libraries, and test them against a cluster',
       steps: [

@@ -45,6 +45,7 @@ const EVERY_RUN: Parts = {
   'tests-browser': [longTests('browser')],
   'tests-deployment': [longTests('deployment')],
   'tests-packaging': [longTests('packaging'), 'npm run release'],
+  install: ['npm run e2e -- install'],
   runtimes: ['QUORATE_TEST_LENGTH=long .ci/runtimes'],
   platforms: [simulate('darwin'), simulate('win32')],
   'mutants-1': ['npm run sim -- mutants --part 1/2'],
