@@ -278,13 +278,8 @@ const CONSISTENCIES: ReadonlyMap<unknown, ConsistencyNumber> = new Map([
 export function readConsistency(given: unknown): ConsistencyNumber {
   if (given === undefined) return ConsistencyNumber.linearizable;
   const consistency = CONSISTENCIES.get(given);
-  if (consistency === undefined) {
-    const isRemoved = given === 'lease' || given === 'follower';
-    const accepted = isRemoved
-      ? `'linearizable', which replaces '${given}'`
-      : "'linearizable', 'quorum' or 'stale'";
-    throw invalidArgument('consistency', given, accepted);
-  }
+  if (consistency === undefined)
+    throw invalidArgument('consistency', given, "'linearizable', 'quorum' or 'stale'");
   return consistency;
 }
 

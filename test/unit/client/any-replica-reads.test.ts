@@ -106,13 +106,6 @@ describe('any-replica reads', () => {
     expect([2, 3].flatMap((id) => world.cluster.node(id).keysSeen())).toContain(KEY);
   });
 
-  it.each(['lease', 'follower'])('name the replacement of the level %s', async (removed) => {
-    const client = await new ClientWorld().client();
-    await expect(client.get(KEY, { consistency: removed as 'quorum' })).rejects.toThrow(
-      `expected 'linearizable', which replaces '${removed}'`,
-    );
-  });
-
   it('accept maxStaleness only with stale consistency, and only as a duration', async () => {
     const world = new ClientWorld();
     const client = await world.client();

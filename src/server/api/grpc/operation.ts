@@ -117,9 +117,6 @@ const SEQUENCE_IN_HEADER = invalid(
   'in a batch or a Pipeline, set the sequence in each operation instead of the header',
 );
 const BAD_CONSISTENCY = invalid('unknown consistency level');
-const REMOVED_CONSISTENCY = invalid(
-  'the consistency levels LEASE and FOLLOWER were removed; use LINEARIZABLE, which any replica serves',
-);
 
 /**
  * Validates a request header. Returns why its operations are rejected, or null if they may run.
@@ -150,7 +147,7 @@ export function rejectionOfHeader(
     case Consistency.quorum:
       return null;
     default:
-      return header.consistency === 1 || header.consistency === 3 ? REMOVED_CONSISTENCY : BAD_CONSISTENCY;
+      return BAD_CONSISTENCY;
   }
 }
 
