@@ -204,9 +204,8 @@ export class Lifecycle {
   }
 
   /**
-   * Deletes files of removed replicas that a crash or an earlier build left behind. If the meta group lists a replica
-   * on this node, its files are kept, because the replica's record may be corrupt and the files may be the last copy of
-   * the data.
+   * Deletes files of removed replicas that a crash left behind. If the meta group lists a replica on this node, its
+   * files are kept, because the replica's record may be corrupt and the files may be the last copy of the data.
    */
   removeLeftovers(state: MetaState, node: NodeId): void {
     const { host, store } = this.deps;

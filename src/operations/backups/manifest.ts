@@ -14,8 +14,8 @@ import { corrupt, newerVersionError, olderFormatError } from './errors.js';
 export const MANIFEST_FORMAT = 19;
 export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Matches a backup id: a timestamp and a random suffix. The suffix is optional, because older formats had none. */
-const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z(?:-[0-9a-f]{8})?`;
+/** Matches a backup id: a timestamp and a random suffix. */
+const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z-[0-9a-f]{8}`;
 const DATA = String.raw`(?:\d+-\d+\.)?(?:meta|log|shard-\d+\.ckpt)`;
 /** Files with other names don't belong to us, and are never read or removed. */
 const FILE_NAME = new RegExp(String.raw`^(${ID})/(?:manifest\.json|\d+\.\d+\.\d+\.cut|${DATA})(?:\.tmp)?$`);

@@ -135,7 +135,7 @@ test('--keep spares a backup that another command is still writing, and removes 
   const name = store.find('manifest.json');
   const manifest = store.files.get(name) ?? new Uint8Array();
   store.files.delete(name);
-  const abandoned = '2020-01-01T00-00-00.000Z/meta';
+  const abandoned = '2020-01-01T00-00-00.000Z-0123abcd/meta';
   store.files.set(abandoned, new Uint8Array(1));
   world.run(other.loop.now() + 10_000);
   await world.json(CREATE);
