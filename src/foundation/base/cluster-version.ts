@@ -4,10 +4,7 @@
  * by one. The old behavior must be kept until `CLUSTER_VERSION_MIN` is raised too.
  */
 
-/**
- * The first version of the current format. Earlier versions were never released
- * (docs/decisions/0123-frozen-formats.md).
- */
+/** The version of release 0.1.0. Earlier versions are rejected (docs/decisions/0123-frozen-formats.md). */
 export const FIRST_CLUSTER_VERSION = 7;
 
 /** The version that follows release 0.1.0. Whatever that release would apply or read differently waits for it. */
