@@ -14,6 +14,7 @@ import { commandsOf, submitTo } from '../faults/late-commands.js';
 import { merging, splitting } from '../slot-migrations/requests.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { BATCH_SCENARIOS } from './batch-scenarios.js';
+import { FLUSH_SCENARIOS } from './flush-scenarios.js';
 import {
   A,
   B,
@@ -383,4 +384,5 @@ export const TRANSACTION_SCENARIOS = {
   oppositeOrders,
   readsAfterCommit,
   ...WAIT_SCENARIOS,
+  ...FLUSH_SCENARIOS,
 } as const;

@@ -36,7 +36,7 @@ export class TripletWorkload extends ConservingWorkload {
     });
     const copy = (to: string): Command => ['COPY', a, to, 'REPLACE'];
     // Flushes are rare, because a flush restarts a slot migration.
-    if (prng.chance(0.02)) return write(multi(['FLUSHDB']));
+    if (prng.chance(0.02)) return write(Number(value) % 2 === 0 ? multi(['FLUSHDB']) : [['FLUSHDB']]);
     return prng.pick([
       write([['MSET', a, value, b, value, c, value]]),
       write([['MSETNX', a, value, b, value, c, value]]),

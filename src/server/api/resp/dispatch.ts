@@ -147,10 +147,12 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
   const anyReplica = c.client.readOnly && !command.isWrite;
   const shards = c.routing.keyspaceShards(anyReplica);
   if (shards.length === 0) return replyForNoShard(c, join);
+  const { isRunning: isInExec } = c.client.transaction;
   // A stored reply needs one result, which doesn't depend on the number of shards.
-  const isStored = c.client.resumable !== null && (command.isWrite || c.client.transaction.isRunning);
-  // Concurrent swaps need the same order in all shards.
-  if (command.name === 'swapdb' || isStored) return c.submit(ACROSS_SHARDS, 0);
+  const isStored = c.client.resumable !== null && (command.isWrite || isInExec);
+  // An EXEC in the only shard is atomic as it is, and its messages keep the order of the writes.
+  const isAtomic = command.isWrite && c.routing.scope === 'cluster' && !(isInExec && shards.length === 1);
+  if (isAtomic || isStored) return c.submit(ACROSS_SHARDS, 0);
   c.startScan(
     new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards, anyReplica),
   );

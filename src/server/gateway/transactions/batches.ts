@@ -46,7 +46,7 @@ export function batchKindOf(request: Uint8Array, plan: Round): BatchKind | null 
     return null;
   if (op === Op.eval) return plan.pieces.length <= SCRIPT_KEYS_MAX ? 'script' : null;
   const watches = isTransaction(op) && readU32(request, COMMAND_HEADER_BYTES) > 0;
-  if (watches || plan.next !== undefined || plan.ifChanged !== undefined) return null;
+  if (watches || plan.next !== undefined || plan.ifChanged !== undefined || plan.locksShards) return null;
   return isWriteOp(op) ? 'write' : 'read';
 }
 

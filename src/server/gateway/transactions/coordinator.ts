@@ -15,6 +15,7 @@ import {
   assert,
   ByteReader,
   ByteWriter,
+  Consistency,
   ERROR_REASONS,
   writerIn,
   type ErrorReason,
@@ -22,6 +23,7 @@ import {
   type MonoMs,
   type PreparedBuffer,
 } from '../../../foundation/base/index.js';
+import { readFlags } from '../../../replication/group/index.js';
 import {
   beginCommand,
   beginDecide,
@@ -80,7 +82,8 @@ export const FINISH_MS = 2000;
 /**
  * How long an ordered attempt (see `Attempt.isOrdered`) may keep locking shards one by one after taking its first lock.
  * After this time, it prepares all remaining shards in parallel. Without this limit, the first shard's leader might
- * consider the transaction abandoned, and have it aborted (resolver.ts).
+ * consider the transaction abandoned, and have it aborted (resolver.ts). One with `Round.locksShards` conflicts with every
+ * other transaction, and would never get its locks that way. It keeps to the order, and announces that it is alive.
  */
 const ORDERED_MS_MAX = 750;
 /** Commit records are dropped in batches, this often. */
@@ -88,7 +91,7 @@ const FORGET_MS = 200;
 const BYTES_HEAD_BYTES = 5;
 /** Enough for the fields before a step's part, unless there are many participants. */
 const STEP_HEAD_BYTES = 128;
-/** A transaction keeps its locks for this long after the last slice of a long reply. */
+/** A transaction keeps its locks for this long after its last progress, such as a slice of a long reply. */
 const PROGRESS_MS = 1000;
 
 export interface TransactionCoordinatorDeps extends StepRunnerDeps {
@@ -248,7 +251,7 @@ export class TransactionCoordinator {
     return this.running.get(attempt)?.phase === 'inDoubt';
   }
 
-  /** Yields the running transactions that use one of these shards, or need a long reply before they can commit. */
+  /** Yields the running transactions that use one of these shards, or are making slow progress toward their commit. */
   *waitingFor(busy: BusyShards): Iterable<TransactionId> {
     const sinceMs = this.deps.clock.monoMs() - PROGRESS_MS;
     for (const [{ views }, { id, phase, progressMs }] of this.running) {
@@ -283,6 +286,10 @@ export class TransactionCoordinator {
       phase: 'locking',
     };
     this.running.set(attempt, transaction);
+    const { locksShards = false } = attempt.plan;
+    const unavailable = locksShards ? yield* probeShards(attempt) : null;
+    if (unavailable !== null)
+      return yield* this.withStoredReply(this.abort(transaction, unavailable), attempt, primary);
     for (let round = attempt.plan; ; transaction.views = new Map()) {
       const isFirst = round === attempt.plan;
       const flags =
@@ -297,7 +304,7 @@ export class TransactionCoordinator {
       const results: Uint8Array[] = [];
 
       for (let lockedAtMs = Infinity; parts.length > 0; lockedAtMs = Math.min(lockedAtMs, clock.monoMs())) {
-        const isInOrder = attempt.isOrdered && clock.monoMs() - lockedAtMs < ORDERED_MS_MAX;
+        const isInOrder = attempt.isOrdered && (locksShards || clock.monoMs() - lockedAtMs < ORDERED_MS_MAX);
         const waits = isFirst && (isInOrder || parts.length === 1);
         const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
         const together = parts.splice(0, waits ? 1 : parts.length);
@@ -311,6 +318,7 @@ export class TransactionCoordinator {
         const failure = yield* collect(together, replies, results, round, waits, run);
         if (failure !== null)
           return yield* this.withStoredReply(this.abort(transaction, failure), attempt, primary);
+        if (locksShards && isInOrder) transaction.progressMs = clock.monoMs();
       }
       if (locksOnly) {
         const read = yield* readParts(run, (transaction.views = new Map()));
@@ -501,6 +509,21 @@ function decideWithReplies(
     putValue(w, w.length + result.length > RESULT_BYTES_MAX ? REPLY_DROPPED : result);
   }
   return w.view();
+}
+
+/**
+ * Returns a failure unless every shard has a majority, which a read of no keys shows. Locks on whole shards would otherwise
+ * spread one shard's outage to all the others, for as long as it lasts if that shard gets the `decide`.
+ */
+function* probeShards({ plan, map, views }: Attempt): Steps<Outcome | null> {
+  const steps = partsOf(plan, map).map(({ shard }) =>
+    stepOf({ shard, indexes: [] }, plan, views, readFlags(Consistency.quorum), undefined, (w) =>
+      beginReadPart(w, 0),
+    ),
+  );
+  for (const [at, reply] of (yield steps).entries())
+    if (reply[0] !== Tag.array) return failureOf(reply, (steps[at] as Step).shard, plan, true);
+  return null;
 }
 
 /** Reads without locks, and then checks that no key has changed since it was first read. */

@@ -82,6 +82,8 @@ export interface Round extends Division {
   readonly remote?: RemoteRequest;
   /** See `PartFlag.drains`. */
   readonly drains?: true;
+  /** Set if the request writes, and locks all keys of several shards, as FLUSHALL does. */
+  readonly locksShards?: true;
   /** The request's result if a watched key has changed. Default: nil. */
   readonly ifChanged?: Uint8Array;
 }
@@ -169,7 +171,14 @@ export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Roun
     division = divideStreamRead(parsed, command, map);
   if (division === 'severalShards')
     return planWithoutRemoteKeys(parsed, map) ?? planWithRemoteKeys(parsed, origin, map);
-  if (division === 'otherKeys' || !isScript(request[0] as number)) return division;
+  if (division === 'otherKeys') return division;
+  if (
+    division.pieces.length > 1 &&
+    isWriteOp(request[0] as number) &&
+    (nested ?? [parsed]).some(usesWholeShard)
+  )
+    return { ...division, locksShards: true };
+  if (!isScript(request[0] as number)) return division;
   return {
     pieces: division.pieces.map(({ slot }) => ({ slot, request: withText(request, origin) })),
     join: null,

@@ -470,7 +470,7 @@ function* putKeyAfter(c: CommandContext, atHash: number): Pausable<void> {
   }
 }
 
-/** SYNC and ASYNC mean the same: the reply comes after every shard has deleted its keys. */
+/** SYNC and ASYNC mean the same: nobody sees the keys after the reply. */
 function runFlush(c: CommandContext, isAll: boolean): void {
   const { args, state, out } = c;
   if (args.count > 2 || (args.count === 2 && wordAt(args, 1, ['sync', 'async']) === undefined))
@@ -592,14 +592,14 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     ...FLUSH,
     id: 154,
     name: 'flushall',
-    summary: 'Delete all keys of all databases, shard by shard',
+    summary: 'Delete all keys of all databases',
     run: (c) => runFlush(c, true),
   },
   {
     ...FLUSH,
     id: 155,
     name: 'flushdb',
-    summary: 'Delete all keys of the selected database, shard by shard',
+    summary: 'Delete all keys of the selected database',
     run: (c) => runFlush(c, false),
   },
   {

@@ -183,7 +183,7 @@ export class CommandRunner
   commandCount = 0;
   private encoder: ReplyEncoder;
   private waitingFor: WaitReason = 'nothing';
-  /** Whether the previous command was SWAPDB. */
+  /** Whether the previous command was a transaction on all shards, such as SWAPDB. */
   private followsSwap = false;
   /** True if the next command was requeued in the parser, because it had to wait. */
   private isRetry = false;

@@ -32,7 +32,7 @@ import { nameOfBytes } from './subscriptions.js';
 import { encodeKeys, type TrackingClient, POSITIVE } from './tracking-client.js';
 import { WriteInvalidations, type CatchUps } from './write-invalidations.js';
 
-/** FLUSHALL empties the shards one by one. This delay lets clients get a single invalidation for all of them. */
+/** Each shard reports a FLUSHALL separately. This delay lets clients get a single invalidation for all of them. */
 const FLUSH_DELAY_MS = 20;
 /** The base cost of looking up a key or adding it to a set, in units of work (sliced-work.ts). */
 const KEY_UNITS = 32;

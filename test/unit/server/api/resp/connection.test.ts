@@ -83,9 +83,20 @@ describe('many keys over shards', () => {
     expect(harness.ask(client, multibulk('EXISTS', ...KEYS))).toBe(':0\r\n');
   });
 
+  it('a flush deletes nothing if one shard fails', () => {
+    const { harness, client, shard } = withFailingShard('OVERLOADED');
+    const { failing } = harness.gateway;
+    failing.delete(shard);
+    harness.ask(client, multibulk('MSET', ...KEYS.flatMap((key) => [key, 'v'])));
+    failing.set(shard, { reason: 'OVERLOADED', message: 'full' });
+    expect(harness.ask(client, multibulk('FLUSHALL'))).toMatch(/^-TRYAGAIN .*nothing was applied/);
+    failing.delete(shard);
+    expect(harness.ask(client, multibulk('DBSIZE'))).toBe(`:${KEYS.length}\r\n`);
+  });
+
   it('a partially applied write never claims that nothing was applied', () => {
-    const { harness, client } = withFailingShard('OVERLOADED');
-    expect(harness.ask(client, multibulk('FLUSHALL'))).toBe(
+    const { harness } = withFailingShard('OVERLOADED');
+    expect(harness.ask(connectToOnlyLeader(harness), multibulk('FLUSHALL'))).toBe(
       '-OUTCOMEUNKNOWN the command was only partially applied: TRYAGAIN the node is overloaded (full)\r\n',
     );
   });
@@ -102,7 +113,7 @@ describe('many keys over shards', () => {
   it('with two failures, the unknown outcome is reported, in either order', () => {
     for (const pick of [LAST, () => 0]) {
       const harness = new RespHarness();
-      const client = harness.connect();
+      const client = connectToOnlyLeader(harness);
       harness.gateway.shards().forEach(({ shard }, i) => {
         harness.gateway.failing.set(shard, {
           reason: i === 1 ? 'OUTCOME_UNKNOWN' : 'OVERLOADED',
@@ -125,6 +136,13 @@ describe('many keys over shards', () => {
 });
 
 const KEYS = Array.from({ length: 20 }, (_, i) => `key:${i}`);
+
+/** On a `moved` listener, a flush runs in each shard separately. */
+function connectToOnlyLeader(harness: RespHarness): FakeStream {
+  const { directory, gateway } = harness;
+  for (const { shard } of gateway.shards()) directory.leaders.set(shard, directory.nodeId);
+  return harness.connect(true, 'moved');
+}
 
 function withFailingShard(reason: 'OVERLOADED'): {
   harness: RespHarness;
