@@ -36,8 +36,8 @@ export function versionProblems(versions: Readonly<Record<string, unknown>>, tag
 }
 
 /** A version may be tagged or published only with its archive (docs/decisions/0123-frozen-formats.md). */
-export function freezeProblems(version: string, directory = 'test/releases'): string[] {
-  const archive = `${directory}/${version}.tar.gz`;
+export function freezeProblems(version: string): string[] {
+  const archive = `test/releases/${version}.tar.gz`;
   if (existsSync(archive)) return [];
   return [
     `${archive} is missing; run \`npm run release -- freeze\` and commit the file before you tag or publish a release`,

@@ -15,6 +15,7 @@ if (existsSync(archivePath(CURRENT_VERSION))) {
   try {
     await writeArchive(archivePath(CURRENT_VERSION), await record(sandbox));
     console.log(`freeze: wrote ${archivePath(CURRENT_VERSION)}`);
+    console.log('freeze: add its SHA-256 to test/structure/frozen-formats.test.ts');
   } finally {
     await sandbox.close();
   }

@@ -3,23 +3,33 @@
  * can prove that they still read them (docs/decisions/0123-frozen-formats.md). It contains:
  *
  *   golden/                  the files of test/golden at that version
- *   data/                    the data directory of a node that was killed
+ *   data/                    the data directory of a node that was killed during a split
  *   encrypted/, master.key   the same directory after encryption at rest was turned on, and its key
- *   backup/, backup.key      an encrypted backup of that node, and its key
+ *   backup/                  a backup of that node
+ *   archive/, archive.key    an encrypted backup with the log that followed it, and its key
  *   export.jsonl             an export of the data directory's keys
- *   NAME.json                commands that read the data in the directory NAME, and the node's replies
+ *   NAME.json                what the release itself read from the directory NAME (`Recording`)
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { extract, pack } from 'tar-stream';
 
-import type { Reply } from '../../chaos/clients/resp-client.js';
+import type { Exchange } from './contents.js';
+import type { WrittenSample } from './sdk-samples.js';
 
 /** File contents by path, with forward slashes. */
 export type Files = Map<string, Buffer>;
 
-export type RecordedReplies = [command: string[], reply: Reply][];
+/** A node's contents at one moment. */
+export interface Recording {
+  readonly keys: Exchange[];
+  readonly versions: Record<string, number | null>;
+  readonly sdk: readonly WrittenSample[];
+  readonly definitions: Record<'rules' | 'users' | 'roles' | 'placements', object[]>;
+  /** A token of the user `web`. */
+  readonly login: { readonly token: string; readonly expiresAtMs: number };
+}
 
 const SUFFIX = '.tar.gz';
 

@@ -1,9 +1,15 @@
 /** Golden samples may be added, but those of a released version never change (docs/decisions/0123-frozen-formats.md). */
+import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 import { addDirectory } from '../releases/record.js';
 import { archivePath, readArchive, releasedVersions, type Files } from '../releases/release-archive.js';
+
+/** The SHA-256 of each release's archive, so that a failing test can't be fixed by recording the archive again. */
+const CHECKSUMS: Readonly<Record<string, string>> = {
+  '0.1.0': '9a29cfa206a315a45bec5238e09f2bbe713e6196a38fbd9727e58ea43ea9396e',
+};
 
 /** Returns the path of each value in `released` that is missing or different in `current`. */
 function changedSamples(released: unknown, current: unknown, path: string): string[] {
@@ -42,3 +48,21 @@ it('accepts the samples that this build would freeze, and detects a file that wa
 it.each(releasedVersions())('the golden samples of version %s are unchanged', async (version) => {
   expect(changedSince(await readArchive(archivePath(version)))).toEqual([]);
 });
+
+it('the archives of the released versions are unchanged', () => {
+  const checksumOf = (version: string): string =>
+    createHash('sha256')
+      .update(readFileSync(archivePath(version)))
+      .digest('hex');
+  expect(Object.fromEntries(releasedVersions().map((version) => [version, checksumOf(version)]))).toEqual(
+    CHECKSUMS,
+  );
+});
+
+it.each(releasedVersions())(
+  'the archive of version %s names no directory of its machine',
+  async (version) => {
+    const files = [...(await readArchive(archivePath(version)))];
+    expect(files.filter(([, bytes]) => bytes.includes('quorate-it-')).map(([name]) => name)).toEqual([]);
+  },
+);

@@ -1,120 +1,146 @@
-/**
- * This build reads the data that each released version wrote (test/releases), and never misreads the data of a
- * development build with an older format (docs/decisions/0123-frozen-formats.md).
- */
+/** This build reads all the data that each released version wrote (test/releases, docs/decisions/0123-frozen-formats.md). */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
-import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
-  isReady,
   Sandbox,
   until,
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
-import { record } from '../../releases/record.js';
+import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
+import { readVersions } from '../../releases/contents.js';
+import { readDefinitions, record, runOn, splitOf, withClients } from '../../releases/record.js';
 import {
   archivePath,
   readArchive,
   releasedVersions,
   writeArchive,
-  type RecordedReplies,
+  type Files,
+  type Recording,
 } from '../../releases/release-archive.js';
-import { runInProcess } from '../../support/processes/run-in-process.js';
+import { checkSdkSamples } from '../../releases/sdk-samples.js';
+import { IS_CI } from '../../support/runner/test-parts.js';
 
-const REJECTED = /Nothing was changed.*quorate export.*quorate import/;
-const RESTORE = ['restore', 'backup', '--key-file', 'backup.key', '--yes'];
+const EMPTY = ['--single', '--shards', '1'];
+const DIRECTORIES = [
+  { directory: 'data', flags: [] },
+  { directory: 'encrypted', flags: ['--encryption-key-file', 'master.key'] },
+];
 
-/** Extracts an archive into a new sandbox before the tests of the enclosing `describe`. */
-function extracted(locate: (sandbox: Sandbox) => string | Promise<string>): Sandbox {
+/** Does what `npm run release -- freeze` does, but writes the archive into a sandbox. */
+async function freezeThisBuild(): Promise<Files> {
   const sandbox = new Sandbox();
-  beforeAll(async () => {
-    for (const [name, bytes] of await readArchive(await locate(sandbox))) {
-      mkdirSync(path.dirname(sandbox.path(name)), { recursive: true });
-      writeFileSync(sandbox.path(name), bytes, { mode: 0o600 });
-    }
-  }, 120_000);
-  afterAll(() => sandbox.close());
-  return sandbox;
-}
-
-/** Does what `npm run release -- freeze` does, but writes the archive into the sandbox. */
-async function freezeThisBuild(sandbox: Sandbox): Promise<string> {
-  const recording = new Sandbox();
   try {
-    await writeArchive(sandbox.path('archive.tar.gz'), await record(recording));
-    return sandbox.path('archive.tar.gz');
+    await writeArchive(sandbox.path('archive.tar.gz'), await record(sandbox));
+    return await readArchive(sandbox.path('archive.tar.gz'));
   } finally {
-    await recording.close();
+    await sandbox.close();
   }
 }
 
-/** Starts a node that runs until the test ends. */
-async function startNode(sandbox: Sandbox, directory: string, ...flags: string[]): Promise<ServerNode> {
-  const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(directory), ...flags])) as [
-    ServerNode,
-  ];
+/** Writes the files into a sandbox that lasts until the test ends. */
+function extract(files: Files): Sandbox {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  for (const [name, bytes] of files) {
+    mkdirSync(path.dirname(sandbox.path(name)), { recursive: true });
+    writeFileSync(sandbox.path(name), bytes, { mode: 0o600 });
+  }
+  return sandbox;
+}
+
+function recordingIn(files: Files, name: string): Recording {
+  return JSON.parse(String(files.get(`${name}.json`))) as Recording;
+}
+
+async function createNode(sandbox: Sandbox, directory: string, flags: string[]): Promise<ServerNode> {
+  return (await createNodes(sandbox, 1, ['--data', sandbox.path(directory), ...flags]))[0] as ServerNode;
+}
+
+async function start(node: ServerNode): Promise<ServerNode> {
+  if (node.running !== null) await node.kill();
   node.start();
-  onTestFinished(async () => void (await node.kill()));
   await untilReady(node, 'the node is ready');
   return node;
 }
 
-function startEmptyNode(sandbox: Sandbox, directory: string): Promise<ServerNode> {
-  return startNode(sandbox, directory, '--single', '--shards', '1');
-}
-
-function recordedIn(sandbox: Sandbox, name: string): RecordedReplies {
-  return JSON.parse(readFileSync(sandbox.path(name), 'utf8')) as RecordedReplies;
-}
-
-async function expectReplies(node: ServerNode, recorded: RecordedReplies): Promise<void> {
-  const client = await RespClient.connect(node.resp);
-  const actual: RecordedReplies = [];
-  for (const [command] of recorded) actual.push([command, await client.call(...command)]);
-  expect(actual).toEqual(recorded);
-  expect(await client.call('SET', 'new', 'value')).toBe('OK');
-}
-
-function runOn(node: ServerNode): (...args: string[]) => Promise<string> {
-  return async (...args) => (await runInProcess(...args, '--endpoint', node.grpc)).out;
-}
-
-/** Checks the keys, users, functions, rules and placements. */
-async function expectRecordedData(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
-  await expectReplies(node, recordedIn(sandbox, name));
-  const run = runOn(node);
-  expect(JSON.parse(await run('rules', 'list', '--json'))).toMatchObject({
-    rules: [
-      { pattern: 'cold:*', maxMemoryBytes: 64 * 1024, maxDiskBytes: 10 * 1024 * 1024 },
-      { pattern: 'limited:*', maxMemoryBytes: 1024 * 1024, ordered: true },
-    ],
+/** Compares every key, its expiry, and the function libraries. */
+function expectKeys(node: ServerNode, { keys }: Recording): Promise<void> {
+  return withClients(node, async (client) => {
+    const actual = await client.ask(keys.map(([command]) => command));
+    for (const [i, exchange] of actual.entries()) expect(exchange).toEqual(keys[i]);
   });
-  expect(await run('place', 'list')).toContain('placed:');
 }
 
-async function expectRecordedState(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
-  await expectRecordedData(sandbox, node, name);
-  const run = runOn(node);
-  expect(await run('config', 'get', 'erase.withinMs')).toContain('= 86400000');
-  expect(await run('config', 'get', 'shards.splitLoad')).toContain('= 25000');
-  // A restore leaves out the overrides of node settings.
-  expect(await run('config', 'get', 'limits.valueBytesMax')).toContain(
-    name === 'backup.json' ? '= node' : '= 2mb',
-  );
+async function expectLogins(node: ServerNode, { login }: Recording): Promise<void> {
+  const client = await RespClient.connect(node.resp);
+  const rejected = (code: string): ReplyError => new ReplyError(expect.stringContaining(code) as string);
+  expect(await client.call('AUTH', 'ada', 'secret')).toBe('OK');
+  expect(await client.call('GET', 'ada:missing')).toBeNull();
+  expect(await client.call('GET', 'placed:checkpoint:')).toEqual(rejected('NOPERM'));
+  // Unlike the keys, a token can't be made to last for more than ten years.
+  if (Date.now() < login.expiresAtMs) {
+    expect(await client.call('AUTH', 'web', login.token)).toBe('OK');
+    expect(await client.call('GET', 'placed:checkpoint:')).toBe('together');
+    expect(await client.call('GET', 'ada:missing')).toEqual(rejected('NOPERM'));
+  } else {
+    expect(await client.call('AUTH', 'web', login.token)).toEqual(rejected('WRONGPASS'));
+  }
+  expect(await client.call('AUTH', 'former', 'secret')).toEqual(rejected('WRONGPASS'));
+  client.close();
 }
 
-async function expectImport(sandbox: Sandbox, node: ServerNode): Promise<void> {
-  expect(await sandbox.run('import', 'export.jsonl', '--endpoint', node.grpc)).toMatchObject({ code: 0 });
-  // An export has keys, but no users.
-  await expectReplies(
-    node,
-    recordedIn(sandbox, 'data.json').filter(([[name]]) => name !== 'ACL'),
-  );
+async function settingOf(node: ServerNode, name: string): Promise<string> {
+  return (await runOn<{ value: string }>(node, 'config', 'get', name)).value;
+}
+
+/** Compares what a backup has: the keys, rules, users, roles, placements and cluster settings. */
+async function expectBackedUpState(node: ServerNode, recording: Recording): Promise<void> {
+  await until(async () => {
+    const { rules } = await runOn<{ rules: { coldKeys: number }[] }>(node, 'rules', 'list');
+    return rules.some(({ coldKeys }) => coldKeys > 0);
+  }, 'some keys are cold');
+  await expectKeys(node, recording);
+  expect(await readDefinitions(node)).toMatchObject(recording.definitions);
+  await expectLogins(node, recording);
+  expect(await settingOf(node, 'erase.withinMs')).toBe('86400000');
+  expect(await settingOf(node, 'shards.splitLoad')).toBe('25000');
+}
+
+/** A data directory also has the keys' versions, which are the locks' fencing tokens, and the overrides of node settings. */
+async function expectWholeState(node: ServerNode, recording: Recording): Promise<void> {
+  await expectBackedUpState(node, recording);
+  const keys = Object.keys(recording.versions);
+  expect(await withClients(node, (_, cache) => readVersions(cache, keys))).toEqual(recording.versions);
+  expect(await settingOf(node, 'limits.valueBytesMax')).toBe('2mb');
+}
+
+/** Reads the SDK's values, invalidates its tags and contends for its locks. This changes the data. */
+function expectUsable(node: ServerNode, { sdk }: Recording): Promise<void> {
+  return withClients(node, (_, cache) => checkSdkSamples(cache, sdk));
+}
+
+/** The release left the split so slow that it is still running. */
+async function finishSplit(node: ServerNode): Promise<void> {
+  expect(await splitOf(node)).toMatchObject({ state: 'running' });
+  await runOn(node, 'config', 'reset', 'shards.copyBytesPerSecondMax');
+  await until(async () => (await splitOf(node))?.state !== 'running', 'the split has ended');
+  expect(await splitOf(node)).toMatchObject({ state: 'done' });
+}
+
+async function finishUpgrade(node: ServerNode): Promise<void> {
+  const status = (): Promise<{ clusterVersion: number; target: number; shardsBehind: unknown[] }> =>
+    runOn(node, 'upgrade', 'status');
+  await until(async () => (await status()).target === KNOWN_VERSIONS.max, 'the node has reported its build');
+  await runOn(node, 'upgrade', 'finish', '--yes');
+  await expect
+    .poll(status, { timeout: 60_000 })
+    .toMatchObject({ clusterVersion: KNOWN_VERSIONS.max, shardsBehind: [] });
 }
 
 /** The files in a directory, as checksums. */
@@ -130,92 +156,88 @@ function checksumsIn(directory: string): [string, string][] {
     });
 }
 
-describe.each([
-  ['this build', freezeThisBuild] as const,
-  ...releasedVersions().map((version) => [`version ${version}`, () => archivePath(version)] as const),
-])('%s', (_name, locate) => {
-  const sandbox = extracted(locate);
+describe.each(releasedVersions())('version %s', (version) => {
+  let files: Files;
+  beforeAll(async () => void (files = await readArchive(archivePath(version))));
 
-  it('a node starts from its data directory', async () => {
-    const node = await startNode(sandbox, 'data');
-    await expectRecordedState(sandbox, node, 'data.json');
-  });
+  it.each(DIRECTORIES)(
+    'a node starts from its directory $directory, and finishes the split',
+    async ({ directory, flags }) => {
+      const recording = recordingIn(files, directory);
+      const node = await start(await createNode(extract(files), directory, flags));
+      await expectWholeState(node, recording);
+      await finishSplit(node);
+      await expectWholeState(node, recording);
+      await expectUsable(node, recording);
+    },
+  );
 
-  it('a node starts from its encrypted data directory', async () => {
-    const node = await startNode(sandbox, 'encrypted', '--encryption-key-file', 'master.key');
-    await expectRecordedState(sandbox, node, 'encrypted.json');
-  });
-
-  it('its backup can be restored', async () => {
-    const node = await startEmptyNode(sandbox, 'restored');
-    expect(await sandbox.run(...RESTORE, '--endpoint', node.grpc)).toMatchObject({ code: 0 });
-    await expectRecordedState(sandbox, node, 'backup.json');
-  });
-
-  it('its export can be imported', async () => {
-    await expectImport(sandbox, await startEmptyNode(sandbox, 'imported'));
-  });
-});
-
-describe('a development build with format 8', () => {
-  const sandbox = extracted(() => 'test/data/format-8.tar.gz');
-
-  it('its data directory is rejected and left untouched', async () => {
-    const before = checksumsIn(sandbox.path('data'));
-    const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path('data')])) as [ServerNode];
-    node.start();
-    expect((await node.running?.ended)?.code).toBe(78);
-    expect(node.log()).toMatch(/has format 8.*Nothing was changed.*quorate export.*quorate import/);
-    expect(checksumsIn(sandbox.path('data'))).toEqual(before);
-  });
-
-  it('its backup is rejected, and its export can be imported', async () => {
-    const node = await startEmptyNode(sandbox, 'restored');
-    expect(await sandbox.run(...RESTORE, '--endpoint', node.grpc)).toMatchObject({
-      code: 3,
-      err: expect.stringMatching(/has format 3.*Nothing was changed.*quorate export.*quorate import/),
-    });
-    await expectImport(sandbox, node);
-  });
-});
-
-// These formats were never released, so this build may reject them. It must not read them as different data.
-describe('a development build with format 16', () => {
-  const sandbox = extracted(() => 'test/data/format-16.tar.gz');
+  it.each(DIRECTORIES)(
+    'its directory $directory keeps everything when the upgrade is finished during the split',
+    async ({ directory, flags }) => {
+      const recording = recordingIn(files, directory);
+      const sandbox = extract(files);
+      const node = await start(await createNode(sandbox, directory, flags));
+      await finishUpgrade(node);
+      // The log now has entries of both versions.
+      await expectWholeState(await start(node), recording);
+      await finishSplit(node);
+      // A backup makes every shard write a checkpoint, which the next start loads.
+      expect(await sandbox.run('backup', 'create', 'new', '--endpoint', node.grpc)).toMatchObject({
+        code: 0,
+      });
+      await expectWholeState(await start(node), recording);
+      await expectUsable(node, recording);
+    },
+  );
 
   it.each([
-    { directory: 'data', flags: [] },
-    { directory: 'encrypted', flags: ['--encryption-key-file', 'master.key'] },
-  ])('its directory $directory loads, or is rejected and left untouched', async ({ directory, flags }) => {
-    const before = checksumsIn(sandbox.path(directory));
-    const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(directory), ...flags])) as [
-      ServerNode,
-    ];
-    node.start();
-    onTestFinished(async () => void (await node.kill()));
-    const hasExited = (): boolean => node.running?.isEnded === true;
-    await until(() => hasExited() || isReady(node), 'the node is ready or has exited');
-    if (!hasExited()) {
-      await expectRecordedData(sandbox, node, `${directory}.json`);
-    } else {
-      expect((await node.running?.ended)?.code).toBe(78);
-      expect(node.log()).toMatch(REJECTED);
-      expect(checksumsIn(sandbox.path(directory))).toEqual(before);
-    }
-  });
-
-  it('its backup restores the same data, or is rejected and restores nothing', async () => {
-    const node = await startEmptyNode(sandbox, 'restored');
-    const restore = await sandbox.run(...RESTORE, '--endpoint', node.grpc);
-    if (restore.code === 0) {
-      await expectRecordedData(sandbox, node, 'backup.json');
-    } else {
-      expect(restore).toMatchObject({ code: 3, err: expect.stringMatching(REJECTED) });
-      await expectReplies(node, [[['DBSIZE'], 0]]);
-    }
+    { name: 'backup', flags: [] },
+    { name: 'archive', flags: ['--key-file', 'archive.key'] },
+  ])('its $name can be restored', async ({ name, flags }) => {
+    const recording = recordingIn(files, name);
+    const sandbox = extract(files);
+    const node = await start(await createNode(sandbox, 'restored', EMPTY));
+    const restored = await sandbox.run('restore', name, ...flags, '--yes', '--endpoint', node.grpc);
+    expect(restored).toMatchObject({ code: 0 });
+    await expectBackedUpState(node, recording);
+    await expectUsable(node, recording);
   });
 
   it('its export can be imported', async () => {
-    await expectImport(sandbox, await startEmptyNode(sandbox, 'imported'));
+    const sandbox = extract(files);
+    const node = await start(await createNode(sandbox, 'imported', EMPTY));
+    expect(await sandbox.run('import', 'export.jsonl', '--endpoint', node.grpc)).toMatchObject({ code: 0 });
+    await expectKeys(node, recordingIn(files, 'data'));
+    await expectUsable(node, recordingIn(files, 'data'));
   });
+
+  it.each([
+    { format: 16, message: /has format 16.*Nothing was changed.*quorate export.*quorate import/ },
+    { format: 999, message: /format 999/ },
+  ])(
+    'its directory is rejected and left untouched if it has the format $format',
+    async ({ format, message }) => {
+      const changed = String(files.get('data/FORMAT')).replace(/format \d+/, `format ${format}`);
+      const sandbox = extract(new Map([...files, ['data/FORMAT', Buffer.from(changed)]]));
+      const before = checksumsIn(sandbox.path('data'));
+      const node = await createNode(sandbox, 'data', []);
+      node.start();
+      expect((await node.running?.ended)?.code).toBe(78);
+      expect(node.log()).toMatch(message);
+      expect(checksumsIn(sandbox.path('data'))).toEqual(before);
+    },
+  );
 });
+
+// Recording takes as long as several of the tests above, and guards no data.
+if (!IS_CI) {
+  it('this build can be frozen, and reads its own archive', async () => {
+    const files = await freezeThisBuild();
+    const recording = recordingIn(files, 'data');
+    const node = await start(await createNode(extract(files), 'data', []));
+    await expectWholeState(node, recording);
+    await finishSplit(node);
+    await expectUsable(node, recording);
+  });
+}

@@ -15,6 +15,6 @@ it('names each version that differs from package.json, and a tag that does not m
 });
 
 it('a release needs the archive of its own version', () => {
-  expect(freezeProblems('format-16', 'test/data')).toEqual([]);
-  expect(freezeProblems('1.2.0', 'test/data')).toEqual([expect.stringContaining('1.2.0.tar.gz is missing')]);
+  expect(freezeProblems('0.1.0')).toEqual([]);
+  expect(freezeProblems('0.0.1')).toEqual([expect.stringContaining('0.0.1.tar.gz is missing')]);
 });
