@@ -24,11 +24,12 @@ const SLOWED_RATE = 0.9;
 /** A difference from the cluster's time of up to this much is scheduling jitter, and doesn't count as a jump. */
 const STEP_MS = 50;
 
-/** See `ClusterClock` in replication/host/. The two fields describe the last result of `nowMs`. */
+/** See `ClusterClock` in replication/host/. The fields describe the last result of `nowMs`. */
 export interface ClusterTime {
   nowMs(): WallMs;
   readonly source: TimeSource;
   readonly aheadOfWallMs: number;
+  readonly isInDoubt: boolean;
 }
 
 type TimedMachine = Pick<Machine, 'timestampMs' | 'wallOffset' | 'aheadOfWallMs' | 'memory'>;
@@ -89,9 +90,8 @@ export class LogClock implements WallOffset {
   /** Whether `followerMs` keeps up with the leader's clock. It is paused while the shard's time is ahead, or unknown. */
   get isFollowerAccurate(): boolean {
     const { aheadMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;
-    if (aheadMs === 0) return !isEstimated;
-    const caughtUpMs = this.machine.timestampMs() + aheadMs / (1 - SLOWED_RATE);
-    return !isEstimated && this.followerMs() >= caughtUpMs;
+    if (isEstimated || this.host.clusterClock.isInDoubt) return false;
+    return aheadMs === 0 || this.followerMs() >= this.machine.timestampMs() + aheadMs / (1 - SLOWED_RATE);
   }
 
   /** Returns what the log time was `ageMs` ago, as far as the applied entries tell. */
@@ -119,7 +119,7 @@ export class LogClock implements WallOffset {
     const behindMs = targetMs - nextMs;
     if (behindMs < -STEP_MS && source === TimeSource.majority && !this.mustKeepOffset)
       this.currentMs = Math.max(this.currentMs + elapsedMs * SLOWED_RATE, targetMs);
-    else if (behindMs <= STEP_MS) this.currentMs = nextMs;
+    else if (behindMs <= STEP_MS || this.host.clusterClock.isInDoubt) this.currentMs = nextMs;
     else if (this.isEstimated || (this.hasUnconfirmedWrites && behindMs > CLOCK_AGREEMENT_MS)) {
       this.lagMs += Math.floor(behindMs);
       this.currentMs = nextMs;

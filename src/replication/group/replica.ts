@@ -395,6 +395,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return (
       this.hasClientWork ||
       this.writes.isPaused ||
+      this.writes.waitsForClock ||
       this.reads.hasAny ||
       this.applier.hasEntries ||
       this.background?.isBusy === true ||
@@ -630,6 +631,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
    * entries to be applied.
    */
   processReady(): void {
+    if (this.raft.quiesced && this.writes.waitsForClock) this.raft.wake(false);
     while (this.hasReady) this.handleReady(this.raft.ready());
   }
 

@@ -57,10 +57,17 @@ export class ClusterClock {
   source: TimeSource = TimeSource.none;
   /** How much later the cluster's time is than `wallMs`. */
   aheadOfWallMs = 0;
+  /**
+   * Whether this node's clock has just jumped away from the time that `nowMs` last returned, and it can't tell yet if
+   * the other clocks jumped too. If they did, that time is outdated, and must not be used to set an expiry.
+   */
+  isInDoubt = false;
   private readonly readings = new Map<NodeId, Reading>();
   private baseMs = 0;
   /** The base of this node's wall clock at the last update. */
   private ownBaseMs = Number.NEGATIVE_INFINITY;
+  private ownJumpAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  private hasTicked = true;
   private agreedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** Who found a majority at the last update. */
   private foundBy: 'self' | 'peer' | 'nobody' = 'nobody';
@@ -106,9 +113,10 @@ export class ClusterClock {
     const ownBaseMs = wallMs - skippedMs - monoMs;
     // While a majority agrees and no clock jumps, the update at each tick is enough.
     const isOutdated =
+      this.hasTicked ||
       Math.abs(ownBaseMs - this.ownBaseMs) > JITTER_MS ||
       this.hasPeerJumped ||
-      (this.hasNewReading && !this.isAgreed) ||
+      (this.hasNewReading && (!this.isAgreed || this.isInDoubt)) ||
       this.source === TimeSource.none ||
       this.mapVersion !== this.deps.mapVersion();
     if (isOutdated) this.update(ownBaseMs, monoMs);
@@ -125,7 +133,7 @@ export class ClusterClock {
 
   /** Call this on every tick. */
   tick(): void {
-    this.ownBaseMs = Number.NEGATIVE_INFINITY;
+    this.hasTicked = true;
     this.nowMs();
   }
 
@@ -170,11 +178,35 @@ export class ClusterClock {
   }
 
   private update(ownBaseMs: number, monoMs: MonoMs): void {
+    const isFirst = this.ownBaseMs === Number.NEGATIVE_INFINITY;
+    if (!isFirst && Math.abs(ownBaseMs - this.ownBaseMs) > CLOCK_OFFSET_MAX_MS) this.ownJumpAtMs = monoMs;
     this.ownBaseMs = ownBaseMs;
-    this.hasNewReading = this.hasPeerJumped = false;
+    this.hasTicked = this.hasNewReading = this.hasPeerJumped = false;
     this.readMap();
     for (const [node, { heardAtMs }] of this.readings)
       if (monoMs - heardAtMs >= READING_MS) this.readings.delete(node);
+    this.derive(ownBaseMs, monoMs);
+    this.isInDoubt =
+      monoMs - this.ownJumpAtMs < READING_MS &&
+      Math.abs(this.aheadOfOwnMs - this.aheadOfWallMs) > CLOCK_OFFSET_MAX_MS &&
+      !this.hasPeerKeptTime();
+  }
+
+  /**
+   * Whether a peer's clock still showed the cluster's time after this node's had jumped. A frame that was on its way
+   * during the jump proves nothing, so it must also have been sent later, going by the time that it carries.
+   */
+  private hasPeerKeptTime(): boolean {
+    for (const { wallBaseMs, heardAtMs } of this.readings.values()) {
+      const aheadMs = wallBaseMs - this.baseMs;
+      const sentAtMs = heardAtMs + Math.min(0, aheadMs);
+      if (Math.abs(aheadMs) <= CLOCK_OFFSET_MAX_MS && sentAtMs > this.ownJumpAtMs + CLOCK_AGREEMENT_MS)
+        return true;
+    }
+    return false;
+  }
+
+  private derive(ownBaseMs: number, monoMs: MonoMs): void {
     const others = this.otherMachines();
     const ownFindingMs = this.machines.size === 0 ? null : agreedAmong([ownBaseMs, ...others], this.majority);
     const agreedMs = ownFindingMs ?? this.latestFrom(TimeSource.majority);

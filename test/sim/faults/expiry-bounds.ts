@@ -27,11 +27,12 @@ const OUTAGES_MS_MAX = 40_000;
 export interface ClockStep {
   readonly fromMs: number;
   readonly untilMs: number;
+  readonly offsetMs: number;
 }
 
 /**
- * A key that existed while all clocks stepped may expire at any time, because no clock was correct. `repairedMs` is when
- * the last fault ended.
+ * A key that exists when all clocks jump forward expires with that jump, as in Redis. No other key may lose time to a
+ * step. `repairedMs` is when the last fault ended.
  */
 export function expiryBounds(
   kinds: readonly FaultKind[],
@@ -39,15 +40,16 @@ export function expiryBounds(
   repairedMs = Infinity,
 ): ExpiryBounds {
   const { earlyMs } = USUAL;
-  const sawStep = (fromMs: number, untilMs: number): boolean =>
-    steps.some((step) => step.fromMs <= untilMs && fromMs <= step.untilMs);
+  const forwardJumpsMs = steps.map((step) => (step.offsetMs > 0 ? step.fromMs : step.untilMs));
+  const sawJump = (fromMs: number, untilMs: number): boolean =>
+    forwardJumpsMs.some((atMs) => fromMs <= atMs && atMs <= untilMs);
   const mayDisagree = kinds.includes('clock') || kinds.includes('clock_jump');
   const mayMissOutages =
     steps.length > 0 || (mayDisagree && !kinds.every((kind) => FAULTS_WITHOUT_RESTARTS.has(kind)));
   const outagesMsAfter = (fromMs: number): number =>
     Math.min(OUTAGES_MS_MAX, Math.max(0, repairedMs + GRACE_MS - fromMs));
   return {
-    earlyMs: steps.length === 0 ? earlyMs : (from, until) => (sawStep(from, until) ? Infinity : earlyMs),
+    earlyMs: steps.length === 0 ? earlyMs : (from, until) => (sawJump(from, until) ? Infinity : earlyMs),
     lateMs: (fromMs) => USUAL.lateMs + (mayMissOutages ? outagesMsAfter(fromMs) : 0),
   };
 }

@@ -361,7 +361,7 @@ export class Faults {
     const { loop, cluster } = this.world;
     if (cluster.machines.some(({ clock }) => Math.abs(clock.wallOffsetMs) > CLOCK_OFFSET_MS_MAX)) return;
     const offsetMs = prng.pick(STEPS_MS);
-    const step = { fromMs: loop.now(), untilMs: Infinity };
+    const step = { fromMs: loop.now(), untilMs: Infinity, offsetMs };
     this.clockSteps.push(step);
     for (const { clock } of cluster.machines) clock.wallOffsetMs += offsetMs;
     this.endStep = () => {

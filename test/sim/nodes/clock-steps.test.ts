@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
-import { askRedis } from '../clients/resp-call.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 
 const DAY_MS = 86_400_000;
@@ -66,22 +66,80 @@ test('E127 a leader that reaches only one other node does not assume that the cl
   expect(askRedis(world, via, ['GET', key])).toBe('b');
 });
 
-test('E127 a leader uses slow clocks that were corrected once it has heard a majority, and until then expires no key early', () => {
-  const world = new PlainWorld(2, 9, { nodes: 5 });
-  const { machines } = world.cluster;
-  const via = machines[0]!;
-  const ask = (...words: string[]): string => askRedis(world, via, words);
-  expect(ask('SET', KEY, 'a')).toBe('OK');
-  for (const { clock } of machines) clock.wallOffsetMs -= DAY_MS;
-  world.run(3000);
-  for (const { clock } of machines) clock.wallOffsetMs += DAY_MS;
+const TTL_MS = 600_000;
 
-  // So far, the leader can't tell this from a jump of its own clock.
-  expect(ask('SET', KEY, 'b', 'PXAT', String(via.clock.wallMs() + 20_000))).toBe('OK');
-  world.run(500);
-  expect(Number(ask('PTTL', KEY))).toBeGreaterThan(19_000);
+/** Each way to set an expiry on `key`, and the query for its remaining time. `endMs` is a whole second. */
+function expiringCommands(key: string, endMs: number): [commands: string[], query: string][] {
+  const [ms, seconds] = [endMs, endMs / 1000];
+  const forKey = [
+    [`SET # v NX PXAT ${ms}`],
+    [`SET # v EXAT ${seconds}`],
+    [`SET # v PX ${TTL_MS}`],
+    [`MSETEX 1 # v PXAT ${ms}`],
+    ['SET # v', `PEXPIREAT # ${ms}`],
+    ['SET # v', `EXPIREAT # ${seconds}`],
+    ['SET # v', `GETEX # PXAT ${ms}`],
+    ['MULTI', `SET # v PXAT ${ms}`, 'EXEC'],
+    [`EVAL redis.call('SET',KEYS[1],'v','PXAT',ARGV[1]) 1 # ${ms}`],
+    [`EVAL redis.call('SET',KEYS[1],'v','EXAT',redis.call('TIME')[1]+${TTL_MS / 1000}) 1 #`],
+  ];
+  const forField = [
+    [`HSETEX # PXAT ${ms} FIELDS 1 f v`],
+    ['HSET # f v', `HPEXPIREAT # ${ms} FIELDS 1 f`],
+    ['HSET # f v', `HEXPIREAT # ${seconds} FIELDS 1 f`],
+    ['HSET # f v', `HGETEX # EXAT ${seconds} FIELDS 1 f`],
+  ];
+  return [...forKey, ...forField].map((commands, i) => [
+    commands.map((command) => command.replace('#', `{${key}}${i}`)),
+    i < forKey.length ? `PTTL {${key}}${i}` : `HPTTL {${key}}${i} FIELDS 1 f`,
+  ]);
+}
 
-  const endMs = via.clock.wallMs() + 20_000;
-  expect(ask('SET', KEY, 'c', 'PXAT', String(endMs))).toBe('OK');
-  expect(Math.abs(Number(ask('PEXPIRETIME', KEY)) - endMs)).toBeLessThan(20);
-});
+const STEPS = [1, 3, 5, 9].flatMap((nodes) => [DAY_MS, -DAY_MS].map((offMs) => ({ nodes, offMs })));
+
+test.each(STEPS)(
+  'E127 keys keep their TTL from the moment at which $nodes clocks that were off by $offMs ms are corrected',
+  ({ nodes, offMs }) => {
+    const world = new PlainWorld(3, 9, { nodes });
+    const { machines } = world.cluster;
+    const via = machines[0]!;
+    for (const { clock } of machines) clock.wallOffsetMs += offMs;
+    world.run(5000);
+    const keys = [1, 2, 3].flatMap((shard) => keysOf(shard, 3, 1));
+    // One shard is busy, and the others are quiesced.
+    expect(askRedis(world, via, ['SET', keys[0]!, 'a'])).toBe('OK');
+    for (const { clock } of machines) clock.wallOffsetMs -= offMs;
+
+    const endMs = Math.round((via.clock.wallMs() + TTL_MS) / 1000) * 1000;
+    const byShard = keys.map((key) => expiringCommands(key, endMs));
+    const sent = byShard.map((cases) =>
+      sendRedis(
+        world,
+        via,
+        cases.flatMap(([commands]) => commands.map((command) => command.split(' '))),
+      ),
+    );
+    for (const replies of sent) replies();
+    world.run(1000);
+    for (const [, query] of byShard.flat()) {
+      const leftMs = Number(/-?\d+/.exec(askRedis(world, via, query.split(' ')))?.[0]);
+      expect(Math.abs(leftMs - (endMs - via.clock.wallMs())), query).toBeLessThan(2000);
+    }
+  },
+);
+
+test.each([DAY_MS, -DAY_MS])(
+  'E106 a leader whose clock alone jumps by %d ms keeps the true time',
+  (offMs) => {
+    const world = new PlainWorld(1, 9);
+    const { machines } = world.cluster;
+    for (const machine of machines) {
+      world.run(5000);
+      const endMs = Math.round(machine.clock.wallMs()) + TTL_MS;
+      machine.clock.wallOffsetMs += offMs;
+      expect(askRedis(world, machine, ['SET', KEY, 'v', 'PXAT', String(endMs)])).toBe('OK');
+      expect(Math.abs(Number(askRedis(world, machine, ['PTTL', KEY])) - TTL_MS)).toBeLessThan(1000);
+      machine.clock.wallOffsetMs -= offMs;
+    }
+  },
+);

@@ -84,7 +84,12 @@ export class ManualHost implements ReplicaHost {
     for (const run of this.callbacks.splice(0)) run();
   }
 
-  readonly clusterClock = { nowMs: () => this.clock.wallMs(), source: TimeSource.majority, aheadOfWallMs: 0 };
+  readonly clusterClock = {
+    nowMs: () => this.clock.wallMs(),
+    source: TimeSource.majority,
+    aheadOfWallMs: 0,
+    isInDoubt: false,
+  };
 
   markDirty(): void {
     this.dirty = true;

@@ -36,3 +36,10 @@ test('nothing is excused by jumps without restarts, or by restarts without jumps
     expect(isAllowed(null, 1_000, bounds)).toBe(true);
   }
 });
+
+test('a step of all clocks excuses only the keys that exist when the clocks jump forward', () => {
+  const mayVanish = (fromMs: number, untilMs: number, offsetMs: number): boolean =>
+    isAllowed(null, 100, expiryBounds(['clocks_step'], [{ fromMs, untilMs, offsetMs }]));
+  expect([mayVanish(50, 5000, 3_600_000), mayVanish(-5000, 50, -3_600_000)]).toEqual([true, true]);
+  expect([mayVanish(-1, 50, 3_600_000), mayVanish(50, 5000, -3_600_000)]).toEqual([false, false]);
+});

@@ -8,6 +8,7 @@ import {
   assert,
   ByteWriter,
   isLarge,
+  META_GROUP,
   NO_ITEMS,
   hasWallOffset,
   stampEntry,
@@ -73,8 +74,8 @@ const LONG_ENTRY_MS_PER_BYTE_MAX = 250 / (1024 * 1024);
  *
  * A leader holds commands back during a leadership transfer, and until its first entry is committed and the
  * earlier ones are applied, because its timestamps depend on theirs. Rejecting them
- * would send clients looking for a leader that no node knows yet. The commands are proposed if the transfer fails or
- * once the first entry is committed. If leadership is lost, they are rejected, with a hint about the new leader if it
+ * would send clients looking for a leader that no node knows yet. A shard's leader also holds them just after its clock
+ * has jumped (docs/decisions/0038-wrong-clocks.md). The commands are proposed when the reason has passed. If leadership is lost, they are rejected, with a hint about the new leader if it
  * is known. A hold that exceeds `HOLD_MS_MAX` or `HELD_BATCHES_MAX` is abandoned, and all commands are rejected until
  * the leader can propose again.
  */
@@ -126,9 +127,19 @@ export class WriteQueue {
     return this.isPaused || this.isHeld;
   }
 
+  /** Whether commands are held because the clock has jumped. Only a tick releases them, so the group must be awake. */
+  get waitsForClock(): boolean {
+    return this.isTimeInDoubt && this.hasAny;
+  }
+
   private get isHeld(): boolean {
     const { raft } = this.replica;
-    return raft.role === 'leader' && (raft.isTransferring || !raft.leaderReady || !this.replica.knowsLogTime);
+    if (raft.role !== 'leader') return false;
+    return raft.isTransferring || !raft.leaderReady || !this.replica.knowsLogTime || this.isTimeInDoubt;
+  }
+
+  private get isTimeInDoubt(): boolean {
+    return this.host.clusterClock.isInDoubt && this.replica.group !== META_GROUP;
   }
 
   addWrite(
@@ -206,6 +217,8 @@ export class WriteQueue {
     const isCopying = this.copying.size > 0;
     const takesAll = this.timeReads.length > 0 && !isCopying;
     const stampMs = this.replica.logTimeMs();
+    // Reading the clock may have shown that it has jumped.
+    if (this.isHeld) return 0;
     if (this.open.count > 0 || takesAll) this.seal();
     const sealed = this.takeSealed(takesAll);
     for (const { data } of sealed) stampEntry(data, stampMs);

@@ -22,6 +22,7 @@ class Leader {
     const clusterClock = {
       source: this.source,
       aheadOfWallMs: 0,
+      isInDoubt: false,
       nowMs: (): number => ((clusterClock.source = this.source), this.clusterMs),
     };
     this.log = new LogClock({ clock, clusterClock }, this.machine);

@@ -126,6 +126,34 @@ test.each([HOUR_MS, -HOUR_MS])(
   },
 );
 
+test.each([HOUR_MS, -HOUR_MS])(
+  'E127 after a jump by %i ms, the time is in doubt until a peer tells more',
+  (jumpMs) => {
+    const afterJump = (): Node => {
+      const node = new Node('abc').hear(2, 0).hear(3, 0);
+      node.ownOffsetMs = jumpMs;
+      return node.pass(0);
+    };
+    const isInDoubt = (node: Node): boolean => node.cluster.isInDoubt;
+    expect(isInDoubt(afterJump())).toBe(true);
+    expect(isInDoubt(afterJump().hear(2, jumpMs)), 'a majority has jumped').toBe(false);
+    expect(isInDoubt(afterJump().pass(250).hear(2, 0)), 'a peer has not jumped').toBe(false);
+    expect(isInDoubt(afterJump().pass(2000)), 'nobody is heard').toBe(false);
+    // These frames may have been sent before the jump.
+    expect(isInDoubt(afterJump().pass(50).hear(2, 0).hear(3, 0))).toBe(true);
+    expect(isInDoubt(afterJump().pass(250).hear(2, -300))).toBe(true);
+  },
+);
+
+test('the time is never in doubt on the only machine, or when a wrong clock is corrected', () => {
+  const alone = new Node('a').pass(0);
+  alone.ownOffsetMs = HOUR_MS;
+  const corrected = new Node('abc');
+  corrected.ownOffsetMs = HOUR_MS;
+  corrected.hear(2, 0).hear(3, 0).ownOffsetMs = 0;
+  expect([alone, corrected].map((node) => node.pass(0).cluster.isInDoubt)).toEqual([false, false]);
+});
+
 test('a jump of all clocks is followed once one peer reports it', () => {
   const node = new Node('abc').hear(2, 0).hear(3, 0);
   node.ownOffsetMs = HOUR_MS;
