@@ -13,7 +13,7 @@ spec:
       # With restartPolicy Always, the proxy starts before the application and stops after it.
       initContainers:
         - name: quorate-proxy
-          image: registry.example.com/quorate:0.1.0 # the image that the nodes run
+          image: registry.example.com/quorate:0.2.0 # the image that the nodes run
           restartPolicy: Always
           # If the cluster uses TLS, mount its CA certificate and add --tls-ca.
           args: [proxy, --nodes, 'quorate:7379', --http, '0.0.0.0:7790', --buffer-mb, '256']

@@ -1,7 +1,7 @@
 /** The information that a node reports about itself each time it starts. */
 
 /** Quorate's version. A test checks that it matches package.json. */
-export const VERSION = '0.1.0';
+export const VERSION = '0.2.0';
 
 /** One HOST:PORT for each of a node's listeners. */
 export interface NodeAddresses {
