@@ -30,7 +30,7 @@ export { levelLog } from './disk/level-store.js';
 export { encryptionOf } from './disk/key-source.js';
 export { loadFastCompressor, lz4Compressor } from './disk/lz4.js';
 export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
-export { openTokenSource } from './node-auth/keyring.js';
+export { createImplicitToken, openTokenSource } from './node-auth/keyring.js';
 export { nodeFiles } from './disk/node-files.js';
 export {
   machineCores,

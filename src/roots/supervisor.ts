@@ -4,6 +4,7 @@ import { promisify } from 'node:util';
 import {
   crc32,
   createFatal,
+  createImplicitToken,
   createPinoLogger,
   createSystemEntropy,
   describeStartFailure,
@@ -23,12 +24,6 @@ import {
 } from '../adapters/index.js';
 import { EXIT_CODES, isError, KNOWN_VERSIONS, VERSION } from '../foundation/base/index.js';
 import {
-  encodeTokenId,
-  formatJoinToken,
-  SECRET_KEY_BYTES,
-  TOKEN_NONCE_BYTES,
-} from '../replication/codec/index.js';
-import {
   checkProcesses,
   clientAddresses,
   describeRespListener,
@@ -44,11 +39,6 @@ import { nodesHere, processCountHere, resolveMemory, stopMsMaxOf } from './node-
 
 /** After a stop request, a process normally exits within `stopMsMaxOf`. A hung process is killed this much later. */
 const KILL_AFTER_MS = 2_000;
-/**
- * The lifetime of the join token that the supervisor generates. It can be long, because only this server's processes
- * know the token, and it disappears with the supervisor.
- */
-const OWN_TOKEN_MS = 10 * 365 * 86_400_000;
 
 export interface Processes {
   readonly count: number;
@@ -152,19 +142,13 @@ async function checkDataDirectory(settings: NodeSettings): Promise<void> {
 }
 
 /**
- * Generates a join token for this server's own processes, if they need one. That is the case for a `--single` server
- * that other machines can reach without TLS. Its operator has no reason to pass a token, but its processes can't join
- * each other without one.
+ * Generates a join token for this server's own processes, if the operator has no reason to pass one but they may need
+ * one to join each other: on loopback once a login is required, and on any other address with `--single`. Servers that
+ * create a cluster together derive a common token from their admin password instead.
  */
 function ownTokenFor(settings: NodeSettings): NodeJS.ProcessEnv {
   const isGiven = settings.joinTokenFile !== '' || Boolean(process.env[JOIN_TOKEN_VARIABLE]);
-  if (!settings.single || isGiven || isLocalNode(settings) || tlsOfListener(settings, 'peer') !== null)
-    return {};
-  const entropy = createSystemEntropy();
-  const id = encodeTokenId(
-    null,
-    Math.floor(systemClock.wallMs()) + OWN_TOKEN_MS,
-    entropy.bytes(TOKEN_NONCE_BYTES),
-  );
-  return { [JOIN_TOKEN_VARIABLE]: formatJoinToken({ id, key: entropy.bytes(SECRET_KEY_BYTES) }) };
+  const isNeeded = settings.single || (isLocalNode(settings) && settings.auth.adminPasswordFile === '');
+  if (isGiven || !isNeeded || tlsOfListener(settings, 'peer') !== null) return {};
+  return { [JOIN_TOKEN_VARIABLE]: createImplicitToken(createSystemEntropy()) };
 }

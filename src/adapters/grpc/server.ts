@@ -30,6 +30,7 @@ import {
   type MemoryConsumer,
 } from '../../foundation/base/index.js';
 import type { Caller, CallerOutput, ClientHolder } from '../../foundation/ports/index.js';
+import { REVOKED } from '../node-auth/socket-authenticator.js';
 import { asIs, toBuffer } from '../tcp/buffers.js';
 import { addClientHolder, pauseNativeReads, resetConnection } from '../tcp/client-holders.js';
 import { countHeaderGarbage, detachStreamHandler } from './internals.js';
@@ -170,6 +171,8 @@ export class GrpcServer {
     this.newSession = undefined;
     const connection = new Connection(socket, session, caller, hasLogin, this.options, this.anonymous);
     this.connections.set(session, connection);
+    // Calls in flight still get their responses. One of them may be the change that revoked the connection.
+    socket.once(REVOKED, () => session.close());
     this.checks ??= setInterval(() => this.checkConnections(), DEAD_CHECK_MS).unref();
     socket.once('close', () => {
       this.connections.delete(session);

@@ -39,6 +39,7 @@ import {
   decodeOffer,
   encodeOffer,
   expiresMsOf,
+  lacksToken,
   NAME_DIGEST_BYTES,
   OFFER_BYTES,
   SECRET_ID_BYTES,
@@ -253,7 +254,7 @@ export const NO_PROOF: Rejection = {
 export const WRONG_PROOF: Rejection = {
   kind: 'rejected',
   reason: 'wrong_proof',
-  text: "authentication failed: a join token wasn't copied correctly, or the other side isn't a node in this cluster",
+  text: "authentication failed: a join token wasn't copied correctly, the admin passwords differ, or the other side isn't a node in this cluster",
 };
 
 export function rejectionOf(reason: KeyRejection, own: KeyOffer, other: KeyOffer): Rejection {
@@ -262,7 +263,7 @@ export function rejectionOf(reason: KeyRejection, own: KeyOffer, other: KeyOffer
 }
 
 function describe(reason: KeyRejection, own: KeyOffer, other: KeyOffer): string {
-  const isOwnFault = own.stage !== 'agreed' && (reason !== 'no_token' || own.tokenId === null);
+  const isOwnFault = reason === 'no_token' ? lacksToken(own) : own.stage !== 'agreed';
   const who = isOwnFault ? 'this server' : 'the other server';
   switch (reason) {
     case 'no_token':

@@ -4,14 +4,17 @@
  * network.
  */
 import { readFileSync } from 'node:fs';
-import type { MetricsRegistry, MonoMs } from '../../foundation/base/index.js';
+import { toHex, type MetricsRegistry, type MonoMs } from '../../foundation/base/index.js';
 import {
   CHALLENGE_BYTES,
   encodeTokenId,
   expiresMsOf,
   formatJoinToken,
+  implicitTokenId,
+  isImplicitToken,
   parseJoinToken,
   SECRET_ID_BYTES,
+  SECRET_KEY_BYTES,
   TOKEN_NONCE_BYTES,
   type JoinToken,
 } from '../../replication/codec/index.js';
@@ -19,6 +22,7 @@ import type {
   Clock,
   Entropy,
   FetchedSecret,
+  LocalPolicy,
   Logger,
   NodeAuthenticator,
   NodeCredentials,
@@ -29,6 +33,8 @@ import {
   digestOf,
   GIVE_TOKEN,
   listenerHandshake,
+  mac,
+  NO_PROOF,
   secretIdOf,
   tokenKeyOf,
   type Handshake,
@@ -45,9 +51,12 @@ const PROBLEM_MS = 10_000;
 const PROBLEMS_MAX = 64;
 /** Each reason is logged at most once per interval, regardless of the number of addresses. */
 const WARN_EVERY_MS = 60_000;
+/** Offers are public, so this id is the same for all passwords. */
+const PASSWORD_TOKEN_ID = implicitTokenId(new Uint8Array(TOKEN_NONCE_BYTES));
+const OPEN_POLICY: LocalPolicy = { isOpen: () => true, passwordKey: () => null };
 
 export interface KeyringDeps {
-  /** Null if the operator didn't configure a token. */
+  /** Null if the server was started without a token. */
   readonly token: TokenSource | null;
   /** Only programs on this machine can reach the server. */
   readonly isLocal: boolean;
@@ -69,12 +78,24 @@ export interface Dial {
 export abstract class Keyring implements NodeAuthenticator {
   /** A native private field, so that dumping this object never shows the secret. */
   #credentials: NodeCredentials = { address: '', nodeId: 0, secret: null };
+  #policy = OPEN_POLICY;
   private readonly rejectedAt = new Map<string, Rejection & { readonly atMs: MonoMs }>();
   private readonly warnedAtMs = new Map<string, MonoMs>();
 
   constructor(private readonly deps: KeyringDeps) {}
 
   abstract fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
+
+  abstract closeUnproven(): void;
+
+  setLocalPolicy(policy: LocalPolicy): void {
+    this.#policy = policy;
+  }
+
+  nodePassword(): string | null {
+    const { secret } = this.#credentials;
+    return secret?.stage === 'agreed' ? toHex(mac(secret.key, 'node password')) : null;
+  }
 
   setCredentials(credentials: NodeCredentials): void {
     this.#credentials = credentials;
@@ -124,6 +145,8 @@ export abstract class Keyring implements NodeAuthenticator {
     const sideFor = (isFetch: boolean): OwnSide =>
       this.side(this.#credentials.address, isFetch, this.isOpen(isCertified));
     const outcome = yield* listenerHandshake(sideFor, send);
+    // The node may have closed since it sent its offer.
+    if (outcome.kind === 'accepted' && !outcome.hasKey && !this.isOpen(isCertified)) return NO_PROOF;
     const isEarly = this.#credentials.nodeId === 0;
     if (outcome.kind !== 'rejected' || (isEarly && outcome.reason === 'other_cluster')) return outcome;
     this.report('from', from, outcome);
@@ -132,7 +155,16 @@ export abstract class Keyring implements NodeAuthenticator {
 
   /** Whether the other side can connect without the cluster secret or a join token. */
   private isOpen(isCertified: boolean): boolean {
-    return this.deps.token === null && (this.deps.isLocal || isCertified);
+    const token = this.deps.token?.();
+    const requiresToken = token !== undefined && (typeof token === 'string' || !isImplicitToken(token.id));
+    return !requiresToken && (isCertified || (this.deps.isLocal && this.#policy.isOpen()));
+  }
+
+  private offeredToken(): JoinToken | null {
+    const token = this.deps.token?.();
+    if (token !== undefined) return typeof token === 'string' ? null : token;
+    const key = this.#policy.passwordKey();
+    return key && { id: PASSWORD_TOKEN_ID, key: tokenKeyOf(key, PASSWORD_TOKEN_ID) };
   }
 
   protected report(direction: 'from' | 'to', address: string, { reason, text }: Rejection): void {
@@ -170,8 +202,7 @@ export abstract class Keyring implements NodeAuthenticator {
 
   private side(address: string, isFetch: boolean, isOpen: boolean): OwnSide {
     const { nodeId, secret } = this.#credentials;
-    const read = this.deps.token?.();
-    const token = typeof read === 'object' ? read : null;
+    const token = this.offeredToken();
     const offer = {
       isOpen,
       isFetch,
@@ -186,6 +217,15 @@ export abstract class Keyring implements NodeAuthenticator {
     };
     return { offer, secret, token };
   }
+}
+
+/**
+ * Generates a token for the nodes of one supervisor or process, with which they can join each other even if their
+ * cluster requires a login. Unlike an operator's token, it doesn't make a node reject other servers.
+ */
+export function createImplicitToken(entropy: Entropy): string {
+  const id = implicitTokenId(entropy.bytes(TOKEN_NONCE_BYTES));
+  return formatJoinToken({ id, key: entropy.bytes(SECRET_KEY_BYTES) });
 }
 
 /** The file is read at most once per interval, however many connections arrive. */

@@ -15,9 +15,14 @@ import { Keyring, type KeyringDeps } from './keyring.js';
 
 const HANDSHAKE_MS = 2000;
 
+/** Emitted on a socket that must not be used anymore. Unless a listener closes it gracefully, it is destroyed. */
+export const REVOKED = 'revoked';
+
 export class SocketAuthenticator extends Keyring {
   /** Dialers for fetching the cluster secret from a member node, keyed by that node's address. */
   private readonly dialers = new Map<string, PeerDialer>();
+  /** The incoming connections whose other side has proven neither a key nor a certificate. */
+  private readonly unproven = new Set<Socket>();
 
   constructor(
     deps: Omit<KeyringDeps, 'hasCertificate'>,
@@ -30,6 +35,11 @@ export class SocketAuthenticator extends Keyring {
   override setCredentials(credentials: NodeCredentials): void {
     super.setCredentials(credentials);
     this.dialers.clear();
+  }
+
+  closeUnproven(): void {
+    for (const socket of this.unproven) if (!socket.emit(REVOKED)) socket.destroy();
+    this.unproven.clear();
   }
 
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
@@ -69,7 +79,12 @@ export class SocketAuthenticator extends Keyring {
       socket.write(bytes),
     );
     run(socket, handshake, (outcome) => {
-      if (outcome?.kind === 'accepted') accepted();
+      if (outcome?.kind !== 'accepted') return;
+      if (!outcome.hasKey && !isCertified(socket)) {
+        this.unproven.add(socket);
+        socket.once('close', () => this.unproven.delete(socket));
+      }
+      accepted();
     });
   }
 

@@ -18,7 +18,7 @@ const VALID_MS = 3_600_000;
 const HELP = `
 Pass the token to a new server with --join-token-file FILE or in QUORATE_JOIN_TOKEN. Any number of servers can use it
 until it expires, so treat it like a password. Existing members don't need a token to restart.
-Servers on 127.0.0.1 and servers with node certificates never need one.`;
+Servers with node certificates don't need one, and neither do servers on 127.0.0.1 unless the cluster requires a login.`;
 
 interface TokenOptions {
   readonly ttl?: number;

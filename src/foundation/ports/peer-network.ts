@@ -119,6 +119,14 @@ export interface NodeCredentials {
   readonly secret: ClusterSecret | null;
 }
 
+/** Which servers on this machine a node that listens only on loopback accepts without a secret, token or certificate. */
+export interface LocalPolicy {
+  /** Whether it accepts all of them. */
+  isOpen(): boolean;
+  /** If not null, it accepts those that have the same key, which is derived from the admin password. */
+  passwordKey(): Uint8Array | null;
+}
+
 /** A secret that was fetched from another member. */
 export interface FetchedSecret {
   readonly from: NodeId;
@@ -132,6 +140,12 @@ export interface FetchedSecret {
 export interface NodeAuthenticator {
   /** Sets the credentials for new connections. */
   setCredentials(credentials: NodeCredentials): void;
+  /** The policy is consulted for each new connection. Without one, a node on loopback is open. */
+  setLocalPolicy(policy: LocalPolicy): void;
+  /** Closes the incoming connections that were accepted only because the policy was open. */
+  closeUnproven(): void;
+  /** An embedded node's password, which is derived from the cluster secret. Null if the cluster hasn't agreed on one. */
+  nodePassword(): string | null;
   /** `done` receives null if the request is rejected or gets no response. */
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
   /** Returns a new join token as text, or null if the cluster hasn't agreed on a secret. */

@@ -24,11 +24,12 @@ import {
   type FatalReason,
 } from '../../foundation/base/index.js';
 import { reclaimFreedMemory } from '../../shard/store/index.js';
-import { createNode, type Node } from '../../server/node/index.js';
+import { createNode, type CreateNodeOptions, type Node } from '../../server/node/index.js';
 import { type NodeStatus } from '../../cluster/membership/index.js';
 import type { Clock, LogFields, Logger, NodePorts } from '../../foundation/ports/index.js';
 import {
   copySettings,
+  isLocalNode,
   JOIN_TOKEN_VARIABLE,
   type LoadedSettings,
   type NodeSettings,
@@ -36,6 +37,7 @@ import {
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
 import { guardPorts, Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';
+import { ownProcess } from './own-process.js';
 
 /** How long to wait for the cluster at startup. */
 export const READY_MS_DEFAULT = 30_000;
@@ -55,6 +57,7 @@ export interface InProcessNodeDeps {
   readonly clock: Clock;
   readonly log: (entry: LogEntry) => void;
   readonly joinToken?: string | undefined;
+  readonly privacy?: CreateNodeOptions['privacy'];
   /** Modifies the ports (the interfaces to the clock, disk and network) before they are passed to the node. */
   readonly changePorts?: (ports: NodePorts) => NodePorts;
   /**
@@ -78,12 +81,13 @@ export class InProcessNode {
   );
   private readonly logger: Logger;
   private readonly node: Node;
+  private readonly authenticator: NodePorts['authenticator'];
   private onEnded: (failure: QuorateError | null) => void = () => undefined;
 
   /** Throws INVALID_ARGUMENT if the certificates can't be used, and REJECTED if the data directory is in use. */
   constructor(
     loaded: LoadedSettings,
-    { clock, log, joinToken, changePorts, onClusterLost }: InProcessNodeDeps,
+    { clock, log, joinToken, privacy, changePorts, onClusterLost }: InProcessNodeDeps,
   ) {
     const { life } = this;
     const settings = (this.settings = copySettings(resolveMemory(loaded.settings, 1)));
@@ -103,7 +107,7 @@ export class InProcessNode {
       clock,
       // `soon` must keep working after the node has stopped, because adapters use it to report that they have closed.
       timers: { after: life.timers.after, soon: systemTimers.soon },
-      environment: { [JOIN_TOKEN_VARIABLE]: joinToken },
+      environment: { [JOIN_TOKEN_VARIABLE]: joinToken || sharedTokenFor(settings) },
       logger,
       fatal: (reason, message, cause) => this.fail(reason, message, cause),
       metrics,
@@ -112,7 +116,8 @@ export class InProcessNode {
       admit: (socket) => life.admit(socket),
     });
     const ports = guardPorts(real, life);
-    this.node = createNode(changePorts?.(ports) ?? ports, settings, { onClusterLost });
+    this.authenticator = real.authenticator;
+    this.node = createNode(changePorts?.(ports) ?? ports, settings, { onClusterLost, privacy });
     this.ended = new Promise<QuorateError | null>((resolve) => (this.onEnded = resolve)).finally(
       freeDirectory,
     );
@@ -124,6 +129,15 @@ export class InProcessNode {
 
   status(): NodeStatus {
     return this.node.status();
+  }
+
+  /** Null until the node has the cluster secret. */
+  password(): string | null {
+    return this.authenticator?.nodePassword() ?? null;
+  }
+
+  hasOpenDefaultUser(): boolean {
+    return this.node.hasOpenDefaultUser();
   }
 
   /** Resolves once the node is listening. If it can't listen, this rejects after everything is closed. */
@@ -178,6 +192,12 @@ export class InProcessNode {
     void this.kill();
     this.logger.error('fatal', { reason, message });
   }
+}
+
+/** A node offers only one token. Those from a file and from the admin password also work with other processes. */
+function sharedTokenFor(settings: NodeSettings): string | undefined {
+  const hasOwn = settings.joinTokenFile !== '' || settings.auth.adminPasswordFile !== '';
+  return hasOwn || !isLocalNode(settings) ? undefined : ownProcess().joinToken;
 }
 
 /**

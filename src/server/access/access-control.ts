@@ -18,6 +18,7 @@ import {
 import type { Clock, PasswordHasher, Timers } from '../../foundation/ports/index.js';
 import { isLoopback, splitAddress } from '../../foundation/settings/index.js';
 import { AclLog } from './acl-log.js';
+import { ACTIONS } from './actions.js';
 import type { AuditTrail } from './audit-trail.js';
 import { LoginQueue } from './login-queue.js';
 import { Principal, type Client, type Login, type Proof } from './principal.js';
@@ -37,6 +38,7 @@ import {
 const REMEMBER_MS = 10 * 60_000;
 const SHARING_MAX = 10_000;
 const NO_PROOF: Proof = { kind: 'none', value: '' };
+const NODE_PROOF: Proof = { kind: 'node', value: '' };
 const REMOVED: Proof = { kind: 'removed', value: '' };
 const CHANGING: Proof = { kind: 'changing', value: '' };
 
@@ -79,6 +81,8 @@ export interface AccessOptions {
   readonly isInsecure: boolean;
   /** Gives full access to local clients that don't log in. */
   readonly isRecovery: boolean;
+  /** If set, users without a password need one of these instead. They are random, so they need no slow hash. */
+  readonly nodePasswords?: (() => readonly string[]) | undefined;
 }
 
 type LoginDone = (outcome: Login | LoginRejection) => void;
@@ -145,6 +149,18 @@ export class AccessControl {
 
   /** Whether the user `default` needs no password. */
   get isOpen(): boolean {
+    return this.hasOpenDefaultUser && this.options.nodePasswords === undefined;
+  }
+
+  /** Whether local clients that don't log in may manage users, and so could create a join token. */
+  get isOpenToAdministrators(): boolean {
+    return (
+      this.isOpen && this.principals.get(DEFAULT_USER)?.permissions.allows(ACTIONS.changeAccess) === true
+    );
+  }
+
+  /** Whether the user `default` is enabled, and has no password of its own. */
+  get hasOpenDefaultUser(): boolean {
     const user = this.principals.get(DEFAULT_USER)?.user;
     return user !== undefined && user.isEnabled && user.acceptsAnyPassword;
   }
@@ -208,8 +224,11 @@ export class AccessControl {
     const isToken = owner !== undefined && (user === DEFAULT_USER || user === owner.name);
     const quick = isToken
       ? this.validLogin(owner, client, { kind: 'token', value: digest })
-      : (this.validLogin(this.principals.get(user), client, NO_PROOF) ??
-        (this.queue.mayPass(host, user) ? this.rememberedLogin(client, user, digest) : null));
+      : (this.validLogin(
+          this.principals.get(user),
+          client,
+          this.isNodePassword(digest) ? NODE_PROOF : NO_PROOF,
+        ) ?? (this.queue.mayPass(host, user) ? this.rememberedLogin(client, user, digest) : null));
     if (quick !== null) return done(this.open(quick));
     // Don't record an unknown user name, because it may be a password typed in the wrong field.
     const name = isToken ? owner.name : this.principals.has(user) ? user : '';
@@ -262,7 +281,7 @@ export class AccessControl {
    */
   beginOwnChange(login: Login): (isMade: boolean) => void {
     const { principal, proof } = login;
-    if (!['none', 'password', 'removed'].includes(proof.kind)) return () => undefined;
+    if (!['none', 'node', 'password', 'removed'].includes(proof.kind)) return () => undefined;
     login.proof = CHANGING;
     return (isMade) => {
       login.proof = proof;
@@ -275,6 +294,18 @@ export class AccessControl {
 
   logOut(login: Login): void {
     login.principal.logins.delete(login);
+  }
+
+  private isNodePassword(digest: string): boolean {
+    const passwords = this.options.nodePasswords?.() ?? [];
+    return passwords.some((password) => this.passwords.sha256(encodeUtf8(password)) === digest);
+  }
+
+  /** Whether the client may act as a user that has no password. */
+  private isTrusted(client: Client, proof: Proof['kind']): boolean {
+    const { isInsecure, nodePasswords } = this.options;
+    const isKnown = nodePasswords === undefined || proof === 'node' || client.subject !== '';
+    return isKnown && (isInsecure || isLocal(client));
   }
 
   private implicitLogin(client: Client): Login | null {
@@ -368,7 +399,7 @@ export class AccessControl {
       return '';
     }
     if (kind === 'changing') return '';
-    if (user.acceptsAnyPassword && (this.options.isInsecure || isLocal(client))) return '';
+    if (user.acceptsAnyPassword && this.isTrusted(client, kind)) return '';
     const { passwordHashes } = user;
     const isCurrent = kind === 'removed' ? passwordHashes.length === 0 : passwordHashes.includes(value);
     return isCurrent ? '' : 'has a different password now';

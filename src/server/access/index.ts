@@ -13,6 +13,7 @@ export {
 } from '../../shard/kv/acl/index.js';
 export { TokenBucket, type Client, type Login, type Principal } from './principal.js';
 export {
+  ADMIN_USER,
   BUILT_IN_ROLES,
   DATA_COMMANDS,
   DEFAULT_USER,

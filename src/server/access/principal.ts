@@ -25,9 +25,9 @@ export interface Client {
 export interface Proof {
   /**
    * `changing` means that the client is changing its own user, and `removed` that it has removed all of that user's
-   * passwords (see `AccessControl.beginOwnChange`).
+   * passwords (see `AccessControl.beginOwnChange`). `node` is an embedded node's password.
    */
-  readonly kind: 'none' | 'password' | 'changing' | 'removed' | 'token' | 'certificate' | 'recovery';
+  readonly kind: 'none' | 'node' | 'password' | 'changing' | 'removed' | 'token' | 'certificate' | 'recovery';
   /** The stored hash, or the certificate's subject. */
   readonly value: string;
 }

@@ -7,6 +7,7 @@ import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../../foundat
 import { ACTIONS } from './actions.js';
 import { ADMIN_DETAILS_LENGTH_MAX } from './audit-trail.js';
 import {
+  ADMIN_USER,
   blankUser,
   BUILT_IN_ROLES,
   DEFAULT_USER,
@@ -62,7 +63,7 @@ export function firstTable(password: string, deps: ChangeDeps, done: Done): void
   const closed = { users: [blankUser(DEFAULT_USER)], roles: [] };
   changeTable(
     closed,
-    { action: 'addUser', name: 'admin', rules: ['on', `>${password}`, 'role=admin'] },
+    { action: 'addUser', name: ADMIN_USER, rules: ['on', `>${password}`, 'role=admin'] },
     deps,
     done,
   );

@@ -6,6 +6,8 @@ export { USER_TABLE, type User, type UserTable } from './generated/users.js';
 
 /** The user for clients that don't log in. */
 export const DEFAULT_USER = 'default';
+/** The first user of a cluster that is created with `auth.adminPasswordFile`. */
+export const ADMIN_USER = 'admin';
 /** Every token starts with this prefix, so that it can be distinguished from a password and detected if it leaks. */
 export const TOKEN_PREFIX = 'qrt_';
 /** The base-2 logarithm of scrypt's N. This cost uses 32 MiB. */

@@ -3,6 +3,7 @@ import type { GroupId, VersionRange } from '../../foundation/base/index.js';
 import type { ChangeSubscriptions } from '../../replication/group/index.js';
 import type { createKv } from '../../shard/kv/index.js';
 import type { createRaft } from '../../replication/raft/index.js';
+import type { Privacy } from '../admin/index.js';
 import type { NodeStatus } from '../../cluster/membership/index.js';
 
 export interface Node {
@@ -19,6 +20,8 @@ export interface Node {
    */
   freeTables(): void;
   status(): NodeStatus;
+  /** Whether the user `default` is enabled, and has no password of its own. */
+  hasOpenDefaultUser(): boolean;
   /** The change feed of the group's local replica, for readers in this process. Null if there is no local replica. */
   feed(group: GroupId): ChangeSubscriptions | null;
 }
@@ -31,6 +34,8 @@ export interface CreateNodeOptions {
   readonly onClusterLost?: (why: string) => void;
   /** If true, the node removes itself from its cluster, and then exits with the reason `removed`. */
   readonly isLeaving?: boolean;
+  /** If set, the node doesn't trust the machine's other programs. */
+  readonly privacy?: Privacy | undefined;
   /** For tests: these fields replace parts of the node, or make it support the cluster versions of another build. */
   readonly createRaft?: typeof createRaft;
   readonly createKv?: typeof createKv;

@@ -139,7 +139,7 @@ class QuorateNode implements Node {
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);
     this.nonce = toHex(ports.entropy.bytes(8));
-    this.access = new NodeAccess(ports, settings, new CorrelationIds(this.nonce));
+    this.access = new NodeAccess(ports, settings, new CorrelationIds(this.nonce), options.privacy);
     const onLow = (): void => this.clusterNode?.onDiskLow();
     this.directory = new DataDirectory({
       ports,
@@ -289,6 +289,10 @@ class QuorateNode implements Node {
         ? waitingStatus(this.settings, this.uninitializedNode?.failure ?? '')
         : clusterNodeStatus(this.clusterNode);
     return withProblems(status, this.addressProblems.list(), this.secret.problems());
+  }
+
+  hasOpenDefaultUser(): boolean {
+    return this.access.control.hasOpenDefaultUser;
   }
 
   feed(group: GroupId): ChangeSubscriptions | null {

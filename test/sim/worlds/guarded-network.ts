@@ -72,6 +72,9 @@ class SimKeyring extends Keyring {
     agreed.set(secret.clusterId, new Set(agreed.get(secret.clusterId)).add(toHex(secret.key)));
   }
 
+  /** There are no connections to close, because the handshake is repeated instead. */
+  closeUnproven(): void {}
+
   /** A call stands in for the connection, so that delays, losses and partitions apply. */
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
     this.ports.controlClient.call(address, 'status', {}, CALL_MS, (failure) => {

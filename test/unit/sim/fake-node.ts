@@ -127,6 +127,10 @@ class FakeNode implements Node {
   }
 
   /** This node has no change feed. */
+  hasOpenDefaultUser(): boolean {
+    return true;
+  }
+
   feed(): null {
     return null;
   }

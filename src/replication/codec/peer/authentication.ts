@@ -117,8 +117,12 @@ export function chooseKey(dialer: KeyOffer, listener: KeyOffer): KeyChoice {
   if (areOpen) return { kind: 'none' };
   if (areAgreed) return rejected('other_cluster');
   if (shared.length > 0) return rejected('expired_token');
-  const lacksToken = [dialer, listener].some((side) => side.stage !== 'agreed' && side.tokenId === null);
-  return rejected(lacksToken ? 'no_token' : 'unknown_token');
+  return rejected(lacksToken(dialer) || lacksToken(listener) ? 'no_token' : 'unknown_token');
+}
+
+/** Whether this side has neither the agreed secret nor a token from an operator. */
+export function lacksToken({ stage, tokenId }: KeyOffer): boolean {
+  return stage !== 'agreed' && (tokenId === null || isImplicitToken(tokenId));
 }
 
 function knowsToken({ tokenId, stage, secretId }: KeyOffer, id: Uint8Array): boolean {
@@ -161,6 +165,18 @@ export function encodeTokenId(issuer: Uint8Array | null, expiresMs: number, nonc
   w.u64(expiresMs);
   w.bytes(nonce);
   return w.take();
+}
+
+/**
+ * The id of an *implicit token*, which no operator has passed: the nodes of one supervisor or process share it, or it is
+ * derived from the admin password. It is a token for a new cluster that never expires.
+ */
+export function implicitTokenId(nonce: Uint8Array): Uint8Array {
+  return encodeTokenId(null, WALL_MS_MAX, nonce);
+}
+
+export function isImplicitToken(tokenId: Uint8Array): boolean {
+  return expiresMsOf(tokenId) === WALL_MS_MAX;
 }
 
 export function issuerOf(tokenId: Uint8Array): Uint8Array {

@@ -16,6 +16,7 @@ import {
   type NodeSettings,
 } from '../../../foundation/settings/index.js';
 import type { NodePorts } from '../../../foundation/ports/index.js';
+import { LocalServers, type Privacy } from './local-servers.js';
 import { tableOf } from './user-administration.js';
 
 /** What the node reports to `quorate doctor`. */
@@ -32,6 +33,7 @@ export interface AccessStatus {
 
 export class NodeAccess {
   readonly control: AccessControl;
+  readonly localServers: LocalServers;
   /** The initial users if this node creates a cluster, or null for none. */
   firstUsers: Uint8Array | null = null;
   /** The newest cluster state that this node has. While the node loads, it can be newer than the node's map. */
@@ -47,10 +49,16 @@ export class NodeAccess {
     private readonly ports: NodePorts,
     private readonly settings: NodeSettings,
     correlationIds: CorrelationIds,
+    privacy?: Privacy,
   ) {
-    const options = { isInsecure: settings.insecure, isRecovery: settings.auth.recovery };
+    const options = {
+      isInsecure: settings.insecure,
+      isRecovery: settings.auth.recovery,
+      nodePasswords: privacy?.passwords,
+    };
     const audit = new AuditTrail(ports, auditedKeysOf(settings));
     this.control = new AccessControl({ ...ports, audit, correlationIds }, options);
+    this.localServers = new LocalServers(ports, settings, this.control, privacy);
   }
 
   /** Must be called before the node listens. `state` is null if the node isn't a cluster member. */
@@ -60,7 +68,10 @@ export class NodeAccess {
     if (settings.auth.recovery)
       ports.logger.warn('auth.recovery is on: clients on this machine have unrestricted access');
     this.control.mayBeOutdated = state !== null;
-    if (state !== null) return done(this.join(state));
+    if (state !== null) {
+      this.localServers.onRestart();
+      return done(this.join(state));
+    }
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
     if (file === '') return done(onlyJoins ? null : this.rejectionToBootstrap());
     ports.readMachineFile(file, (error, bytes) => {
@@ -73,7 +84,7 @@ export class NodeAccess {
         if (QuorateError.is(first)) return done(first);
         this.firstUsers = USER_TABLE.encode(first.table);
         this.control.setTable(first.table);
-        done(null);
+        this.localServers.usePassword(password, () => done(null));
       });
     });
   }
@@ -103,6 +114,7 @@ export class NodeAccess {
     if (state.mapVersion < (this.state?.mapVersion ?? 0)) return;
     this.state = state;
     this.applyState(state);
+    this.localServers.onMap();
     if (this.control.mayBeOutdated && this.self !== null && knowsStart(state, this.self)) this.confirm();
   }
 
@@ -145,6 +157,8 @@ export class NodeAccess {
 
   poll(nowMs: number): void {
     this.control.poll(nowMs);
+    // An embedded node closes when it gets the cluster secret, which isn't part of the cluster state.
+    this.localServers.closeUnproven();
   }
 
   status(): AccessStatus {

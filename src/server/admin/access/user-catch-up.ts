@@ -13,7 +13,7 @@ const ASK_MS = 1000;
 
 export interface UserCatchUpDeps {
   readonly nodeId: NodeId;
-  readonly access: Pick<NodeAccess, 'state' | 'onMap' | 'confirm'>;
+  readonly access: Pick<NodeAccess, 'state' | 'onMap' | 'confirm' | 'localServers'>;
   readonly ports: Pick<NodePorts, 'controlClient' | 'timers'>;
   /** Whether the node is running, and has no links to other nodes yet. */
   readonly isUnlinked: () => boolean;
@@ -21,28 +21,37 @@ export interface UserCatchUpDeps {
 
 /**
  * Asks the meta group's voters for a newer cluster state, once a second until the node has links. Calls `done` when a
- * majority has responded, or the first round has failed.
+ * majority has responded, or the first round has failed. A node that knows of no users doesn't wait for that, but
+ * meanwhile accepts only servers that authenticate.
  */
 export function catchUpOnUsers(deps: UserCatchUpDeps, done: () => void): void {
+  const { localServers, state } = deps.access;
+  const hasUsers = state?.users !== undefined;
+  askVoters(deps, hasUsers || localServers.applies, () => {
+    localServers.isCatchingUp = false;
+    if (hasUsers && deps.isUnlinked()) done();
+  });
+  if (!hasUsers) done();
+}
+
+function askVoters(deps: UserCatchUpDeps, isNeeded: boolean, done: () => void): void {
   const { nodeId, access, ports, isUnlinked } = deps;
-  const { clusterId, mapVersion, metaGroup, nodes, users } = access.state as MetaState;
+  const { clusterId, mapVersion, metaGroup, nodes } = access.state as MetaState;
   const voters = metaGroup.replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
   const others = nodes.filter(({ id }) => id !== nodeId && voters.includes(id));
   if (others.length === 0) access.confirm();
-  if (users === undefined || others.length === 0) return done();
+  if (!isNeeded || others.length === 0) return done();
   let missingCount = (voters.length >> 1) + (voters.includes(nodeId) ? 0 : 1);
   let pendingCount = others.length;
   let isOver = false;
   const onResponse: Replied<'getState'> = (_failure, response) => {
-    if (!isUnlinked()) return;
     const state = response === null || response.state.length === 0 ? null : readMetaState(response.state);
     if (state?.clusterId === clusterId) access.onMap(state);
-    if (response !== null && --missingCount === 0) access.confirm();
+    if (response !== null && --missingCount === 0 && isUnlinked()) access.confirm();
     if (isOver || (--pendingCount > 0 && missingCount > 0)) return;
     isOver = true;
-    ports.timers.after(ASK_MS, () => {
-      if (isUnlinked()) catchUpOnUsers(deps, () => undefined);
-    });
+    const askAgain = (): void => void (isUnlinked() && askVoters(deps, true, () => undefined));
+    if (isUnlinked()) ports.timers.after(ASK_MS, askAgain);
     done();
   };
   for (const node of others)

@@ -17,12 +17,23 @@ export interface Server {
   readonly secret?: ClusterSecret;
   readonly token?: JoinToken;
   readonly isLocal?: boolean;
+  /** The cluster requires a login. */
+  readonly isClosed?: boolean;
+  readonly passwordKey?: Uint8Array;
   readonly wallMs?: number;
   readonly logger?: Logger;
 }
 
 export function authenticatorOf(
-  { secret, token, isLocal = false, wallMs = NOW_MS, logger = silentLogger }: Server,
+  {
+    secret,
+    token,
+    isLocal = false,
+    isClosed = false,
+    passwordKey,
+    wallMs = NOW_MS,
+    logger = silentLogger,
+  }: Server,
   seed = 1,
 ): SocketAuthenticator {
   const clock = { monoMs: () => 0, wallMs: () => wallMs };
@@ -31,6 +42,7 @@ export function authenticatorOf(
     { ...deps, token: token ? () => token : null, isLocal },
     null,
   );
+  authenticator.setLocalPolicy({ isOpen: () => !isClosed, passwordKey: () => passwordKey ?? null });
   authenticator.setCredentials({ address: ADDRESS, nodeId: secret ? seed : 0, secret: secret ?? null });
   return authenticator;
 }

@@ -7,7 +7,7 @@ import { EMPTY_BYTES } from '../../../../src/foundation/base/index.js';
 import { OFFER_BYTES } from '../../../../src/replication/codec/index.js';
 import type { CloseListener } from '../../../../src/foundation/ports/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { authenticatorOf, secretOf } from './authenticators.js';
+import { authenticatorOf, secretOf, type Server } from './authenticators.js';
 
 const PATIENT = { timeout: 20_000 };
 const sockets: net.Socket[] = [];
@@ -18,10 +18,11 @@ afterEach(async () => {
   await new Promise<void>((resolve) => close(resolve));
 });
 
-async function listen() {
+async function listen(server: Server = {}) {
   const served: net.Socket[] = [];
   const warnings: unknown[] = [];
   const authenticator = authenticatorOf({
+    ...server,
     logger: { ...silentLogger, warn: (_, fields) => warnings.push(fields) },
   });
   /** For each connection, how many were open when it was accepted. */
@@ -58,7 +59,7 @@ async function listen() {
     const socket = connect();
     authenticatorOf({ secret: secretOf(1) }, 2).prove(socket, address, () => socket.write('link'));
   };
-  return { address, served, warnings, held, accepted, connect, connectAsNode };
+  return { authenticator, address, served, warnings, held, accepted, connect, connectAsNode };
 }
 
 test('unauthenticated peers get at most an offer and zeros, are closed, and cause one log line per reason', async () => {
@@ -97,4 +98,15 @@ test('a node holds at most 256 unauthenticated connections, and another node can
   connectAsNode();
   await expect.poll(() => served, PATIENT).toHaveLength(1);
   expect(Math.max(...held)).toBeLessThanOrEqual(256);
+});
+
+test('a node that stops being open closes only the connections that proved nothing', async () => {
+  const { authenticator, address, served, connect, connectAsNode } = await listen({ isLocal: true });
+  connectAsNode();
+  await expect.poll(() => served.length, PATIENT).toBe(1);
+  const socket = connect();
+  authenticatorOf({ isLocal: true }, 3).prove(socket, address, () => socket.write('link'));
+  await expect.poll(() => served.length, PATIENT).toBe(2);
+  authenticator.closeUnproven();
+  expect(served.map(({ destroyed }) => destroyed)).toEqual([false, true]);
 });

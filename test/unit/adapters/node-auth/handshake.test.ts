@@ -4,10 +4,11 @@ import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { KeyExchange, type Outcome } from '../../../../src/adapters/node-auth/handshake.js';
-import type { Dial } from '../../../../src/adapters/node-auth/keyring.js';
-import { decodeUtf8, toHex, encodeUtf8, must } from '../../../../src/foundation/base/index.js';
+import { createImplicitToken, type Dial } from '../../../../src/adapters/node-auth/keyring.js';
+import { decodeUtf8, toHex, encodeUtf8, must, Prng } from '../../../../src/foundation/base/index.js';
 import { formatJoinToken, parseJoinToken } from '../../../../src/replication/codec/index.js';
 import { decodeSecretFile, encodeSecretFile } from '../../../../src/replication/storage/secret-file.js';
+import { SeededEntropy } from '../../../sim/world/ports.js';
 import { foundingToken, shakeHands, type Side } from '../../../support/handshakes.js';
 import { ADDRESS, authenticatorOf, NOW_MS, secretOf, type Server } from './authenticators.js';
 
@@ -16,6 +17,12 @@ const TOKEN = must(parseJoinToken(authenticatorOf(MEMBER).createToken(NOW_MS + 1
 const FIRST = { token: foundingToken('a', NOW_MS + 1) };
 const JOINED = { secret: secretOf(4, 'proposed'), token: TOKEN };
 const PROPOSING = { secret: secretOf(2, 'proposed') };
+const LOCAL = { isLocal: true };
+const CLOSED = { ...LOCAL, isClosed: true };
+const WITH_PASSWORD = { ...CLOSED, passwordKey: secretOf(8).key };
+const IMPLICIT = {
+  token: must(parseJoinToken(createImplicitToken(new SeededEntropy(new Prng(1)))), 'a token'),
+};
 
 function sides(dialer: Server, listener: Server, how: Partial<Dial> = {}): [Side, Side] {
   const dial = { address: ADDRESS, isFetch: false, isCertified: false, ...how };
@@ -38,6 +45,28 @@ test.for<[string, string, Server, Server, Partial<Dial>?]>([
   ['the same first token', 'accepted', FIRST, FIRST],
   ['nothing, on loopback', 'accepted', { isLocal: true }, { ...MEMBER, isLocal: true }],
   ['the certificate of a node', 'accepted', {}, MEMBER, { isCertified: true }],
+  ['nothing, on loopback with logins', 'no_token', LOCAL, { ...MEMBER, ...CLOSED }],
+  ['logins, and a listener with nothing', 'no_token', { ...MEMBER, ...CLOSED }, LOCAL],
+  [
+    'nothing, for the secret of a cluster with logins',
+    'no_token',
+    { ...PROPOSING, ...LOCAL },
+    { ...MEMBER, ...CLOSED },
+    { isFetch: true },
+  ],
+  ['the secret, and no news of the logins', 'accepted', { ...MEMBER, ...LOCAL }, { ...MEMBER, ...CLOSED }],
+  [
+    'a certificate, on loopback with logins',
+    'accepted',
+    LOCAL,
+    { ...MEMBER, ...CLOSED },
+    { isCertified: true },
+  ],
+  ['the same admin password', 'accepted', WITH_PASSWORD, WITH_PASSWORD],
+  ['another admin password', 'wrong_proof', { ...CLOSED, passwordKey: secretOf(9).key }, WITH_PASSWORD],
+  ['an admin password that no longer counts', 'no_token', WITH_PASSWORD, { ...MEMBER, ...CLOSED }],
+  ['the same implicit token', 'accepted', { ...LOCAL, ...IMPLICIT }, { ...MEMBER, ...CLOSED, ...IMPLICIT }],
+  ['nothing, on loopback with an implicit token', 'accepted', LOCAL, { ...MEMBER, ...LOCAL, ...IMPLICIT }],
   ['nothing', 'no_token', {}, MEMBER],
   ['nothing, before init', 'no_token', {}, {}],
   ['a listener with nothing', 'no_token', MEMBER, { isLocal: true }],
