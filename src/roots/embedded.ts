@@ -7,8 +7,9 @@ import path from 'node:path';
 
 import { loadNodeCertificates, systemClock } from '../adapters/index.js';
 import { QuorateError, type NodeId } from '../foundation/base/index.js';
-import { parseDuration, type Duration } from '../client/index.js';
-import { connect, type CacheClient } from './sdk.js';
+import { connectWith, parseDuration, type ConnectOptions, type Duration } from '../client/index.js';
+import type { CacheClient } from './sdk.js';
+import { createSdkPorts } from './sdk-ports.js';
 import type { LoadedSettings } from '../foundation/settings/index.js';
 import { reserveAddresses } from './in-process/free-ports.js';
 import {
@@ -25,6 +26,7 @@ import {
   urlsOf,
 } from './in-process/node-settings.js';
 import type { ClientOptions, LogEntry, NodeUrls, Settings } from './in-process/options.js';
+import { ownProcess } from './in-process/own-process.js';
 
 export type { ClientOptions, LogEntry, Settings } from './in-process/options.js';
 
@@ -40,7 +42,7 @@ export interface StartNodeOptions {
   readonly storage?: 'disk' | 'memory';
   /** The gRPC addresses of nodes in the cluster to join. If there are none, a new node creates its own cluster. */
   readonly join?: readonly string[];
-  /** A token from `quorate join-token`, if the cluster requires one. */
+  /** A token from `quorate join-token`, if the cluster requires one. Embedded nodes in other processes do. */
   readonly joinToken?: string;
   /**
    * Node settings. Without `grpc`, the node listens on free ports on 127.0.0.1. `logLevel` defaults to `warn`. All
@@ -58,6 +60,12 @@ export interface StartNodeOptions {
 export interface EmbeddedNode extends NodeUrls {
   /** The node's id, as shown by `quorate status`. It changes if an in-memory cluster is lost and starts over. */
   readonly id: number;
+  /**
+   * The password of the user `default`, without which this node serves no one. It is the same on all of the cluster's
+   * embedded nodes, and survives restarts with a data directory. It is undefined with the setting `insecure`, and once
+   * `default` is disabled or has its own password.
+   */
+  readonly password: string | undefined;
   /**
    * A connected client. `stop` closes it. If this node has a fatal error, the client stays open, because it may still
    * be able to use other nodes.
@@ -125,12 +133,17 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
     const membership = { data: dataDir && path.resolve(dataDir), storage, join, single: join.length === 0 };
     const loaded = readNodeSettings({ logLevel: 'warn', ...reserved?.addresses }, settings, membership);
     await loadNodeCertificates(loaded.settings, systemClock.wallMs).testHandshakes();
-    node = new RestartingNode(loaded, { clock: systemClock, log, joinToken });
-    const urls = urlsOf(loaded.settings);
-    await startAndWait(node.current, deadlineMs);
-    const started = node;
-    const client = await connect({ endpoints: [urls.endpoint], ...options.client });
-    const ended = node.ended.finally(() => reserved?.release());
+    const started = (node = new RestartingNode(loaded, { clock: systemClock, log, joinToken }));
+    const urls = (): NodeUrls => urlsOf(loaded.settings, started.password);
+    const { endpoint, httpUrl } = urls();
+    await started.start(deadlineMs);
+    const client = await connectTo(started, { endpoints: [endpoint], ...options.client });
+    const { endpoints } = ownProcess();
+    endpoints.add(endpoint);
+    const ended = node.ended.finally(() => {
+      endpoints.delete(endpoint);
+      return reserved?.release();
+    });
     const stop = async (): Promise<void> => {
       await started.stop();
       await Promise.all([client.close(), ended]);
@@ -139,7 +152,23 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
       get id() {
         return started.id;
       },
-      ...urls,
+      get password() {
+        return started.password;
+      },
+      get url() {
+        return urls().url;
+      },
+      get redisUrl() {
+        return urls().redisUrl;
+      },
+      get redisClusterUrl() {
+        return urls().redisClusterUrl;
+      },
+      get sentinelUrl() {
+        return urls().sentinelUrl;
+      },
+      endpoint,
+      httpUrl,
       client,
       ended,
       stop,
@@ -152,12 +181,12 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
   }
 }
 
-async function startAndWait(node: InProcessNode, deadlineMs: number): Promise<void> {
-  await node.start();
-  await waitUntil('the node is not ready', deadlineMs, () => {
-    if (node.failure !== null) throw node.failure;
-    return node.status().missing;
-  });
+/** The client uses the node's password, unless it logs in as another user or has a certificate. */
+async function connectTo(node: RestartingNode, options: ConnectOptions): Promise<CacheClient> {
+  const { user = 'default', token, tls } = options;
+  const isOther =
+    user !== 'default' || token !== undefined || (typeof tls === 'object' && tls?.cert !== undefined);
+  return connectWith(await createSdkPorts(options, isOther ? undefined : () => node.password), options);
 }
 
 function writeToStandardError({ level, event, fields }: LogEntry): void {
@@ -168,17 +197,18 @@ function writeToStandardError({ level, event, fields }: LogEntry): void {
 
 /** An embedded node across restarts. If its in-memory cluster is lost, a new node replaces it. */
 class RestartingNode {
-  /** The current instance. The caller starts the first one. */
-  current: InProcessNode;
+  private current: InProcessNode;
   /** Resolves once the last instance has stopped, with the fatal error or with null after `stop`. */
   readonly ended: Promise<QuorateError | null>;
   private isLost = false;
   private isStopped = false;
+  /** A new in-memory cluster has a new password. The first one stays valid, because Redis clients reconnect with it. */
+  #firstPassword: string | null = null;
 
   /** Throws the same errors as `InProcessNode`. */
   constructor(
     private readonly loaded: LoadedSettings,
-    private readonly deps: Omit<InProcessNodeDeps, 'onClusterLost'>,
+    private readonly deps: Omit<InProcessNodeDeps, 'onClusterLost' | 'privacy'>,
   ) {
     this.current = this.create();
     this.ended = this.restartUntilStopped();
@@ -188,17 +218,43 @@ class RestartingNode {
     return this.current.status().nodeId;
   }
 
+  get password(): string | undefined {
+    if (this.loaded.settings.insecure || !this.current.hasOpenDefaultUser()) return undefined;
+    return this.passwords()[0];
+  }
+
+  /** Resolves once the node is ready for clients. */
+  async start(deadlineMs: number): Promise<void> {
+    await this.current.start();
+    await waitUntil('the node is not ready', deadlineMs, () => {
+      if (this.current.failure !== null) throw this.current.failure;
+      const { missing, secretProblems } = this.current.status();
+      const lacksSecret = this.current.password() === null;
+      return lacksSecret
+        ? [...missing, ...secretProblems, "it doesn't have the cluster secret yet"]
+        : missing;
+    });
+    this.#firstPassword = this.current.password();
+  }
+
   async stop(): Promise<void> {
     this.isStopped = true;
     await this.current.stop();
   }
 
+  private passwords(): string[] {
+    return [this.current.password(), this.#firstPassword].filter((password) => password !== null);
+  }
+
   private create(): InProcessNode {
+    const { insecure, join } = this.loaded.settings;
+    const joinsServers = join.some((address) => !ownProcess().endpoints.has(address));
+    const privacy = insecure ? undefined : { passwords: () => this.passwords(), joinsServers };
     const onClusterLost = (): void => {
       this.isLost = true;
       void this.current.kill();
     };
-    return new InProcessNode(this.loaded, { ...this.deps, onClusterLost });
+    return new InProcessNode(this.loaded, { ...this.deps, privacy, onClusterLost });
   }
 
   private async restartUntilStopped(): Promise<QuorateError | null> {

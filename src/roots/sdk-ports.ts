@@ -15,9 +15,16 @@ import {
 import { readClientName, readLoginOptions, readTlsOptions } from '../client/index.js';
 import type { ClientPorts, ConnectOptions } from '../client/index.js';
 
-/** Creates the ports. Rejects with INVALID_ARGUMENT if an option is invalid. */
-export async function createSdkPorts(options: ConnectOptions): Promise<ClientPorts> {
+/**
+ * Creates the ports. Rejects with INVALID_ARGUMENT if an option is invalid. Whenever `currentPassword` returns a password,
+ * calls use it instead of the login in `options`.
+ */
+export async function createSdkPorts(
+  options: ConnectOptions,
+  currentPassword?: () => string | undefined,
+): Promise<ClientPorts> {
   const tls = readTlsOptions(options?.tls);
+  const given = authorizationOf(readLoginOptions(options));
   return {
     tracer: options?.tracing === true ? await loadTracer() : null,
     formats: valueFormats,
@@ -26,7 +33,7 @@ export async function createSdkPorts(options: ConnectOptions): Promise<ClientPor
     entropy: createSystemEntropy(),
     transport: createGrpcClientTransport(
       tls && createClientCredentials(tls),
-      authorizationOf(readLoginOptions(options)),
+      currentPassword === undefined ? given : () => authorizationOf({ password: currentPassword() }) || given,
       readClientName(options?.name),
     ),
   };

@@ -3,16 +3,20 @@ import { InterceptingCall, type ClientOptions, type Interceptor } from '@grpc/gr
 import { CLIENT_NAME_HEADER } from '../../foundation/cache-codec/index.js';
 import type { LoginOptions } from '../../foundation/ports/index.js';
 
+/** The value of the `authorization` header, or a function that returns it for each call. */
+export type Authorization = string | (() => string);
+
 /** Returns options that add the `authorization` and client name headers to every call. An empty value isn't sent. */
 export function withAuthorization(
   options: ClientOptions,
-  authorization: string,
+  authorization: Authorization,
   clientName = '',
 ): ClientOptions {
   const addHeader: Interceptor = (callOptions, nextCall) =>
     new InterceptingCall(nextCall(callOptions), {
       start(metadata, listener, next) {
-        if (authorization !== '') metadata.set('authorization', authorization);
+        const value = typeof authorization === 'string' ? authorization : authorization();
+        if (value !== '') metadata.set('authorization', value);
         if (clientName !== '') metadata.set(CLIENT_NAME_HEADER, clientName);
         next(metadata, listener);
       },

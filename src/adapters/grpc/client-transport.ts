@@ -19,7 +19,7 @@ import type { ErrorReason } from '../../foundation/base/index.js';
 import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
-import { connectionFailureText, withAuthorization } from './channels.js';
+import { connectionFailureText, withAuthorization, type Authorization } from './channels.js';
 import { hostOf, openChannel } from './open-channel.js';
 import type { ClientCredentials } from '../tls/client-tls.js';
 
@@ -58,7 +58,7 @@ const NO_BYTES = new Uint8Array(0);
 /** `tls` is null for unencrypted connections. */
 export function createGrpcClientTransport(
   tls: ClientCredentials | null = null,
-  authorization = '',
+  authorization: Authorization = '',
   clientName = '',
   names = new NameResolver(),
 ): ClientTransport {

@@ -60,15 +60,18 @@ export function checkOptionNames(options: unknown, names: readonly string[]): vo
   throw new QuorateError('INVALID_ARGUMENT', message, { argument: unknown });
 }
 
-export function urlsOf(settings: NodeSettings): NodeUrls {
+/** With a `password`, the URLs for Redis clients and the SDK log in as the user `default`. */
+export function urlsOf(settings: NodeSettings, password?: string): NodeUrls {
+  const login = password === undefined ? '' : `default:${password}@`;
   const reach = (address: string): string => advertisedAddress(address, settings.advertiseHost);
   const urlOf = (routing: RespRouting): string => {
     const resp = settings.resp.find((listener) => listener.routing === routing);
     if (resp === undefined) return '';
-    return `${tlsOfResp(settings, resp) ? 'rediss' : 'redis'}://${resp.advertise || reach(resp.address)}`;
+    return `${tlsOfResp(settings, resp) ? 'rediss' : 'redis'}://${login}${resp.advertise || reach(resp.address)}`;
   };
   return {
     endpoint: reach(settings.grpc),
+    url: `${tlsOfListener(settings, 'grpc') ? 'quorates' : 'quorate'}://${login}${reach(settings.grpc)}`,
     redisUrl: urlOf('forward'),
     redisClusterUrl: urlOf('moved'),
     sentinelUrl: urlOf('sentinel'),

@@ -18,10 +18,12 @@ export type Settings = Readonly<Record<string, unknown>>;
 /** The options of `connect`, without the addresses. */
 export type ClientOptions = Omit<ConnectOptions, 'endpoints'>;
 
-/** Where a node listens. */
+/** Where a node listens. If an embedded node has a `password`, the URLs for the SDK and for Redis clients contain it. */
 export interface NodeUrls {
   /** The gRPC address as HOST:PORT, for the SDK and for `quorate --endpoint`. */
   readonly endpoint: string;
+  /** The URL for the SDK's `connect`, as `quorate://HOST:PORT`, or `quorates://` with TLS. */
+  readonly url: string;
   /** The first standalone Redis listener as `redis://HOST:PORT`, or `rediss://` with TLS. Empty if there is none. */
   readonly redisUrl: string;
   /** The same for the listener with `routing=moved`. */

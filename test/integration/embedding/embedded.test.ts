@@ -2,12 +2,24 @@
  * Tests `quorate/embedded` with a node in the test's process. The examples in docs/guides/embedding.md cover restarts
  * and joins.
  */
+import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { Redis } from 'ioredis';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
+import {
+  createNodes,
+  Sandbox,
+  ServerNode,
+  nodePorts,
+  until,
+  untilReady,
+  type Ports,
+} from '../../../chaos/processes/process-cluster.js';
 import { TurnLoop } from '../../../src/replication/host/turn-loop.js';
 import { SHARED_ARENAS, SHARED_FRAMES } from '../../../src/shard/store/table/arenas.js';
 import {
@@ -16,6 +28,7 @@ import {
   type LogEntry,
   type StartNodeOptions,
 } from '../../../src/roots/embedded.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { skipWithout } from '../../support/platforms/features.js';
 
 const AS_STRING = { as: 'string' } as const;
@@ -65,7 +78,7 @@ it('listens on the configured addresses, and does not interfere with the process
   expect(node).toMatchObject({
     id: 1,
     endpoint: grpc,
-    redisUrl: `redis://${resp}`,
+    redisUrl: `redis://default:${node.password}@${resp}`,
     httpUrl: `http://${http}`,
   });
   expect((await fetch(`${node.httpUrl}/readyz`)).status).toBe(200);
@@ -74,6 +87,115 @@ it('listens on the configured addresses, and does not interfere with the process
     code: 'UNAVAILABLE',
     details: { reason: 'port_in_use' },
   });
+});
+
+/** Returns the reply, or the error's message. */
+async function ask(url: string, command: string, ...args: string[]): Promise<unknown> {
+  const redis = new Redis(url, { retryStrategy: () => null, enableReadyCheck: false }).on(
+    'error',
+    () => undefined,
+  );
+  try {
+    return await redis.call(command, ...args).catch((error: Error) => error.message);
+  } finally {
+    redis.disconnect();
+  }
+}
+
+/** Returns the reply to `AUTH`, which a client library wouldn't send as its first command. */
+async function authenticate(url: string, password: string): Promise<string> {
+  const socket = net.connect(Number(new URL(url).port), '127.0.0.1');
+  socket.write(`AUTH ${password}\r\n`);
+  const [reply] = (await once(socket, 'data')) as [Buffer];
+  socket.destroy();
+  return reply.toString();
+}
+
+const withoutLogin = (url: string): string => url.replace(/\/\/.*@/, '//');
+
+it('serves only those who have its password, on every port, and keeps the password across restarts', async () => {
+  const first = await start();
+  await first.client.set('card', 'private');
+  const { password } = first;
+  await first.stop();
+  const node = await start();
+  expect(node.password).toMatch(/^[0-9a-f]{64}$/);
+  expect(node.password).toBe(password);
+
+  for (const url of [node.redisUrl, node.redisClusterUrl]) {
+    expect(await ask(url, 'GET', 'card')).toBe('private');
+    expect(await ask(withoutLogin(url), 'GET', 'card')).toMatch(/^NOAUTH/);
+  }
+  expect(await authenticate(node.redisUrl, 'guess')).toMatch(/^-WRONGPASS/);
+  expect(await authenticate(node.redisUrl, `${password}`)).toBe('+OK\r\n');
+  expect(await ask(withoutLogin(node.sentinelUrl), 'GET', 'card')).toMatch(/^ERR unknown command/);
+
+  await using client = await connect(node.url, { deadline: '60s' });
+  expect(await client.get('card', AS_STRING)).toBe('private');
+  for (const login of [{}, { password: 'a guess' }])
+    await expect(connect({ endpoints: [node.endpoint], ...login })).rejects.toMatchObject({
+      code: 'UNAUTHENTICATED',
+    });
+
+  for (const page of ['metrics', 'v1/keys/card']) {
+    const headers = { authorization: `Bearer ${password}` };
+    expect((await fetch(`${node.httpUrl}/${page}`)).status).toBe(401);
+    expect((await fetch(`${node.httpUrl}/${page}`, { headers })).status).toBe(200);
+  }
+  expect(JSON.stringify(log)).not.toContain(password);
+});
+
+it('admits the nodes of its own process, and a server only with a token', async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  const first = await start();
+  await first.client.set('card', 'private');
+  const second = await start({ dataDir: path.join(directory, 'second'), join: [first.endpoint] });
+  expect(second.password).toBe(first.password);
+  expect(await second.client.get('card', AS_STRING)).toBe('private');
+
+  const [ports] = (await nodePorts(1)) as [Ports];
+  const server = new ServerNode(sandbox, 3, ports, [], ['--join', `${first.endpoint},${second.endpoint}`]);
+  server.start();
+  await until(() => server.log().includes('neither the cluster secret nor a join token'), 'it is rejected');
+  await server.kill();
+  const env = { QUORATE_PASSWORD: first.password };
+  await sandbox.start(['join-token', '--endpoint', first.endpoint, '--user', 'default', '--out', 'token'], {
+    env,
+  }).ended;
+  server.start([], ['--join-token-file', 'token']);
+  await untilReady(server, 'it joins');
+});
+
+it('joins servers that need no token, and still requires its password', async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  const [server] = (await createNodes(sandbox, 1, ['--single'])) as [ServerNode];
+  server.start();
+  await untilReady(server, 'the server is ready');
+  const node = await start({ join: [server.grpc] });
+  await node.client.set('card', 'private');
+  expect(await ask(node.redisUrl, 'GET', 'card')).toBe('private');
+  expect(await ask(withoutLogin(node.redisUrl), 'GET', 'card')).toMatch(/^NOAUTH/);
+});
+
+it('leaves logins to the users once `default` is disabled', async () => {
+  const first = await start();
+  const { redisUrl } = first;
+  expect(await ask(redisUrl, 'ACL', 'SETUSER', 'ada', 'on', '>her password', 'role=admin')).toBe('OK');
+  await ask(redisUrl, 'ACL', 'SETUSER', 'default', 'off');
+  expect(await authenticate(redisUrl, new URL(redisUrl).password)).toMatch(/^-WRONGPASS/);
+  await first.stop();
+  const node = await start({ client: { user: 'ada', password: 'her password', deadline: '60s' } });
+  expect(node.password).toBeUndefined();
+  expect(node.redisUrl).not.toContain('@');
+  await node.client.set('k', 'v');
+});
+
+it('needs no password with the setting `insecure`', async () => {
+  const node = await start({ settings: { insecure: true } });
+  expect(node.password).toBeUndefined();
+  expect(await ask(withoutLogin(node.redisUrl), 'SET', 'k', 'v')).toBe('OK');
 });
 
 it('finishes the calls in flight before it stops', async () => {
