@@ -3,9 +3,11 @@
  * how the sum is printed depends on the JavaScript engine. Replicas must agree on every digit.
  *
  * The accepted syntax is `[+-]digits[.digits][e[+-]digits]` with at least one digit before the `e`, or a name for
- * infinity (which is never a valid sum). A sum is rounded, half to even, so that it has at most 17 significant digits
- * and at most 17 decimal places.
+ * infinity (which is never a valid sum). A sum is rounded, half to even, so that it has at most 17 decimal places
+ * and at most 37 significant digits.
  */
+import { CLUSTER_VERSION_8 } from '../../../foundation/base/index.js';
+
 const ZERO = 0x30;
 const POINT = 0x2e;
 const PLUS = 0x2b;
@@ -15,13 +17,15 @@ const CASE_BIT = 0x20;
 
 /** Longer text is not accepted, to bound the work. The longest sum has about 310 characters. */
 export const TEXT_BYTES_MAX = 512;
-const SIGNIFICANT_DIGITS = 17;
+/** Any 64-bit integer, which Redis' long doubles hold exactly, with all decimal places. */
+const SIGNIFICANT_DIGITS = 37;
+const SIGNIFICANT_DIGITS_BEFORE_VERSION_8 = 17;
 const FRACTION_DIGITS_MAX = 17;
 /** The maximum number of digits before the point, which is about the range of a double. */
 const INTEGER_DIGITS_MAX = 309;
 /**
  * The longest text that `addDecimals` returns: an integer of `INTEGER_DIGITS_MAX` digits, with its sign. A number with
- * a fraction is shorter, since it has about 17 digits.
+ * a fraction is shorter, since it has about 37 digits.
  */
 export const SUM_TEXT_BYTES_MAX = 1 + INTEGER_DIGITS_MAX;
 /** Digits this far after the decimal point never affect a sum. */
@@ -63,9 +67,11 @@ export function parseDecimal(bytes: Uint8Array, start: number, end: number): Dec
 }
 
 /** The rounded sum as text; null when it is too large. */
-export function addDecimals(a: Decimal, b: Decimal): string | null {
+export function addDecimals(a: Decimal, b: Decimal, clusterVersion: number): string | null {
   const { coefficient: sum, exponent } = exactSum(a, b);
-  const excess = Math.max(digitsOf(sum) - SIGNIFICANT_DIGITS, -exponent - FRACTION_DIGITS_MAX, 0);
+  const digitsMax =
+    clusterVersion >= CLUSTER_VERSION_8 ? SIGNIFICANT_DIGITS : SIGNIFICANT_DIGITS_BEFORE_VERSION_8;
+  const excess = Math.max(digitsOf(sum) - digitsMax, -exponent - FRACTION_DIGITS_MAX, 0);
   const text = print(roundedTo(sum, excess), exponent + excess);
   return integerDigits(text) > INTEGER_DIGITS_MAX ? null : text;
 }

@@ -110,14 +110,15 @@ function optionsOf(c: CommandContext): Options {
   return { isFloat, amount: amount ?? ONE, lower, upper, saturates, expiryMs, keepsExpiry };
 }
 
-function print(value: Decimal, isFloat: boolean): Uint8Array {
-  const text = isFloat ? addDecimals(value, ZERO) : String(value.coefficient);
+function print({ state }: CommandContext, value: Decimal, isFloat: boolean): Uint8Array {
+  const text = isFloat ? addDecimals(value, ZERO, state.clusterVersion) : String(value.coefficient);
   return encodeUtf8(text ?? reject('ERR increment would produce NaN or Infinity'));
 }
 
-function putNumber({ out }: CommandContext, value: Decimal, isFloat: boolean): void {
+function putNumber(c: CommandContext, value: Decimal, isFloat: boolean): void {
+  const { out } = c;
   if (!isFloat) return putInt(out, value.coefficient);
-  const text = print(value, true);
+  const text = print(c, value, true);
   if (text.length > DOUBLE_BYTES_MAX) return putBytes(out, text);
   out.u8(Tag.double);
   out.u8(text.length);
@@ -145,7 +146,7 @@ function runIncrex(c: CommandContext): void {
   putNumber(c, after, isFloat);
   putNumber(c, added, isFloat);
   if (!isApplied) return;
-  const text = print(after, isFloat);
+  const text = print(c, after, isFloat);
   if (text.length > c.valueBytesMax) rejectOverLimit(valueTooLongText(c.valueBytesMax));
   const hadExpiry = exists && found.expiryMs !== 0;
   const isKept = expiryMs === KEEP_EXPIRY || (hadExpiry ? keepsExpiry : expiryMs === NO_EXPIRY);

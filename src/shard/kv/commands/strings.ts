@@ -460,7 +460,7 @@ export function addFloat(
   if (before === null || amount === null) return KvError.notFloat;
   if (before === 'infinite' || amount === 'infinite') return KvError.infinite;
   work.spend(DECIMAL_STEPS + STEPS_PER_DIGIT * (Math.abs(before.exponent) + Math.abs(amount.exponent)));
-  const sum = addDecimals(before, amount);
+  const sum = addDecimals(before, amount, c.state.clusterVersion);
   if (sum === null) return KvError.infinite;
   return sum.length > c.valueBytesMax ? KvError.tooLarge : encodeUtf8(sum);
 }

@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { Prng } from '../../../../../src/foundation/base/index.js';
-import { createKv } from '../../../../../src/shard/kv/index.js';
+import { FIRST_CLUSTER_VERSION, Prng } from '../../../../../src/foundation/base/index.js';
+import { createKv, type KvOptions } from '../../../../../src/shard/kv/index.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 
 /** Adds two numbers, given as text, by incrementing a key. */
-function sum(present: string, amount: string): Shown {
-  const d = new KvDriver();
+function sum(present: string, amount: string, options: Partial<KvOptions> = {}): Shown {
+  const d = new KvDriver(options);
   d.run(cmd.set('n', present));
   return d.run(cmd.incrByFloat('n', amount));
 }
@@ -56,14 +56,30 @@ describe('numbers are read and printed', () => {
     for (const [present, amount, expected] of rows) expect(sum(present, amount)).toBe(`$${expected}`);
   });
 
-  test('rounded half to even, to 17 significant digits and 17 decimal places', () => {
-    expect(sum('12345678901234567', '0.5')).toBe('$12345678901234568');
-    expect(sum('12345678901234566', '0.5')).toBe('$12345678901234566');
-    expect(sum('-12345678901234567', '-0.5')).toBe('$-12345678901234568');
+  test('an increment of a large number is not lost', () => {
+    expect(sum('100000000000000000', '1')).toBe('$100000000000000001');
+    expect(sum('12345678901234566', '0.5')).toBe('$12345678901234566.5');
+    expect(sum('18446744073709551614', '1')).toBe('$18446744073709551615');
+    expect(sum('-18446744073709551615', '-1e-17')).toBe('$-18446744073709551615.00000000000000001');
+  });
+
+  test('cluster version 7 keeps only 17 significant digits, as its logs require', () => {
+    const old = { initialClusterVersion: FIRST_CLUSTER_VERSION };
+    expect(sum('12345678901234567', '0.5', old)).toBe('$12345678901234568');
+    expect(sum('12345678901234566', '0.5', old)).toBe('$12345678901234566');
+    expect(sum('-12345678901234567', '-0.5', old)).toBe('$-12345678901234568');
+    expect(sum('99999999999999999', '0.9', old)).toBe('$100000000000000000');
+  });
+
+  test('rounded half to even, to 37 significant digits and 17 decimal places', () => {
+    const start = '123456789'.repeat(4);
+    expect(sum(`${start}7`, '0.5')).toBe(`$${start}8`);
+    expect(sum(`${start}6`, '0.5')).toBe(`$${start}6`);
+    expect(sum(`-${start}7`, '-0.5')).toBe(`$-${start}8`);
     expect(sum('0', '0.000000000000000005')).toBe('$0');
     expect(sum('0', '0.000000000000000015')).toBe('$0.00000000000000002');
     expect(sum('0', '0.000000000000000025')).toBe('$0.00000000000000002');
-    expect(sum('99999999999999999', '0.9')).toBe('$100000000000000000');
+    expect(sum('9'.repeat(37), '0.9')).toBe(`$1${'0'.repeat(37)}`);
     expect(sum('0', '1e-400')).toBe('$0');
     expect(sum('1e300', '-1e-300')).toBe(`$1${'0'.repeat(300)}`);
   });
