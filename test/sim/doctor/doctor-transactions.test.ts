@@ -1,5 +1,8 @@
 /** How stuck or conflicting cross-shard transactions appear to operators, and whether following the advice helps. */
-import { afterEach, expect, test, vi } from 'vitest';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { encodeRequest } from '../clients/resp-replies.js';
 import { hasSlot, must, slotOfKey } from '../../../src/foundation/base/index.js';
 import type { TransactionsResponse } from '../../../src/foundation/ports/index.js';
@@ -33,6 +36,15 @@ function logIn(world: DoctorWorld, user: string, keys: string): void {
   vi.stubEnv('QUORATE_PASSWORD', 'pw');
 }
 
+async function supportBundleOf(world: DoctorWorld): Promise<string> {
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-bundle-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const file = path.join(directory, 'bundle.tar.gz');
+  world.deps = { packArchive: (files) => Promise.resolve(Buffer.from([...files.values()].join(''))) };
+  await world.quorate(`support-bundle --out ${file}`);
+  return readFileSync(file, 'utf8');
+}
+
 test('finding transactions_stuck: the locked keys and their primary shard are listed, and the locks are released when it recovers', async () => {
   const world = new HttpWorld(2, 1, 3, { replicas: 1 });
   world.run(5000);
@@ -55,6 +67,9 @@ test('finding transactions_stuck: the locked keys and their primary shard are li
   expect(JSON.stringify(explained.json)).toContain(
     'locked in shard 1 by a transaction that is waiting for shard 2',
   );
+  const bundle = await supportBundleOf(world);
+  expect(bundle).toContain(': (hidden). Only shard 2');
+  expect(bundle).not.toContain(locked);
   logIn(world, 'eve', '~other:*');
   expect((await world.find('transactions_stuck')).what).toMatch(
     /^(?!.*acme).*: 1 key that you aren't allowed to read/,
