@@ -418,6 +418,14 @@ test('E212 XREAD with $ returns an entry that is added during an election, and s
   );
 });
 
+test.each([1, 3])('a blocked XREAD of streams in %i shards returns a whole transaction', (shards) => {
+  const world = new BlockingWorld(shards, 9);
+  const [first, second] = world.machines;
+  const reader = world.block(first, 'XREAD BLOCK 0 STREAMS a b c $ $ $');
+  new Client(world, second).send('MULTI').send('XADD c 1-0 f v').send('XADD a 1-0 f v').send('EXEC');
+  expect(world.reply(reader, 1000)).toBe('[[a [[1-0 [f v]]]] [c [[1-0 [f v]]]]]');
+});
+
 test('E213 a pop on keys of several shards takes exactly one element, from the first key that has one', () => {
   const world = new BlockingWorld(3, 9);
   const [first, second] = world.machines;

@@ -12,8 +12,9 @@
  *
  * Invariants:
  * - At most one round of checks or tries is in flight, and the client has no other pending request.
- * - A try that may take elements is always awaited, even past the timeout. So is a read of several ready streams,
- *   which could otherwise time out on every attempt.
+ * - A try that may take elements is always awaited, even past the timeout. So is a read of several streams, once one
+ *   is ready, which could otherwise time out on every attempt.
+ * - An XREAD of several streams reads all of them at one moment, whichever one was found ready.
  * - Only a woken client's try may go before the clients that wait (waiters-first.ts).
  * - An outage never causes an error. The client keeps waiting, and gets nil at its timeout.
  */
@@ -38,7 +39,6 @@ import {
   CALL_HEAD_BYTES,
   databaseOf,
   EncodedArguments,
-  isSliced,
   keepResult,
   KvError,
   putDatabase,
@@ -61,8 +61,7 @@ import type { CancelTimer, Clock, Span, Timers } from '../../../foundation/ports
 import type { ShardMap } from '../../../foundation/topology/index.js';
 import type { BlockingRequest, ClientQueue, Home } from '../client-queue.js';
 import { ACROSS_SHARDS, locate, slotAt } from '../fan-out/locate.js';
-import { streamTables } from '../fan-out/joiner.js';
-import { joinTables, resultOf, tablesOf } from '../fan-out/results.js';
+import { resultOf } from '../fan-out/results.js';
 import {
   AWAITS_OUTCOME,
   NEW_POP,
@@ -94,8 +93,7 @@ const SLOW_SHARD_MS = 500;
 const KEY_OVERHEAD_BYTES = 64;
 /** The size of an array's or table's tag and length. */
 const HEAD_BYTES = 5;
-/** If the results of streams that are read separately exceed this many slices, the streams are read together instead. */
-const SEPARATE_SLICES_MAX = 32;
+
 const TOKENS_MAX = 2 ** 29;
 const DOLLAR = 0x24;
 const PLUS = 0x2b;
@@ -130,7 +128,7 @@ interface Part {
   hasSeenNothing: boolean;
 }
 
-/** A round is a set of checks or tries that are sent together. */
+/** A round is a set of checks that are sent together, or one try. */
 interface Round {
   /**
    * Requests are numbered with tokens, and this is the round's first one. Lower tokens belong to abandoned rounds. The
@@ -142,12 +140,9 @@ interface Round {
   readonly isWhole: boolean;
   readonly startMs: MonoMs;
   readonly results: Uint8Array[];
-  /** The argument indexes of the streams, if the round reads several of them separately. */
-  separateKeys: readonly number[] | null;
-  /** Whether the round reads several ready streams, separately or together. */
+  /** Whether the round reads several streams, of which one is ready. */
   readsSeveral: boolean;
   missing: number;
-  bytes: number;
 }
 
 /**
@@ -273,8 +268,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
    * parks instead, so that the shards' leaders wake the waiting clients in order.
    */
   private isFollowingKeys = false;
-  /** True once separate reads have exceeded `SEPARATE_SLICES_MAX`. */
-  private hasLongResult = false;
+
   private round: Round | null = null;
   private nextToken = 0;
 
@@ -523,7 +517,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.round = null;
     const keyAt = this.otherReadyKeys.shift();
     if (keyAt === undefined || this.ending !== undefined) this.joinLine();
-    else this.try([keyAt]);
+    else this.try(keyAt);
   }
 
   /** Parks the waiters. With `includesAll`, those that aren't idle are parked again too. */
@@ -592,7 +586,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const keyAt = this.parts.find((part) => part.waiter === waiter)?.keys[keyIndex];
     this.deps.dispatcher.forget(this);
     if (hasFailed || keyAt === undefined) this.check();
-    else this.try([keyAt], true);
+    else this.try(keyAt, true);
   }
 
   onWaiterLost(hasNewLeader: boolean): void {
@@ -628,7 +622,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   /** Like `send`, but first checks that the client may still run the command. */
-  private try(keys: readonly number[] | null, isWoken = false): void {
+  private try(keyAt: number | null, isWoken = false): void {
     const { client, command } = this;
     this.round = null;
     this.isWoken = isWoken;
@@ -637,41 +631,38 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const lacksRoom = this.isBlocked && command.isWrite && !this.hasRoomFor();
     if (typeof verdict === 'object') this.finish(errorOf(verdict.error));
     else if (verdict === 'later' || lacksRoom) this.block(true);
-    else this.send(keys);
+    else this.send(keyAt);
   }
 
-  /** Sends the command for `keys`, usually as one copy for each key. If `keys` is null, sends the original command. */
-  private send(keys: readonly number[] | null): void {
+  /** Sends the command for the ready key at `keyAt`. If that is null, sends the original command. */
+  private send(keyAt: number | null): void {
     const { args, command, database, deps, wait } = this;
-    const readsSeveral = keys !== null && keys.length > 1;
-    if (readsSeveral && (this.parts.length === 1 || this.hasLongResult)) return this.readTogether(keys);
-    const round = this.beginRound('try', keys?.length ?? 1, keys === null);
-    round.readsSeveral = readsSeveral;
-    if (readsSeveral) round.separateKeys = keys;
-    const usesSeveralKeys = keys === null || command.keys.length > 1;
-    if (usesSeveralKeys && this.isTransaction) {
-      this.submit(round, ACROSS_SHARDS, this.call, 0);
-      return this.setTimer();
-    }
-    if (keys === null) this.submit(round, (this.parts[0] as Part).slot, this.call, 0);
-    keys?.forEach((keyAt, index) => {
+    const hasSeveralKeys = wait.endAt - wait.firstAt > 1;
+    if (keyAt !== null && wait.condition === 'stream' && hasSeveralKeys) return this.readAllStreams();
+    const round = this.beginRound('try', 1, keyAt === null);
+    const usesSeveralKeys = keyAt === null || command.keys.length > 1;
+    if (usesSeveralKeys && this.isTransaction) this.submit(round, ACROSS_SHARDS, this.call, 0);
+    else if (keyAt === null) this.submit(round, (this.parts[0] as Part).slot, this.call, 0);
+    else {
       const w = new ByteWriter(64);
       encodeForKey(w, command, args, wait, keyAt, this.idOf(keyAt));
       putDatabase(w.buffer, 0, database);
-      this.submit(round, slotAt(deps.map(), database, args, keyAt), slicedLike(this.call, w.view()), index);
-    });
+      this.submit(round, slotAt(deps.map(), database, args, keyAt), slicedLike(this.call, w.view()), 0);
+    }
     this.setTimer();
   }
 
-  /** Sends one XREAD for these streams, so that its result is streamed even if each of them is short. */
-  private readTogether(keys: readonly number[]): void {
-    const { command, database } = this;
+  /**
+   * Sends one XREAD for all streams. The ready one alone could show half of a transaction, or an entry without those that
+   * were added to the other streams before it.
+   */
+  private readAllStreams(): void {
+    const { command, database, wait } = this;
     const w = new ByteWriter(this.call.length);
     beginCall(w, command);
     putDatabase(w.buffer, 0, database);
-    for (let at = 1; at < this.wait.firstAt; at++) putValue(w, this.argument(at));
-    for (const at of keys) putValue(w, this.argument(at));
-    for (const at of keys) putValue(w, this.idOf(at) as Uint8Array);
+    for (let at = 1; at < wait.endAt; at++) putValue(w, this.argument(at));
+    for (let at = wait.firstAt; at < wait.endAt; at++) putValue(w, this.idOf(at) as Uint8Array);
     const args = new EncodedArguments().read(w.buffer, CALL_HEAD_BYTES, w.length);
     const slot = locate(this.deps.map(), database, command, args);
     const round = this.beginRound('try', 1, false);
@@ -691,10 +682,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       isWhole,
       startMs,
       results: [],
-      separateKeys: null,
       readsSeveral: false,
       missing,
-      bytes: 0,
     });
   }
 
@@ -734,7 +723,6 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.othersWaiting)
       return this.onOthersWaiting();
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
-    const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
     const mayContinue = isError && round.kind === 'check' && this.mayBlock && isTransient(bytes, start);
     if (isError && !mayContinue) return this.onError(bytes.subarray(start, end));
     // One new entry may wake thousands of readers. Those whose results don't fit read again later.
@@ -744,17 +732,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       this.deps.memory.waitForRoom(end - start, () => undefined);
       return this.tryLater();
     }
-    if (isOnlyTry && !isEmpty(bytes, start)) {
+    if (round.kind === 'try' && !isEmpty(bytes, start)) {
       this.hasServedAtOnce = !this.hasSeenNothing;
       return this.finish(bytes.subarray(start, end));
     }
-    round.bytes += end - start;
     round.results[token - round.firstToken] = keepResult(bytes, start, end);
-    if (round.separateKeys !== null && round.bytes > SEPARATE_SLICES_MAX * this.deps.streams.sliceBytes) {
-      this.abandonRound();
-      this.hasLongResult = true;
-      return this.try(round.separateKeys);
-    }
+
     if (--round.missing > 0) return;
     this.round = null;
     if (round.kind === 'check') this.onChecked(round);
@@ -826,19 +809,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const runsWhole = canRunWhole && !this.hasSeenNothing && this.resolvedIds === null;
     this.otherReadyKeys = runsWhole ? [] : ready.slice(1);
     if (runsWhole) this.try(null);
-    else this.try(this.command.isWrite ? ready.slice(0, 1) : ready);
+    else this.try(ready[0] as number);
   }
 
-  /** Handles a try that took nothing, or that read several streams separately. */
-  private onTried({ results, isWhole, bytes }: Round): void {
-    const { streams } = this.deps;
-    const tables = tablesOf(results);
-    if (tables.length > 0) {
-      const isLong = bytes > streams.sliceBytes || tables.some(([tag]) => tag === Tag.stream);
-      return this.finish(
-        isLong && isSliced(this.call, 0) ? streamTables(streams, tables) : joinTables(tables),
-      );
-    }
+  /** Handles a try that took nothing. */
+  private onTried({ isWhole }: Round): void {
     this.hasSeenNothing ||= isWhole;
     // Another client took the elements first. If the other keys aren't known to be empty, check again, because replying
     // nil would be wrong if one of them has elements.

@@ -126,7 +126,7 @@ export class Joiner {
 }
 
 /** Joins the results of `tablesOf` as the client reads them. Each one has a key and its entries. */
-export function streamTables(streams: JoinerStreams, tables: readonly Uint8Array[]): Uint8Array {
+function streamTables(streams: JoinerStreams, tables: readonly Uint8Array[]): Uint8Array {
   return streams.join(
     headOfTables(tables),
     tables,

@@ -7,7 +7,6 @@ import {
   type ErrorReason,
 } from '../../../foundation/base/index.js';
 import {
-  ARRAY_HEAD_BYTES,
   failureText,
   KvError,
   kvErrorText,
@@ -41,14 +40,6 @@ export function tablesOf(results: readonly Uint8Array[]): Uint8Array[] {
 
 export function headOfTables(tables: readonly Uint8Array[]): Uint8Array {
   return resultOf((w) => putTable(w, tables.length));
-}
-
-/** Joins the results of `tablesOf`, none of which may be a handle. */
-export function joinTables(tables: readonly Uint8Array[]): Uint8Array {
-  return resultOf((w) => {
-    putTable(w, tables.length);
-    for (const table of tables) w.bytes(table, ARRAY_HEAD_BYTES, table.length);
-  });
 }
 
 /** Whether the result is an error or a failure. */

@@ -209,9 +209,12 @@ test.each(['', 'BLOCK 100 '])(
     h.pass(100);
     expect(client.text).toBe(NIL);
     h.gateway.failing.set(1, { reason: 'SHARD_LEADER_UNKNOWN', message: '' });
-    const reply = h.call(`XREAD ${block}STREAMS a b 0 0`);
-    if (block === '') expect(reply).toMatch(/^-CLUSTERDOWN/);
-    else expect(reply).toBe(`*1\r\n${entries('a', '1-0', '2-0')}`);
+    const reader = h.client(`XREAD ${block}STREAMS a b 1 1`);
+    if (block === '') return expect(reader.text).toMatch(/^-CLUSTERDOWN/);
+    expect(reader.text).toBe('');
+    h.gateway.failing.clear();
+    h.pass(250);
+    expect(reader.text).toBe(`*2\r\n${entries('a', '2-0')}${entries('b', '2-0')}`);
   },
 );
 
@@ -344,14 +347,27 @@ test('an attempt whose reply was dropped during a long outage closes the connect
   expect([client.text, client.ended]).toEqual(['', true]);
 });
 
-test('a shard that fails does not keep a client from the keys of other shards', () => {
+test('a shard that fails does not keep a pop from the keys of other shards', () => {
   const h = new Harness();
   h.call('RPUSH a x');
   h.gateway.failing.set(1, { reason: 'SHARD_LEADER_UNKNOWN', message: '' });
   expect(h.client('BLPOP b a 0').text).toBe(pair('a', 'x'));
-  const clients = [h.client('BLPOP b a 0'), h.client('XREAD BLOCK 0 STREAMS b c $ $')];
-  h.call('RPUSH a y', 'XADD c 1-0 f v');
-  expect(clients.map(({ text }) => text)).toEqual([pair('a', 'y'), `*1\r\n${entries('c', '1-0')}`]);
+  const client = h.client('BLPOP b a 0');
+  h.call('RPUSH a y');
+  expect(client.text).toBe(pair('a', 'y'));
+});
+
+test('a blocked XREAD returns no entry without an earlier one in a shard that fails', () => {
+  const h = new Harness();
+  h.call('XADD b 1-0 f v');
+  h.gateway.failing.set(1, { reason: 'SHARD_LEADER_UNKNOWN', message: '' });
+  const reader = h.client('XREAD BLOCK 0 STREAMS b c 0 $');
+  h.call('XADD c 2-0 f v');
+  h.pass(1000);
+  expect(reader.text).toBe('');
+  h.gateway.failing.clear();
+  h.pass(250);
+  expect(reader.text).toBe(`*2\r\n${entries('b', '1-0')}${entries('c', '2-0')}`);
 });
 
 test('CLIENT PAUSE holds back a blocked pop', () => {
