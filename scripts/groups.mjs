@@ -156,6 +156,11 @@ export const GROUPS = {
       steps: [BUILD, tsx('test/failover/main.ts')],
       hasHelp: true,
     },
+    upgrade: {
+      about: 'upgrade a cluster of the last release under load, and roll a node back',
+      steps: [BUILD, importTsx('test/releases/upgrade/main.ts')],
+      hasHelp: true,
+    },
     containers: {
       about: 'build the image, and run it and the Compose file in real containers',
       steps: [SETUP, onImageNode('test/containers/main.ts')],

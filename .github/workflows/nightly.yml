@@ -67,7 +67,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-          # The performance guard builds an older commit.
+          # The performance guard and the upgrade run build older commits.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2

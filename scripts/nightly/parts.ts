@@ -77,6 +77,7 @@ const EVERY_RUN: Parts = {
   ],
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],
+  upgrade: ['npm run e2e -- upgrade'],
   'chaos-coordination': [
     'npm run chaos -- --seed $seed --minutes 6 --report data/chaos-coordination --workload register,counter,lock,semaphore,election,rate-limit,cluster-client,balance',
   ],
