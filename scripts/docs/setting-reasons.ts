@@ -21,6 +21,7 @@ export const ESSENTIAL: readonly DocumentedName[] = [
   'insecure',
   'joinTokenFile',
   'httpApi',
+  'rule',
   'eviction.policy',
   'replicas',
 ];
@@ -88,7 +89,8 @@ export const REASONS: Readonly<Record<DocumentedName, string>> = {
   'limits.grpcConnectionsMax': 'serve more SDK clients',
   'limits.grpcStreamsMax': 'run more watches and near caches in one SDK client',
   'limits.grpcMessageBytesMax': 'send larger values or batches over gRPC',
-  'eviction.policy': 'use the cluster as a cache that evicts keys when it is full',
+  rule: 'use the cluster as a cache that evicts only the prefixes that you name',
+  'eviction.policy': 'use the cluster as a cache that evicts any key when it is full',
   admission: 'approve each new node before it gets data',
   rebalance: 'choose when replicas move, for example outside peak hours',
   'balance.load': 'place leaders yourself, or keep them in place during a benchmark or an investigation',

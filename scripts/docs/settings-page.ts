@@ -86,7 +86,7 @@ const CLUSTER_HEAD = `## Cluster settings
 
 These settings apply to all nodes, and you can change them at runtime with \`quorate config set NAME VALUE\`. Each node uses
 the new value as soon as it receives it. \`quorate config reset NAME\` restores the default. Cluster settings have no flags
-or environment variables, but \`--eviction-policy\`, \`--leader-zones\` and \`--reads\` set the values that a new cluster starts with. See [Change limits and timeouts](../operations/maintenance.md#change-limits-and-timeouts) for the
+or environment variables, but \`--rule\`, \`--eviction-policy\`, \`--leader-zones\` and \`--reads\` set the values that a new cluster starts with. See [Change limits and timeouts](../operations/maintenance.md#change-limits-and-timeouts) for the
 effect on open connections and existing data.
 `;
 

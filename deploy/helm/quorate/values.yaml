@@ -18,7 +18,12 @@ bootstrap:
   replicas: 3
   # Shards to start with. They split automatically as they grow.
   shards: 1
-  # For a cache that evicts keys when memory is full, use a policy such as lfu. Empty means that writes are rejected instead.
+  # Prefix rules. For a cache, name the prefixes to evict when memory is full. All other keys stay, such as locks and jobs.
+  # Without eviction, a full cluster rejects writes. To change this later, run `quorate rules set`.
+  rules: []
+  #  - rows:*,evict=lfu
+  #  - quorate:tag:*,evict=lfu
+  # A policy such as lfu evicts keys of any prefix, including Redis clients' locks and jobs. Empty means none.
   # To change this later, run `quorate config set eviction.policy POLICY`.
   evictionPolicy: ''
   # How linearizable reads are confirmed: quorum, or lease, which relies on bounded clock drift. Empty means quorum.

@@ -25,10 +25,10 @@ const EXAMPLES = [
   '    Three nodes, combined into one cluster.',
   'quorate server --data ./n1 --resp 127.0.0.1:7379 --resp 127.0.0.1:7479,routing=moved',
   '    Two RESP listeners: one for any Redis client, and one for Redis Cluster clients.',
-  'quorate server --single --eviction-policy lfu --memory-max 1gb',
-  '    A cache that evicts the least used keys when it is full.',
+  'quorate server --single --rule "rows:*,evict=lfu" --memory-max 1gb',
+  '    A cache that evicts the least used rows when it is full, and keeps all other keys.',
   'quorate server --storage memory --single --eviction-policy lfu',
-  '    A throwaway cache that writes nothing to disk.',
+  '    A throwaway cache that evicts any key, and writes nothing to disk.',
   'quorate server --data ./n2',
   '    Restarts a local node. Its data directory has its identity and addresses.',
 ];
@@ -77,7 +77,7 @@ function optionOf(name: SettingName): Option {
   const { kind, argument, help } = SETTINGS[name];
   if (kind === 'boolean') return new Option(`--${flagOf(name)} [${argument}]`, withDefault(name, help));
   const option = new Option(`--${flagOf(name)} <${argument}>`, withDefault(name, help));
-  if (kind !== 'listeners') return option;
+  if (kind !== 'repeated') return option;
   return option.argParser((text: string, before: string | undefined) =>
     before === undefined ? text : `${before} ${text}`,
   );

@@ -42,9 +42,9 @@ import type {
   Timers,
 } from '../../foundation/ports/index.js';
 import {
-  clusterSettingText,
-  DECLARED_NAMES,
-  flagOf,
+  declaredValueIn,
+  declaringFlagOf,
+  firstDifference,
   type DeclaredSetting,
 } from '../../foundation/settings/index.js';
 import type { AddressProblems } from './addresses.js';
@@ -319,13 +319,11 @@ export class UninitializedNode {
 
   /** Without this check, whichever server happened to create the cluster would decide, say, whether keys are evicted. */
   private settingsConflict({ initiator, declared }: ControlMethods['bootstrap']['request']): string | null {
-    for (const name of DECLARED_NAMES) {
-      const own = clusterSettingText({ settings: this.deps.declared }, name);
-      const other = clusterSettingText({ settings: declared }, name);
-      if (own !== other)
-        return `its --${flagOf(name)} is ${own}, but that of ${initiator.addresses.grpc} is ${other}; restart the servers with the same value`;
-    }
-    return null;
+    const name = firstDifference(this.deps.declared, declared);
+    if (name === null) return null;
+    const own = declaredValueIn({ settings: this.deps.declared }, name);
+    const other = declaredValueIn({ settings: declared }, name);
+    return `its ${declaringFlagOf(name)} is ${own}, but that of ${initiator.addresses.grpc} is ${other}; restart the servers with the same value`;
   }
 
   private claimedByOther(initiator: Instance): boolean {

@@ -26,10 +26,10 @@ import {
 import { isOperatorSetting, isSettingName } from './names.js';
 import { nearestName } from './nearest.js';
 import { isOverrideName, NODE, OVERRIDE_ROWS } from './overrides.js';
+import { rulesOf } from './rules/index.js';
 import { removedProblem } from './removed.js';
 import { RESTART_REASONS } from './restart-reasons.js';
-import { MEMORY_BYTES_MIN, type NodeSettings } from './schema.js';
-import { settingOf } from './values.js';
+import { MEMORY_BYTES_MIN } from './schema.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 
 /** With `none`, nothing is evicted, and writes above the memory limit are rejected. */
@@ -478,27 +478,6 @@ export function readClusterSetting(
   return { ok: false, problem: `${name}: expected ${CLUSTER_SETTINGS[name].accepts}; got "${text}"` };
 }
 
-/**
- * The cluster settings that a node's flags, environment or settings file can declare. They apply only to a cluster that
- * the node helps to create (docs/decisions/0184-declared-caches.md).
- */
-export const DECLARED_NAMES = ['eviction.policy', 'leader.zones', 'reads'] as const;
-export type DeclaredName = (typeof DECLARED_NAMES)[number];
-
-export interface DeclaredSetting {
-  readonly name: DeclaredName;
-  /** In its stored form. */
-  readonly value: string;
-}
-
-/** The cluster settings that the node was started with, sorted by name. */
-export function declaredSettings(settings: NodeSettings): DeclaredSetting[] {
-  return DECLARED_NAMES.flatMap((name) => {
-    const value = CLUSTER_SETTINGS[name].read(String(settingOf(settings, name)));
-    return value === null ? [] : [{ name, value }];
-  });
-}
-
 /** A setting's effective value, in its stored form. */
 export function clusterSettingText({ settings }: SettingsState, name: ClusterSettingName): string {
   const stored = settings.find((setting) => setting.name === name)?.value;
@@ -525,6 +504,14 @@ export function leaderZonesOf(text: string): string[] {
 /** The part of the cluster's state that determines its settings. */
 export interface SettingsState {
   readonly settings: readonly { readonly name: string; readonly value: string }[];
+}
+
+/** Whether the cluster is a cache: its policy or one of its rules evicts keys when memory is full. */
+export function evictsKeys(state: SettingsState): boolean {
+  return (
+    clusterSettingsOf(state).evictionPolicy !== 'none' ||
+    rulesOf(state.settings).some(({ evict }) => evict !== null && evict !== 'never')
+  );
 }
 
 /** The effective settings. A stored value that this version doesn't accept is treated as unset. */

@@ -4,12 +4,14 @@ export {
   addressSchema,
   describeRespListener,
   RESP_ROUTINGS,
+  splitWords,
   type ClientAuth,
   type RespListener,
   type RespRouting,
 } from './listeners.js';
 export * from './names.js';
 export * from './cluster-settings.js';
+export * from './declared.js';
 export * from './leader-zones.js';
 export { applyOverrides, copySettings, isOverrideName, overrideConflict } from './overrides.js';
 export { RESTART_REASONS } from './restart-reasons.js';

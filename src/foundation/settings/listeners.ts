@@ -112,7 +112,7 @@ export type ListenersResult =
 /** `value` is a string, a list of strings or objects, or a list of listeners that was already parsed. */
 export function readRespListeners(value: unknown): ListenersResult {
   const items: readonly unknown[] =
-    typeof value === 'string' ? splitListeners(value) : Array.isArray(value) ? value : [value];
+    typeof value === 'string' ? splitWords(value) : Array.isArray(value) ? value : [value];
   if (items.length === 0) return { ok: false, problem: `expected ${FORM}` };
   if (items.length > RESP_LISTENERS_MAX) {
     return { ok: false, problem: `expected at most ${RESP_LISTENERS_MAX} listeners` };
@@ -126,7 +126,7 @@ export function readRespListeners(value: unknown): ListenersResult {
   return { ok: true, listeners };
 }
 
-export function splitListeners(text: string): string[] {
+export function splitWords(text: string): string[] {
   return text.split(/\s+/).filter((part) => part !== '');
 }
 

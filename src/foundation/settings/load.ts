@@ -9,12 +9,8 @@
 import { parse as parseYaml, stringify } from 'yaml';
 import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
 import { describeRespListener } from './listeners.js';
-import {
-  clusterSettingsOf,
-  DECLARED_NAMES,
-  declaredSettings,
-  readClusterSetting,
-} from './cluster-settings.js';
+import { clusterSettingsOf, evictsKeys, readClusterSetting } from './cluster-settings.js';
+import { DECLARED_NAMES, declaredSettings, readDeclaredRules } from './declared.js';
 import {
   environmentVariableOf,
   flagOf,
@@ -342,6 +338,10 @@ function recallFlags(
       collector.warnings.push(
         `the last start had --${flagOf(name)}; a cluster keeps that setting without the flag, until you run \`quorate config reset ${name}\``,
       );
+    } else if (name === 'rule') {
+      collector.warnings.push(
+        'the last start had --rule; a cluster keeps its rules without the flag, until you run `quorate rules remove`',
+      );
     } else collector.warnings.push(`the last start had --${flagOf(name)}, which is no longer in effect`);
   }
 }
@@ -407,10 +407,14 @@ function checkDeclared(settings: NodeSettings, { given, problems, warnings }: Co
     const read = readClusterSetting(name, text);
     if (!read.ok) problems.push(read.problem.replace(name, `${name} (${given.get(name)?.source})`));
   }
-  const policy = clusterSettingsOf({ settings: declaredSettings(settings) }).evictionPolicy;
-  if (policy !== 'none' && settings.memory.max === 0 && settings.memory.maxItems === 0)
+  for (const problem of readDeclaredRules(settings.rule, settings.storage).problems)
+    problems.push(`rule (${given.get('rule')?.source}): ${problem}`);
+  const declared = { settings: declaredSettings(settings) };
+  const policy = clusterSettingsOf(declared).evictionPolicy;
+  const cause = policy === 'none' ? 'a rule evicts keys' : `eviction.policy is ${policy}`;
+  if (evictsKeys(declared) && settings.memory.max === 0 && settings.memory.maxItems === 0)
     warnings.push(
-      `eviction.policy is ${policy}, but memory.max is 0, so this node may run out of memory before it evicts keys; set --memory-max to a size, or to auto`,
+      `${cause}, but memory.max is 0, so this node may run out of memory before it evicts keys; set --memory-max to a size, or to auto`,
     );
 }
 

@@ -16,8 +16,8 @@ type LeafNames<T, Prefix extends string> = {
 }[keyof T & string];
 
 export type SettingName = LeafNames<NodeSettings, ''>;
-/** A setting of the kind `listeners` takes a space-separated list, and its flag can be repeated. */
-export type SettingKind = 'text' | 'integer' | 'number' | 'boolean' | 'list' | 'listeners';
+/** A setting of the kind `repeated` takes a space-separated list, and its flag can be repeated. */
+export type SettingKind = 'text' | 'integer' | 'number' | 'boolean' | 'list' | 'repeated';
 
 export interface SettingDescription {
   readonly kind: SettingKind;
@@ -52,7 +52,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   grpc: isCommon('text', 'HOST:PORT', 'gRPC address for clients and administrators'),
   peer: isCommon('text', 'HOST:PORT', 'address for traffic between nodes (default: the gRPC port + 50)'),
   resp: isCommon(
-    'listeners',
+    'repeated',
     'LISTENER',
     'Redis listener as HOST:PORT; can be repeated. Options follow after commas: routing=moved to redirect like Redis Cluster, ' +
       'routing=sentinel to answer as a Sentinel, auth=off to let Sentinel clients skip the login, ' +
@@ -233,10 +233,17 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a quarter with --storage memory)",
   ),
   'memory.maxItems': isCommon('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
+  rule: isCommon(
+    'repeated',
+    'PATTERN,OPTION=VALUE',
+    'a prefix rule that a new cluster starts with; can be repeated. "rows:*,evict=lfu" makes a cache that evicts only the keys that start with rows:. ' +
+      'The options are evict, ttl, max-memory, max-disk, redeliver=true and ordered=true; ' +
+      'give every node the same rules, and change them later with `quorate rules`',
+  ),
   'eviction.policy': isCommon(
     'text',
     'POLICY',
-    'make a new cluster a cache that evicts keys when memory.max is reached, with a policy such as lfu (recommended) or lru; ' +
+    'make a new cluster evict keys of any prefix when memory.max is reached, with a policy such as lfu (recommended) or lru; ' +
       'give every node the same one, and change it later with `quorate config set eviction.policy` (default: no eviction)',
   ),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed"),

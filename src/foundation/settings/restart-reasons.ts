@@ -41,6 +41,7 @@ export const RESTART_REASONS: Readonly<Record<Exclude<SettingName, OverrideName 
   replicas: 'it is used only to create a cluster; afterward, use the cluster setting `replicas`',
   'eviction.policy':
     'it is used only to create a cluster; afterward, use the cluster setting `eviction.policy`',
+  rule: 'it is used only to create a cluster; afterward, use `quorate rules`',
   label: PROFILE,
   weight: PROFILE,
   reads: 'it is used only to create a cluster; afterward, use the cluster setting `reads`',

@@ -241,6 +241,13 @@ export const nodeSettingsSchema = z.strictObject({
       maxItems: z.int().min(0).default(0),
     })
     .prefault({}),
+  /** The prefix rules of a cluster that this node helps to create (declared.ts). */
+  rule: z
+    .array(
+      z.string('expected a text such as "rows:*,evict=lfu"'),
+      'expected a list such as ["rows:*,evict=lfu"]',
+    )
+    .default([]),
   eviction: z
     .strictObject({
       /**

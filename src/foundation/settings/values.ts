@@ -4,7 +4,7 @@
  */
 import { parseByteSize, parseDurationMs } from './units.js';
 import { isSettingName, SETTINGS, type SettingName } from './names.js';
-import { splitListeners } from './listeners.js';
+import { splitWords } from './listeners.js';
 
 export type Parsed =
   | { readonly ok: true; readonly value: unknown }
@@ -36,8 +36,8 @@ export function parseSettingText(name: SettingName, text: string): Parsed {
       return { ok: true, value: text };
     case 'list':
       return { ok: true, value: splitList(text) };
-    case 'listeners':
-      return { ok: true, value: splitListeners(text) };
+    case 'repeated':
+      return { ok: true, value: splitWords(text) };
     case 'boolean':
       if (text === 'true' || text === 'false') return { ok: true, value: text === 'true' };
       return { ok: false, expected: 'true or false' };
@@ -70,8 +70,10 @@ export function flattenSettings(tree: unknown): { known: Map<SettingName, unknow
   const unknown: string[] = [];
   const visit = (value: unknown, path: string): void => {
     if (isSettingName(path)) {
-      const isListText = SETTINGS[path].kind === 'list' && typeof value === 'string';
-      known.set(path, isListText ? splitList(value) : value);
+      const { kind } = SETTINGS[path];
+      if (typeof value !== 'string') known.set(path, value);
+      else
+        known.set(path, kind === 'list' ? splitList(value) : kind === 'repeated' ? splitWords(value) : value);
     } else if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
       for (const [key, inner] of Object.entries(value)) visit(inner, path === '' ? key : `${path}.${key}`);
     } else {
@@ -129,5 +131,5 @@ export function withAbsolutePaths(
       ? { ...part, tls: visit(part.tls) }
       : part;
   };
-  return visit(name === 'resp' && typeof value === 'string' ? splitListeners(value) : value);
+  return visit(name === 'resp' && typeof value === 'string' ? splitWords(value) : value);
 }

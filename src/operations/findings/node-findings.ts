@@ -446,6 +446,8 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
       ? "raise or reset the cluster's memory limits"
       : 'restart the nodes with a higher --memory-max, or add nodes with --join';
   const isEvicting = (settings.get('eviction.policy') ?? 'none') !== 'none';
+  const rules = ruleReportsOf(nodes.map(({ status }) => status));
+  const hasEvictingRule = rules.some(({ evict }) => evict !== null && evict !== 'never');
   const [full, leaders] = total(({ metrics }) => metrics?.sum('shards_out_of_memory'));
   if (full > 0) {
     const what = `the cluster is rejecting writes: memory is full in ${count(full, 'shard')}, led by ${leaders}`;
@@ -453,6 +455,9 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
     else if (isEvicting) {
       const next = `${more}. If you have just turned on eviction, check again in a minute. Otherwise, the policy or the prefix rules protect the remaining keys`;
       yield problem('memory_full', what, next, 'quorate config get eviction.policy', 'quorate rules list');
+    } else if (hasEvictingRule) {
+      const next = `${more}. The remaining keys have no rule that evicts them; if some of them are only cached, give their prefix one`;
+      yield problem('memory_full', what, next, 'quorate rules list');
     } else {
       const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
       yield problem('memory_full', what, next, 'quorate config set eviction.policy lfu');
@@ -462,8 +467,6 @@ function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
   if (evicted > 0) {
     const what = `${evictors}: ${count(evicted, 'key')} evicted in the last minute to free memory`;
     const next = `a cache needs no action, because eviction is turned on. If you need to keep every key, ${more}. Only if writes should fail instead of evicting keys`;
-    const rules = ruleReportsOf(nodes.map(({ status }) => status));
-    const hasEvictingRule = rules.some(({ evict }) => evict !== null && evict !== 'never');
     yield isEvicting || !hasEvictingRule
       ? notice('keys_evicted', what, next, 'quorate config set eviction.policy none')
       : notice(

@@ -24,6 +24,7 @@ import {
   patternProblem,
   readClusterSetting,
   readRule,
+  NO_DISK_FOR_RULE,
   RULE_SETTING,
   RULES_MAX,
   rulesOf,
@@ -98,9 +99,6 @@ const ROW = {
   help: 'a rule for the keys with this prefix',
 };
 
-const NO_DISK =
-  'max-disk requires disk storage, but this node runs with --storage memory; use only max-memory';
-
 /** Handles `config` calls for prefix rules, whose names start with `rule:`. */
 function handleRuleConfig(
   { meta, view, settings }: ConfigDeps,
@@ -125,7 +123,7 @@ function handleRuleConfig(
   const read = readRule(pattern, request.value);
   if (!read.ok) return reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
   const lacksDisk = read.rule.maxDiskBytes !== null && settings.storage === 'memory';
-  const rejection = lacksDisk ? NO_DISK : rejectionOf(view.state, pattern);
+  const rejection = lacksDisk ? NO_DISK_FOR_RULE : rejectionOf(view.state, pattern);
   if (rejection !== null) return reply({ code: 'REJECTED', message: rejection }, null);
   meta.set(name, describeRule(read.rule), done);
 }

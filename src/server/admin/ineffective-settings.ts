@@ -6,10 +6,11 @@ import type { MemberContext, NodeService } from '../../cluster/membership/index.
 import type { MetaState } from '../../cluster/meta/index.js';
 import { memoryLimits } from '../../cluster/replicas/index.js';
 import {
+  changingCommandOf,
   clusterSettingsOf,
-  clusterSettingText,
   declaredSettings,
-  flagOf,
+  declaredValueIn,
+  declaringWordsOf,
   describeByteSize,
   isOverrideName,
   type ClusterSettingName,
@@ -59,13 +60,14 @@ export class IneffectiveSettingsLog implements NodeService {
 
   onMap(state: MetaState): void {
     const { logger, ownSettings } = this.deps;
-    for (const { name, value: declared } of declaredSettings(ownSettings)) {
-      const value = clusterSettingText(state, name);
-      if (value !== declared && value !== this.values.get(name))
+    for (const declared of declaredSettings(ownSettings)) {
+      const { name } = declared;
+      const value = declaredValueIn(state, name);
+      if (value !== declared.value && value !== this.values.get(name))
         logger.warn("a flag applies only to a new cluster, and differs from this cluster's setting", {
-          flag: `--${flagOf(name)} ${declared}`,
+          flag: declaringWordsOf(declared).join(' '),
           value,
-          next: `change the flag, or run \`quorate config set ${name} ${declared}\``,
+          next: `change the flag, or run \`${changingCommandOf(declared)}\``,
         });
       this.values.set(name, value);
     }

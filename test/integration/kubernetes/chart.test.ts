@@ -111,6 +111,16 @@ it('gives the nodes an eviction policy only on request', async () => {
   expect(out).toMatch(/name: QUORATE_LEADER_ZONES\s+value: "k8s:a,k8s:b"/);
 });
 
+it('passes the rules of a new cluster to the nodes, and rejects one without options', async () => {
+  const withRules = (rules: string[]): ReturnType<typeof helm> =>
+    helm(['template', 'quorate', CHART], { bootstrap: { rules } });
+  expect((await withRules(['a:*,evict=lfu', 'b:*,ttl=1h'])).out).toMatch(
+    /name: QUORATE_RULE\s+value: "a:\*,evict=lfu b:\*,ttl=1h"/,
+  );
+  expect((await withRules([])).out).not.toContain('QUORATE_RULE');
+  expect((await withRules(['a:*'])).err).toMatch(/bootstrap.rules/);
+});
+
 it('opens a listener of each kind, and Sentinel without a login only on request', async () => {
   const listenersWith = async (values: object): Promise<string | undefined> => {
     const [nodes] = (await render(values))('StatefulSet');

@@ -1,4 +1,4 @@
-/** `--eviction-policy` sets the policy of a new cluster (docs/decisions/0184-declared-caches.md). */
+/** `--rule` and `--eviction-policy` set the rules and the policy of a new cluster (docs/decisions/0184-declared-caches.md). */
 import { expect, test } from 'vitest';
 import { MemoryWorld } from '../worlds/memory-world.js';
 
@@ -47,6 +47,39 @@ test('E459 a node that joins with another policy changes nothing', async () => {
     world.untilWhole();
   }
   expect(await policyOf(world)).toContain('none');
+});
+
+const ROWS = { rule: ['rows:*,evict=lfu'], memory: CACHE.memory };
+
+test('E457 a declared rule evicts only its prefix, and returns only with a new cluster', async () => {
+  const world = MemoryWorld.start(2, 5, 3, 3, ROWS);
+  await world.json('rules remove rows:* --yes');
+  world.renew(world.three[0]);
+  world.untilWhole();
+  expect((await world.quorate('rules list')).out).not.toContain('rows:*');
+  for (const machine of world.three.slice(0, 2)) world.renew(machine);
+  world.untilWhole();
+  world.run(10_000);
+  const jobs = Array.from({ length: 10 }, (_, i) => `job:${i}`);
+  for (const job of jobs) {
+    for (let i = 0; i < 10; i++) world.fill(`rows:${job}:${i}:`, 1);
+    expect(world.number('LPUSH', job, 'work')).toBe(1);
+  }
+  expect(world.number('EXISTS', ...jobs)).toBe(10);
+  expect(world.number('DBSIZE')).toBeLessThanOrEqual(40);
+});
+
+test('E458 servers with different rules create no cluster, and say why', () => {
+  const world = MemoryWorld.start(2, 6, 3, 3, ROWS);
+  const [, odd] = world.three;
+  odd.settings = { ...odd.settings, rule: [] };
+  for (const machine of world.three) world.renew(machine);
+  world.run(10_000);
+  const statuses = world.three.map((machine) => world.cluster.status(machine));
+  expect(statuses.map((status) => status?.nodeId)).toEqual([0, 0, 0]);
+  expect(statuses.map((status) => status?.missing).join()).toMatch(
+    /its --rule for rows:\* is (evict=lfu|none), but that of \S+ is (evict=lfu|none)/,
+  );
 });
 
 test('`--reads` declares the cluster setting, which a restart with the flag does not undo', async () => {

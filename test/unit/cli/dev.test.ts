@@ -13,7 +13,7 @@ import {
 import { createServer, type AddressInfo } from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import * as platform from '../../../src/adapters/platform/index.js';
 import { restartCommand } from '../../../src/cli/commands/dev/children.js';
@@ -161,6 +161,18 @@ describe('the directory', () => {
     expect(foreign.err).toMatch(
       /contains "thesis\.txt"\)\n {2}next: choose a different directory with --data DIR\n$/,
     );
+  });
+
+  it('is not touched if a rule is wrong, also if npm has kept the flag and passed on its value', async () => {
+    const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
+    const errorOf = async (...words: string[]): Promise<string> =>
+      (await runCommand(['dev', '--data', directory, ...words], noCluster)).err;
+    expect(await errorOf('--rule', 'a:*,evict=mru', '--rule', 'b:*,evict=lfu')).toContain('--rule: evict: ');
+    expect(await errorOf('a:*,evict=mru')).toContain('too many arguments');
+    vi.stubEnv('npm_config_rule', 'true');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect(await errorOf('b:*,evict=lfu', 'a:*,evict=mru')).toContain('--rule: evict: ');
+    expect(readdirSync(directory)).toEqual([]);
   });
 
   it('has only the files of the local cluster removed by a wipe', () => {

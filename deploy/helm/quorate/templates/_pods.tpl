@@ -167,6 +167,9 @@ env:
   {{- include "quorate.cliEnv" (dict "root" . "count" $seedCount "user" "admin") | nindent 2 }}
   {{- /* ZONE is empty unless Kubernetes copies the host's zone to the pod. `k8s:` avoids an empty label. */}}
   {{- $defaults := dict "label" "zone=k8s:$(ZONE),host=$(HOST_NAME)" "httpHosts" (include "quorate.serviceHost" .) }}
+  {{- with .Values.bootstrap.rules }}
+  {{- $_ := set $defaults "rule" (join " " .) }}
+  {{- end }}
   {{- with .Values.bootstrap.evictionPolicy }}
   {{- $_ := set $defaults "eviction.policy" . }}
   {{- end }}

@@ -33,18 +33,21 @@ interface Flags {
   readonly processes?: string;
   readonly baseProcess?: number;
   readonly storage: 'disk' | 'memory';
+  readonly rule?: string;
   readonly evictionPolicy?: string;
   readonly reads?: string;
 }
 
 export function define(dev: Command, { deps, setExitCode }: CommandSetup): void {
   const port = countBetween(1, 65535);
+  // In PowerShell, npm 10 loses the `--` of `npm start -- --rule RULE`. It then keeps the flag, and passes on only its values.
+  const npmTookRuleFlag = process.env['npm_config_rule'] !== undefined;
   withExamples(
     dev,
     'quorate dev --nodes 5  # data is kept in ./data/dev',
     'quorate dev --fresh  # starts with an empty cluster',
     'quorate dev --storage memory  # keeps no data on disk',
-    'quorate dev --eviction-policy lfu  # a cache that evicts keys when it is full',
+    'quorate dev --rule "rows:*,evict=lfu"  # a cache that evicts only rows when it is full',
     'quorate dev --processes auto  # one server on all cores, behind one address',
   )
     .option(
@@ -91,14 +94,21 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
         .default('disk'),
     )
     .option(
+      '--rule <PATTERN,OPTION=VALUE>',
+      'a prefix rule that a new cluster starts with, such as "rows:*,evict=lfu"; can be repeated',
+      (text, before?: string) => (before === undefined ? text : `${before} ${text}`),
+    )
+    .option(
       '--eviction-policy <POLICY>',
-      'make a new cluster evict keys when memory is full, with a policy such as lfu (recommended) or lru',
+      'make a new cluster evict keys of any prefix when memory is full, with a policy such as lfu (recommended) or lru',
     )
     .option('--reads <MODE>', 'how a new cluster confirms linearizable reads: quorum (default) or lease')
     .addHelpText('after', NOTES)
+    .allowExcessArguments(npmTookRuleFlag)
     .action(async (flags: Flags) => {
       const { runLocalCluster } = await import('./local-cluster.js');
-      setExitCode(await runLocalCluster(optionsFrom(flags), deps));
+      const rule = [flags.rule ?? '', ...dev.args].join(' ');
+      setExitCode(await runLocalCluster(optionsFrom({ ...flags, rule }), deps));
     });
 }
 
@@ -122,6 +132,7 @@ function optionsFrom(flags: Flags): DevOptions {
     fresh: flags.fresh === true,
     storage: flags.storage,
     declared: { 'eviction.policy': flags.evictionPolicy, reads: flags.reads },
+    rules: flags.rule,
     processes: flags.processes,
     baseProcessPort: flags.baseProcess,
   };

@@ -20,8 +20,15 @@ import {
   PROCESS_PORTS_OFFSET,
   PROCESSES_MAX,
   readClusterSetting,
+  changingCommandOf,
   DECLARED_NAMES,
+  declaredValueIn,
+  declaringFlagOf,
+  declaringWordsOf,
   flagOf,
+  readDeclaredRules,
+  splitWords,
+  type DeclaredRules,
   type DeclaredSetting,
 } from '../../../foundation/settings/index.js';
 import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
@@ -85,23 +92,35 @@ type Prepared =
   | { readonly shape: ClusterShape; readonly nodes: readonly PlannedNode[] }
   | (Rejection & { readonly exitCode: number });
 
-function declaredIn({ declared }: DevOptions): DeclaredSetting[] {
-  return DECLARED_NAMES.flatMap((name) => {
-    const value = declared?.[name];
-    return value === undefined ? [] : [{ name, value }];
+/** In their stored form. `prepare` has reported those that can't be read. */
+function declaredIn(options: DevOptions): DeclaredSetting[] {
+  const named = DECLARED_NAMES.flatMap((name) => {
+    const read = readClusterSetting(name, options.declared?.[name] ?? '');
+    return read.ok ? [{ name, value: read.value }] : [];
   });
+  return [...named, ...rulesIn(options).settings];
+}
+
+function rulesIn({ rules = '', storage = 'disk' }: DevOptions): DeclaredRules {
+  return readDeclaredRules(splitWords(rules), storage);
 }
 
 /** Checks everything that can be checked before a process is started or a file changed. */
 async function prepare(options: DevOptions, platform: Platform): Promise<Prepared> {
-  for (const { name, value } of declaredIn(options)) {
-    const read = readClusterSetting(name, value);
-    if (!read.ok)
+  for (const name of DECLARED_NAMES) {
+    const value = options.declared?.[name];
+    const read = value === undefined ? null : readClusterSetting(name, value);
+    if (read?.ok === false)
       return {
         problem: read.problem,
         next: `pass one of those values to --${flagOf(name)}`,
         exitCode: EXIT_CODES.usage,
       };
+  }
+  const [ruleProblem] = rulesIn(options).problems;
+  if (ruleProblem !== undefined) {
+    const next = 'pass one --rule for each prefix, such as --rule "rows:*,evict=lfu,ttl=1h"';
+    return { problem: `--rule: ${ruleProblem}`, next, exitCode: EXIT_CODES.usage };
   }
   const directory = inspectDirectory(options.data);
   if (directory.kind === 'foreign') {
@@ -234,7 +253,7 @@ class LocalCluster {
   }
 
   private get declaredFlags(): string[] {
-    return declaredIn(this.options).flatMap(({ name, value }) => [`--${flagOf(name)}`, value]);
+    return declaredIn(this.options).flatMap(declaringWordsOf);
   }
 
   private async bringUp(): Promise<void> {
@@ -270,18 +289,17 @@ class LocalCluster {
   }
 
   /** The flag doesn't change a cluster that exists, and the nodes say so only in their log files. */
-  private async checkDeclared({ name, value }: DeclaredSetting): Promise<void> {
-    const asked = readClusterSetting(name, value);
-    if (!asked.ok) return;
+  private async checkDeclared(asked: DeclaredSetting): Promise<void> {
+    const { name } = asked;
     const first = this.nodes[0]?.addresses.grpc ?? '';
     const request = { action: 'get', name, value: '' } as const;
     try {
       const { settings } = await callControl(this.deps.control, first, 'config', request, INIT_DEADLINE_MS);
-      const kept = settings[0]?.value;
+      const kept = declaredValueIn({ settings }, name);
       if (kept === asked.value) return;
       this.printNote(
-        `--${flagOf(name)} applies only to a new cluster, and this one keeps the value ${kept}; ` +
-          `run \`quorate config set ${name} ${asked.value}\`, or start again with --fresh`,
+        `${declaringFlagOf(name)} applies only to a new cluster, and this one keeps the value ${kept}; ` +
+          `run \`${changingCommandOf(asked)}\`, or start again with --fresh`,
       );
     } catch (error) {
       if (!QuorateError.is(error)) throw error;

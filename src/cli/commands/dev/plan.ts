@@ -23,6 +23,8 @@ export interface DevOptions {
   readonly storage?: 'disk' | 'memory';
   /** The cluster settings that each server is started with, such as `--eviction-policy`. */
   readonly declared?: Readonly<Partial<Record<DeclaredName, string | undefined>>>;
+  /** The values of each server's `--rule`. */
+  readonly rules?: string | undefined;
   /**
    * Each server's `--processes`. Default: same as the last start, or 1. `baseProcessPort` is the first of the ports
    * that those processes use.

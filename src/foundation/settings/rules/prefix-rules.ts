@@ -9,6 +9,8 @@ import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } 
 /** A rule's setting is named with this prefix, followed by the rule's pattern. */
 export const RULE_SETTING = 'rule:';
 export const RULES_MAX = 128;
+export const NO_DISK_FOR_RULE =
+  'max-disk requires disk storage, but this node runs with --storage memory; use only max-memory';
 /** The maximum length of a prefix. It follows from the meta group's limit on the length of a setting's name. */
 const PREFIX_LENGTH_MAX = 58;
 const TTL_MS_MAX = 3650 * 86_400_000;

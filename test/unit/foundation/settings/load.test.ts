@@ -7,6 +7,8 @@ import {
   describeRespListener,
   describeSettings,
   environmentVariableOf,
+  changingCommandOf,
+  declaredSettings,
   flagOf,
   loadSettings,
   nodeSettingsSchema,
@@ -46,6 +48,58 @@ function problems(given: Parameters<typeof sources>[0]): string {
 }
 
 const STORED = JSON.stringify({ format: 1, settings: { shards: 2, weight: 2 } });
+
+describe('declared rules', () => {
+  it('come from a flag, a variable or the file, and get their stored form', () => {
+    const text = 'rows:*,evict=LFU,ttl=60m a,b=*,redeliver=true';
+    const ways = [
+      { flags: { rule: text } },
+      { environment: { QUORATE_RULE: text } },
+      { yaml: `rule: ${text}` },
+      { yaml: `rule:\r\n  - ${text.replace(' ', '\r\n  - ')}` },
+    ];
+    for (const way of ways) {
+      const declared = declaredSettings(load(way).settings);
+      expect(declared).toEqual([
+        { name: 'rule:a,b=*', value: 'redeliver=true' },
+        { name: 'rule:rows:*', value: 'ttl=1h evict=lfu' },
+      ]);
+      expect(declared.map(changingCommandOf)).toEqual([
+        'quorate rules set "a,b=*" --redeliver',
+        'quorate rules set "rows:*" --ttl 1h --evict lfu',
+      ]);
+    }
+  });
+
+  it.each([
+    ['rows:*', 'such as "rows:*,evict=lfu"; got "rows:*"'],
+    ['rows:,evict=lfu', 'such as "rows:*,evict=lfu"; got "rows:,evict=lfu"'],
+    ['a:*,evict=lfu,b:*,evict=lfu', 'such as "rows:*,evict=lfu"'],
+    ["'rows:*,evict=lfu'", "can't contain spaces, quotes"],
+    ['rows:*,evict=mru', 'evict: expected never, lfu'],
+    ['rows:*,lfu', 'got "lfu"'],
+    ['a*,ttl=1h a*,evict=lru', '"a*" has two rules'],
+    ['a*,max-disk=1gb', 'max-disk requires disk storage'],
+    [Array.from({ length: 129 }, (_, i) => `${i}:*,ttl=1h`).join(' '), 'at most 128 rules'],
+  ])('are checked: %#', (rule, expected) => {
+    const text = problems({ flags: { rule, storage: 'memory', single: 'true' } });
+    expect(text).toMatch(/^rule \(--rule\): /);
+    expect(text).toContain(expected);
+  });
+
+  it('name their form if the file has a map', () => {
+    for (const yaml of ['rule: { "rows:*": lfu }', 'rule: [{ pattern: "rows:*" }]'])
+      expect(problems({ yaml })).toContain('"rows:*,evict=lfu"');
+  });
+
+  it('cause a warning without a memory limit, or if they are dropped', () => {
+    const { warnings, toStore } = load({ flags: { rule: 'rows:*,evict=lfu', 'memory.max': '0' } });
+    expect(warnings.join()).toContain('set --memory-max');
+    const restarted = load({ stored: toStore });
+    expect(restarted.settings.rule).toEqual([]);
+    expect(restarted.warnings.join()).toContain('a cluster keeps its rules without the flag');
+  });
+});
 
 describe('the eviction policy', () => {
   it('comes from a flag, a variable or the file, and is checked like the cluster setting', () => {

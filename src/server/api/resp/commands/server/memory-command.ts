@@ -76,7 +76,7 @@ function runDoctor(c: CommandContext): void {
   if (bytesMax > 0 && tableBytes > bytesMax * NEARLY_FULL) {
     const next =
       policy === 'noeviction'
-        ? 'Writes that need more memory are rejected.'
+        ? 'Writes that need more memory are rejected, unless a prefix rule lets keys be evicted.'
         : 'Keys are evicted to make space for new ones.';
     text = `This node uses ${describeBytes(tableBytes)} for data, and its limit is ${describeBytes(bytesMax)}. ${next}\n`;
   }
