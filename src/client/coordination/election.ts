@@ -7,7 +7,7 @@ import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
-import { encodeKey, holderOf, type Key } from '../keys-and-values.js';
+import { encodeKey, holderOf, withHolder, type Key } from '../keys-and-values.js';
 import { readBytes, readWithMetaCall } from '../keys/operations.js';
 import { KeyWatch } from '../watch/key-watch.js';
 import { Lease, lockOf, readLeaseTtl, type Lock } from './lock.js';
@@ -75,7 +75,7 @@ export function createElection(deps: ClientDeps, given: Key, options?: ElectionO
     do {
       // Each attempt has its own owner value, so the cleanup after a failed attempt can't delete a later attempt's
       // lock.
-      const lease = new Lease(deps, key, ttlMs, name);
+      const lease = new Lease(deps, key, ttlMs, (owner, token) => withHolder(owner, token, name));
       try {
         const found = (await lease.read(call)) ?? (await lease.take(call));
         if (found === 'taken') return lockOf(lease);

@@ -1,8 +1,19 @@
 /**
  * Runs a function once per key across the cluster, and returns its result to every caller that uses the key. While the
- * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically.
+ * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically. A cache evicts
+ * neither, and grants the lease only if it has room for results (docs/decisions/0183-what-is-evictable.md).
  */
-import { copyBytes, isLockValue, QuorateError } from '../../foundation/base/index.js';
+import {
+  concatBytes,
+  copyBytes,
+  ERROR_REASONS,
+  isLackOfMemory,
+  isLockValue,
+  LEASE_VALUE_BYTES_MAX,
+  QuorateError,
+  RESULT_MARK,
+  RUNNING_MARK,
+} from '../../foundation/base/index.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
@@ -16,6 +27,9 @@ import { Lease, readLeaseTtl } from './lock.js';
 
 const TTL_MS_DEFAULT = 24 * 3_600_000;
 const WAIT_MS_DEFAULT = 30_000;
+/** The length of a running call's lease. A result up to this length needs no more memory. */
+const RESERVED_BYTES = LEASE_VALUE_BYTES_MAX;
+const SPACE = 0x20;
 
 /** The options of `cache.idempotent`. `deadline` never limits your own function. */
 export interface IdempotentOptions extends CallOptions {
@@ -46,7 +60,7 @@ export async function idempotent<T>(
   const ttlMs = parseDuration('ttl', options?.ttl ?? TTL_MS_DEFAULT);
   const waitMs = parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT);
   const bytes = copyBytes(encodeKey(key));
-  const lease = new Lease(deps, bytes, readLeaseTtl('lease', options?.lease));
+  const lease = new Lease(deps, bytes, readLeaseTtl('lease', options?.lease), runningValueOf);
   const polling = Polling.of(deps, waitMs, options);
   const call = sharedDeadlineIfGiven(deps, options);
   for (;;) {
@@ -57,7 +71,7 @@ export async function idempotent<T>(
     if (await polling.next()) continue;
     throw new QuorateError(
       'DEADLINE_EXCEEDED',
-      `another caller is still running the function after ${polling.waitMs} ms`,
+      `another caller is still running the function after ${polling.waitMs} ms, or could not store its result`,
       {
         waitedFor: 'idempotent',
       },
@@ -77,22 +91,31 @@ export async function idempotent<T>(
   return result;
 }
 
+function runningValueOf(owner: Uint8Array): Uint8Array {
+  const value = new Uint8Array(RESERVED_BYTES).fill(SPACE);
+  value.set(owner);
+  value.set(RUNNING_MARK, owner.length);
+  return value;
+}
+
+function encodeRecord({ formats }: ClientDeps, record: [] | [unknown]): Uint8Array {
+  return concatBytes([RESULT_MARK, formats.structured.encode(record)]);
+}
+
+function notStored(cause: unknown, certainty = "can't be"): QuorateError {
+  const message = `the function has run, but its result ${certainty} stored: ${messageOf(cause)}`;
+  return new QuorateError('INCOMPLETE', message, {}, { cause });
+}
+
 /**
  * Encodes the record to store, which is a list that contains the result. If the result can't be encoded, an empty list
  * is stored instead, which still keeps the function from running again.
  */
-function recordOf(
-  { formats }: ClientDeps,
-  result: unknown,
-): { value: Uint8Array; failure: QuorateError | null } {
+function recordOf(deps: ClientDeps, result: unknown): { value: Uint8Array; failure: QuorateError | null } {
   try {
-    return { value: formats.structured.encode([result]), failure: null };
+    return { value: encodeRecord(deps, [result]), failure: null };
   } catch (cause) {
-    const message = `the function has run, but its result can't be stored: ${messageOf(cause)}`;
-    return {
-      value: formats.structured.encode([]),
-      failure: new QuorateError('INCOMPLETE', message, {}, { cause }),
-    };
+    return { value: encodeRecord(deps, []), failure: notStored(cause) };
   }
 }
 
@@ -115,6 +138,7 @@ function resultOf({ formats }: ClientDeps, value: Uint8Array): unknown {
   throw new QuorateError('INCOMPLETE', 'the function has run, but its result could not be stored');
 }
 
+/** Stores the record. If it doesn't fit, something else must keep the function from running again. Throws INCOMPLETE. */
 async function keep(
   deps: ClientDeps,
   lease: Lease,
@@ -122,18 +146,42 @@ async function keep(
   value: Uint8Array,
   ttlMs: number,
 ): Promise<void> {
-  let cause: unknown;
-  try {
-    if (await lease.end({}, { value, ttlMs })) return;
+  const store = async (record: Uint8Array, isOptional: boolean): Promise<void> => {
+    if (await lease.replace(record, ttlMs, isOptional)) return;
     // The lease was lost. That is harmless if no other caller has taken the key since.
     const { applied } = await deps.runner.run('idempotent', {}, () =>
-      compareAndSetCall(key, 0, value, { ttl: ttlMs }),
+      compareAndSetCall(key, 0, record, { ttl: ttlMs }),
     );
-    if (applied) return;
-    cause = new Error("this caller's lease was lost, and another caller has taken the key");
-  } catch (error) {
-    cause = error;
+    if (!applied) throw new Error("this caller's lease was lost, and another caller has taken the key");
+  };
+  if (value.length <= RESERVED_BYTES) {
+    try {
+      return await store(value, true);
+    } catch (cause) {
+      if (!isLackOfRoom(cause)) throw mayRunAgain(cause);
+    }
   }
+  // The write may have to wait for memory, for longer than the lease would last.
+  let isSafe = await lease.block(ttlMs).catch(() => false);
+  try {
+    await store(value, false);
+  } catch (cause) {
+    const isRejected = QuorateError.is(cause) && ERROR_REASONS[cause.code].definite;
+    if (isRejected)
+      await store(encodeRecord(deps, []), true).then(
+        () => (isSafe = true),
+        () => undefined,
+      );
+    throw isSafe ? notStored(cause, isRejected ? "can't be" : 'might not have been') : mayRunAgain(cause);
+  }
+}
+
+function isLackOfRoom(error: unknown): boolean {
+  if (!QuorateError.is(error)) return false;
+  return isLackOfMemory(error.code) || ['OVERLOADED', 'PREFIX_FULL', 'DISK_FULL'].includes(error.code);
+}
+
+function mayRunAgain(cause: unknown): QuorateError {
   const message = `the function has run, but may run again because its result might not have been stored: ${messageOf(cause)}`;
-  throw new QuorateError('INCOMPLETE', message, {}, { cause });
+  return new QuorateError('INCOMPLETE', message, {}, { cause });
 }

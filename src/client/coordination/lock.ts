@@ -3,9 +3,16 @@
  * fencing token.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { copyBytes, equalBytes, QuorateError, type MonoMs } from '../../foundation/base/index.js';
+import {
+  copyBytes,
+  equalBytes,
+  isLackOfMemory,
+  QuorateError,
+  type MonoMs,
+} from '../../foundation/base/index.js';
 import type { CancelTimer } from '../../foundation/ports/index.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
+import type { Call } from '../calls/call.js';
 import { runCallback } from '../calls/call-errors.js';
 import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { PlatformSignal } from '../calls/waits.js';
@@ -13,12 +20,14 @@ import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { CALL_OPTIONS, callOptionsOf, DEADLINE_MS_MAX, type CallOptions } from '../client-options.js';
 import { clientIsClosed, isWrongType } from '../connections/operation.js';
-import { drawLockValue, encodeKey, withHolder, type Key } from '../keys-and-values.js';
+import { drawLockValue, encodeKey, type Key } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
   readBytes,
   readWithMetaCall,
+  touchCall,
+  transactionCall,
   type ValueWithMeta,
 } from '../keys/operations.js';
 
@@ -193,8 +202,8 @@ export class Lease {
     private readonly deps: ClientDeps,
     private readonly key: Uint8Array,
     private readonly ttlMs: number,
-    /** For an election: the candidate's name, which is stored in the value together with the token. */
-    private readonly holderName?: string,
+    /** Builds the key's value, which starts with `owner`. */
+    private readonly valueFor: (owner: Uint8Array, token: number) => Uint8Array = (owner) => owner,
   ) {
     this.owner = drawLockValue(deps.entropy);
   }
@@ -209,7 +218,7 @@ export class Lease {
    */
   async take(given: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
     const options = sharedDeadline(this.deps, given);
-    const found = await this.writeAndRead(options).catch((error: unknown) => {
+    const found = await this.writeAndRead(options, this.writeCall()).catch((error: unknown) => {
       // The write may have taken effect. Other callers shouldn't have to wait for it to expire.
       this.giveBack({}).catch(() => undefined);
       throw error;
@@ -235,18 +244,36 @@ export class Lease {
       : found.catch((error: unknown) => (isWrongType(error) ? null : Promise.reject(error)));
   }
 
-  /** Ends the lease, and deletes the key or replaces its value. Returns false if the key was no longer ours. */
-  async end(given: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
-    const { key, deps } = this;
+  /** Ends the lease, and deletes the key. Returns false if the key was no longer ours, as do the next two methods. */
+  end(given: CallOptions): Promise<boolean> {
+    return this.endWith(given, () => compareAndDeleteCall(this.key, this.version));
+  }
+
+  /** Ends the lease, and replaces the key's value. For `isOptional`, see `Call.asOptional`. */
+  replace(value: Uint8Array, ttlMs: number, isOptional: boolean): Promise<boolean> {
+    return this.endWith({}, () => {
+      const call = compareAndSetCall(this.key, this.version, value, { ttl: ttlMs });
+      return isOptional ? call.asOptional() : call;
+    });
+  }
+
+  /** Ends the lease, but keeps others from taking the key for `ttlMs`. That needs no memory. `replace` may follow. */
+  async block(ttlMs: number): Promise<boolean> {
+    if (!(await this.endWith({}, () => this.touchCall(ttlMs)))) return false;
+    this.version = this.versionIfOurs(await this.read({}));
+    return this.version !== 0;
+  }
+
+  private async endWith(
+    given: CallOptions,
+    write: () => Call<{ readonly applied: boolean }>,
+  ): Promise<boolean> {
+    const { deps } = this;
     this.abort(new QuorateError('REJECTED', 'the lock was released'));
     const options = sharedDeadline(deps, given);
     if (this.version !== 0) await beforeDeadline(deps, options, 'a renewal of the lock', this.renewal);
     while (this.version !== 0 && this.clusterId === deps.dispatcher.routes.clusterId) {
-      const { applied } = await deps.runner.run('release', options, () =>
-        replacement === undefined
-          ? compareAndDeleteCall(key, this.version)
-          : compareAndSetCall(key, this.version, replacement.value, { ttl: replacement.ttlMs }),
-      );
+      const { applied } = await deps.runner.run('release', options, write);
       // A renewal with an unknown outcome may have changed the key's version.
       const found = applied ? null : await this.read(options);
       this.version = this.versionIfOurs(found);
@@ -264,11 +291,20 @@ export class Lease {
       await this.deps.runner.run('release', options, () => compareAndDeleteCall(this.key, version));
   }
 
-  private async writeAndRead(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
+  private writeCall(): Call<unknown> {
+    const value = this.valueFor(this.owner, this.token);
+    return compareAndSetCall(this.key, this.version, value, { ttl: this.ttlMs });
+  }
+
+  private touchCall(ttlMs: number): Call<{ readonly applied: boolean }> {
+    return transactionCall([{ key: this.key, version: this.version }], [touchCall(this.key, ttlMs)]);
+  }
+
+  private async writeAndRead(
+    options: CallOptions,
+    write: Call<unknown>,
+  ): Promise<ValueWithMeta<Uint8Array> | null> {
     const { runner, clock } = this.deps;
-    const { owner, holderName } = this;
-    const value = holderName === undefined ? owner : withHolder(owner, this.token, holderName);
-    const write = compareAndSetCall(this.key, this.version, value, { ttl: this.ttlMs });
     await runner.run('lease', options, () => write).catch(ignoreUnknownOutcome);
     const sentAt = clock.monoMs();
     const found = await this.read(options);
@@ -310,8 +346,14 @@ export class Lease {
   private async renew(): Promise<void> {
     const { clock, waits } = this.deps;
     try {
-      const leftMs = Math.max(1, Math.ceil(this.heldUntil - clock.monoMs()));
-      await this.writeAndRead({ deadline: Math.min(leftMs, DEADLINE_MS_MAX) });
+      const untilLost = (): CallOptions => ({
+        deadline: Math.min(Math.max(1, Math.ceil(this.heldUntil - clock.monoMs())), DEADLINE_MS_MAX),
+      });
+      await this.writeAndRead(untilLost(), this.writeCall().asOptional()).catch((error: unknown) => {
+        // A node that is short of memory rejects even an overwrite, but never a new TTL.
+        if (!QuorateError.is(error) || !isLackOfMemory(error.code)) throw error;
+        return this.writeAndRead(untilLost(), this.touchCall(this.ttlMs));
+      });
       if (this.version === 0)
         this.abort(new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired'));
     } catch {

@@ -46,6 +46,7 @@ import {
 import type { Logger, PeerNetwork } from '../../foundation/ports/index.js';
 import {
   clusterSettingsOf,
+  evictsKeys,
   type ClusterSettings,
   type NodeSettings,
 } from '../../foundation/settings/index.js';
@@ -57,7 +58,7 @@ const REPORT_MS = 5000;
 /** Time between the reports of a shard that keeps running short of memory. */
 const PRESSURE_REPORT_MS = 1000;
 const RETRY_MS = 2000;
-/** In a cache, leases may take this part of an even share. Budgets follow what the shards hold, so they wouldn't bound it. */
+/** In a cache, leases may take this part of an even share, and so may results. Budgets follow what the shards hold, so they wouldn't bound it. */
 const LEASE_RATIO = 1 / 2;
 /** An index that has stopped building for lack of memory asks for this multiple of its shard's data. */
 const INDEX_GROWTH_RATIO = 1.25;
@@ -107,6 +108,7 @@ export class Memory {
   private readonly leaders = new WeakSet<Replica>();
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
+  private isCache = false;
   /** See `Replica.setPossibleBudget`. */
   private possibleShare = NO_LIMITS;
   private leaseLimit: LeaseAmount | null = null;
@@ -228,10 +230,11 @@ export class Memory {
     const evenShare = evenShareOf(state, nodeId, this.ownLimits);
     this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShare;
     const partOf = (limit: number): number => Math.ceil(LEASE_RATIO * limit) || Number.MAX_SAFE_INTEGER;
-    const isCache = this.settings.evictionPolicy !== 'none' && evenShare.bytesMax + evenShare.itemsMax > 0;
-    this.leaseLimit = isCache
-      ? { bytes: partOf(evenShare.bytesMax), items: partOf(evenShare.itemsMax) }
-      : null;
+    this.isCache = evictsKeys(state);
+    this.leaseLimit =
+      this.isCache && evenShare.bytesMax + evenShare.itemsMax > 0
+        ? { bytes: partOf(evenShare.bytesMax), items: partOf(evenShare.itemsMax) }
+        : null;
     for (const replica of host.all()) this.setLimits(replica);
   }
 
@@ -338,7 +341,7 @@ export class Memory {
       const donor = cheapest.find((other) => other !== replica);
       // In a cache, the other shards also give up the last of their free memory.
       const hasRoomElsewhere =
-        this.settings.evictionPolicy !== 'none' &&
+        this.isCache &&
         hasUnassignedMemory(
           ownLimits,
           keptBytes - Math.max(minimum.bytesMax, charge) + Math.max(budget.bytesMax, charge),

@@ -1,7 +1,7 @@
 /**
  * The values by which the server recognizes the SDK's leases (docs/decisions/0183-what-is-evictable.md). A lease is a
  * key that a client holds for a limited time: a lock, a permit, a leadership, a running `idempotent` call, or the right
- * to load a value. These functions affect the results of commands, so changing them needs a new cluster version.
+ * to load a value. It recognizes the results of `idempotent` calls in the same way. These functions affect the results of commands, so changing them needs a new cluster version.
  */
 import { encodeUtf8 } from './bytes.js';
 
@@ -14,8 +14,12 @@ export const OWNER_DIGITS = 32;
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
 const OWNER_BYTES = PREFIX_BYTES.length + OWNER_DIGITS;
 /** Enough for a leader's longest name. The cold tier keeps values of this length with their keys. */
-const LEASE_VALUE_BYTES_MAX = 1024;
+export const LEASE_VALUE_BYTES_MAX = 1024;
 const SPACE = 0x20;
+/** Follows the owner in the lease of a running `idempotent` call. Spaces then reserve room for the result. */
+export const RUNNING_MARK = encodeUtf8(' running');
+/** Precedes the JSON of an `idempotent` call's result. It is white space, so a reader needn't know it. */
+export const RESULT_MARK = encodeUtf8('\t\r \n\t\t \r\r\n \t\r  \t');
 
 export function isLeaseValue(bytes: Uint8Array, start: number, end: number): boolean {
   return isLockValue(bytes, start, end) || isLoadLease(bytes, start, end);
@@ -39,6 +43,20 @@ export function isLoadLease(bytes: Uint8Array, start: number, end: number): bool
     bytes[start + 2] === 0x08 &&
     bytes[start + 3] === 0x02
   );
+}
+
+export function isRunningCall(bytes: Uint8Array, start: number, end: number): boolean {
+  return isLockValue(bytes, start, end) && startsWith(bytes, start + OWNER_BYTES, end, RUNNING_MARK);
+}
+
+export function isResultValue(bytes: Uint8Array, start: number, end: number): boolean {
+  return startsWith(bytes, start, end, RESULT_MARK);
+}
+
+function startsWith(bytes: Uint8Array, start: number, end: number, mark: Uint8Array): boolean {
+  if (end - start < mark.length) return false;
+  for (let i = 0; i < mark.length; i++) if (bytes[start + i] !== mark[i]) return false;
+  return true;
 }
 
 function isHexDigit(byte: number): boolean {

@@ -262,6 +262,8 @@ export interface Kv extends StateMachine, ValueLengths {
   storedChargeOf(database: number, hash: number, key: Uint8Array): number;
   /** See state/leases.ts. */
   readonly leases: LeaseAmount;
+  /** See state/results.ts. */
+  readonly results: LeaseAmount;
   /** What TYPE would reply for a key that has such a charge. */
   storedTypeOf(database: number, hash: number, key: Uint8Array): string;
   /** See requests/trial-run.ts. No entry may be paused. */

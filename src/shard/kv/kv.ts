@@ -530,6 +530,10 @@ class ShardKv implements Kv, LocalState {
     return this.state.leases;
   }
 
+  get results(): LeaseAmount {
+    return this.state.results;
+  }
+
   get keptCharge(): number {
     return this.state.keptCharge;
   }

@@ -122,6 +122,8 @@ export const KvError = {
   lowMemory: 34,
   /** The write would store a lease beyond its entry's limit (`Op.limitLeases`). Not applied. */
   leasesFull: 35,
+  /** The write would take the results of `idempotent` calls beyond their limit. Not applied. */
+  resultsFull: 39,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
   /** Applying the request threw an exception, and an operator skipped it (`quorate shard skip`). Not applied. */
@@ -167,6 +169,7 @@ export class Rejection {
 
 export const WRONG_TYPE = new Rejection(KvError.wrongType);
 export const PREFIX_FULL = new Rejection(KvError.prefixFull);
+export const RESULTS_FULL = new Rejection(KvError.resultsFull);
 export const LEASES_FULL = new Rejection(KvError.leasesFull);
 export const LOW_MEMORY = new Rejection(KvError.lowMemory);
 export const REPLY_TOO_LARGE = new Rejection(KvError.tooLarge);

@@ -34,7 +34,14 @@ export {
 } from './table/reclaim.js';
 export { endMsOf, nextExpiryMsOf, watchedVersionOf } from './table/field-expiry.js';
 export { Item, ITEM_CHARGE_BYTES, STRING_TYPE } from './table/item.js';
-export { LifetimeCharges, lifetimeOf, type Lifetime } from './table/lifetimes.js';
+export {
+  countsAsResult,
+  isLease,
+  LifetimeCharges,
+  lifetimeOf,
+  lifetimeWithTtl,
+  type Lifetime,
+} from './table/lifetimes.js';
 export { HUGE_COLLECTION_BYTES } from './table/large-items.js';
 export type { ItemRef } from './table/table.js';
 export { bytesOnlyHeldBy } from './table/tree.js';

@@ -1056,10 +1056,10 @@ export class WriteAdmission implements CommandSink {
     const { leaseLimit, reservations, out } = this;
     if (leaseLimit === null || reservation.writesInTurn + reservation.passedWrites === 0) return batch;
     // Most entries can't reach the limit, and don't have to carry it. There is no telling what a script stores.
-    const { bytes, items } = (this.memory as Kv).leases;
+    const { leases, results } = this.memory as Kv;
     const isNear =
-      2 * (bytes + reservations.bytes) > leaseLimit.bytes ||
-      2 * (items + reservations.items) > leaseLimit.items;
+      2 * (Math.max(leases.bytes, results.bytes) + reservations.bytes) > leaseLimit.bytes ||
+      2 * (Math.max(leases.items, results.items) + reservations.items) > leaseLimit.items;
     if (!isNear && !reservations.claims.hasMoves) return batch;
     out.reset();
     encodeLimitLeases(out, leaseLimit);

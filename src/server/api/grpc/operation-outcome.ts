@@ -66,6 +66,11 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     message:
       "locks and other leases take half of the shard's part of the cache; give their prefix a rule with --max-memory",
   },
+  [KvError.resultsFull]: {
+    reason: 'OUT_OF_MEMORY',
+    message:
+      'the results of idempotent calls have no more room in the cache; shorten their ttl, add memory, or give their prefix a rule with --max-memory and --evict never',
+  },
   [KvError.prefixFull]: {
     reason: 'PREFIX_FULL',
     message: "the key's prefix has reached its memory limit (see quorate rules list)",

@@ -14,6 +14,7 @@ import {
   EMPTY_BYTES,
   isLeaseValue,
   Prng,
+  RESULT_MARK,
   type LinkedKeys,
   type LogIndex,
   type PlacementHint,
@@ -27,6 +28,7 @@ import {
   lengthOf,
   PREFIX_FULL,
   putBytes,
+  RESULTS_FULL,
   Rejection,
   rejectOverLimit,
   slicedReplyBytesMaxOf,
@@ -40,7 +42,10 @@ import {
   chargeOfItem,
   EXPIRING_HASH_TYPE,
   isLargestBudget,
+  countsAsResult,
+  isLease,
   lifetimeOf,
+  lifetimeWithTtl,
   PACKED_COUNT_MAX,
   STRING_TYPE,
   takeCollection,
@@ -54,6 +59,7 @@ import { EventKind, EventName, keepsEntries } from '../feed/feed-events.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { hasMemoryLimit, type LeaseAmount } from '../state/leases.js';
+import { NEW_CALL_RATIO } from '../state/results.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import { seedOf, type RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
@@ -521,7 +527,7 @@ export class CommandContext implements CollectionHost {
       draft.isValueRetainable = true;
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
-    if (this.leaseLimit !== null) this.checkLease(draft, draft.expiryMs, exists);
+    if (this.hasLimitsByLifetime) this.checkLease(draft, draft.expiryMs, exists);
     state.putDraft(null, event);
     this.storedVersion = state.lastVersion;
     return true;
@@ -552,7 +558,10 @@ export class CommandContext implements CollectionHost {
     end: number,
     event: EventName = EventName.ofKind,
   ): RemainingWork {
-    if (exists && this.state.canEditFound) return this.state.editFound(offset, part, start, end, event);
+    if (exists && this.state.canEditFound) {
+      if (this.hasLimitsByLifetime) this.checkResultEdit(offset, part, start, end);
+      return this.state.editFound(offset, part, start, end, event);
+    }
     const length = Math.max(exists ? this.foundLength : 0, offset + end - start);
     this.chargeBytes(length);
     const value = this.scratch(length);
@@ -862,12 +871,16 @@ export class CommandContext implements CollectionHost {
   /**
    * Call it before `item` is stored with this expiry. If it `replaces` an item, that must be `state.found`. If it is being moved,
    * `movedBytes` is its `foundLeaseBytes` under the old key.
-   * @throws LEASES_FULL
+   * @throws LEASES_FULL, RESULTS_FULL
    */
   checkLease(item: StoredItem, expiryMs: number, replaces: boolean, movedBytes = 0): void {
     const { found } = this.state;
+    if (this.isLimitedAsResult(item, expiryMs)) {
+      const isCounted = replaces && countsAsResult(lifetimeOf(found));
+      this.checkResults(item, chargeOfItem(item) - (isCounted ? chargeOfItem(found) : 0), isCounted ? 0 : 1);
+    }
     if (this.leaseLimit === null || item.type !== STRING_TYPE || !this.countsAsLease(item, expiryMs)) return;
-    const oldBytes = movedBytes + (replaces && lifetimeOf(found) === 'lease' ? chargeOfItem(found) : 0);
+    const oldBytes = movedBytes + (replaces && isLease(lifetimeOf(found)) ? chargeOfItem(found) : 0);
     if (chargeOfItem(item) > oldBytes)
       this.checkLeases(chargeOfItem(item) - oldBytes, oldBytes === 0 ? 1 : 0);
   }
@@ -875,22 +888,21 @@ export class CommandContext implements CollectionHost {
   /** How much of the limit on leases the item that was just found takes. */
   get foundLeaseBytes(): number {
     const { found, lookupWasCold } = this.state;
-    if (this.leaseLimit === null || lookupWasCold || lifetimeOf(found) !== 'lease') return 0;
+    if (this.leaseLimit === null || lookupWasCold || !isLease(lifetimeOf(found))) return 0;
     return this.countsAsLease(found, found.expiryMs) ? chargeOfItem(found) : 0;
   }
 
   /**
    * Like `checkLease`, for all keys and values in the arguments `[first, end)`, so that none is stored unless all fit.
-   * @throws LEASES_FULL
+   * @throws LEASES_FULL, RESULTS_FULL
    */
   checkLeasePairs(first: number, end: number, expiryMs: number): void {
+    if (this.hasLimitsByLifetime) this.checkResultPairs(first, end, expiryMs);
     if (this.leaseLimit === null) return;
     const { args, state } = this;
-    const { draft } = state;
     let [bytes, items, leaseCount, renewalCount] = [0, 0, 0, 0];
     for (let at = first; at < end; at += 2) {
-      draft.setKey(args.bytes, args.start(at), args.end(at));
-      draft.setValue(args.bytes, args.start(at + 1), args.end(at + 1));
+      const draft = this.draftOfPair(at);
       if (!this.countsAsLease(draft, expiryMs === NO_EXPIRY ? 0 : 1)) continue;
       const exists = state.find(args.bytes, args.start(at), args.end(at), this.nowMs);
       const oldBytes = exists ? this.foundLeaseBytes : 0;
@@ -913,6 +925,68 @@ export class CommandContext implements CollectionHost {
     const limit = this.leaseLimit as LeaseAmount;
     const { bytes, items } = this.state.leases;
     if (bytes + moreBytes > limit.bytes || items + moreItems > limit.items) throw LEASES_FULL;
+  }
+
+  /**
+   * Call it before argument `valueAt` is stored with a TTL, under the key that was just found to be missing. If that starts an
+   * `idempotent` call, it must leave room for the calls that are running.
+   * @throws RESULTS_FULL
+   */
+  checkNewCall(valueAt: number): void {
+    if (!this.hasLimitsByLifetime) return;
+    const draft = this.draftOfPair(valueAt - 1);
+    if (this.isLimitedAsResult(draft, 1) && lifetimeWithTtl(draft) === 'running')
+      this.checkResults(draft, chargeOfItem(draft), 1, NEW_CALL_RATIO);
+  }
+
+  private get hasLimitsByLifetime(): boolean {
+    return this.leaseLimit !== null || this.state.rules.hasLimits;
+  }
+
+  private isLimitedAsResult(item: StoredItem, expiryMs: number): boolean {
+    const { state } = this;
+    if (this.ignoresLimits || !state.keepsResults || !countsAsResult(lifetimeWithTtl(item))) return false;
+    return expiryMs !== 0 || !state.rules.mayPersist(item);
+  }
+
+  /** It doesn't count what the pairs replace. */
+  private checkResultPairs(first: number, end: number, expiryMs: number): void {
+    let [bytes, items] = [0, 0];
+    for (let at = first; at < end; at += 2) {
+      const draft = this.draftOfPair(at);
+      if (this.isLimitedAsResult(draft, expiryMs === NO_EXPIRY ? 0 : 1))
+        this.checkResults(draft, (bytes += chargeOfItem(draft)), ++items);
+    }
+  }
+
+  /** Before the large string that was found is edited in place. */
+  private checkResultEdit(offset: number, part: Uint8Array, start: number, end: number): void {
+    const { found, keepsResults } = this.state;
+    if (this.ignoresLimits || !keepsResults || found.expiryMs === 0) return;
+    const addedBytes = Math.max(0, offset + end - start - this.foundLength);
+    const isResult = lifetimeOf(found) === 'result';
+    const becomesResult = RESULT_MARK.every(
+      (byte, i) =>
+        byte ===
+        (i >= offset && i - offset < end - start
+          ? part[start + i - offset]
+          : found.valueBytes[found.valueStart + i]),
+    );
+    if (becomesResult)
+      this.checkResults(found, addedBytes + (isResult ? 0 : chargeOfItem(found)), isResult ? 0 : 1);
+  }
+
+  private checkResults(item: StoredItem, bytes: number, items: number, ratio = 1): void {
+    if (bytes > 0 && !this.state.hasRoomForResults(item, { bytes, items }, this.leaseLimit, ratio))
+      throw RESULTS_FULL;
+  }
+
+  private draftOfPair(keyAt: number): StoredItem {
+    const { args } = this;
+    const { draft } = this.state;
+    draft.setKey(args.bytes, args.start(keyAt), args.end(keyAt));
+    draft.setValue(args.bytes, args.start(keyAt + 1), args.end(keyAt + 1));
+    return draft;
   }
 
   /**

@@ -369,6 +369,7 @@ const SHARD_ERRORS: readonly number[] = [
   ...MEMORY_ERRORS,
   KvError.lowMemory,
   KvError.leasesFull,
+  KvError.resultsFull,
   KvError.prefixFull,
   KvError.notServedYet,
 ];

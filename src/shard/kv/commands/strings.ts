@@ -499,6 +499,7 @@ function runCompareAndSet(c: CommandContext): void {
   const exists = c.find(1);
   const version = exists ? c.state.found.version : 0;
   if (version !== expected) return putCompared(c, false, version);
+  if (!exists && expiryMs >= 0) c.checkNewCall(2);
   putCompared(c, true, c.storeArgument(exists, expiryMs, 2) ? c.state.lastVersion : 0);
 }
 

@@ -147,8 +147,8 @@ export function runRemoveItems(
     if (!state.mayChange(database, found)) return false;
     if (kind === 'reap') return found.expiryMs !== 0 && found.expiryMs <= timestampMs;
     if (state.placements.isQueue(database)) return false;
-    if (freesMemory) return !found.isCold && state.rules.mayEvict(found, scope);
-    return state.rules.isExcess(found);
+    if (freesMemory) return !found.isCold && state.rules.mayEvict(found, scope, state.keepsResults);
+    return state.rules.isExcess(found, state.keepsResults);
   };
   const isWanted = (database: number): boolean =>
     !state.transactions.isLocked(found.hash) && (goesToDisk() || mayRemove(database));

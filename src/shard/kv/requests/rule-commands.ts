@@ -164,7 +164,10 @@ export function encodeRuleCommand(
     if (!hasPrefixOf(rule, item) || pending.has(item)) return false;
     const database = databases.sweptDatabase;
     const mayDelete = !state.placements.isQueue(database) && state.mayChange(database, item);
-    return (mayDelete && rules.mayEvict(item, 'none')) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
+    return (
+      (mayDelete && rules.mayEvict(item, 'none', state.keepsResults)) ||
+      (rule.diskBytesMax > 0 && rules.mayDemote(item))
+    );
   };
   const releases: (() => void)[] = [];
   const choose = (from: RuleEvictor | null, source: SweepSource, excess: number): ItemRef[] => {

@@ -249,14 +249,14 @@ export class ShardRules {
   }
 
   /** Whether the item may be evicted. `byDefault` applies if no rule decides. */
-  mayEvict(item: StoredItem, byDefault: EvictionScope): boolean {
-    return isInScope(item, this.ruleOf(item)?.scope ?? byDefault);
+  mayEvict(item: StoredItem, byDefault: EvictionScope, keepsResults: boolean): boolean {
+    return isInScope(item, this.ruleOf(item)?.scope ?? byDefault, keepsResults);
   }
 
   /** Whether the item may be evicted, and one of its rules needs to evict items from the item's tier. */
-  isExcess(item: StoredItem): boolean {
+  isExcess(item: StoredItem, keepsResults: boolean): boolean {
     let rule = this.ruleOf(item);
-    if (!isInScope(item, rule?.scope ?? 'none')) return false;
+    if (!isInScope(item, rule?.scope ?? 'none', keepsResults)) return false;
     while (rule !== null && (item.isCold ? rule.coldExcessBytes : rule.excessBytes) === 0) rule = rule.parent;
     return rule !== null;
   }
@@ -330,11 +330,22 @@ export class ShardRules {
     if (!item.isCold) addInMemory(rule, database, item.hash, lifetimeOf(item), chargeOfItem(item));
   }
 
-  /** Call before the item's value is edited in place and grows by `addedBytes`. Throws `PREFIX_FULL`. */
-  beforeEdit(database: number, item: StoredItem, addedBytes: number): void {
+  /**
+   * Call before the item's value is edited in place and grows by `addedBytes`. Throws `PREFIX_FULL`. An edit may change the
+   * item's lifetime, so call the returned function with it after each piece.
+   */
+  beforeEdit(database: number, item: StoredItem, addedBytes: number): (lifetime: Lifetime) => void {
     const rule = this.ruleOf(item);
-    grow(this, rule, database, item.hash, addedBytes, false, null, false);
-    addInMemory(rule, database, item.hash, lifetimeOf(item), addedBytes);
+    const { hash } = item;
+    grow(this, rule, database, hash, addedBytes, false, null, false);
+    const charge = chargeOfItem(item) + addedBytes;
+    let counted = lifetimeOf(item);
+    addInMemory(rule, database, hash, counted, -chargeOfItem(item));
+    addInMemory(rule, database, hash, counted, charge);
+    return (lifetime) => {
+      addInMemory(rule, database, hash, counted, -charge);
+      addInMemory(rule, database, hash, (counted = lifetime), charge);
+    };
   }
 
   /** Sets the expiry with which the found item is about to be stored, capped at the rule's TTL. */
@@ -410,13 +421,14 @@ function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
 
 /** Restarts the rule's search for items to evict or demote, if this may be one. */
 function noteCandidate(longest: Rule, item: StoredItem): void {
-  if (longest.hasTier || isInScope(item, longest.scope ?? 'none')) longest.searchAgain();
+  if (longest.hasTier || isInScope(item, longest.scope ?? 'none', false)) longest.searchAgain();
 }
 
 /** Every decision to evict an item passes through here, at the leader and again when the command is applied. */
-function isInScope(item: StoredItem, scope: EvictionScope): boolean {
+function isInScope(item: StoredItem, scope: EvictionScope, keepsResults: boolean): boolean {
   if (scope === 'none') return false;
   const lifetime = lifetimeOf(item);
+  if (lifetime === 'result') return !keepsResults;
   return lifetime === 'expiring' || (lifetime === 'lasting' && scope === 'all');
 }
 

@@ -23,7 +23,7 @@ export class EvictableItems implements EvictionCandidates {
     const { state } = this;
     const database = state.databases.sweptDatabase;
     const mayDelete =
-      state.rules.mayEvict(item, this.scope) &&
+      state.rules.mayEvict(item, this.scope, state.keepsResults) &&
       !state.placements.isQueue(database) &&
       state.mayChange(database, item);
     return mayDelete || state.rules.mayDemote(item);
@@ -57,6 +57,7 @@ export class EvictableItems implements EvictionCandidates {
     if (rule?.hasDiskRoom === true) return charges.total;
     const scope = this.state.placements.isQueue(database) ? 'none' : (rule?.scope ?? this.scope);
     if (scope === 'none') return 0;
-    return scope === 'all' ? charges.lasting + charges.expiring : charges.expiring;
+    const expiring = charges.expiring + (this.state.keepsResults ? 0 : charges.result);
+    return scope === 'all' ? charges.lasting + expiring : expiring;
   }
 }

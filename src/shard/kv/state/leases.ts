@@ -3,6 +3,7 @@
  * has a memory limit are bounded by that instead, so one user's leases can't use up another's limit.
  */
 import { DATABASE_COUNT } from '../../protocol/index.js';
+import type { LifetimeCharges } from '../../store/index.js';
 import type { RuleOptions } from '../rules/rule-encoding.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import type { Databases } from './databases.js';
@@ -23,17 +24,35 @@ export function hasMemoryLimit(longest: NestedRule | null): boolean {
 
 /** The leases in memory that count against the limit. */
 export function leasesOf(databases: Databases, rules: ShardRules): LeaseAmount {
+  return unlimitedSum(databases, rules, leaseBytesOf, leaseCountOf);
+}
+
+/** Adds up a part of the charges, for the keys whose prefix has no memory limit. */
+export function unlimitedSum(
+  databases: Databases,
+  rules: ShardRules,
+  bytesOf: (charges: LifetimeCharges) => number,
+  countOf: (charges: LifetimeCharges) => number,
+): LeaseAmount {
   const sum = { bytes: 0, items: 0 };
   for (let database = 0; database < DATABASE_COUNT; database++) {
     const { charges } = databases.toRead(database);
-    if (charges.leaseCount === 0) continue;
-    sum.bytes += charges.lease;
-    sum.items += charges.leaseCount;
+    if (countOf(charges) === 0) continue;
+    sum.bytes += bytesOf(charges);
+    sum.items += countOf(charges);
     for (const { options, parent, usage } of rules.list) {
       if (options.bytesMax === 0 || hasMemoryLimit(parent)) continue;
-      sum.bytes -= usage.chargesIn(database).lease;
-      sum.items -= usage.chargesIn(database).leaseCount;
+      sum.bytes -= bytesOf(usage.chargesIn(database));
+      sum.items -= countOf(usage.chargesIn(database));
     }
   }
   return sum;
+}
+
+function leaseBytesOf({ lease }: LifetimeCharges): number {
+  return lease;
+}
+
+function leaseCountOf({ leaseCount }: LifetimeCharges): number {
+  return leaseCount;
 }

@@ -39,6 +39,7 @@ export interface ReplicatedRules extends Pick<
 
 type Fields =
   | 'clusterVersion'
+  | 'keepsResults'
   | 'timestampMs'
   | 'wallOffset'
   | 'clock'
@@ -73,7 +74,7 @@ type Reads =
   | 'isLive'
   | 'scan'
   | 'earnForScans';
-type Sizes = 'charge' | 'leases' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
+type Sizes = 'charge' | 'leases' | 'hasRoomForResults' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
 type ItemWrites =
   | 'putDraft'
   | 'canEditFound'

@@ -55,6 +55,7 @@ import {
   type Forest,
   type StoredItem,
   type Table,
+  type Lifetime,
 } from '../../store/index.js';
 import {
   DATABASE_COUNT,
@@ -95,6 +96,7 @@ import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
 import { RequestClock } from './request-clock.js';
 import { leasesOf, type LeaseAmount } from './leases.js';
+import { hasRoomForResults, keepsResults, resultsOf } from './results.js';
 import { NO_LINKS } from './key-links.js';
 import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
@@ -307,6 +309,20 @@ export class ShardState {
 
   get leases(): LeaseAmount {
     return leasesOf(this.databases, this.rules);
+  }
+
+  /** Whether the results of `idempotent` calls are limited instead of evicted (results.ts). */
+  get keepsResults(): boolean {
+    return keepsResults(this.clusterVersion);
+  }
+
+  get results(): LeaseAmount {
+    return resultsOf(this.databases, this.rules);
+  }
+
+  /** Whether `more` results fit under the key of `item`, into `ratio` of their limits. */
+  hasRoomForResults(item: StoredItem, more: LeaseAmount, limit: LeaseAmount | null, ratio: number): boolean {
+    return hasRoomForResults(this, this.rules.ruleOf(item), more, limit, ratio);
   }
 
   /** What the shard keeps for its clients: sessions, stored replies, unacknowledged pops and markers. */
@@ -729,7 +745,9 @@ export class ShardState {
     const oldLength = found.valueEnd - found.valueStart;
     const length = Math.max(oldLength, offset + end - start);
     work.charge(stepsForEdit(end - start, length - oldLength));
-    if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, length - oldLength);
+    const recount = this.rules.isEmpty
+      ? null
+      : this.rules.beforeEdit(this.database, found, length - oldLength);
     this.lastVersion++;
     this.sender?.onChange(this.database, found, false);
     if (journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found, name);
@@ -738,11 +756,12 @@ export class ShardState {
     if (length > LONG_VALUE_BYTES) {
       // A short part may be in a buffer that other shards use during a pause.
       const part = end - start > PIECE_BYTES ? bytes.subarray(start, end) : copyBytes(bytes, start, end);
-      return this.editInPieces(saving, found.position, oldLength, offset, part);
+      return this.editInPieces(saving, found.position, oldLength, offset, part, recount);
     }
     // Even a cheap edit may have to copy the value: once for each checkpoint, or when it outgrows its buffer.
     work.shortenSlice(stepsForBytes(oldLength) >>> 3);
-    table.edit(found.position, this.lastVersion, offset, bytes, start, end, length);
+    const lifetime = table.edit(found.position, this.lastVersion, offset, bytes, start, end, length);
+    recount?.(lifetime);
   }
 
   private *editInPieces(
@@ -751,13 +770,17 @@ export class ShardState {
     oldLength: number,
     offset: number,
     part: Uint8Array,
+    recount: ((lifetime: Lifetime) => void) | null,
   ): Pausable<void> {
     const { table, work, lastVersion } = this;
     if (saving !== undefined) yield* saving;
     for (const _ of table.prepareEdit(position, offset, Math.max(oldLength, offset + part.length)))
       if (shouldPauseAfter(work, PIECE_BYTES)) yield;
-    const write = (at: number, piece: Uint8Array): void =>
-      table.edit(position, lastVersion, at, piece, 0, piece.length, Math.max(oldLength, at + piece.length));
+    const write = (at: number, piece: Uint8Array): void => {
+      const length = Math.max(oldLength, at + piece.length);
+      const lifetime = table.edit(position, lastVersion, at, piece, 0, piece.length, length);
+      recount?.(lifetime);
+    };
     if (offset > oldLength) yield* forEachPiece(work, oldLength, offset, (_, to) => write(to, EMPTY_BYTES));
     if (part.length <= PIECE_BYTES) return write(offset, part);
     yield* forEachPiece(work, 0, part.length, (from, to) => write(offset + from, part.subarray(from, to)));

@@ -125,6 +125,8 @@ export const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.shareExceeded]: FAILURE_TEXTS.MEMORY_SHARE_EXCEEDED,
   [KvError.leasesFull]:
     "OOM locks and other leases take half of the shard's part of the cache; nothing was applied. Give their prefix a rule with --max-memory",
+  [KvError.resultsFull]:
+    'OOM the results of idempotent calls have no more room in the cache; nothing was applied. Shorten their ttl, add memory, or give their prefix a rule with --max-memory and --evict never',
   [KvError.lowMemory]: FAILURE_TEXTS.LOW_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,

@@ -4,16 +4,23 @@
  * lookup needs one disk read. A record's id determines what it contains:
  *
  *   id = hash:       u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length
- *                    | key | short value or u64 id)…
+ *                    | key | short value, or u64 id and u8 is a result)…
  *   id >= 2^32:      a long value
  *
- * Long values are stored separately, so that scans and evictions don't read them. Each write of a record gets a new
+ * Long values are stored separately, so that scans and evictions don't read them. Until it is loaded, a long result of an
+ * `idempotent` call consists of its mark, so that it has its lifetime. Each write of a record gets a new
  * 16-bit stamp, which is also kept in the filter. Comparing the two stamps detects a corrupt store that returns an
  * older record with the same id and a valid CRC.
  *
  * This data never outlives the process, so the format doesn't have to stay compatible.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../../foundation/base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  isResultValue,
+  RESULT_MARK,
+} from '../../../foundation/base/index.js';
 import type { ColdSpace } from '../../../foundation/ports/index.js';
 import { Item } from '../table/item.js';
 import { dueMsOf, EXPIRING_HASH_TYPE } from '../table/field-expiry.js';
@@ -63,8 +70,8 @@ export class ColdRecords {
       item.setKey(bytes, reader.position, reader.position + keyLength);
       reader.skip(keyLength);
       if (isLong(type, valueLength)) {
-        item.setValue(EMPTY_BYTES, 0, valueLength);
         item.valueId = reader.u64();
+        item.setValue(reader.u8() === 1 ? RESULT_MARK : EMPTY_BYTES, 0, valueLength);
       } else {
         item.setValue(bytes, reader.position, reader.position + valueLength);
         reader.skip(valueLength);
@@ -77,7 +84,8 @@ export class ColdRecords {
 
   /** Reads the value of an item that `read` has returned, if it is long. */
   loadValue(item: Item): Item {
-    if (item.valueBytes === EMPTY_BYTES) item.valueBytes = this.space.get((item as ColdItem).valueId);
+    if (item.valueBytes === EMPTY_BYTES || item.valueBytes === RESULT_MARK)
+      item.valueBytes = this.space.get((item as ColdItem).valueId);
     return item;
   }
 
@@ -98,7 +106,10 @@ export class ColdRecords {
       writer.u32(item.valueEnd - item.valueStart);
       writer.bytes(item.keyBytes, item.keyStart, item.keyEnd);
       if (!hasLongValue(item)) writer.bytes(item.valueBytes, item.valueStart, item.valueEnd);
-      else writer.u64(added.includes(item) ? this.addValue(item) : (item as ColdItem).valueId);
+      else {
+        writer.u64(added.includes(item) ? this.addValue(item) : (item as ColdItem).valueId);
+        writer.u8(isResultValue(item.valueBytes, item.valueStart, item.valueEnd) ? 1 : 0);
+      }
       dueMs = Math.min(dueMs, dueMsOf(item) || Infinity);
     }
     this.space.put(hash, writer.view());

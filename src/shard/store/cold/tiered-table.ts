@@ -154,8 +154,8 @@ export class TieredTable implements Table {
     return this.hot.prepareEdit(position, offset, valueLength);
   }
 
-  edit(...edit: Parameters<Table['edit']>): void {
-    this.hot.edit(...edit);
+  edit(...edit: Parameters<Table['edit']>): ReturnType<Table['edit']> {
+    return this.hot.edit(...edit);
   }
 
   remove(item: Item, isExpired?: boolean): void {

@@ -25,7 +25,7 @@ import {
 import { compareRecord, forgetPages, type Forest } from './tree.js';
 import { dueMsOf } from './field-expiry.js';
 import type { LargeBuffer, RequestHolds } from './large-buffers.js';
-import { LifetimeCharges, lifetimeOf } from './lifetimes.js';
+import { LifetimeCharges, lifetimeOf, type Lifetime } from './lifetimes.js';
 import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
 import { UNTIDY_TABLES, type UntidyTable } from './reclaim.js';
@@ -299,7 +299,7 @@ export class CompactTable implements Table, UntidyTable {
     start: number,
     end: number,
     valueLength: number,
-  ): void {
+  ): Lifetime {
     const { store, scratch, unsummed } = this;
     this.lookupSlot = NO_LOOKUP;
     assert(position >= LARGE_FROM, 'only a large item can be edited');
@@ -311,9 +311,13 @@ export class CompactTable implements Table, UntidyTable {
     if (scratch.expiryMs !== 0) this.countExpiry(scratch.expiryMs, 1);
     const length = scratch.keyEnd - scratch.keyStart + valueLength;
     this.contentBytes += length;
-    this.charges.add(lifetimeOf(scratch), length + ITEM_CHARGE_BYTES);
+    // The value may be in another buffer now.
+    store.view(position, scratch);
+    const lifetime = lifetimeOf(scratch);
+    this.charges.add(lifetime, length + ITEM_CHARGE_BYTES);
     unsummed.add(position, length);
     this.afterWrite();
+    return lifetime;
   }
 
   get averageExpiryMs(): number {

@@ -2,44 +2,70 @@
  * An item's lifetime decides which eviction policies may choose it (docs/decisions/0183-what-is-evictable.md). It
  * depends only on the stored item, and never on the time, so the bytes of each lifetime can be counted exactly.
  */
-import { isLeaseValue } from '../../../foundation/base/index.js';
+import { isLeaseValue, isResultValue, isRunningCall } from '../../../foundation/base/index.js';
 import { endMsOf, EXPIRING_HASH_TYPE } from './field-expiry.js';
 import { STRING_TYPE, type StoredItem } from './item.js';
 
-/** A `lease` is never evicted. An `expiring` item has a TTL, or is a hash whose fields all have one. */
-export type Lifetime = 'lasting' | 'expiring' | 'lease';
+/**
+ * An `expiring` item has a TTL, or is a hash whose fields all have one. A `lease` is never evicted. An `idempotent` call
+ * has a lease that is `running`, and then a `result`.
+ */
+export type Lifetime = 'lasting' | 'expiring' | 'lease' | 'running' | 'result';
 
 export function lifetimeOf(item: StoredItem): Lifetime {
   const { type } = item;
-  if (item.expiryMs !== 0) return isLease(item) ? 'lease' : 'expiring';
+  if (item.expiryMs !== 0) return lifetimeWithTtl(item);
   if (type !== EXPIRING_HASH_TYPE) return 'lasting';
   // The trees may have been edited in place since the item was counted, so they aren't read here.
   const fieldsExpire = item.forest === null ? endMsOf(item) !== 0 : item.firstTreeCount === 0;
   return fieldsExpire ? 'expiring' : 'lasting';
 }
 
-function isLease({ expiryMs, type, valueBytes, valueStart, valueEnd }: StoredItem): boolean {
-  return expiryMs !== 0 && type === STRING_TYPE && isLeaseValue(valueBytes, valueStart, valueEnd);
+/** The lifetime that the item has if it has a TTL. */
+export function lifetimeWithTtl({ type, valueBytes, valueStart, valueEnd }: StoredItem): Lifetime {
+  if (type !== STRING_TYPE) return 'expiring';
+  if (isLeaseValue(valueBytes, valueStart, valueEnd))
+    return isRunningCall(valueBytes, valueStart, valueEnd) ? 'running' : 'lease';
+  return isResultValue(valueBytes, valueStart, valueEnd) ? 'result' : 'expiring';
+}
+
+export function isLease(lifetime: Lifetime): boolean {
+  return lifetime === 'lease' || lifetime === 'running';
+}
+
+export function countsAsResult(lifetime: Lifetime): boolean {
+  return lifetime === 'result' || lifetime === 'running';
 }
 
 /** The charges of some items in memory, by lifetime. */
 export class LifetimeCharges {
   lasting = 0;
   expiring = 0;
+  /** The leases include those that are `running`. */
   lease = 0;
   leaseCount = 0;
+  running = 0;
+  runningCount = 0;
+  result = 0;
+  resultCount = 0;
 
   get total(): number {
-    return this.lasting + this.expiring + this.lease;
+    return this.lasting + this.expiring + this.lease + this.result;
   }
 
-  /** A lease is added or subtracted as a whole. */
+  /** A lease or a result is added or subtracted as a whole. */
   add(lifetime: Lifetime, charge: number): void {
     if (lifetime === 'lasting') this.lasting += charge;
     else if (lifetime === 'expiring') this.expiring += charge;
-    else {
+    else if (lifetime === 'result') {
+      this.result += charge;
+      this.resultCount += Math.sign(charge);
+    } else {
       this.lease += charge;
       this.leaseCount += Math.sign(charge);
+      if (lifetime === 'lease') return;
+      this.running += charge;
+      this.runningCount += Math.sign(charge);
     }
   }
 }

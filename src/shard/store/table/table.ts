@@ -4,7 +4,7 @@
  */
 import type { Item } from './item.js';
 import type { LargeBuffer } from './large-buffers.js';
-import type { LifetimeCharges } from './lifetimes.js';
+import type { Lifetime, LifetimeCharges } from './lifetimes.js';
 import type { Forest } from './tree.js';
 
 /**
@@ -115,6 +115,7 @@ export interface Table {
    * Overwrites part of the value at this `Item.position`, starting at `offset`, as a new version. A gap before the
    * offset is filled with zeros. `valueLength` is the new length, which may be shorter than the old length only when
    * a failed transaction or script undoes its own edit. The cost is usually proportional to the bytes written.
+   * Returns the item's lifetime afterward.
    */
   edit(
     position: number,
@@ -124,7 +125,7 @@ export interface Table {
     start: number,
     end: number,
     valueLength: number,
-  ): void;
+  ): Lifetime;
   /** Prepares an empty table for this many items. */
   beginLoad(itemCount: number): void;
   /**

@@ -1,6 +1,6 @@
 /** Which keys each policy may evict, and the count of their bytes. */
 import { describe, expect, it } from 'vitest';
-import { Prng } from '../../../../../src/foundation/base/index.js';
+import { concatBytes, Prng, RESULT_MARK } from '../../../../../src/foundation/base/index.js';
 import { drawLockValue, withHolder } from '../../../../../src/client/keys-and-values.js';
 import { LOADING } from '../../../../../src/client/namespaces/value-coder.js';
 import { encodeEntry } from '../../../../../src/client/value-forms.js';
@@ -212,6 +212,10 @@ describe('the count of evictable bytes', () => {
       (key) => d.do(`set ${key} value px ${prng.pick([300, 100_000])}`),
       (key) => d.do(`set ${key}`, [prng.pick(LEASES), 'px', 100_000]),
       (key) => d.do(`setrange ${key} ${prng.pick([0, 9000, 11_000])} x`),
+      (key) =>
+        d.do(`set ${key}`, [concatBytes([RESULT_MARK, new Uint8Array(prng.pick([9, 9000]))]), 'px', 100_000]),
+      (key) => d.do(`setrange ${key} 0`, [RESULT_MARK]),
+      (key) => d.script(`redis.pcall('setrange', '${key}', 0, 'x') error('undo')`),
       (key) => d.do(`pexpire ${key} 100000`),
       (key) => d.do(`persist ${key}`),
       (key) => d.do(`del ${key}`),
