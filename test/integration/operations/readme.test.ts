@@ -21,7 +21,7 @@ import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../script
 import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const NODES = 3;
-const AS_CACHE = ['--eviction-policy', 'lfu'];
+const AS_CACHE = ['--rule', 'rows:*,evict=lfu', '--rule', 'quorate:tag:*,evict=lfu'];
 /** The first port of each kind that README.md names, and the flag that moves it. */
 const BASES = {
   '--base-grpc': 7600,
@@ -134,7 +134,9 @@ function isRestartedNodeReady(): Promise<boolean> {
 
 it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async (context) => {
   const [first, ...blocks] = [...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm)];
-  expect(first?.[2]).toBe(`npm start -- ${AS_CACHE.join(' ')}\n`);
+  // Only double quotes mean the same in sh, PowerShell and cmd.
+  const words = AS_CACHE.map((word) => (word.startsWith('--') ? word : `"${word}"`));
+  expect(first?.[2]).toBe(`npm start -- ${words.join(' ')}\n`);
   // The last block is skipped, because it is the command that runs this test.
   expect(blocks.pop()?.[2]).toBe('npm test\n');
   expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(3);
@@ -156,7 +158,8 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   await cluster.ended;
   await startDevCluster();
   await type(shell, 'quorate get greeting # prints: hello\n');
-  await type(shell, 'quorate config get eviction.policy # prints: lfu\n');
+  await type(shell, 'quorate config get eviction.policy # prints: none\n');
+  await type(shell, 'quorate rules list # prints: rows:*\n');
   if (!hasRedisCli) context.skip('the other blocks passed, but one needs redis-cli');
 });
 
