@@ -271,6 +271,19 @@ export function describePlaced({ database, prefix, isExact }: PlacedKeys): strin
   return database === undefined ? `${isExact === true ? 'key' : 'prefix'} ${prefix}` : `database ${database}`;
 }
 
+/** Stands for the prefix of an automatic placement, which is taken from clients' keys. */
+export const HIDDEN_PREFIX = '(hidden)';
+
+/** Describes a placement for an event, a log or a plan's note, none of which may contain a client's key. */
+export function describePlacement(placement: KeyPlacement): string {
+  return describePlaced(
+    placement.automatic === undefined ? placement : { ...placement, prefix: HIDDEN_PREFIX },
+  );
+}
+
+/** Matches the note of a plan that removes a placement. Release 0.1.0 named automatic placements there too. */
+export const UNPLACE_NOTE = /^(unplace (?:key|prefix) )(.*)$/;
+
 export function describeAutomatic({ isForSize }: AutomaticPlacement): string {
   return `automatic: ${isForSize ? 'too large for cross-shard transactions' : 'scripts use undeclared keys'}`;
 }

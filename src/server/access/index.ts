@@ -27,3 +27,4 @@ export {
 } from './user-table.js';
 export { auditedRule, describeUser, hideSecret, UNMATCHED_PARENTHESIS } from './user-rules.js';
 export { changeTable, firstTable, type UserChange } from './table-changes.js';
+export { handlesAllKeys, visiblePlacements } from './visible-placements.js';

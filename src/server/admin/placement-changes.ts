@@ -11,6 +11,7 @@ import {
   crc16,
   KeyPlacements,
   describePlaced,
+  describePlacement,
   encodeUtf8,
   META_GROUP,
   NO_HOME,
@@ -193,8 +194,14 @@ export class PlacementChanges {
       );
     }
     if (restoreOf(state) !== null) return failed(RESTORING);
-    if (request.action === 'remove')
-      return this.replace(state, current.without(keys), `unplace ${describePlaced(keys)}`, failed, changed);
+    if (request.action === 'remove' && present !== undefined)
+      return this.replace(
+        state,
+        current.without(keys),
+        `unplace ${describePlacement(present)}`,
+        failed,
+        changed,
+      );
     const placeIn = (home: ShardRange): void => {
       const kept = current.list.filter((each) => each.automatic === undefined || !coversKeys(keys, each));
       const next = new KeyPlacements(kept).with({ ...keys, slot: slotIn(home, keys), isQueue });

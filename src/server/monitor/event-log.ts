@@ -2,7 +2,7 @@
  * This node's access to the cluster's event log (docs/decisions/0064-events.md): it queues events, sends them to the
  * meta group, and reads them back.
  */
-import { META_GROUP, type MonoMs, type NodeId } from '../../foundation/base/index.js';
+import { CLUSTER_VERSION_8, META_GROUP, type MonoMs, type NodeId } from '../../foundation/base/index.js';
 import type { Host } from '../../replication/host/index.js';
 import {
   BATCH_EVENTS_MAX,
@@ -32,6 +32,7 @@ import {
   type NodeCalls,
   type Replied,
 } from '../../cluster/membership/index.js';
+import { withoutPlacedKeys } from './placement-events.js';
 
 const REFILL_MS = 60_000;
 const BURST = 20;
@@ -192,9 +193,12 @@ export function handleEvents(deps: EventReaderDeps, request: EventsRequest, repl
   const asked = leads || request.forwarded ? [] : [...new Set([calls.otherLeader(META_GROUP), ...others])];
   const askNext = ([node, ...rest]: readonly NodeId[]): void => {
     if (node !== undefined) {
-      return calls.ask(node, 'events', { ...request, forwarded: true }, READ_MS, (_, response) =>
-        response === null ? askNext(rest) : reply(null, response),
-      );
+      return calls.ask(node, 'events', { ...request, forwarded: true }, READ_MS, (_, response) => {
+        if (response === null) return askNext(rest);
+        // At version 7, the other node may run a build that doesn't hide keys.
+        const isHidden = view.state.clusterVersion >= CLUSTER_VERSION_8;
+        reply(null, isHidden ? response : { ...response, events: withoutPlacedKeys(response.events) });
+      });
     }
     const list = eventListOn(host);
     if (list === null) reply(noLeaderOf(META_GROUP), null);
@@ -207,7 +211,7 @@ export function selectEvents(list: EventList, request: EventsRequest, isStale: b
   const { afterId, sinceMs } = request;
   const limit = Math.min(request.limit || LIMIT_DEFAULT, EVENTS_MAX);
   const kinds = new Set(request.kinds);
-  const matching = list.all.filter(
+  const matching = withoutPlacedKeys(list.all).filter(
     ({ id, atMs, kind }) => id > afterId && atMs >= sinceMs && (kinds.size === 0 || kinds.has(kind)),
   );
   const chosen = afterId === 0 ? matching.slice(-limit) : matching.slice(0, limit);

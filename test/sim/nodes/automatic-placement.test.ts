@@ -49,7 +49,9 @@ test.each([
     );
     const { placements } = (await world.json('place list')) as { placements: { shard: number }[] };
     expect(new Set(placements.map(({ shard }) => shard)).size).toBe(2);
-    expect((await world.quorate('events')).out).toMatch(/prefix bull:a: is placed in shard \d \(automatic/);
+    expect((await world.quorate('events')).out).toMatch(
+      /prefix \(hidden\) is placed in shard \d \(automatic/,
+    );
     expect((await world.quorate('rules list')).out).not.toContain('bull');
     world.run(1000);
     expect(await world.json('place prefix bull:a:')).not.toHaveProperty('automatic');

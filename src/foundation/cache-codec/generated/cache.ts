@@ -1163,7 +1163,7 @@ export interface MapMessage {
   readonly nodes: readonly MapNode[];
   /** Sorted by slot. */
   readonly shards: readonly MapShardMessage[];
-  /** A key belongs to the slot of the first placement that matches it, or else to its hash slot. See docs/guides/placement.md. */
+  /** A key belongs to the slot of the first placement that matches it, or else to its hash slot. See docs/guides/placement.md. Automatic placements of keys that the user may not use are left out. */
   readonly placements: readonly MapPlacement[];
 }
 export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messageType({

@@ -715,9 +715,11 @@ export interface PlacementRow {
   readonly isExact?: boolean | undefined;
   /** Set if the cluster made the placement itself. */
   readonly automatic?: AutomaticPlacementRow | undefined;
+  /** True if the placement is automatic, and the user has no permission to read its keys. `prefix` is then "(hidden)". */
+  readonly isHidden?: boolean | undefined;
 }
 export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ pb.messageType({
-  create: (): PlacementRow => ({ database: undefined, prefix: '', slot: 0, shard: 0, isQueue: false, isExact: undefined, automatic: undefined }),
+  create: (): PlacementRow => ({ database: undefined, prefix: '', slot: 0, shard: 0, isQueue: false, isExact: undefined, automatic: undefined, isHidden: undefined }),
   readField(m: pb.Draft<PlacementRow>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.database = r.expect(tag, 0).uint32(); return;
@@ -727,6 +729,7 @@ export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ p
       case 5: m.isQueue = r.expect(tag, 0).bool(); return;
       case 6: m.isExact = r.expect(tag, 0).bool(); return;
       case 7: m.automatic = pb.readMessage(r, tag, AUTOMATIC_PLACEMENT_ROW, m.automatic); return;
+      case 8: m.isHidden = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -738,8 +741,9 @@ export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ p
     pb.writeBool(w, 5, m.isQueue);
     pb.writeBool(w, 6, m.isExact);
     pb.writeMessage(w, 7, AUTOMATIC_PLACEMENT_ROW, m.automatic, false);
+    pb.writeBool(w, 8, m.isHidden);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, slot: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, isExact: pb.SCALAR_SCHEMAS.bool, automatic: AUTOMATIC_PLACEMENT_ROW.schema(use) }, [], ['database', 'isExact', 'automatic']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, slot: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, isExact: pb.SCALAR_SCHEMAS.bool, automatic: AUTOMATIC_PLACEMENT_ROW.schema(use), isHidden: pb.SCALAR_SCHEMAS.bool }, [], ['database', 'isExact', 'automatic', 'isHidden']),
 });
 
 export interface AutomaticPlacementRow {

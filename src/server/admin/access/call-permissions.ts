@@ -5,12 +5,19 @@
 import {
   ACTIONS,
   auditedRule,
+  handlesAllKeys,
   hideSecret,
   KeyUse,
   type Action,
   type Permissions,
 } from '../../access/index.js';
-import { EMPTY_BYTES, encodeUtf8, hideLinkedPrefix } from '../../../foundation/base/index.js';
+import {
+  EMPTY_BYTES,
+  encodeUtf8,
+  HIDDEN_PREFIX,
+  hideLinkedPrefix,
+  UNPLACE_NOTE,
+} from '../../../foundation/base/index.js';
 import { commandNamed, LOCKED_KEY_NAME_BYTES_MAX } from '../../../shard/kv/index.js';
 import type {
   BigKey,
@@ -194,9 +201,27 @@ const KEY_REDACTORS: {
     nodes: nodes.map((node) => ({
       ...node,
       keptPrefixes: node.keptPrefixes.map((prefix) =>
-        mayReadAll(encodeUtf8(prefix), user) ? prefix : '(hidden)',
+        mayReadAll(encodeUtf8(prefix), user) ? prefix : HIDDEN_PREFIX,
       ),
     })),
+  }),
+  place: (response, user) => ({
+    ...response,
+    placements: response.placements.map((row) => {
+      const isOwn = row.automatic === undefined || row.database !== undefined || handlesAllKeys(user);
+      return isOwn || mayRead(encodeUtf8(row.prefix), row.isExact === true, user)
+        ? row
+        : { ...row, prefix: HIDDEN_PREFIX, isHidden: true };
+    }),
+  }),
+  cluster: (response, user) => ({
+    ...response,
+    plans: response.plans.map((plan) => {
+      const [, head, prefix = ''] = UNPLACE_NOTE.exec(plan.note) ?? [];
+      return head === undefined || mayReadAll(encodeUtf8(prefix), user)
+        ? plan
+        : { ...plan, note: head + HIDDEN_PREFIX };
+    }),
   }),
   manage: (response, user) => ({
     ...response,

@@ -216,7 +216,7 @@ class Server implements CacheServer, PipelineDeps {
       return ignore;
     }
     if (method === 'GetShardMap') {
-      reply(null, this.maps.current());
+      reply(null, this.maps.current(guard.login));
       return ignore;
     }
     if (method === 'OpenSession') {
@@ -266,7 +266,7 @@ class Server implements CacheServer, PipelineDeps {
       end(guard.ended);
       return CLOSED_STREAM;
     }
-    const watcher = this.maps.watch(request, stream);
+    const watcher = this.maps.watch(guard.login, request, stream);
     guard.streams.add(end);
     return {
       onMessage: (bytes) => watcher.onMessage(bytes),

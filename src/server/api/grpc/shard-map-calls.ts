@@ -2,8 +2,11 @@
  * Sends the shard map to clients, either once (GetShardMap) or after every change (WatchShardMap). Changes in quick
  * succession are combined, unless keys have moved. A slow watcher gets only the latest map.
  *
- * Invariants: at most one map is buffered in a watcher's stream. The map is encoded once per change, for all watchers.
+ * Invariants: at most one map is buffered in a watcher's stream. The map is encoded once per change, for all watchers
+ * that may see the same placements.
  */
+import { visiblePlacements, type Login } from '../../access/index.js';
+import type { KeyPlacements } from '../../../foundation/base/index.js';
 import { encodeMapMessage, MalformedMessage, UNARY_REQUESTS } from '../../../foundation/cache-codec/index.js';
 import type {
   CacheFailure,
@@ -16,12 +19,12 @@ import { MAP_CHANGE_DELAY_MS, MAP_RETRY_MS } from './call-deps.js';
 import type { OutcomeEncoder } from './operation-outcome.js';
 
 /** Encodes the map for clients. It omits removed nodes, and lists the shards in slot order with their known leaders. */
-export function encodeDirectory(directory: ClusterDirectory): Uint8Array {
+function encodeDirectory(directory: ClusterDirectory, placements: KeyPlacements): Uint8Array {
   const map = directory.map();
   return encodeMapMessage({
     clusterId: directory.clusterId(),
     version: map.version,
-    placements: map.placements.list,
+    placements: placements.list,
     nodes: map.nodes
       .filter((node) => node.state !== 'removed')
       .map(({ id, addresses: { grpc, resp, respMoved } }) => ({
@@ -55,8 +58,8 @@ export interface ShardMapDeps {
 
 export class ShardMapCalls {
   private readonly watchers = new Set<Watcher>();
-  /** The encoded map. It is cleared when the map changes, and encoded again on demand. */
-  private encoded: Uint8Array | null = null;
+  /** The encoded maps, by their placements. They are cleared when the map changes, and encoded again on demand. */
+  private encoded = new WeakMap<KeyPlacements, Uint8Array>();
   private routingVersion = 0;
   private isSendScheduled = false;
   private isStopped = false;
@@ -65,13 +68,21 @@ export class ShardMapCalls {
     deps.directory.onChange(() => this.onChange());
   }
 
-  /** Returns the current map in encoded form. The bytes must not be modified. */
-  current(): Uint8Array {
-    return (this.encoded ??= encodeDirectory(this.deps.directory));
+  /** Returns the user's current map in encoded form. The bytes must not be modified. */
+  current({ principal }: Login): Uint8Array {
+    const { directory } = this.deps;
+    const placements = visiblePlacements(directory.map().placements, principal.permissions);
+    const bytes = this.encoded.get(placements) ?? encodeDirectory(directory, placements);
+    this.encoded.set(placements, bytes);
+    return bytes;
   }
 
-  watch(request: Uint8Array, stream: MessageStream): MessageStreamHandler {
-    const watcher = new Watcher(stream, this, (gone) => this.watchers.delete(gone));
+  watch(login: Login, request: Uint8Array, stream: MessageStream): MessageStreamHandler {
+    const watcher = new Watcher(
+      stream,
+      () => this.current(login),
+      (gone) => this.watchers.delete(gone),
+    );
     const rejection = rejectionOf(request);
     if (this.isStopped) stream.end(this.deps.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'));
     else if (rejection !== null) stream.end(this.deps.encoder.callFailure('INVALID_ARGUMENT', rejection));
@@ -90,7 +101,7 @@ export class ShardMapCalls {
   }
 
   private onChange(): void {
-    this.encoded = null;
+    this.encoded = new WeakMap();
     for (const watcher of this.watchers) watcher.isStale = true;
     const routingVersion = this.deps.directory.map().routingVersion;
     if (routingVersion !== this.routingVersion) {
@@ -130,7 +141,7 @@ class Watcher implements MessageStreamHandler {
 
   constructor(
     private readonly stream: MessageStream,
-    private readonly calls: ShardMapCalls,
+    private readonly currentMap: () => Uint8Array,
     private readonly onGone: (watcher: Watcher) => void,
   ) {}
 
@@ -144,7 +155,7 @@ class Watcher implements MessageStreamHandler {
     if (this.hasSent && this.stream.bufferedBytes() > 0) return false;
     this.hasSent = true;
     this.isStale = false;
-    this.stream.write(this.calls.current());
+    this.stream.write(this.currentMap());
     return true;
   }
 

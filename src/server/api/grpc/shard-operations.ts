@@ -2,7 +2,7 @@
  * The pipelined operations that involve more than one key: transactions, scans and clears. This file validates them,
  * encodes their commands, and converts their results into client messages.
  */
-import { ACTIONS, KeyUse, type AuditEvent } from '../../access/index.js';
+import { ACTIONS, KeyUse, type AuditEvent, visiblePlacements } from '../../access/index.js';
 import {
   ByteReader,
   ByteWriter,
@@ -186,6 +186,13 @@ export class ShardOperation {
     }
   }
 
+  /** A client compares a page's digest with that of its own map, which lacks the placements of other users' keys. */
+  private digestForUser(digest: number): number {
+    const { placements } = this.deps.directory.map();
+    if (digest !== placements.digest) return digest;
+    return visiblePlacements(placements, this.guard.login.principal.permissions).digest;
+  }
+
   /** Decodes the result `bytes[start, end)` into `deps.outcome`. */
   readResult(bytes: Uint8Array, start: number, end: number): void {
     const { outcome } = this.deps;
@@ -200,7 +207,10 @@ export class ShardOperation {
     try {
       if (this.listsPops) outcome.succeed(false, SCAN_PAGE.encode({ pops: readPopRanges(reader) }));
       else if (this.kind === OperationKind.scan)
-        outcome.succeed(false, pageOf(reader, this.deps.clusterWallMs()));
+        outcome.succeed(
+          false,
+          pageOf(reader, this.deps.clusterWallMs(), (digest) => this.digestForUser(digest)),
+        );
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) {
@@ -538,7 +548,7 @@ function readRange(reader: ByteReader, outcome: OperationOutcome): void {
 }
 
 /** Converts a `scan` result, starting after its first tag, to a `ScanPage`. */
-function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
+function pageOf(reader: ByteReader, nowMs: number, digestFor: (digest: number) => number): Uint8Array {
   reader.position--;
   const { nextHash, lastSlot, placementsDigest, keyCount } = readPageHead(reader);
   const nextBytes = (): Uint8Array => (reader.skip(1), reader.view(reader.u32()));
@@ -550,7 +560,7 @@ function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
     isLast,
     nowMs: Math.floor(nowMs),
     endSlot: lastSlot + 1,
-    placementsDigest,
+    placementsDigest: digestFor(placementsDigest),
     ...(reader.remaining > 0 && { isSorted: true, nextBound: nextBytes() }),
   });
 }

@@ -39,6 +39,9 @@ interface KeyPattern {
   readonly glob: Glob;
   /** If the pattern is a literal prefix followed by `*`, that prefix. */
   readonly prefix: string | undefined;
+  /** The pattern up to its first special character, with which every matching key starts. */
+  readonly head: string;
+  readonly isLiteral: boolean;
 }
 
 /** A grant that allows none of these commands counts as read-only. */
@@ -119,6 +122,13 @@ export class Grant {
     return false;
   }
 
+  /** Whether the grant may allow some key with this prefix. A pattern counts as if it ended at its first wildcard. */
+  mayAllowKeysWith(prefix: string): boolean {
+    return this.keys.some(
+      ({ head, isLiteral }) => head.startsWith(prefix) || (!isLiteral && prefix.startsWith(head)),
+    );
+  }
+
   /** The prefixes whose keys the grant allows writing. */
   writablePrefixes(): string[] {
     if (!COMMON_WRITES.some((action) => this.allowsAction(action))) return [];
@@ -148,7 +158,9 @@ export class Grant {
 function keyPatternOf(rule: string): KeyPattern {
   const pattern = rule.slice(rule.indexOf('~') + 1);
   const uses = rule.startsWith('%R') ? KeyUse.read : rule.startsWith('%W') ? KeyUse.write : KeyUse.both;
-  return { uses, glob: new Glob(encodeUtf8(pattern)), prefix: /^([^*?[\\]*)\*$/.exec(pattern)?.[1] };
+  const [head = ''] = pattern.split(/[*?[\\]/, 1);
+  const prefix = pattern === `${head}*` ? head : undefined;
+  return { uses, glob: new Glob(encodeUtf8(pattern)), prefix, head, isLiteral: pattern === head };
 }
 
 /** A grant that allows a command, either with any arguments (null) or only with one first argument, in lowercase. */
