@@ -242,7 +242,7 @@ export class ConnectionState {
     const option = optionAt(words, 2);
     if (subcommand === 'setname') this.name = words[2] ?? '';
     else if (subcommand === 'setinfo') this.settings.set(option, words);
-    else if (subcommand === 'no-touch') this.settings.set(subcommand, words);
+    else if (subcommand === 'no-touch' || subcommand === 'no-order') this.settings.set(subcommand, words);
     else if (subcommand === 'caching') this.caching = words;
     else if (subcommand === 'tracking') this.applyTracking(words);
     else if (subcommand === 'reply') {

@@ -2,8 +2,8 @@
  * One client's pending requests, in order (docs/decisions/0001-order-and-batching.md).
  *
  * A request normally goes straight to its shard's route, and the queue only counts it. The queue *holds* a request that
- * has to wait for the client's earlier requests or for a shard: one whose keys are moving, or a cross-shard
- * transaction. Later requests are then held behind it. routing/sequencer.ts releases them.
+ * has to wait for the client's earlier requests or for a shard: one whose keys are moving, a cross-shard transaction, or one
+ * that must not overtake a request for another shard. Later requests are then held behind it. routing/sequencer.ts releases them.
  *
  *   not holding --a request must wait, or was routed by an outdated view--> holding --none is held--> not holding
  */
@@ -25,7 +25,7 @@ import type { SessionFields } from '../../shard/protocol/index.js';
  */
 export type WaitReason = 'nothing' | 'responses' | 'shard' | 'client' | 'transaction';
 
-/** The value of `ClientQueue.heldFrom` while the queue has a cross-shard transaction. */
+/** The value of `ClientQueue.heldFrom` while the queue has a cross-shard transaction, or a request with `isInOrder`. */
 const HOLDS_ALL = 0;
 /** A set of counters has the numbers of reads, ordered requests and local reads, and the shard that they belong to. */
 const READS = 0;
@@ -127,6 +127,8 @@ export class ClientQueue {
    * queue began holding (`ShardView.openedAt` < `heldFrom`).
    */
   heldFrom = NEVER;
+  /** While it is set, the held requests wait until there are this many (routing/sequencer.ts). */
+  gathering: { readonly count: number } | null = null;
   /** When a request last made progress, and the `HeldRequest.sequence` from which that counts (replies/deadline.ts). */
   progressAtMs: MonoMs = -Infinity;
   progressFrom = 0;
@@ -155,6 +157,10 @@ export class ClientQueue {
 
   orderedOf(shard: GroupId): number {
     return this.countOf(shard, ORDERED);
+  }
+
+  hasRequestsOutside(shard: GroupId): boolean {
+    return this.total > this.readsOf(shard) + this.orderedOf(shard);
   }
 
   /** The number of reads that a follower on this node or a neighbor has, or will get (routing/local-reads.ts). */
@@ -280,7 +286,7 @@ export class ClientQueue {
     assert(this.isHolding, 'a request was held by a queue that is not holding');
     this.isSorted &&= request.sequence >= (this.held.at(-1)?.sequence ?? 0);
     this.held.push(request);
-    if (request.isAtomic) this.heldFrom = HOLDS_ALL;
+    if (request.isAtomic || request.isInOrder) this.heldFrom = HOLDS_ALL;
   }
 
   /** Puts the held requests in the order in which they were submitted. */
@@ -306,6 +312,7 @@ export class ClientQueue {
     }
     const { division } = held;
     held.map = map;
+    held.part = null;
     held.shards =
       typeof division === 'string' ? [] : division.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
     if (this.plannedShards !== null) for (const shard of held.shards) this.plannedShards.add(shard);
@@ -326,6 +333,8 @@ function setOf(shard: GroupId): number {
 export class HeldRequest {
   /** If true, the request runs as a cross-shard transaction while its keys are in several shards. */
   isAtomic = false;
+  /** See `GatewayClient.keepsOrder`. */
+  isInOrder = false;
   home: Home | null = null;
   /** The shard that last rejected the request, and the routing epoch that it rejected. The epoch is 0 for none. */
   rejectedBy: GroupId = 0;
@@ -341,6 +350,8 @@ export class HeldRequest {
   /** The map that `division` is based on. */
   map: ShardMap | null = null;
   division: Round | Indivisible = 'otherKeys';
+  /** What replaces `division` in a batch if the request is in one shard, or null until that is needed (transactions/pipelines.ts). */
+  part: Round | 'alone' | null = null;
   /** The shard of each piece. */
   shards: readonly GroupId[] = [];
   /** The sealed shard that the request is waiting for. This avoids parsing the request on every poll. */

@@ -98,6 +98,8 @@ export class Request {
   shape = 0;
   /** Set by a window that has dropped the request's result. The request then waits for room, as a write does. */
   isRepeat = false;
+  /** Set for one of a scan's queries. It is exempt from `GatewayClient.keepsOrder`, so that they can run in parallel. */
+  isQuery = false;
 
   /** Creates a request with token 0. */
   static of(bytes: Uint8Array, deadline: MonoMs): Request {
@@ -114,7 +116,7 @@ export class Request {
     this.target = 'keys';
     this.flags = this.commandNumber = this.waitedMs = this.renewalMs = 0;
     this.slots = this.span = this.home = null;
-    this.mayBlock = this.hasInputEnded = this.isGiven = this.isRepeat = false;
+    this.mayBlock = this.hasInputEnded = this.isGiven = this.isRepeat = this.isQuery = false;
     return this;
   }
 
@@ -223,6 +225,11 @@ export interface GatewayClient {
    * `KvError.severalShards`.
    */
   readonly mayCrossShards?: true | undefined;
+  /**
+   * If true when a request is submitted, it takes effect after the client's earlier requests in all shards, and not only in its
+   * own. The client needs `mayCrossShards`.
+   */
+  readonly keepsOrder?: boolean;
   /** If set, the client's linearizable reads go to the leader even if this node has a follower. */
   readonly readsAtLeader?: true;
   /**
@@ -257,7 +264,7 @@ export interface ShardDispatcher {
   submitTransaction(client: GatewayClient, request: Request): void;
   /** Gives a request this result without running it. `result` must not change. */
   reply(client: GatewayClient, request: Request, result: Uint8Array): void;
-  /** Forgets all requests in the client's queue. */
+  /** Forgets the requests in the client's queue. They get no results, but may still run (routing/left-requests.ts). */
   forget(client: GatewayClient): void;
   readonly isStopped?: boolean;
   readonly hasRoom: boolean;

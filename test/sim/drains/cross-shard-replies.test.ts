@@ -306,8 +306,12 @@ test.each([
     world.network.setQuality({ delayMs: [12, 14] });
     const pending = world.pipeline(via, [['MULTI'], ...reads, ['LLEN', C.list], ['EXEC']], 0);
     world.run(500);
-    world.cluster.transfer(leader, PARTICIPANT, via.nodeId);
-    world.run(500);
+    // A transfer is refused in the round trip after each of the leader's checks of its quorum.
+    for (let i = 0; i < 5; i++) {
+      if (world.cluster.leaders(PARTICIPANT).includes(leader))
+        world.cluster.transfer(leader, PARTICIPANT, via.nodeId);
+      world.run(100);
+    }
     // Other clients don't wait for the fetch.
     expect(sendRedis(world, via, [['SET', A.string, 'new']])()).toEqual(['OK']);
     expect([world.leaderOf(PARTICIPANT) === via, gauge(world, 'streamed_results')]).toEqual([true, 1]);

@@ -8,6 +8,7 @@ import { Prng } from '../../../src/foundation/base/index.js';
 import { show } from '../clients/resp-call.js';
 import { Connection } from '../clients/resp-connection.js';
 import type { RespReply } from '../clients/resp-replies.js';
+import { runPipelines } from '../resumable/order-run.js';
 import { startSimProxy } from '../world/proxy.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -241,4 +242,4 @@ function runInvalidations(seed: number): void {
   assert.ok(writers.some(({ checkCount }, i) => checkCount > (before[i] as number)));
 }
 
-export const ORDER_RUNS = { pops: runPops, invalidations: runInvalidations };
+export const ORDER_RUNS = { pops: runPops, invalidations: runInvalidations, pipelines: runPipelines };

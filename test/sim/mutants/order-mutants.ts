@@ -3,8 +3,33 @@ import type { Mutant } from './mutant.js';
 
 const POPS = { kind: 'order', run: 'pops' } as const;
 const INVALIDATIONS = { kind: 'order', run: 'invalidations' } as const;
+const PIPELINES = { kind: 'order', run: 'pipelines' } as const;
 
 export const ORDER_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'shards-unordered',
+    rule: "a connection's commands take effect in order, also in different shards",
+    arena: PIPELINES,
+    file: 'src/server/gateway/routing/dispatcher.ts',
+    find: 'client.keepsOrder === true && !request.isQuery',
+    replace: 'client.keepsOrder === true && request.isQuery',
+  },
+  {
+    name: 'held-passes-other-shard',
+    rule: 'a held command waits for those in flight to another shard',
+    arena: PIPELINES,
+    file: 'src/server/gateway/routing/sequencer.ts',
+    find: "if (held.isInOrder && inFlightTo !== NO_SHARD && inFlightTo !== held.shards[0]) return 'responses';",
+    replace: '',
+  },
+  {
+    name: 'batch-passes-other-shard',
+    rule: "a pipeline's transaction waits for the commands in flight",
+    arena: PIPELINES,
+    file: 'src/server/gateway/routing/sequencer.ts',
+    find: 'inFlightTo === NO_SHARD ? pipelines.inOrderOf(queue) : null',
+    replace: 'pipelines.inOrderOf(queue)',
+  },
   {
     name: 'new-pop-passes-woken',
     rule: 'a new blocking pop waits for the tries of the woken clients',

@@ -536,7 +536,7 @@ function keyIsPlaced(seed: number): void {
   const [leader, ...others] = world.nodes;
   const via = world.leaderOf(PRIMARY) === leader ? others[0] : world.leaderOf(PRIMARY);
   const client = connect(world, via).begin();
-  const commands = [`INCR ${A}`, `INCR ${C}`];
+  const commands = ['CLIENT NO-ORDER ON', `INCR ${A}`, `INCR ${C}`];
   world.network.cut(via.nodeId, leader.nodeId);
   client.send(...commands);
   world.run(30);
@@ -553,7 +553,7 @@ function keyIsPlaced(seed: number): void {
     connect(world)
       .resume(client.token)
       .run(...commands),
-    ['1', '1'],
+    ['OK', '1', '1'],
   );
 }
 
@@ -688,6 +688,7 @@ function roomBehindLostShard(seed: number): void {
   ask(world, `RPUSH ${C} ${'x'.repeat(5000)} y`);
   const [stalled, other] = [connect(world).begin(), connect(world).begin()];
   holdNextCommand(world, world.shardOfKey(A));
+  stalled.run('CLIENT NO-ORDER ON');
   stalled.send(`INCR ${A}`, `LPOP ${C}`);
   world.run(500);
   other.send(`LPOP ${C}`);

@@ -7,67 +7,17 @@
 import assert from 'node:assert/strict';
 
 import { faultsExcusing } from '../../../chaos/verdict/excuses.js';
-import type { ByteStream } from '../../../src/foundation/ports/index.js';
-import { show } from '../clients/resp-call.js';
-import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
-import { beginFault, moveKeys, startLossyProxy } from './faults.js';
-import { ResumableWorld } from './resumable-world.js';
+import { CLOSED, Connection, ERROR, ProgramRun, type Program } from './program-run.js';
 
 const CLIENTS = 12;
 const FAULTS = 4;
 const FLOOD_KEYS = 20;
 const SET_AND_FAIL = "redis.call('set',KEYS[1],1);error('undo')";
-const CLOSED = 'CLOSED';
-const ERROR = /^-?[A-Z]{3,}/;
-
-/** A client's program. It yields what to wait for, and continues with the replies. */
-type Program = Generator<(resume: (replies: string[]) => void) => void, void, string[]>;
-type Wait = Program extends Generator<infer Yielded> ? Yielded : never;
 
 export interface WatchCounts {
   committed: number;
   aborted: number;
   failed: number;
-}
-
-/** If the connection closes, the missing replies are `CLOSED`. */
-class Connection {
-  isClosed = false;
-  private readonly stream: ByteStream;
-  private replies: string[] = [];
-  private onReply = (): void => undefined;
-
-  constructor({ network, loop }: ResumableWorld, address: string) {
-    const parser = new RespReplies();
-    this.stream = network.connectStream(loop.owner(), address, {
-      onData: (bytes) => {
-        this.replies.push(...parser.push(bytes).map(show));
-        this.onReply();
-      },
-      onDrain: () => undefined,
-      onClose: () => {
-        this.isClosed = true;
-        this.onReply();
-      },
-    });
-  }
-
-  ask(...commands: string[]): Wait {
-    return (resume) => {
-      this.replies = [];
-      this.onReply = () => {
-        if (!this.isClosed && this.replies.length < commands.length) return;
-        this.onReply = () => undefined;
-        resume(commands.map((_, i) => this.replies[i] ?? CLOSED));
-      };
-      if (this.isClosed) return this.onReply();
-      this.stream.write(Buffer.concat(commands.map((command) => encodeRequest(command.split(' ')))));
-    };
-  }
-
-  close(): void {
-    this.stream.destroy();
-  }
 }
 
 /** For each kind of key: how to create it, what changes it, and what doesn't. `other` is likely in another shard. */
@@ -98,37 +48,12 @@ function stepsFor(key: string, other: string): readonly (readonly [string[], str
   ];
 }
 
-class Run {
+class Run extends ProgramRun {
   readonly counts: WatchCounts = { committed: 0, aborted: 0, failed: 0 };
-  /** Each lasts until the cluster is ready again. */
-  readonly faults: { fromMs: number; untilMs: number }[] = [];
-  isStopping = false;
-  running = 0;
-
-  constructor(
-    private readonly world: ResumableWorld,
-    private readonly proxy: string,
-  ) {}
-
-  start(program: Program): void {
-    const advance = (replies: string[]): void => {
-      const next = program.next(replies);
-      if (next.done === true) this.running--;
-      else next.value(advance);
-    };
-    this.running++;
-    advance([]);
-  }
-
-  private rest(): Wait {
-    const { loop, prng } = this.world;
-    const ms = prng.below(prng.pick([1, 50, 1000, 4000]));
-    return (resume) => loop.schedule(loop.owner(), ms, () => resume([]));
-  }
 
   /** Creates and deletes unrelated keys. */
   *flood(): Program {
-    const connection = new Connection(this.world, this.proxy);
+    const connection = new Connection(this.world, this.proxy.address);
     for (let round = 0; !this.isStopping; round++) {
       const keys = Array.from({ length: FLOOD_KEYS }, (_, i) => `flood${round}:${i}`);
       yield connection.ask(`MSET ${keys.join(' 1 ')} 1`, `DEL ${keys.join(' ')}`);
@@ -142,11 +67,11 @@ class Run {
     const { prng, cluster } = world;
     const name = `c${number < CLIENTS / 2 ? 0 : 1}:${number}:`;
     const isDirect = number % 2 === 0;
-    const second = new Connection(world, this.proxy);
+    const second = new Connection(world, this.proxy.address);
     let connection: Connection | null = null;
     for (let round = 1; !this.isStopping; round++) {
       const startMs = world.loop.now();
-      connection ??= new Connection(world, isDirect ? prng.pick(cluster.addresses) : this.proxy);
+      connection ??= new Connection(world, isDirect ? prng.pick(cluster.addresses) : this.proxy.address);
       const keys = Array.from({ length: 1 + prng.below(3) }, (_, i) => `${name}${round % 5}:${i}`);
       const steps = keys.map((key) => prng.pick(stepsFor(key, `other:${name}${round}`)));
       yield second.ask(...steps.flatMap(([setup]) => setup));
@@ -181,32 +106,9 @@ class Run {
 }
 
 export function runWatches(seed: number): WatchCounts {
-  const world = new ResumableWorld(1 + (seed % 3), seed);
-  const { prng, cluster } = world;
-  world.set('internal.retireAfterMs', '0');
-  const proxy = startLossyProxy(world);
-  const run = new Run(world, proxy.address);
+  const run = new Run(1 + (seed % 3), seed);
   run.start(run.flood());
   for (let i = 0; i < CLIENTS; i++) run.start(run.client(i));
-  for (let left = FAULTS; left > 0; left--) {
-    world.run(prng.below(1500));
-    moveKeys(world);
-    world.run(prng.below(1500));
-    const breakLinks = proxy.loseReplies();
-    world.run(prng.below(400));
-    breakLinks();
-    moveKeys(world);
-    world.run(prng.below(200));
-    const fault = { fromMs: world.loop.now(), untilMs: Infinity };
-    run.faults.push(fault);
-    const endFault = beginFault(world, prng.pick(cluster.machines));
-    world.run(prng.pick([50, 1500, 7000]));
-    endFault();
-    world.until('ready', 60_000, () => (cluster.ready ? null : 'not ready'));
-    fault.untilMs = world.loop.now();
-  }
-  run.isStopping = true;
-  world.until('stopped', 60_000, () => (run.running === 0 ? null : `${run.running} clients are running`));
-  assert.equal(cluster.failure, null);
+  run.playFaults(FAULTS);
   return run.counts;
 }

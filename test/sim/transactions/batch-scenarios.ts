@@ -266,7 +266,7 @@ function mixedPipeline(seed: number): void {
   const pairs = dels.flatMap((del, i) => [del, must(sets[i], 'SET')]);
   // The node's first requests to a shard may take longer.
   roundTripsOf(pairs);
-  assert.deepEqual([pairs, [...dels, ...sets], multi(...pairs)].map(roundTripsOf), [30, 6, 4]);
+  assert.deepEqual([pairs, [...dels, ...sets], multi(...pairs)].map(roundTripsOf), [4, 4, 4]);
 }
 
 export const BATCH_SCENARIOS = {

@@ -52,6 +52,8 @@ export class ClientState {
   isMonitor = false;
   /** Set by CLIENT NO-TOUCH. */
   isNoTouch = false;
+  /** Set by CLIENT NO-ORDER. */
+  isNoOrder = false;
   /** Null until the first SUBSCRIBE. */
   subscriptions: ClientSubscriptions | null = null;
   /**

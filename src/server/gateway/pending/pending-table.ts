@@ -69,6 +69,8 @@ export const Mark = {
   fetching: 512,
   /** The request uses the session of a resumable connection instead of the node's. Reads get this mark too. */
   tagged: 1024,
+  /** See `GatewayClient.keepsOrder`. Reads get this mark too. */
+  inOrder: 2048,
   /** See `Request.isRepeat`. Reads get this mark too. */
   repeat: 16384,
 } as const;
@@ -228,6 +230,12 @@ export class PendingTable {
   /** Gives the command a new handle, so that responses for the old handle are dropped. */
   renewHandle(pendingIndex: number): void {
     this.generations[pendingIndex] = ((this.generations[pendingIndex] as number) + 1) >>> 0;
+  }
+
+  /** Redirects the result to another client with the same queue. */
+  setClient(pendingIndex: number, client: GatewayClient): void {
+    assert(client.queue === this.queueOf(pendingIndex), 'a request was given to a client of another queue');
+    this.clients[pendingIndex] = client;
   }
 
   /** Redirects the write's result to another client. */

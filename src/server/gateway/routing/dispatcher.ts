@@ -85,10 +85,12 @@ import { StrandedPops } from '../sessions/stranded-pops.js';
 import type { ShardView } from '../shard-view.js';
 import type { ResultStreams } from '../streams/result-streams.js';
 import { TransactionCoordinator } from '../transactions/coordinator.js';
+import { Pipelines } from '../transactions/pipelines.js';
 import { TransactionResolver } from '../transactions/resolver.js';
 import type { SubmitStep } from '../transactions/step-runner.js';
 import { TransactionRunner } from '../transactions/transaction-runner.js';
 import { CommandRouter } from './command-router.js';
+import { leave } from './left-requests.js';
 import { PlacementWaits, type Placer } from './placement-waits.js';
 import { scriptAt, ScriptTrials } from './script-trials.js';
 import { Sequencer } from './sequencer.js';
@@ -335,7 +337,13 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       placer: deps.placer,
     });
     this.trials = new ScriptTrials(deps.map, deps.placer);
+    const isLost = (shard: GroupId): boolean => {
+      const replicas = deps.map().shard(shard)?.replicas;
+      return replicas !== undefined && deps.relays.lacksMajority(replicas);
+    };
+    const pipelines = new Pipelines({ table, deadlines, views, trials: this.trials, isLost, now });
     this.runner = new TransactionRunner({
+      slowShards: pipelines.slowShards,
       table,
       deadlines,
       spans,
@@ -355,7 +363,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       timers,
       now,
       isStopped,
-      isLost: ({ replicas }) => deps.relays.lacksMajority(replicas),
+      isLost,
+      pipelines,
       rejections,
       largeBuffers,
       replies: this.replies,
@@ -447,6 +456,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const sequence = rerouted === null ? ++this.lastSequence : rerouted.sequence;
     const pendingIndex = table.add(client, request, shard, flagsOf(request), sequence);
     if (rerouted !== null) table.mark(pendingIndex, rerouted.marks);
+    else if (client.keepsOrder === true && !request.isQuery) table.mark(pendingIndex, Mark.inOrder);
     if (span !== null)
       spans?.add(
         table.handleOf(pendingIndex),
@@ -522,7 +532,10 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
         this.sequencer.hold(pendingIndex, bytes, start, end);
         return queue.holdAll();
       }
-      if (view.openedAt >= queue.heldFrom && rerouted === null && !mayPass)
+      const mustWait =
+        view.openedAt >= queue.heldFrom ||
+        (queue.total > 1 && table.has(pendingIndex, Mark.inOrder) && queue.hasRequestsOutside(shard));
+      if (mustWait && rerouted === null && !mayPass)
         return void this.sequencer.hold(pendingIndex, bytes, start, end);
       assert(isStale || view.routingEpoch !== 0, 'a command was routed without a routing epoch');
       putRoutingEpoch(bytes, start, isStale ? 0 : view.routingEpoch);
@@ -575,12 +588,15 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.sessions.releaseReplies();
   }
 
-  forget({ queue }: GatewayClient): void {
-    if (queue.newestIndex < 0) return;
-    for (let pendingIndex = queue.newestIndex; pendingIndex >= 0; pendingIndex = queue.newestIndex)
-      if (!this.sessionWrites.onForgotten(pendingIndex)) this.release(pendingIndex);
+  forget(client: GatewayClient): void {
+    if (client.queue.newestIndex < 0) return;
+    leave({ table: this.table, streams: this.deps.streams, drop: this.drop }, client);
     this.replies.announceRoom();
   }
+
+  private readonly drop = (pendingIndex: number): void => {
+    if (!this.sessionWrites.onForgotten(pendingIndex)) this.release(pendingIndex);
+  };
 
   /** Frees everything that the command holds. */
   private release(pendingIndex: number): void {

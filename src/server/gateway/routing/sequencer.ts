@@ -4,7 +4,8 @@
  * A request whose keys are moving waits for the responses to its client's requests in flight, and is then sent to its
  * new shards before any newer request (docs/decisions/0111-rerouting.md). A cross-shard transaction starts once its
  * client has no other request in flight, and later requests wait for its result
- * (docs/decisions/0116-transactions-across-shards.md).
+ * (docs/decisions/0116-transactions-across-shards.md). A request with `isInOrder` waits while its client has one in flight to
+ * another shard. Those that have gathered by then run as one transaction (docs/decisions/0001-order-and-batching.md).
  *
  * Invariant: near the end of a slot migration, a shard is *sealed*: it rejects commands on the moving keys. If a sealed
  * shard might reject a command, the client's later commands aren't sent until that command finishes.
@@ -29,8 +30,12 @@ import {
   type KeysApart,
 } from '../../../shard/protocol/index.js';
 import type { Timers } from '../../../foundation/ports/index.js';
-import type { ShardMap } from '../../../foundation/topology/index.js';
-import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
+import {
+  HeldRequest,
+  SEVERAL_SHARDS as IN_SEVERAL_SHARDS,
+  type ClientQueue,
+  type WaitReason,
+} from '../client-queue.js';
 import { fixedResultOf, sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
@@ -38,13 +43,19 @@ import type { Deadlines } from '../replies/deadline.js';
 import type { GatewayClient, Request } from '../request.js';
 import { NEVER, type ShardView } from '../shard-view.js';
 import type { ResultStreams } from '../streams/result-streams.js';
-import { isAcrossShards } from '../transactions/batches.js';
+import { BATCH_REQUESTS_MAX, isAcrossShards } from '../transactions/batches.js';
+import type { Pipeline, Pipelines } from '../transactions/pipelines.js';
 import type { TransactionRunner } from '../transactions/transaction-runner.js';
 import { needOfTransaction, type Need, type PlacementWaits } from './placement-waits.js';
 import type { ScriptTrials } from './script-trials.js';
 import type { ShardViews } from './shard-views.js';
 
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
+/** Group 0 is the meta group. */
+const NO_SHARD: GroupId = 0;
+/** See `gather`. It waits only if that is short compared with a transaction. */
+const GATHER_MS = 1;
+const GATHER_COUNT_MIN = 3;
 /** Enough for what a transaction's pieces and steps usually add to its request. */
 const HEADERS_BYTES = 256 * 1024;
 const KEYS_MOVED = 'keys moved to another shard after the command was routed';
@@ -56,6 +67,7 @@ export interface SequencerDeps {
   readonly replies: CommandReplies;
   readonly views: ShardViews;
   readonly transactions: TransactionRunner;
+  readonly pipelines: Pipelines;
   readonly placements: PlacementWaits;
   readonly trials: ScriptTrials;
   readonly streams: Pick<ResultStreams, 'discard'>;
@@ -70,19 +82,20 @@ export interface SequencerDeps {
   readonly largeBuffers: LargeBuffers;
   readonly isStopped: () => boolean;
   /** Whether the shard seems to have no majority. */
-  readonly isLost: (shard: ShardMap['shards'][number]) => boolean;
+  readonly isLost: (shard: GroupId) => boolean;
 }
 
 /**
  * What became of an attempt to send a held request:
- * - `done`: it was sent, or has its result.
+ * - `done`: it has its result.
+ * - `sent`: it was sent.
  * - `awaited`: it was sent, and the next request must wait for its response.
  * - `skipped`: it waits for a shard's routing epoch, or an earlier request for the same shard was skipped. That shard
  *   may be down, so requests for other shards continue.
  * - `transaction`: it is a cross-shard transaction, and its shards are ready.
- * - `shard` or `client`: it waits for that reason, and so do all later requests.
+ * - `responses`, `shard` or `client`: it waits for that reason, and so do all later requests.
  */
-type Progress = 'done' | 'awaited' | 'skipped' | 'transaction' | 'shard' | 'client';
+type Progress = 'done' | 'sent' | 'awaited' | 'skipped' | 'transaction' | 'responses' | 'shard' | 'client';
 
 export class Sequencer {
   private readonly holding = new Set<ClientQueue>();
@@ -189,6 +202,7 @@ export class Sequencer {
       origin,
     );
     held.isAtomic = isAtomic;
+    held.isInOrder = table.has(pendingIndex, Mark.inOrder);
     this.beginHolding(queue);
     queue.hold(held);
     table.setQueued(pendingIndex);
@@ -220,8 +234,8 @@ export class Sequencer {
   /** A lost shard fails only the requests that need it, and not those that wait in line behind them. */
   sweep(): void {
     const { table, deadlines, views, isLost } = this.deps;
-    if (this.holding.size === 0 || !views.map.shards.some(isLost)) return;
-    const lost = new Set(views.map.shards.filter(isLost).map(({ id }) => id));
+    if (this.holding.size === 0 || !views.map.shards.some(({ id }) => isLost(id))) return;
+    const lost = new Set(views.map.shards.map(({ id }) => id).filter(isLost));
     for (const queue of this.holding) {
       if (!queue.holdsAll) continue;
       let firstLost = Infinity;
@@ -239,7 +253,7 @@ export class Sequencer {
 
   /** Fails a held request at its deadline. */
   failOverdue(pendingIndex: number): void {
-    const { table, replies, views } = this.deps;
+    const { table, replies, views, isLost } = this.deps;
     const handle = table.handleOf(pendingIndex);
     const { waitingFor, held } = table.queueOf(pendingIndex);
     if (waitingFor === 'client') return replies.failUnread(handle);
@@ -247,8 +261,15 @@ export class Sequencer {
     if (held[0]?.shards.some((shard) => replies.failIfLoading(handle, shard)) === true) return;
     if (this.deps.placements.has(handle))
       replies.fail(handle, 'DEADLINE_EXCEEDED', 'the keys are being moved into one shard');
+    else if (
+      isLost(table.shardOf(pendingIndex)) &&
+      !held.some((each) => each.handle === handle && each.isAtomic)
+    )
+      replies.failUnsent(pendingIndex);
     else if (held.some(({ isAtomic }) => isAtomic))
       replies.fail(handle, 'DEADLINE_EXCEEDED', 'timed out waiting to start a cross-shard transaction');
+    else if (waitingFor === 'responses' || waitingFor === 'transaction')
+      replies.fail(handle, 'DEADLINE_EXCEEDED', "timed out waiting for the connection's earlier commands");
     else if (views.isAsking(table.shardOf(pendingIndex)) && !table.viewOf(pendingIndex)?.next)
       replies.failUnsent(pendingIndex);
     else replies.fail(handle, 'DEADLINE_EXCEEDED', 'keys are moving to another shard');
@@ -271,25 +292,32 @@ export class Sequencer {
     this.due.clear();
     for (const queue of due) {
       if (this.deps.isStopped() || !queue.isHolding || queue.waitingFor === 'transaction') continue;
-      const reason = this.step(queue);
-      if (reason === 'nothing') this.endHolding(queue);
-      else if (reason === 'transaction') this.runTransaction(queue);
-      else queue.waitingFor = reason;
+      if (queue.held.length < (queue.gathering?.count ?? 0)) continue;
+      queue.gathering = null;
+      const next = this.step(queue);
+      if (next === 'nothing') this.endHolding(queue);
+      else if (typeof next === 'string') queue.waitingFor = next;
+      else this.runTransaction(queue, next);
     }
     this.deps.transactions.startBatches();
   };
 
-  /** Sends as many held requests as possible, and returns what the rest are waiting for. */
-  private step(queue: ClientQueue): WaitReason {
+  /** Sends as many held requests as possible, and returns what the rest are waiting for, or those that can now run as a transaction. */
+  private step(queue: ClientQueue): Exclude<WaitReason, 'transaction'> | Pipeline {
     if (this.mayGetRejections(queue)) return 'responses';
+    const { pipelines } = this.deps;
     const { held } = queue;
     queue.sort();
+    let inFlightTo = this.shardInFlightOf(queue);
+    const pipeline = inFlightTo === NO_SHARD ? pipelines.inOrderOf(queue) : null;
+    if (pipeline !== null) return pipeline;
     const waitingShards = new Set<GroupId>();
     let keptCount = 0;
     // Responding to a request here may make its client submit the next one, which is appended to `held`.
     for (const [index, next] of held.entries()) {
-      const progress = this.send(queue, next, waitingShards);
-      if (progress === 'done') continue;
+      const progress = this.send(queue, next, waitingShards, inFlightTo);
+      if (progress === 'sent') inFlightTo = joinShards(inFlightTo, next.shards[0] as GroupId);
+      if (progress === 'sent' || progress === 'done') continue;
       if (progress !== 'awaited') held[keptCount++] = next;
       if (progress === 'skipped') {
         for (const shard of next.shards) waitingShards.add(shard);
@@ -299,7 +327,7 @@ export class Sequencer {
       if (progress === 'awaited') return 'responses';
       if (progress !== 'transaction') return progress;
       if (keptCount > 1) return 'shard';
-      return this.mayStart(next, queue) ? 'transaction' : 'responses';
+      return this.mayStart(next, queue) ? pipelines.ofTransaction(queue) : 'responses';
     }
     held.length = keptCount;
     return keptCount === 0 ? 'nothing' : 'shard';
@@ -316,7 +344,28 @@ export class Sequencer {
     return false;
   }
 
-  private send(queue: ClientQueue, held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
+  /**
+   * Returns the shard of the requests in flight, `NO_SHARD` or `IN_SEVERAL_SHARDS`. It ignores a request that follows the held
+   * ones and waits for its client to read, because the client may need their replies first.
+   */
+  private shardInFlightOf({ newestIndex, held: [first] }: ClientQueue): GroupId {
+    const { table } = this.deps;
+    let shard = NO_SHARD;
+    for (let pendingIndex = newestIndex; pendingIndex >= 0; pendingIndex = table.olderOf(pendingIndex)) {
+      if (table.stateOf(pendingIndex) === PendingState.queued) continue;
+      const isLater = table.sequenceOf(pendingIndex) > (first?.sequence ?? Infinity);
+      if (isLater && table.has(pendingIndex, Mark.waitsForClient)) continue;
+      shard = joinShards(shard, isLater ? IN_SEVERAL_SHARDS : table.shardOf(pendingIndex));
+    }
+    return shard;
+  }
+
+  private send(
+    queue: ClientQueue,
+    held: HeldRequest,
+    waitingShards: ReadonlySet<GroupId>,
+    inFlightTo: GroupId,
+  ): Progress {
     const { table, deadlines, replace, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
     if (pendingIndex < 0) return 'done';
@@ -333,8 +382,9 @@ export class Sequencer {
     const { division } = held;
     const slot = typeof division === 'string' ? 0 : (division.pieces[0]?.slot ?? 0);
     const isTrial = held.mayBeOvertaken || trials.isTrial(held.request, 0, held.request.length, slot);
-    if (held.shards.some((shard) => waitingShards.has(shard)))
-      return held.isAtomic || isTrial ? 'shard' : 'skipped';
+    const mayBeSkipped = !isTrial && !held.isInOrder;
+    if (held.shards.some((shard) => waitingShards.has(shard)) || (held.isInOrder && waitingShards.size > 0))
+      return mayBeSkipped && !held.isAtomic ? 'skipped' : 'shard';
     if (division === 'severalShards') return this.reply(held, SEVERAL_SHARDS);
     if (division === 'otherKeys')
       return held.isAtomic ? this.failToRetry(held, KEYS_MOVED) : this.failStale(held);
@@ -368,7 +418,7 @@ export class Sequencer {
     for (const view of rejecting) this.deps.views.ask(view);
     held.sealedBy = rejecting.find(({ next }) => next !== null);
     if (rejecting.length > 0)
-      return !isTransaction && !isTrial && rejecting.every(({ routingEpoch }) => routingEpoch === 0)
+      return mayBeSkipped && !isTransaction && rejecting.every(({ routingEpoch }) => routingEpoch === 0)
         ? 'skipped'
         : 'shard';
     deadlines.of(pendingIndex);
@@ -382,14 +432,16 @@ export class Sequencer {
       return 'client';
     }
 
+    if (held.isInOrder && inFlightTo !== NO_SHARD && inFlightTo !== held.shards[0]) return 'responses';
     if (isTrial) {
       trials.onTrial(held.request, slot);
       queue.holdAll();
       deadlines.onSuccess(pendingIndex);
     }
     const mayBeResent = isTrial || verdicts[0] === 'unknown';
-    replace(pendingIndex, pieces[0] as Piece, views[0] as ShardView, mayBeResent ? Mark.mayBeResent : 0);
-    return mayBeResent ? 'awaited' : 'done';
+    const marks = (mayBeResent ? Mark.mayBeResent : 0) | (held.isInOrder ? Mark.inOrder : 0);
+    replace(pendingIndex, pieces[0] as Piece, views[0] as ShardView, marks);
+    return mayBeResent ? 'awaited' : 'sent';
   }
 
   private reply({ handle }: Pick<HeldRequest, 'handle'>, result: Uint8Array): 'done' {
@@ -427,19 +479,37 @@ export class Sequencer {
     return true;
   }
 
-  /** Makes one attempt to run the first held request, along with any following requests that can share it. */
-  private runTransaction(queue: ClientQueue): void {
+  /** Makes one attempt to run the first held requests. */
+  private runTransaction(queue: ClientQueue, pipeline: Pipeline): void {
     const { table, deadlines, transactions, now } = this.deps;
     assert(queue.holdsAll, 'new requests could overtake a transaction');
     queue.waitingFor = 'responses';
     const pendingIndex = table.indexOf((queue.held[0] as HeldRequest).handle);
     if (deadlines.of(pendingIndex) <= now()) return this.failOverdue(pendingIndex);
     queue.waitingFor = 'transaction';
-    transactions.run(queue, (batch, results) => {
+    const startMs = now();
+    transactions.run(queue, pipeline, (batch, results) => {
       assert(queue.held[0] === batch[0], 'a request overtook a running transaction');
       queue.waitingFor = 'responses';
+      if (results !== null && now() - startMs >= 2 * GATHER_MS) this.gather(queue, pipeline);
       if (results !== null) this.finishTransaction(queue, batch, results);
       if (queue.held.length > 0) this.stepSoon(queue);
+    });
+  }
+
+  /**
+   * Call this when a transaction has its results. Callers that share a connection answer replies with new requests. If the few
+   * that have waited started at once, the callers would stay in two groups that take turns, at half the rate.
+   */
+  private gather(queue: ClientQueue, { requests, isRead }: Pipeline): void {
+    const count = queue.held.length;
+    const isWorthIt = !isRead && requests.length >= GATHER_COUNT_MIN && count < 2 * requests.length;
+    if (!isWorthIt || requests[0]?.isInOrder !== true) return;
+    const gathering = (queue.gathering = { count: Math.min(count, BATCH_REQUESTS_MAX.write) });
+    this.deps.timers.after(GATHER_MS, () => {
+      if (queue.gathering !== gathering) return;
+      queue.gathering = null;
+      this.stepSoon(queue);
     });
   }
 
@@ -461,13 +531,17 @@ export class Sequencer {
     if (first === null) return;
     results[0] = first;
     queue.held.splice(0, batch.length);
-    if (queue.held.length === 0) this.endHolding(queue);
+    if (queue.held.length === 0 && queue.gathering === null) this.endHolding(queue);
     batch.forEach((held, at) => {
       queue.transactionShards = held.shards;
       this.reply(held, results[at] as Uint8Array);
     });
     queue.transactionShards = null;
   }
+}
+
+function joinShards(inFlightTo: GroupId, shard: GroupId): GroupId {
+  return inFlightTo === NO_SHARD || inFlightTo === shard ? shard : IN_SEVERAL_SHARDS;
 }
 
 function optionsOf(client: GatewayClient): Pick<Origin, 'mayCrossShards' | 'scriptOf'> {

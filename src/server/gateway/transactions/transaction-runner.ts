@@ -8,32 +8,29 @@
  * Invariant: a request gets the error of an aborted attempt only if it ran alone, or would have had to wait just as
  * long alone.
  */
-import { Consistency, type GroupId, type MonoMs } from '../../../foundation/base/index.js';
-import { consistencyOf, readFlags } from '../../../replication/group/index.js';
-import { isLockedResult, isSliced, KvError, putFailed, Tag } from '../../../shard/protocol/index.js';
+import type { GroupId, MonoMs } from '../../../foundation/base/index.js';
+import {
+  isLockedResult,
+  isSliced,
+  isWriteOp,
+  KvError,
+  putFailed,
+  Tag,
+} from '../../../shard/protocol/index.js';
 import type { Span, Timers } from '../../../foundation/ports/index.js';
 import type { ShardMap } from '../../../foundation/topology/index.js';
 import type { ClientQueue, HeldRequest, QueueSession } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { resultOf } from '../fan-out/results.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
+import { isDefiniteFailure } from '../pending/command-replies.js';
 import type { CommandSpans } from '../pending/command-spans.js';
-import { Mark, type PendingTable } from '../pending/pending-table.js';
+import type { PendingTable } from '../pending/pending-table.js';
 import type { Deadlines } from '../replies/deadline.js';
 import { AWAITS_OUTCOME } from '../request.js';
-import { NEVER, type ShardView } from '../shard-view.js';
+import type { ShardView } from '../shard-view.js';
 import { Batcher, type Batch, type Member } from './batcher.js';
-import {
-  BATCH_BYTES_MAX,
-  BATCH_REQUESTS_MAX,
-  batchKindOf,
-  combine,
-  createRemovalCheck,
-  footprintOf,
-  hashOfKeysIn,
-  shardsWithSameKeys,
-  type BatchKind,
-} from './batches.js';
+import { BATCH_REQUESTS_MAX, combine, footprintOf, shardsWithSameKeys, type BatchKind } from './batches.js';
 import {
   mayStreamAcrossShards,
   type Attempt,
@@ -41,6 +38,7 @@ import {
   type TaggedRequest,
   type TransactionCoordinator,
 } from './coordinator.js';
+import { bytesOf, planInBatchOf, TIME_LEFT_MS_MIN, type Pipeline } from './pipelines.js';
 import type { Round } from './plans.js';
 import { Wave } from './wave.js';
 
@@ -56,14 +54,14 @@ const BATCH_STEP_MS_MAX = 500;
  * (replication/group/lock-queue.ts).
  */
 const LEFT_AFTER_LOCK_MS_MAX = 1000;
-/** A request with less time left starts at once, and alone. */
-const TIME_LEFT_MS_MIN = 200;
 /** The requests of a failed batch are tried again in this many batches. */
 const SPLIT_COUNT = 4;
 /** See `Batcher`. Reads gather sooner, because they don't have to wait for a disk. */
 const READ_LOAD_MAX = 25;
 const WRITE_LOAD_MAX = 100;
 const TIMED_OUT = resultOf((w) => putFailed(w, 'OUTCOME_UNKNOWN', 'timed out waiting for a reply', 0));
+/** A read among writes has changed nothing, whatever became of them. */
+const READ_LOST = resultOf((w) => putFailed(w, 'UNAVAILABLE', 'the reply was lost', 0));
 
 export interface TransactionRunnerDeps {
   readonly table: PendingTable;
@@ -76,6 +74,8 @@ export interface TransactionRunnerDeps {
     of(shard: GroupId): ShardView;
     onRejected(view: ShardView): void;
   };
+  /** See `Pipelines.slowShards`. */
+  readonly slowShards: Map<GroupId, MonoMs>;
   readonly metrics: GatewayMetrics;
   readonly timers: Timers;
   readonly now: () => MonoMs;
@@ -131,32 +131,22 @@ export class TransactionRunner {
   private readonly writes = new Batcher<ClientMember>(WRITE_LOAD_MAX);
   /** The running batches of writes. */
   private readonly running = new Map<Attempt, readonly ClientMember[]>();
-  /** The shards that have kept a batch waiting, and haven't completed a transaction since. */
-  private readonly slowShards = new Set<GroupId>();
   private isStartDue = false;
 
   constructor(private readonly deps: TransactionRunnerDeps) {}
 
   /**
-   * Makes one attempt at the queue's first held request, and at the following ones that can share its transaction. Call
-   * `startBatches` afterward. `onResults` is never called from inside this call.
+   * Makes one attempt at the queue's first held requests. Call `startBatches` afterward. `onResults` is never called from inside
+   * this call.
    */
-  run(queue: ClientQueue, onResults: OnResults): void {
+  run(queue: ClientQueue, pipeline: Pipeline, onResults: OnResults): void {
     const { table, now } = this.deps;
+    const { requests, kind, isRead, flags, slowKeys } = pipeline;
     const nowMs = now();
-    const first = queue.held[0] as HeldRequest;
-    const firstIndex = table.indexOf(first.handle);
-    const leftMs = table.deadlineOf(firstIndex) - nowMs;
-    const kind = this.kindOf(first, firstIndex, leftMs);
-    const member = new ClientMember(
-      queue,
-      kind,
-      !table.isWrite(firstIndex),
-      this.flagsOf(firstIndex),
-      onResults,
-    );
-    this.append(member, first, firstIndex);
-    if (kind !== null && queue.held.length > 1) this.appendPipelined(member);
+    const first = requests[0] as HeldRequest;
+    const leftMs = table.deadlineOf(table.indexOf(first.handle)) - nowMs;
+    const member = new ClientMember(queue, kind, isRead, flags, onResults);
+    for (const held of requests) this.append(member, held, table.indexOf(held.handle));
     if (
       kind === null &&
       (member.isRead || leftMs < TIME_LEFT_MS_MIN || (hasOnePrepare(first) && !storesReply(queue, first)))
@@ -166,71 +156,9 @@ export class TransactionRunner {
       first.home === null
         ? member.views.reduce((highest, { shard }) => Math.max(highest, shard), 0)
         : `home ${first.home.shard}`;
-    if (kind !== null)
-      member.group = `${kind} ${member.isRead ? member.flags : primary} ${first.isOrdered}${this.slowKeysOf(first)}`;
+    if (kind !== null) member.group = `${kind} ${isRead ? flags : primary} ${first.isOrdered}${slowKeys}`;
     member.startByMs = nowMs + Math.min(WAIT_MS_MAX, leftMs / 4);
     this.batcherOf(member).add(member);
-  }
-
-  private appendPipelined(member: ClientMember): void {
-    const { table, deadlines, views, now } = this.deps;
-    const { queue, kind } = member;
-    const nowMs = now();
-    const removesAdded = kind === 'write' ? createRemovalCheck() : null;
-    const first = member.requests[0] as HeldRequest;
-    const slowKeys = this.slowKeysOf(first);
-    removesAdded?.(first.request);
-    while (member.requestCount < Math.min(queue.held.length, member.requestsMax)) {
-      const next = queue.held[member.requestCount] as HeldRequest;
-      const pendingIndex = table.indexOf(next.handle);
-      if (pendingIndex < 0 || next.batchRequestsMax <= member.requestCount) return;
-      if (next.origin.memory !== undefined || next.home?.shard !== first.home?.shard) return;
-      queue.plan(next, views.map);
-      if (this.kindOf(next, pendingIndex, deadlines.of(pendingIndex) - nowMs) !== kind) return;
-      if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
-        return;
-      if (this.slowKeysOf(next) !== slowKeys || removesAdded?.(next.request) === true) return;
-      this.append(member, next, pendingIndex);
-    }
-  }
-
-  /** Returns null if the request must run alone. */
-  private kindOf(held: HeldRequest, pendingIndex: number, leftMs: number): BatchKind | null {
-    const { table, views } = this.deps;
-    const { request, division, shards } = held;
-    if (typeof division === 'string' || !held.isAtomic || held.batchRequestsMax <= 1) return null;
-    if (leftMs < TIME_LEFT_MS_MIN || table.has(pendingIndex, Mark.awaitsOutcome)) return null;
-    if (table.has(pendingIndex, Mark.tagged) && !table.isWrite(pendingIndex)) return null;
-    if (table.queueOf(pendingIndex).session?.hasUnknownPops === true) return null;
-    if (bytesOf(held) > BATCH_BYTES_MAX) return null;
-    if (shards.some((shard) => views.of(shard).openedAt === NEVER)) return null;
-    const kind = batchKindOf(request, division);
-    if (kind === null) return null;
-    const slowKeys = this.slowKeysOf(held);
-    return slowKeys === null || (kind === 'read' && (held.isOrdered || slowKeys !== '')) ? null : kind;
-  }
-
-  /**
-   * Identifies the request's keys in slow shards, or returns null if they aren't known. Requests share a batch only if
-   * these keys are the same. If they all ran alone, the queue for a hot key would grow, and keep its shard slow.
-   */
-  private slowKeysOf(held: HeldRequest): string | null {
-    if (this.slowShards.size === 0 && held.slowShard === null) return '';
-    let keys = '';
-    for (const shard of new Set(held.shards)) {
-      if (shard !== held.slowShard && !this.slowShards.has(shard)) continue;
-      const hash = hashOfKeysIn(held, shard);
-      if (hash === null) return null;
-      keys += ` ${hash}`;
-    }
-    return keys;
-  }
-
-  private flagsOf(pendingIndex: number): number {
-    const { table } = this.deps;
-    if (table.isWrite(pendingIndex)) return table.has(pendingIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
-    const asksQuorum = consistencyOf(table.flagsOf(pendingIndex)) === Consistency.quorum;
-    return readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable);
   }
 
   private append(member: ClientMember, held: HeldRequest, pendingIndex: number): void {
@@ -308,7 +236,7 @@ export class TransactionRunner {
   }
 
   private attempt(members: readonly ClientMember[], batch: Batch<ClientMember> | null, wave?: Wave): void {
-    const { table, coordinator, metrics } = this.deps;
+    const { table, coordinator, metrics, slowShards } = this.deps;
     const { map } = this.deps.views;
     const member = members[0] as ClientMember;
     const { isRead } = member;
@@ -325,12 +253,7 @@ export class TransactionRunner {
     const allowsSlices = !isBatch && isSliced(first.request, 0);
     let extendedMs = 0;
     const attempt: Attempt = {
-      plan: isBatch
-        ? combine(
-            requests.map(({ division }) => division as Round),
-            map,
-          )
-        : (first.division as Round),
+      plan: isBatch ? combine(requests.map(planInBatchOf), map) : (first.division as Round),
       map,
       views,
       isRead,
@@ -363,7 +286,7 @@ export class TransactionRunner {
       if (isRead || slowShard !== null) this.release(batch);
       if (outcome.kind === 'done') {
         if (isBatch) metrics.transactionsBatched.inc(requests.length);
-        if (this.slowShards.size > 0) for (const shard of views.keys()) this.slowShards.delete(shard);
+        if (slowShards.size > 0) for (const shard of views.keys()) slowShards.delete(shard);
         let at = 0;
         for (const each of members) this.finish(each, outcome.results.slice(at, (at += each.requestCount)));
       } else if (outcome.kind === 'failed' && !isBatch && isNotStored(outcome.result)) {
@@ -460,7 +383,7 @@ export class TransactionRunner {
       this.deps.views.onRejected(view);
     }
     if (outcome.kind === 'conflict' && !isBatch) first.isLong ||= outcome.isLong;
-    if (slowShard !== null) this.slowShards.add(slowShard);
+    if (slowShard !== null) this.deps.slowShards.set(slowShard, this.deps.now());
     for (const held of requests) {
       if (outcome.kind === 'conflict' && !(isRead && isBatch)) held.isOrdered = true;
       else if (slowShard !== null && held.slowShard === null && held.shards.includes(slowShard))
@@ -483,10 +406,10 @@ export class TransactionRunner {
   }
 
   private fail(member: ClientMember, result: Uint8Array): void {
-    this.finish(
-      member,
-      member.requests.map(() => result),
-    );
+    const isUnknown = !member.isRead && result[0] === Tag.failed && !isDefiniteFailure(result, 0);
+    const resultFor = ({ request }: HeldRequest): Uint8Array =>
+      isUnknown && !isWriteOp(request[0] as number) ? READ_LOST : result;
+    this.finish(member, member.requests.map(resultFor));
   }
 
   private finish(member: ClientMember, results: Uint8Array[] | null): void {
@@ -521,11 +444,6 @@ function lockingPartOf({ request, division, shards: [first = 0, second = 0] }: H
   return pieces.length === 2 && next === undefined
     ? (pieces[first < second ? 0 : 1] as Piece).request
     : request;
-}
-
-/** The size of a planned request, including its script's text. */
-function bytesOf({ request, division }: HeldRequest): number {
-  return ((division as Round).remote?.request ?? request).length;
 }
 
 /** The shard that made an attempt fail because it was unavailable or a key stayed locked, or null. */

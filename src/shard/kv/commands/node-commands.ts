@@ -83,6 +83,7 @@ client|info 2 noscript,loading,stale connection nondeterministic_output -
 client|kill -3 admin,noscript,loading,stale connection - -
 client|list -2 admin,noscript,loading,stale connection nondeterministic_output -
 client|no-evict 3 admin,noscript,loading,stale connection - -
+client|no-order 3 noscript,loading,stale connection - -
 client|no-touch 3 noscript,loading,stale connection - -
 client|pause -3 admin,noscript,loading,stale connection - -
 client|reply 3 noscript,loading,stale connection - -

@@ -166,11 +166,14 @@ function runSetInfo(c: CommandContext): void {
   c.replyOk();
 }
 
-function runNoTouch(c: CommandContext): void {
-  const isOn = isWord(c.args, 2, 'on');
-  if (!isOn && !isWord(c.args, 2, 'off')) return c.replyError(SYNTAX_ERROR);
-  c.client.isNoTouch = isOn;
-  c.replyOk();
+/** Returns the `run` function of a subcommand that takes ON or OFF. */
+function switchOf(field: 'isNoTouch' | 'isNoOrder'): (c: CommandContext) => void {
+  return (c) => {
+    const isOn = isWord(c.args, 2, 'on');
+    if (!isOn && !isWord(c.args, 2, 'off')) return c.replyError(SYNTAX_ERROR);
+    c.client[field] = isOn;
+    c.replyOk();
+  };
 }
 
 /** NO-EVICT has no effect, because the limit on the clients' memory has no exceptions. */
@@ -263,7 +266,8 @@ const SERVED: readonly Subcommand[] = [
   { name: 'unpause', run: runUnpause },
   { name: 'reply', run: runReply },
   { name: 'no-evict', run: runSwitch },
-  { name: 'no-touch', run: runNoTouch },
+  { name: 'no-order', run: switchOf('isNoOrder') },
+  { name: 'no-touch', run: switchOf('isNoTouch') },
   { name: 'unblock', run: runUnblock },
   helpSubcommand('client', [
     'CACHING (YES|NO)',
@@ -306,6 +310,8 @@ const SERVED: readonly Subcommand[] = [
     "    Get this connection's tracking mode, redirect target and prefixes.",
     'NO-EVICT (ON|OFF)',
     '    Accepted, but has no effect.',
+    'NO-ORDER (ON|OFF)',
+    "    Let this connection's pipelined commands take effect in any order if their keys are in different shards.",
     'NO-TOUCH (ON|OFF)',
     "    Keep this connection's commands, except TOUCH, from counting as uses of their keys.",
   ]),

@@ -241,6 +241,10 @@ export class CommandRunner
     return this.source.id;
   }
 
+  get keepsOrder(): boolean {
+    return this.routing.mode === 'forward' && !this.client.isNoOrder;
+  }
+
   get linkOwner(): GatewayClient['linkOwner'] {
     return this.client.user?.permissions.linkOwner;
   }
@@ -894,6 +898,7 @@ export class CommandRunner
     }
     const deadline = clock.monoMs() + this.timeoutMs;
     request.reset(scratch.buffer, 0, scratch.length, token, deadline);
+    request.isQuery = true;
     gateway.submit(this, request.until(Infinity).toSlot(slot));
   }
 

@@ -1,0 +1,175 @@
+/** What a connection's order across shards costs, and who pays (docs/decisions/0001-order-and-batching.md). */
+import { expect, test } from 'vitest';
+
+import { must } from '../../../src/foundation/base/index.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
+import { encodeRequest } from '../clients/resp-replies.js';
+import { CLOSED, Connection } from '../resumable/program-run.js';
+import type { Machine } from '../world/cluster.js';
+import { ProxyWorld } from '../worlds/proxy-world.js';
+import { A, B, C, PARTICIPANT, PRIMARY, TransactionWorld } from './transaction-world.js';
+
+const TAGS = [A, B, C];
+const keyAt = (i: number, tags = TAGS): string => `{${tags[i % tags.length]}}${i}`;
+const times = <T>(count: number, make: (i: number) => T): T[] =>
+  Array.from({ length: count }, (_, i) => make(i));
+const sets = (count: number, tags = TAGS): string[][] => times(count, (i) => ['SET', keyAt(i, tags), `${i}`]);
+const gets = (count: number): string[][] => times(count, (i) => ['GET', keyAt(i)]);
+const batchedBy = ({ life }: Machine): number => life?.metrics.sum('cross_shard_batched_total') ?? 0;
+
+test('X11 a pipeline takes a few round trips, however often it changes shards', () => {
+  const world = new TransactionWorld(1, 5);
+  world.set('rebalance', 'manual');
+  const leaders = [PARTICIPANT, 2, PRIMARY].map((shard) => world.leaderOf(shard));
+  const via = must(
+    world.cluster.machines.find((machine) => !leaders.includes(machine)),
+    'node',
+  );
+  const roundTripMs = 60;
+  world.network.setQuality({ delayMs: [roundTripMs / 2, roundTripMs / 2] });
+  const roundTripsOf = (commands: string[][]): number => {
+    world.run(1000);
+    const startMs = world.loop.now();
+    for (const reply of sendRedis(world, via, commands)()) expect(reply).toMatch(/^(OK|\d+)$/);
+    // The simulated client needs half a round trip to connect, and one for its pipeline.
+    return Math.floor((world.loop.now() - startMs) / roundTripMs - 1.5);
+  };
+  roundTripsOf(sets(60));
+  expect({
+    oneShard: roundTripsOf(sets(60, [A])),
+    waived: roundTripsOf([['CLIENT', 'NO-ORDER', 'ON'], ...sets(60)]),
+    two: roundTripsOf(sets(2)),
+    writes: roundTripsOf(sets(60)),
+    mixed: roundTripsOf(sets(60).flatMap((set, i) => [set, ['GET', keyAt(i >> 1)]])),
+    reads: roundTripsOf(gets(60)),
+  }).toEqual({ oneShard: 2, waived: 2, two: 4, writes: 6, mixed: 6, reads: 5 });
+});
+
+test('one shard, a client that waits for each reply, and the waiver need no transactions', () => {
+  const world = new TransactionWorld(1);
+  const via = world.bystander;
+  for (const command of sets(9)) askRedis(world, via, command);
+  sendRedis(world, via, sets(30, [A]))();
+  sendRedis(world, via, [['CLIENT', 'NO-ORDER', 'ON'], ...sets(30), ...gets(30)])();
+  expect(batchedBy(via)).toBe(0);
+  for (const end of [['CLIENT', 'NO-ORDER', 'OFF'], ['RESET']]) {
+    const before = batchedBy(via);
+    sendRedis(world, via, [['CLIENT', 'NO-ORDER', 'ON'], end, ...sets(30)])();
+    expect(batchedBy(via) - before).toBe(29);
+  }
+});
+
+test('pipelined reads write nothing to any log', () => {
+  const world = new TransactionWorld(1);
+  sendRedis(world, world.bystander, sets(30))();
+  world.run(3000);
+  let entries = 0;
+  world.checkers.onEntry = (group) => void (entries += Number(group > 0));
+  expect(sendRedis(world, world.bystander, gets(30))()).toEqual(times(30, String));
+  expect(entries).toBe(0);
+});
+
+test('each command of a pipeline has its own result, and runs once', () => {
+  const world = new TransactionWorld(1);
+  const failing = "redis.call('INCR', KEYS[1]) error('undo')";
+  const commands = times(6, () => [
+    ['INCR', A],
+    ['LPUSH', A, 'x'],
+    ['INCR', B],
+    ['EVAL', failing, '1', B],
+    ['INCR', C],
+  ]).flat();
+  const expected = times(6, (i) => {
+    const count = String(i + 1);
+    return [count, expect.stringMatching(/^WRONGTYPE/), count, expect.stringContaining('undo'), count];
+  });
+  expect(sendRedis(world, world.bystander, commands)()).toEqual(expected.flat());
+});
+
+test('a pipeline runs although its client disconnects without reading, but takes no element', () => {
+  const world = new TransactionWorld(1);
+  const via = world.bystander;
+  sendRedis(world, via, [['RPUSH', 'jobs', 'a'], ...gets(3)])();
+  const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+    onData: () => stream.destroy(),
+    onDrain: () => undefined,
+    onClose: () => undefined,
+  });
+  stream.write(
+    Buffer.concat([['PING'], ...sets(30), ['LPOP', 'jobs'], ['SET', 'last', '1']].map(encodeRequest)),
+  );
+  world.run(2000);
+  const replies = sendRedis(world, via, [...gets(30), ['LLEN', 'jobs'], ['GET', 'last']])();
+  expect(replies).toEqual([...times(30, String), '1', '(nil)']);
+});
+
+test('the proxy keeps the waiver across a failover', () => {
+  const world = new ProxyWorld({}, 1, undefined, { shards: 3 });
+  const client = world.connect();
+  client.ask('CLIENT NO-ORDER ON');
+  world.failOver();
+  const commands = sets(30).map((words) => words.join(' '));
+  client.ask(...commands);
+  expect(batchedBy(world.usedMachine)).toBe(0);
+  client.ask('CLIENT NO-ORDER OFF', ...commands);
+  expect(batchedBy(world.usedMachine)).toBeGreaterThan(0);
+});
+
+/** Eight connections keep 16 writes each in flight, on 900 keys in all shards. Two others never use the shard that is lost. */
+function outageOf(lost: number, afterMs: number): Record<string, number> {
+  const world = new TransactionWorld(1, 5);
+  const { prng, loop } = world;
+  const { participantOnly, primaryOnly } = world.separate(lost === PRIMARY ? [PRIMARY] : [2, PRIMARY]);
+  const [victims, [via]] = lost === PRIMARY ? [primaryOnly, participantOnly] : [participantOnly, primaryOnly];
+  const healthy = TAGS.filter((_, at) => at + 1 !== lost);
+  const address = via?.settings.resp[0]?.address ?? '';
+  let pauseMsMax = 5;
+  let isStopped = false;
+  const repeat = (draw: () => string[], onReplies: (replies: string[], ms: number) => void): void => {
+    const connection = new Connection(world, address);
+    const next = (): void => {
+      const startMs = loop.now();
+      connection.ask(...draw())((replies) => {
+        onReplies(replies, loop.now() - startMs);
+        if (!replies.includes(CLOSED) && !isStopped)
+          loop.schedule(loop.owner(), prng.below(pauseMsMax), next);
+      });
+    };
+    next();
+  };
+  for (let i = 0; i < 8; i++)
+    repeat(
+      () => times(16, () => `SET ${keyAt(prng.below(900))} x`),
+      () => undefined,
+    );
+  const seen = { errorsOnOwnKeys: 0, slowestOnOwnKeysMs: 0 };
+  repeat(
+    () => times(16, (i) => `SET ${keyAt(1000 + i, healthy)} x`),
+    (replies, ms) => {
+      seen.errorsOnOwnKeys += replies.filter((reply) => reply !== 'OK').length;
+      seen.slowestOnOwnKeysMs = Math.max(seen.slowestOnOwnKeysMs, Math.round(ms));
+    },
+  );
+  world.run(afterMs);
+  for (const machine of victims) world.cluster.crash(machine, 'kill');
+  pauseMsMax = 100;
+  world.run(4000);
+  isStopped = true;
+  const shared = times(900, (i) => keyAt(i)).filter((_, i) => (i % 3) + 1 !== lost);
+  const reads = shared.map((key) => sendRedis(world, must(via, 'node'), [['GET', key]]));
+  const lockedKeys = reads.filter((replies) => replies()[0]?.startsWith('TRYAGAIN')).length;
+  return { ...seen, lockedKeys };
+}
+
+test('while a shard has no majority, only the keys of the batches that it was committing stay locked', () => {
+  const momentsMs = [40, 43, 46, 49, 52, 55];
+  for (const lost of [PARTICIPANT, PRIMARY]) {
+    const outages = momentsMs.map((afterMs) => outageOf(lost, afterMs));
+    const most = (name: string): number => Math.max(...outages.map((each) => each[name] as number));
+    expect(most('errorsOnOwnKeys')).toBe(0);
+    expect(most('slowestOnOwnKeysMs')).toBeLessThan(100);
+    // Each connection has at most one batch in doubt, and only a primary shard can leave it there.
+    expect(most('lockedKeys')).toBeLessThanOrEqual(lost === PRIMARY ? 8 * 16 : 0);
+    if (lost === PRIMARY) expect(most('lockedKeys')).toBeGreaterThan(0);
+  }
+});
