@@ -2,15 +2,16 @@
  * Collects a support bundle: everything that is needed to troubleshoot a cluster remotely. It contains no cached values,
  * key names or secrets.
  */
-import { encodeUtf8, QuorateError, VERSION } from '../foundation/base/index.js';
+import { QuorateError, VERSION } from '../foundation/base/index.js';
 import { orFailure, type AdminClient } from './cluster.js';
-import { diagnose, examineCluster, factSourcesOf, type Finding } from './doctor.js';
+import { diagnose, factSourcesOf } from './doctor.js';
+import { collectFacts } from './findings/facts.js';
 import { askEach, membersFor, parseStatus, type Member } from './node-status.js';
 import type { OnProgress } from './progress.js';
 import { count } from './text.js';
+import { clusterWithoutKeys, factsWithoutKeys } from './without-keys.js';
 
 const EVENTS_MAX = 2000;
-const HIDDEN_KEY = encodeUtf8('(hidden)');
 
 /** The archive's files by name, and the reasons that other files are missing. */
 class Bundle {
@@ -52,21 +53,16 @@ async function collectOfCluster(admin: AdminClient, bundle: Bundle): Promise<voi
   const cluster = admin.call('cluster', { forwarded: false, noWait: true });
   await Promise.all([
     bundle.addJson('command-line.json', () => Promise.resolve({ version: VERSION, node: process.version })),
-    bundle.addJson('cluster.json', () => cluster),
+    bundle.addJson('cluster.json', () => cluster.then(clusterWithoutKeys)),
     // Without a coordinator, this call would wait for an election.
     bundle.addJson('settings.json', () =>
       cluster.then(() => admin.call('config', { action: 'list', name: '', value: '' })),
     ),
     bundle.addJson('events.json', () => admin.call('events', events)),
-    bundle.addJson('doctor.json', () => findingsOf(admin)),
+    bundle.addJson('doctor.json', async () =>
+      diagnose(factsWithoutKeys(await collectFacts(factSourcesOf(admin)))),
+    ),
   ]);
-}
-
-/** The user may read the keys that stuck transactions have locked, but whoever gets the bundle may not. */
-async function findingsOf(admin: AdminClient): Promise<Finding[]> {
-  const { facts } = await examineCluster(factSourcesOf(admin));
-  const stuck = facts.stuck.map((part) => ({ ...part, keys: part.keys.map(() => HIDDEN_KEY) }));
-  return diagnose({ ...facts, stuck });
 }
 
 async function collectOfNodes(admin: AdminClient, members: readonly Member[], bundle: Bundle): Promise<void> {
