@@ -93,7 +93,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   joinTokenFile: isCommon(
     'text',
     'FILE',
-    'file with a token from `quorate join-token`, which a server needs to join or create a cluster unless it uses TLS or listens only on 127.0.0.1; or set QUORATE_JOIN_TOKEN to the token',
+    'file with a token from `quorate join-token`, which a server needs to join or create a cluster unless it uses TLS, or the cluster is on 127.0.0.1 and requires no login; or set QUORATE_JOIN_TOKEN to the token',
   ),
   rejoinIfRemoved: isCommon(
     'boolean',
