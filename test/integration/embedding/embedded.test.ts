@@ -192,6 +192,30 @@ it('leaves logins to the users once `default` is disabled', async () => {
   await node.client.set('k', 'v');
 });
 
+it('keeps its client and its first Redis URL working when its in-memory cluster starts over', async () => {
+  const addresses = (await nodePorts(2)).map(({ grpc, peer, resp, http }) =>
+    Object.fromEntries(
+      Object.entries({ grpc, peer, resp, http }).map(([name, port]) => [name, `127.0.0.1:${port}`]),
+    ),
+  );
+  const join = addresses.map(({ grpc }) => `${grpc}`);
+  const startInMemory = (i: number): Promise<EmbeddedNode> =>
+    start({
+      dataDir: undefined,
+      storage: 'memory',
+      join,
+      settings: { ...addresses[i], replicas: 2, shutdown: { timeoutMs: 1000 } },
+    } as object);
+  const [survivor, other] = await Promise.all([startInMemory(0), startInMemory(1)]);
+  const { redisUrl, password } = survivor;
+  await other.stop();
+  const restarted = await startInMemory(1);
+  await expect.poll(() => survivor.password, { timeout: 60_000 }).toBe(restarted.password);
+  expect(restarted.password).not.toBe(password);
+  await expect.poll(() => ask(redisUrl, 'SET', 'card', 'private'), { timeout: 60_000 }).toBe('OK');
+  await expect.poll(() => survivor.client.get('card', AS_STRING), { timeout: 60_000 }).toBe('private');
+});
+
 it('needs no password with the setting `insecure`', async () => {
   const node = await start({ settings: { insecure: true } });
   expect(node.password).toBeUndefined();
