@@ -98,6 +98,24 @@ it('a subscriber on any node receives each message and notification once', async
     expect(messages.filter((message) => /ed$/.test(message)).sort()).toEqual(['notified', 'published']);
 });
 
+it('after a leader change, no idle client is told that the cluster is empty, or that it was flushed', async () => {
+  const [ioredis, nodeRedis] = [connectIoredis(), await connectNodeRedis()];
+  await ioredis.flushall();
+  await ioredis.set('key', 'value');
+  const former = await findLeader();
+  const plain = new Redis(former.ports.moved);
+  onTestFinished(() => plain.disconnect());
+  await sandbox.run('shard', 'transfer', '1', '--endpoint', former.grpc);
+  await until(async () => (await plain.role())[0] === 'slave', 'the former leader is a replica');
+
+  await expect(nodeRedis.flushAll()).rejects.toThrow(/^CLUSTERDOWN/);
+  await expect(ioredis.nodes('master')[0].keys('*')).rejects.toThrow(/^CLUSTERDOWN/);
+  // This error makes ioredis load the topology again, and retry.
+  expect(await ioredis.dbsize()).toBe(1);
+  expect(await nodeRedis.get('key')).toBe('value');
+  expect([await nodeRedis.flushAll(), await ioredis.dbsize()]).toEqual(['OK', 0]);
+});
+
 it('redis-py, ioredis and node-redis recover while the only leader stays down', async (context) => {
   if (spawnSync(PYTHON, ['-c', 'import redis']).status !== 0)
     context.skip('redis-py is not installed (apt-get install python3-redis)');

@@ -36,6 +36,7 @@ import type { CacheUse } from '../front-end-metrics.js';
 import type { QueryingCommand } from './scans/multi-shard-command.js';
 import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore, ShardScripts } from '../script-store.js';
+import type { ClientKeyspace } from './client-keyspace.js';
 import type { ClientConnection, ClientState } from './client-state.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { NodeHealth } from './discovery/node-health.js';
@@ -118,6 +119,7 @@ export type ListenerCommands = readonly (CommandSpec | undefined)[];
 export interface CommandContext {
   readonly server: CommandServer;
   readonly routing: ListenerRouting;
+  readonly keyspace: ClientKeyspace;
   readonly commandTable: ListenerCommands;
   readonly client: ClientState;
   readonly login: ConnectionLogin;

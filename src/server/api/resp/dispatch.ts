@@ -1,6 +1,6 @@
 /** Decides which commands a connection's state allows, and runs a command. A data command is encoded and submitted to the gateway. */
 import { copyBytes } from '../../../foundation/base/index.js';
-import { ACROSS_SHARDS } from '../../gateway/port.js';
+import { ACROSS_SHARDS, type ShardRange } from '../../gateway/port.js';
 import {
   ArgumentError,
   encodeCall,
@@ -144,8 +144,12 @@ function sendToShards(c: CommandContext, command: Command): void {
 
 function sendToAllShards(c: CommandContext, command: Command, join: Join): void {
   const { gateway, scratch } = c.server;
-  const anyReplica = c.client.readOnly && !command.isWrite;
-  const shards = c.routing.keyspaceShards(anyReplica);
+  const { keyspace } = c;
+  const { readOnly } = c.client;
+  const findShards = (): readonly ShardRange[] | string =>
+    keyspace.shardsOf(command.name, command.isWrite, readOnly);
+  const shards = findShards();
+  if (typeof shards === 'string') return c.replyError(shards);
   if (shards.length === 0) return replyForNoShard(c, join);
   const { isRunning: isInExec } = c.client.transaction;
   // A stored reply needs one result, which doesn't depend on the number of shards.
@@ -153,15 +157,12 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
   // An EXEC in the only shard is atomic as it is, and its messages keep the order of the writes.
   const isAtomic = command.isWrite && c.routing.scope === 'cluster' && !(isInExec && shards.length === 1);
   if (isAtomic || isStored) return c.submit(ACROSS_SHARDS, 0);
-  c.startScan(
-    new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards, anyReplica),
-  );
+  c.startScan(new AllShardsCommand(gateway, command, copyBytes(scratch.view()), shards, findShards));
 }
 
 /**
- * Replies when there is no shard to send the command to. Either the shard map is unknown, or this node leads no shard
- * and the listener is in `moved` mode. Such a listener covers only the shards that its node leads, so its keyspace is
- * then empty.
+ * Replies when there is no shard to send the command to. Either the shard map is unknown, or the listener is in `moved`
+ * mode and its node is a master without slots, whose keyspace is empty.
  */
 function replyForNoShard(c: CommandContext, join: Join): void {
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');

@@ -3,7 +3,8 @@
  *
  * A `forward` listener accepts every command, and the gateway forwards it to the shard's leader. A `moved` listener
  * behaves like a Redis Cluster node. It replies with `MOVED` if another node leads the command's slot. Whole-keyspace
- * commands such as DBSIZE cover only the shards that this node leads, because cluster clients send them to each node.
+ * commands such as DBSIZE cover only the shards that this node leads, because cluster clients send them to each node
+ * (client-keyspace.ts).
  * A `sentinel` listener has no commands that need routing (commands/sentinel-listener.ts).
  *
  * During a leader change, there is no node to redirect to. Redis rejects commands in that situation, and many clients
@@ -21,14 +22,10 @@ import {
 import { firstKeyAt, lastKeyAt, type Command } from '../../../shard/kv/index.js';
 import type { Arguments } from '../../../shard/protocol/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../../foundation/settings/index.js';
-import {
-  SEVERAL_SLOTS,
-  withPlacementHint,
-  type CommandGateway,
-  type ShardRange,
-} from '../../gateway/port.js';
+import { SEVERAL_SLOTS, withPlacementHint, type CommandGateway } from '../../gateway/port.js';
 import type { ClusterDirectory, ShardMap } from '../../../foundation/topology/index.js';
 import type { Clock } from '../../../foundation/ports/index.js';
+import { LeaderHistory } from './leader-history.js';
 
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 
@@ -45,6 +42,8 @@ export class ListenerRouting {
   /** Recent maps. A slot has just moved if one of them assigns it to a different shard. */
   private formerMaps: { readonly map: ShardMap; readonly untilMs: MonoMs }[] = [];
   private map: ShardMap;
+  /** Null unless the mode is `moved`. */
+  readonly history: LeaderHistory | null;
 
   constructor(
     readonly mode: RespRouting,
@@ -53,7 +52,12 @@ export class ListenerRouting {
     private readonly clock: Pick<Clock, 'monoMs'>,
   ) {
     this.map = directory.map();
-    if (mode === 'moved') directory.onChange(() => this.followMap());
+    this.history = mode === 'moved' ? new LeaderHistory(directory) : null;
+    if (mode !== 'moved') return;
+    directory.onChange(() => {
+      this.followMap();
+      if (respAddressOf(directory, directory.nodeId, mode) !== null) this.history?.record();
+    });
   }
 
   /** The kind of server that the listener acts as, for INFO and HELLO. */
@@ -84,23 +88,6 @@ export class ListenerRouting {
    */
   get scope(): Scope {
     return this.mode === 'forward' ? 'cluster' : 'node';
-  }
-
-  /**
-   * The shards that commands on the whole keyspace cover (DBSIZE, FLUSHALL, SCAN, KEYS, RANDOMKEY). Empty while the shard
-   * map is unknown, and on a `moved` listener of a node that leads no shard. Every node covers a shard whose leader it
-   * doesn't know. Otherwise a FLUSHALL that is sent to all nodes during an election would succeed and leave keys behind.
-   * With `anyReplica`, a node that is listed as a replica covers the shards that it follows.
-   */
-  keyspaceShards(anyReplica: boolean): readonly ShardRange[] {
-    const shards = this.gateway.shards();
-    if (this.mode === 'forward') return shards;
-    const followed = anyReplica ? followedShards(this.directory) : [];
-    if (followed.length > 0) return shards.filter(({ shard }) => followed.includes(shard));
-    return shards.filter(({ shard }) => {
-      const leader = this.directory.leaderOf(shard);
-      return leader === 0 || leader === this.directory.nodeId;
-    });
   }
 
   /**

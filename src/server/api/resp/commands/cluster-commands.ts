@@ -60,7 +60,14 @@ function topologyOf(c: CommandContext, fallbackNode = c.server.directory.nodeId)
   return clusterTopologyOf(c.server.directory, c.server.health, fallbackNode);
 }
 
+/** The master of which CLUSTER NODES lists this node as a replica. Null if there is none, as on a `forward` listener. */
+export function listedLeaderOf(c: CommandContext): ListedNode | null {
+  if (c.routing.mode !== 'moved') return null;
+  return topologyOf(c).nodes.find(({ isSelf }) => isSelf)?.leader ?? null;
+}
+
 function runSlots(c: CommandContext): void {
+  c.keyspace.onTopologyRead();
   const { ranges } = topologyOf(c);
   const w = c.beginReply();
   writeArray(w, ranges.length);
@@ -80,6 +87,7 @@ function runSlots(c: CommandContext): void {
 }
 
 function runShards(c: CommandContext): void {
+  c.keyspace.onTopologyRead();
   const { nodes } = topologyOf(c);
   const w = c.beginReply();
   const leaders = nodes.filter(({ leader }) => leader === null);
@@ -117,6 +125,7 @@ function runShards(c: CommandContext): void {
 }
 
 function runNodes(c: CommandContext): void {
+  c.keyspace.onTopologyRead();
   const text = topologyOf(c)
     .nodes.map((node) => `${nodeLine(node)}\n`)
     .join('');
@@ -172,7 +181,7 @@ function runMyId(c: CommandContext): void {
 }
 
 function runMyShardId(c: CommandContext): void {
-  const leader = topologyOf(c).nodes.find(({ isSelf }) => isSelf)?.leader ?? null;
+  const leader = listedLeaderOf(c);
   if (leader === null) return runMyId(c);
   writeBulkText(c.beginReply(), leader.id);
   c.endReply(Outcome.ok);

@@ -20,6 +20,7 @@ import {
   type Arguments,
 } from '../../../../shard/protocol/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
+import { listedLeaderOf } from './cluster-commands.js';
 import { NAME_BYTES_MAX } from '../limits.js';
 
 const NO_PASSWORD =
@@ -107,7 +108,7 @@ function writeHello(w: ByteWriter, c: CommandContext): void {
   writeBulkText(w, c.routing.redisMode);
   if (hasRole) {
     writeBulkText(w, 'role');
-    writeBulkText(w, 'master');
+    writeBulkText(w, listedLeaderOf(c) === null ? 'master' : 'replica');
   }
   writeBulkText(w, 'modules');
   writeArray(w, 0);

@@ -47,6 +47,10 @@ import { KeyScan, MultiShardScan } from '../scans/multi-shard-scan.js';
 // scans each node separately. A slot migration may move keys to a node that the client
 // has already scanned. So after a slot migration, the scan restarts and covers all shards.
 
+function shardsOf(c: CommandContext, name: string): readonly ShardRange[] | string {
+  return c.keyspace.shardsOf(name, false, c.client.readOnly);
+}
+
 function runScan(c: CommandContext): void {
   const options = scanOptionsOf(c.args);
   const { gateway, directory } = c.server;
@@ -63,7 +67,10 @@ function runScan(c: CommandContext): void {
   const { digest } = gateway.placements;
   const changeCount = routingChanges % CURSOR_CHANGE_COUNTS;
   if (isNodeScope && (options.cursor === 0 || (!given.isWidened && given.changeCount === changeCount))) {
-    const ledShards = c.routing.keyspaceShards(c.client.readOnly);
+    const covered = shardsOf(c, 'scan');
+    if (typeof covered === 'string' && options.cursor === 0) return c.replyError(covered);
+    // If the node has lost its shards during the scan, any of the later shards may have been among them.
+    const ledShards = typeof covered === 'string' ? gateway.shards() : covered;
     // A scan finishes its current shard even if another node now leads it. Otherwise keys would be missed.
     const shard =
       options.cursor === 0 ? ledShards[0] : gateway.shards().find((each) => hasSlot(each, given.firstSlot));
@@ -182,7 +189,8 @@ export const SCAN_COMMAND: NodeCommand = { name: 'scan', run: runScan };
 
 function runKeys(c: CommandContext): void {
   const pattern = patternAt(c.args, 1);
-  const shards = c.routing.keyspaceShards(c.client.readOnly);
+  const shards = shardsOf(c, 'keys');
+  if (typeof shards === 'string') return c.replyError(shards);
   if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern, c.server.gateway.gathering));
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   writeArray(c.beginReply(), 0);
@@ -190,7 +198,8 @@ function runKeys(c: CommandContext): void {
 }
 
 function runRandomKey(c: CommandContext): void {
-  const shards = c.routing.keyspaceShards(c.client.readOnly);
+  const shards = shardsOf(c, 'randomkey');
+  if (typeof shards === 'string') return c.replyError(shards);
   const { entropy, gateway } = c.server;
   if (shards.length > 0) {
     return c.startScan(new RandomKeyScan(c, shards, entropy.below(shards.length), entropy.u32()));
@@ -257,7 +266,9 @@ class RandomKeyScan extends MultiShardScan {
     const { c } = this;
     if (c === null || c.server.directory.map().routingVersion === this.routingVersion) return false;
     this.routingVersion = c.server.directory.map().routingVersion;
-    this.shards = c.routing.keyspaceShards(c.client.readOnly);
+    const shards = shardsOf(c, 'randomkey');
+    if (typeof shards === 'string') return this.reject(shards);
+    this.shards = shards;
     this.askedShards = 0;
     return this.shards.length > 0;
   }

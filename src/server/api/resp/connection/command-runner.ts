@@ -56,6 +56,7 @@ import type { Timers, TraceLog, Tracer } from '../../../../foundation/ports/inde
 import { countKeys } from '../../command-checks.js';
 import type { TurnTaker } from '../../stream-flow-control.js';
 import { ClientAccess } from './client-access.js';
+import { ClientKeyspace } from '../client-keyspace.js';
 import { ANY_SHARD, ClientState } from '../client-state.js';
 import {
   DirectReplies,
@@ -167,6 +168,7 @@ export class CommandRunner
   readonly routing: ListenerRouting;
   readonly commandTable: ListenerCommands;
   replies: OrderedWindow<LongReply>;
+  readonly keyspace: ClientKeyspace;
   nowMs: MonoMs = 0;
   /** When a command last succeeded in a shard, or the client read buffered replies. */
   progressMs: MonoMs = -Infinity;
@@ -219,6 +221,7 @@ export class CommandRunner
   ) {
     super();
     this.routing = listener.routing;
+    this.keyspace = new ClientKeyspace(server.gateway, server.directory, this.routing.history);
     this.commandTable = listener.commandTable;
     this.login = new ClientAccess(server, this, source.remoteAddress, source.subject, listener.isLoginOff);
     this.spans = server.tracer === null ? null : new RequestSpans(server.tracer, source.remoteAddress);
@@ -353,6 +356,7 @@ export class CommandRunner
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
+      if (redirect.startsWith('MOVED')) this.keyspace.onRedirect();
       if (redirect !== '') return this.reject(redirect);
     }
     if (node !== undefined && !this.hasFunctions(node, command, hasAwaitedLease || wasPrepared)) return;

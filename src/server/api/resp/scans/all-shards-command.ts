@@ -1,5 +1,5 @@
 /**
- * Runs DBSIZE, FLUSHALL and FLUSHDB, by having each shard run the command on all of its keys.
+ * Runs DBSIZE, and a Redis Cluster client's FLUSHALL and FLUSHDB, by having each shard run the command on all of its keys.
  *
  * Each shard's query goes through the gateway, which routes commands to shard leaders. A query runs only if the shard
  * has exactly the keys that this node's shard map assigns to it. If keys have moved, the gateway gets a newer map and
@@ -29,7 +29,6 @@ import {
   type ResultEncoder,
 } from '../../../../shard/protocol/index.js';
 import { commandNamed, type Command, type Join } from '../../../../shard/kv/index.js';
-import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
 
 /** The maximum number of rounds of queries. There is more than one round only if keys move between shards. */
@@ -61,11 +60,11 @@ export class AllShardsCommand implements QueryingCommand {
 
   constructor(
     private readonly gateway: CommandGateway,
-    private readonly routing: ListenerRouting,
     private readonly command: Command,
     private readonly request: Uint8Array,
     shards: readonly SlotRange[],
-    private readonly anyReplica: boolean,
+    /** Returns the shards to start over with. See `ClientKeyspace.shardsOf`. */
+    private readonly findShards: () => readonly SlotRange[] | string,
   ) {
     this.cursorCount = this.activeCursors = shards.length;
     this.unasked = [...shards].reverse();
@@ -120,25 +119,22 @@ export class AllShardsCommand implements QueryingCommand {
     const { left, gateway, command, hasSamePlacements } = this;
     const leftIn = (shard: SlotRange): number =>
       left.reduce((sum, range) => sum + commonSlots(shard, range), 0);
-    let shards = gateway.shards().filter((shard) => leftIn(shard) > 0);
+    let shards: readonly SlotRange[] | string = gateway.shards().filter((shard) => leftIn(shard) > 0);
     const isExact = hasSamePlacements && shards.every((shard) => leftIn(shard) === slotCountOf(shard));
     if (!isExact && !command.isWrite) this.results = [];
-    if (++this.rounds > ROUNDS_MAX) {
+    if (!isExact && (!hasSamePlacements || !command.isWrite)) shards = this.findShards();
+    if (++this.rounds > ROUNDS_MAX || typeof shards === 'string') {
       const w = new ByteWriter(64);
       putFailed(w, 'STALE_MAP', 'keys moved between shards while the command was running', 0);
       return void this.results.push(w.view());
     }
-    if (!isExact && (!hasSamePlacements || !command.isWrite))
-      shards = [...this.routing.keyspaceShards(this.anyReplica)];
-    this.unasked = shards.reverse();
+    this.unasked = shards.toReversed();
     this.placements = gateway.placements;
     this.left = [];
   }
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
     const { command, results } = this;
-    // There may be no results. A listener with `routing=moved` queries only the shards that this node leads, and the
-    // node may no longer lead any.
     const join = command.definition?.acrossShards as Join;
     const result =
       problemOf(results, () => command.isWrite) ?? (join === 'ok' ? OK : joinResults(join, results));

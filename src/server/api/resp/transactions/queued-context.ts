@@ -6,6 +6,7 @@
 import { ByteWriter, type MonoMs } from '../../../../foundation/base/index.js';
 import type { ShardMessages } from '../../../../cluster/bus/index.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
+import type { ClientKeyspace } from '../client-keyspace.js';
 import type { ClientState } from '../client-state.js';
 import {
   DirectReplies,
@@ -62,6 +63,10 @@ export abstract class QueuedContext extends DirectReplies {
 
   endReply(): void {
     this.finished = new FinishedReply(this.written.take(), this.client.version);
+  }
+
+  get keyspace(): ClientKeyspace {
+    return this.caller.keyspace;
   }
 
   get routing(): ListenerRouting {

@@ -9,6 +9,8 @@ import type { CommandContext, CommandServer, NodeCommand } from '../../command-c
 import type { CheckpointFacts, DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';
 import { clientTypeOf } from '../client-list.js';
+import { listedLeaderOf } from '../cluster-commands.js';
+import type { ListedNode } from '../cluster-topology.js';
 import { sentinelRows } from '../sentinel-command.js';
 
 // The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks and no
@@ -328,12 +330,14 @@ function statsRows({ c, facts, totals }: InfoSource): readonly InfoRow[] {
 }
 
 /**
- * Reports every node as a master, because clients look for a master to send writes to, and every node accepts writes.
- * So none is a replica. Programs expect a `slaveN` line for each one that `connected_slaves` counts.
+ * The role is that of ROLE. A master counts no replicas, because programs expect a `slaveN` line for each one that
+ * `connected_slaves` counts.
  */
-function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
+function replicationRows({ c, facts }: InfoSource): readonly InfoRow[] {
+  const leader = listedLeaderOf(c);
   return [
-    ['role', 'master'],
+    ['role', leader === null ? 'master' : 'slave'],
+    ...(leader === null ? [] : replicaRows(leader)),
     ['connected_slaves', 0],
     ['master_failover_state', 'no-failover'],
     ['master_replid', hexadecimalId(facts.clusterId)],
@@ -344,6 +348,16 @@ function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
     ['repl_backlog_size', 0],
     ['repl_backlog_first_byte_offset', 0],
     ['repl_backlog_histlen', 0],
+  ];
+}
+
+function replicaRows({ host, port, isReached }: ListedNode): readonly InfoRow[] {
+  return [
+    ['master_host', host],
+    ['master_port', port],
+    ['master_link_status', isReached ? 'up' : 'down'],
+    ...zeros('master_last_io_seconds_ago', 'master_sync_in_progress', 'slave_repl_offset'),
+    ['slave_read_only', 1],
   ];
 }
 

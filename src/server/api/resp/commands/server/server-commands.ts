@@ -23,6 +23,7 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
+import { listedLeaderOf } from '../cluster-commands.js';
 import { holdReplies } from '../../pubsub/hold-replies.js';
 
 const SAVE_STARTED = 'Background saving started';
@@ -91,13 +92,23 @@ function runWaitAof(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** ROLE replies `master`, because every node accepts writes. So it has no replicas to list. */
+/** On a `forward` listener, every node accepts writes, and so is a master. On a `moved` listener, ROLE follows CLUSTER NODES. */
 function runRole(c: CommandContext): void {
+  const leader = listedLeaderOf(c);
   const w = c.beginReply();
-  writeArray(w, 3);
-  writeBulkText(w, 'master');
-  writeInt(w, 0);
-  writeArray(w, 0);
+  if (leader === null) {
+    writeArray(w, 3);
+    writeBulkText(w, 'master');
+    writeInt(w, 0);
+    writeArray(w, 0);
+  } else {
+    writeArray(w, 5);
+    writeBulkText(w, 'slave');
+    writeBulkText(w, leader.host);
+    writeInt(w, leader.port);
+    writeBulkText(w, leader.isReached ? 'connected' : 'connect');
+    writeInt(w, 0);
+  }
   c.endReply(Outcome.ok);
 }
 
@@ -195,7 +206,8 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     ...SERVER,
     name: 'role',
     since: '2.8.12',
-    summary: "Get this listener's role: master, because every node accepts writes, or sentinel",
+    summary:
+      "Get this listener's role: master, sentinel, or slave on a cluster listener whose node only follows",
     run: runRole,
   },
   {

@@ -15,6 +15,7 @@ import { FakeBuses } from '../fake-bus.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
 const SLOT_DOWN = '-CLUSTERDOWN Hash slot not served\r\n';
+const LEADS_NOTHING = /^-CLUSTERDOWN this node leads no shard/;
 const CROSSSLOT = /^-CROSSSLOT Keys in request don't hash to the same slot\. .*: quorate place .*\r\n$/;
 /** First slots of the four shards: 0, 4096, 8192, 12288. */
 const SHARD_SLOTS = 4096;
@@ -141,8 +142,44 @@ describe('a moved listener', () => {
     expect(ask(moved, 'FLUSHALL')).toBe('+OK\r\n');
     expect(ask(moved, 'DBSIZE')).toBe(':0\r\n');
     expect(ask(forward, 'DBSIZE')).toBe(':3\r\n');
+  });
+
+  it('rejects commands on all keys once it leads nothing, also on a new connection', () => {
+    ask(forward, 'SET', keyOf(3), 'v');
     harness.directory.leaders.set(3, 1);
-    expect(ask(moved, 'DBSIZE')).toBe(':0\r\n');
+    for (const client of [moved, harness.connect(true, 'moved')])
+      for (const command of ['FLUSHALL', 'FLUSHDB', 'DBSIZE', 'KEYS *', 'SCAN 0', 'RANDOMKEY'])
+        expect(ask(client, ...command.split(' '))).toMatch(LEADS_NOTHING);
+    for (const command of ['MULTI', 'FLUSHALL']) ask(moved, command);
+    expect(ask(moved, 'EXEC')).toMatch(/^\*1\r\n-CLUSTERDOWN this node leads no shard/);
+    expect(ask(forward, 'DBSIZE')).toBe(':1\r\n');
+  });
+
+  it('answers for a shard that it listed as its own during an election', () => {
+    ask(forward, 'SET', keyOf(1), 'v');
+    for (const shard of [1, 4]) harness.directory.leaders.set(shard, 0);
+    ask(moved, 'CLUSTER', 'SLOTS');
+    for (const shard of [1, 4]) harness.directory.leaders.set(shard, 1);
+    expect(ask(moved, 'DBSIZE')).toMatch(/^-CLUSTERDOWN some keys/);
+    expect(ask(moved, 'FLUSHALL')).toBe('+OK\r\n');
+    expect(ask(forward, 'DBSIZE')).toBe(':0\r\n');
+  });
+
+  it('reports the role that CLUSTER NODES lists', () => {
+    const rolesOf = (client: FakeStream): (string | undefined)[] => [
+      ask(client, 'ROLE').split('\r\n')[2],
+      /role:(\w+)/.exec(ask(client, 'INFO', 'replication'))?.[1],
+      /role\r\n\$\d\r\n(\w+)/.exec(ask(client, 'HELLO'))?.[1],
+    ];
+    expect(rolesOf(moved)).toEqual(['master', 'master', 'master']);
+    harness.directory.leaders.set(3, 1);
+    expect(ask(moved, 'CLUSTER', 'NODES')).toContain('myself,slave');
+    expect(rolesOf(moved)).toEqual(['slave', 'slave', 'replica']);
+    expect(ask(moved, 'ROLE')).toBe(
+      `*5\r\n${bulk('slave')}${bulk('10.0.0.1')}:7479\r\n${bulk('connected')}:0\r\n`,
+    );
+    expect(ask(moved, 'INFO')).toContain('master_host:10.0.0.1\r\nmaster_port:7479\r\nmaster_link_status:up');
+    expect(rolesOf(forward)).toEqual(['master', 'master', 'master']);
   });
 
   it('covers the shards that it follows after READONLY, if it is listed as a replica', () => {
@@ -150,7 +187,7 @@ describe('a moved listener', () => {
     ask(moved, 'READONLY');
     expect(ask(moved, 'DBSIZE')).toBe(':1\r\n');
     harness.directory.leaders.set(3, 1);
-    expect(ask(moved, 'FLUSHALL')).toBe('+OK\r\n');
+    expect(ask(moved, 'FLUSHALL')).toMatch(LEADS_NOTHING);
     expect(ask(moved, 'DBSIZE')).toBe(':2\r\n');
     expect(ask(moved, 'KEYS', '*')).toMatch(/^\*2/);
     expect(ask(moved, 'SCAN', '0')).toContain(keyOf(1));

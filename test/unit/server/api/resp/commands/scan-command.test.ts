@@ -305,16 +305,19 @@ describe('SCAN through a listener that redirects', () => {
     expect(found.length).toBeLessThanOrEqual(700);
   });
 
-  it('is empty, and so are KEYS, RANDOMKEY and DBSIZE, where this node leads nothing', () => {
-    const harness = new RespHarness();
+  it('misses no key if this node loses all of its shards during the scan', () => {
+    const harness = new RespHarness({}, new KvGateway(6));
     const [plain, cluster] = [harness.connect(), harness.connect(true, 'moved')];
-    put(harness, plain, names('k', 10));
-    for (const shard of [1, 2, 3, 4]) harness.directory.leaders.set(shard, 1);
-    expect(scan(harness, cluster, '0')).toEqual({ cursor: '0', keys: [] });
-    expect(harness.ask(cluster, multibulk('KEYS', '*'))).toBe('*0\r\n');
-    expect(harness.ask(cluster, multibulk('RANDOMKEY'))).toBe('$-1\r\n');
-    expect(harness.ask(cluster, multibulk('DBSIZE'))).toBe(':0\r\n');
-    expect(harness.ask(cluster, multibulk('FLUSHALL'))).toBe('+OK\r\n');
-    expect(harness.ask(plain, multibulk('DBSIZE'))).toBe(':10\r\n');
+    put(harness, plain, names('k', 600));
+    const led = walk(harness, cluster, ['COUNT', '1000']);
+    const first = scan(harness, cluster, '0', 'COUNT', '5');
+    for (const shard of [3, 6]) harness.directory.leaders.set(shard, 1);
+    const found = [...first.keys];
+    for (let { cursor } = first; cursor !== '0';) {
+      const page = scan(harness, cluster, cursor, 'COUNT', '50');
+      found.push(...page.keys);
+      cursor = page.cursor;
+    }
+    expect(found).toEqual(expect.arrayContaining(led));
   });
 });
