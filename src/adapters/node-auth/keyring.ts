@@ -79,10 +79,13 @@ export abstract class Keyring implements NodeAuthenticator {
   /** A native private field, so that dumping this object never shows the secret. */
   #credentials: NodeCredentials = { address: '', nodeId: 0, secret: null };
   #policy = OPEN_POLICY;
+  private clusterTime: Clock;
   private readonly rejectedAt = new Map<string, Rejection & { readonly atMs: MonoMs }>();
   private readonly warnedAtMs = new Map<string, MonoMs>();
 
-  constructor(private readonly deps: KeyringDeps) {}
+  constructor(private readonly deps: KeyringDeps) {
+    this.clusterTime = deps.clock;
+  }
 
   abstract fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
 
@@ -90,6 +93,10 @@ export abstract class Keyring implements NodeAuthenticator {
 
   setLocalPolicy(policy: LocalPolicy): void {
     this.#policy = policy;
+  }
+
+  setClusterTime(clock: Clock): void {
+    this.clusterTime = clock;
   }
 
   nodePassword(): string | null {
@@ -196,7 +203,7 @@ export abstract class Keyring implements NodeAuthenticator {
         : null;
     if (typeof token === 'string') return token;
     const expiresMs = expiresMsOf(token.id);
-    if (expiresMs > this.deps.clock.wallMs()) return null;
+    if (expiresMs > this.clusterTime.wallMs()) return null;
     return `this server's join token expired at ${new Date(expiresMs).toISOString()}`;
   }
 
@@ -208,7 +215,7 @@ export abstract class Keyring implements NodeAuthenticator {
       isFetch,
       stage: secret?.stage ?? null,
       nodeId,
-      wallMs: Math.floor(this.deps.clock.wallMs()),
+      wallMs: Math.floor(this.clusterTime.wallMs()),
       cluster: digestOf(secret?.clusterId ?? ''),
       secretId: secret === null ? new Uint8Array(SECRET_ID_BYTES) : secretIdOf(secret.key),
       tokenId: token?.id ?? null,

@@ -57,7 +57,8 @@ export function createMembership(core: MemberCore, deps: MembershipDeps) {
 
   const handlers = {
     join: (request, reply) => handleJoin(context, request, reply),
-    joinToken: (request, reply) => handleJoinToken(ports, request, reply),
+    joinToken: (request, reply) =>
+      handleJoinToken({ ...ports, clock: host.clusterClock.forValidity }, request, reply),
     report: ({ group, members }, reply) =>
       meta.report(group, members, (failure, outcome) => {
         if (outcome === null) reply(failure, null);

@@ -1,4 +1,5 @@
 import { COPIED_BYTES_MAX, type NodeId, type VersionRange } from '../base/index.js';
+import type { Clock } from './clock.js';
 
 /**
  * The channels that carry frames between nodes. Each pair of nodes has three, each with its own queue, so that a flood
@@ -142,6 +143,8 @@ export interface NodeAuthenticator {
   setCredentials(credentials: NodeCredentials): void;
   /** The policy is consulted for each new connection. Without one, a node on loopback is open. */
   setLocalPolicy(policy: LocalPolicy): void;
+  /** Sets the clock by which join tokens expire. Without one, they expire by this machine's. */
+  setClusterTime(clock: Clock): void;
   /** Closes the incoming connections that were accepted only because the policy was open. */
   closeUnproven(): void;
   /** An embedded node's password, which is derived from the cluster secret. Null if the cluster hasn't agreed on one. */

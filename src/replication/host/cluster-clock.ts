@@ -62,6 +62,8 @@ export class ClusterClock {
    * the other clocks jumped too. If they did, that time is outdated, and must not be used to set an expiry.
    */
   isInDoubt = false;
+  /** A clock whose `wallMs` is `validityMs`, for code that decides whether something other than a key has expired. */
+  readonly forValidity: Clock = { wallMs: () => this.validityMs(), monoMs: () => this.deps.clock.monoMs() };
   private readonly readings = new Map<NodeId, Reading>();
   private baseMs = 0;
   /** The base of this node's wall clock at the last update. */
@@ -129,6 +131,16 @@ export class ClusterClock {
    */
   wallMs(): WallMs {
     return this.nowMs() - this.aheadOfWallMs;
+  }
+
+  /**
+   * The cluster's time, except that a time from the logs is advanced to the earliest clock that this node hears. The
+   * logs are behind by the whole outage, and a token that expired meanwhile must not be accepted.
+   */
+  private validityMs(): WallMs {
+    const nowMs = this.nowMs();
+    if (this.source !== TimeSource.log) return nowMs;
+    return nowMs + Math.max(0, Math.floor(Math.min(this.ownBaseMs, ...this.otherMachines()) - this.baseMs));
   }
 
   /** Call this on every tick. */

@@ -68,6 +68,7 @@ const TOO_MANY: LoginRejection = {
 };
 
 export interface AccessDeps {
+  /** Tokens expire by this clock, so it must tell the cluster's time. */
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: MetricsRegistry;

@@ -44,6 +44,7 @@ export interface UserChange extends Partial<UsersRequest> {
 }
 
 export interface ChangeDeps {
+  /** Dates new tokens and drops expired ones, so it must tell the cluster's time. */
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly passwords: PasswordHasher;

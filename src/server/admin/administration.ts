@@ -75,7 +75,7 @@ type ManageReply = Replied<'manage'>;
 
 export interface AdministrationDeps extends SlotMigrationCallsDeps {
   readonly nodeId: NodeId;
-  readonly host: Pick<Host, 'snapshotTraffic'>;
+  readonly host: Pick<Host, 'snapshotTraffic' | 'clusterClock'>;
   readonly view: ClusterView;
   readonly ports: Pick<NodePorts, 'timers' | 'clock' | 'controlClient' | 'logger'>;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
@@ -104,7 +104,7 @@ export class Administration {
   }
 
   private describe(state: MetaState): ClusterResponse {
-    const { nodeId, view, ports, liveness, coordination } = this.deps;
+    const { nodeId, view, host, liveness, coordination } = this.deps;
     const unserved = new Set(this.deps.unserved());
     return describeCluster(state, {
       nodeId,
@@ -112,7 +112,7 @@ export class Administration {
       isAlive: (node) => liveness.isAlive(node),
       canReach: (witness, node) => view.reachability.canReach(witness, node),
       coordinator: coordination.coordinator,
-      wallMs: ports.clock.wallMs(),
+      wallMs: host.clusterClock.forValidity.wallMs(),
     });
   }
 

@@ -53,6 +53,8 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
   const { calls, meta, ports } = context;
   const { memory, lifecycle } = deps.replicas;
   const { allocator } = memory;
+  /** For the components that store a time which other nodes compare with theirs. */
+  const clock = context.host.clusterClock.forValidity;
   const slotUsage: Statistics['slotUsage'] = (group, reply) => deps.monitor().slotUsage(group, reply);
   const whyCopyDoesNotFit: AdministrationDeps['whyCopyDoesNotFit'] = (...copy) =>
     allocator.slotMigration.whyDoesNotFit(...copy);
@@ -68,6 +70,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
   const placer = new AutomaticPlacements({
     ...context,
     ...deps,
+    clock,
     placements,
     bytesOf,
     askUsage,
@@ -88,9 +91,9 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     coordination,
     bytesOf,
   });
-  const users = new UserAdministration({ ...context, passwords: ports.passwords });
+  const users = new UserAdministration({ ...context, clock, passwords: ports.passwords });
   const backups = new BackupService(all);
-  const holds = new HoldService({ ...context, state: () => coordination.state() });
+  const holds = new HoldService({ ...context, clock, state: () => coordination.state() });
   const restores = new RestoreService(all);
   const eraser = new Eraser(all);
   const isRestoring = (): boolean => restores.closesCluster;

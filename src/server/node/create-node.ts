@@ -139,7 +139,18 @@ class QuorateNode implements Node {
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);
     this.nonce = toHex(ports.entropy.bytes(8));
-    this.access = new NodeAccess(ports, settings, new CorrelationIds(this.nonce), options.privacy);
+    // A server that isn't a member yet has only its own clock.
+    const clusterTime = {
+      wallMs: () => (this.clusterNode?.host.clusterClock.forValidity ?? ports.clock).wallMs(),
+      monoMs: () => ports.clock.monoMs(),
+    };
+    this.access = new NodeAccess(
+      ports,
+      settings,
+      new CorrelationIds(this.nonce),
+      clusterTime,
+      options.privacy,
+    );
     const onLow = (): void => this.clusterNode?.onDiskLow();
     this.directory = new DataDirectory({
       ports,

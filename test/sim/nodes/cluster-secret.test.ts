@@ -97,6 +97,35 @@ test('a server joins only with an unexpired token for the cluster, and reports w
   restartAll();
 });
 
+test.each([7_200_000, -7_200_000])(
+  "a member whose clock is off by %i ms dates and checks join tokens by the cluster's time",
+  (offMs) => {
+    const { world, cluster, network, call, settle } = begin(2);
+    const [wrong, right] = world.three;
+    settle();
+    wrong.clock.wallOffsetMs += offMs;
+    world.run(3_000);
+    const create = (validMs: number) =>
+      call('joinToken', { validMs }) as { token: string; expiresMs: number };
+    const [expired, live] = [create(1), create(60_000)];
+    expect(Math.abs(live.expiresMs - right.clock.wallMs() - 60_000)).toBeLessThan(500);
+
+    // The new server knows only that member, and its own clock would accept either token.
+    network.tokens.set('n4:7650', null);
+    const added = cluster.add();
+    const joinWith = ({ token }: { token: string }): number | undefined => {
+      cluster.crash(added, 'kill');
+      cluster.setSeeds(added, [wrong]);
+      added.clock.wallOffsetMs = -7_200_000;
+      network.tokens.set('n4:7650', parseJoinToken(token));
+      cluster.start(added);
+      world.run(5_000);
+      return world.look()?.nodes.length;
+    };
+    expect([joinWith(expired), joinWith(live)]).toEqual([3, 4]);
+  },
+);
+
 test('on the client port, an unknown server learns the peer address and can change nothing', () => {
   const { world, cluster, call, settle } = begin(3, true);
   world.run(1_000);

@@ -6,7 +6,7 @@ import { AccessControl, auditedKeysOf, AuditTrail, firstTable, USER_TABLE } from
 import { decodeExactUtf8, QuorateError, type CorrelationIds } from '../../../foundation/base/index.js';
 import { isRedisName } from '../../../shard/kv/index.js';
 import { knowsStart, type MetaState } from '../../../cluster/meta/index.js';
-import type { Instance, Network } from '../../../foundation/ports/index.js';
+import type { Clock, Instance, Network } from '../../../foundation/ports/index.js';
 import {
   clusterSettingsOf,
   exposedListeners,
@@ -49,6 +49,7 @@ export class NodeAccess {
     private readonly ports: NodePorts,
     private readonly settings: NodeSettings,
     correlationIds: CorrelationIds,
+    clusterTime: Clock,
     privacy?: Privacy,
   ) {
     const options = {
@@ -57,7 +58,8 @@ export class NodeAccess {
       nodePasswords: privacy?.passwords,
     };
     const audit = new AuditTrail(ports, auditedKeysOf(settings));
-    this.control = new AccessControl({ ...ports, audit, correlationIds }, options);
+    this.control = new AccessControl({ ...ports, clock: clusterTime, audit, correlationIds }, options);
+    ports.authenticator?.setClusterTime(clusterTime);
     this.localServers = new LocalServers(ports, settings, this.control, privacy);
   }
 

@@ -49,12 +49,12 @@ export class BackupService {
   private readonly taker: CutTaker;
 
   constructor(private readonly deps: BackupServiceDeps) {
-    const { metrics, view, clock } = deps;
+    const { metrics, view, host } = deps;
     this.checkpoints = new CheckpointReads(deps);
     this.logs = new LogReads(deps);
     this.pauses = new WritePauses(deps);
     this.taker = new CutTaker(deps, this.pauses);
-    const status = (): BackupStatus => backupStatusOf(view.state, clock.wallMs());
+    const status = (): BackupStatus => backupStatusOf(view.state, host.clusterClock.forValidity.wallMs());
     metrics.gaugeValue(
       'backup_last_success_timestamp_seconds',
       'Start time of the last completed backup, in Unix seconds (0 if there is none)',
@@ -150,7 +150,7 @@ export class BackupService {
    * because it then comes from a wrong clock and must not keep newer records from being stored.
    */
   private isBefore(timeMs: number, knownMs = 0): boolean {
-    return timeMs < knownMs && knownMs <= this.deps.clock.wallMs();
+    return timeMs < knownMs && knownMs <= this.deps.host.clusterClock.forValidity.wallMs();
   }
 
   /** A null record leaves the entry unchanged. */
