@@ -25,6 +25,7 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs';
+import { findPackageJSON } from 'node:module';
 import path from 'node:path';
 import { buildSync } from 'esbuild';
 
@@ -170,6 +171,7 @@ function buildChaos(directory) {
 /** Bundles the libraries that src/adapters/grpc/reflection.ts loads on first use, and copies their .proto files. */
 function buildReflection(directory) {
   const libraries = ['@grpc/reflection', '@grpc/proto-loader', 'protobufjs/ext/descriptor'];
+  const protobufjs = findPackageJSON('protobufjs', import.meta.resolve('@grpc/reflection'));
   const { metafile } = buildSync({
     absWorkingDir: root,
     stdin: {
@@ -182,6 +184,8 @@ function buildReflection(directory) {
     format: 'cjs',
     target: 'node20',
     ...COMPACT,
+    // The libraries need an older protobufjs than the build scripts, and npm installs a copy for each. One is enough.
+    alias: { protobufjs: path.dirname(protobufjs) },
     // @grpc/reflection reads its definitions from `../../proto`.
     define: { __dirname: 'libraryDirectory' },
     banner: { js: `'use strict';\nconst libraryDirectory = __dirname + '/src/implementations';` },

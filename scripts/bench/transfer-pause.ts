@@ -119,7 +119,7 @@ class Probe {
         resolve();
         if (!this.stopped) socket.write(command);
       });
-      socket.on('data', (bytes) => scanner.feed(bytes));
+      socket.on('data', (bytes: Buffer) => scanner.feed(bytes));
       socket.on('error', reject);
       socket.once('connect', () => socket.write(command));
     });

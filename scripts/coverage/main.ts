@@ -9,7 +9,7 @@ import { spawnSync } from 'node:child_process';
 import { hash as hashOf } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import babel from '@babel/core';
+import * as babel from '@babel/core';
 import { Command } from 'commander';
 import { transformSync } from 'esbuild';
 import { programVisitor } from 'istanbul-lib-instrument';
@@ -43,7 +43,7 @@ function instrument(file: string, text: string): Pick<Source, 'code' | 'statemen
     retainLines: true,
     // Babel would otherwise drop the parentheses in `(a as number)++`.
     parserOpts: { plugins: ['typescript'], createParenthesizedExpressions: true },
-    plugins: [{ visitor }],
+    plugins: [() => ({ visitor })],
   });
   // Probes replace the counters, which exist only in memory. Those for functions and branches aren't needed.
   const code = (result?.code ?? '')

@@ -1,5 +1,5 @@
 /** Random streams that fill collections of one type, operate on them, and finally read them in full. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import { Prng } from '../../src/foundation/base/index.js';
 import {

@@ -3,12 +3,13 @@
  * difference once.
  */
 import { parseArgs } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { runConcurrentScripts } from './concurrent-runs.js';
 import { runDrains, startTinyNode } from './drain-runs.js';
 import { hasRedis, NO_REDIS, startServers } from './servers.js';
+import type { Stream } from './streams.js';
 
 const { values } = parseArgs({
   options: {
@@ -54,16 +55,22 @@ try {
       }
     }
     let playing: Promise<unknown> = Promise.resolve();
-    const property = fc.asyncProperty(streamsWithout(left), async (stream) => {
+    const property = fc.property(streamsWithout(left), async (stream) => {
       streams++;
       const difference = await (playing = comparison.play(stream));
       if (difference !== null) throw new Error(JSON.stringify(difference));
     });
-    const result = await fc.check(property, {
+    const { promise: details, resolve } = Promise.withResolvers<fc.RunDetails<[Stream]>>();
+    await fc.assert(property, {
       seed,
       numRuns: 200,
-      interruptAfterTimeLimit: endMs - performance.now(),
+      noDefaultPlugins: true, // the default reporter would throw
+      plugins: [
+        fc.interruptAfterTimeLimit(endMs - performance.now()),
+        () => ({ onAllRunsComplete: resolve }),
+      ],
     });
+    const result = await details;
     // At the time limit a stream may still be running, and would disturb the next one.
     await playing;
     if (!result.failed || result.counterexample === null) continue;

@@ -3,7 +3,7 @@
  * are tested automatically.
  */
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import type { Reply, RespClient } from '../../chaos/clients/resp-client.js';
 import { SCRIPTS } from './scripts.js';

@@ -1,6 +1,6 @@
 /** Starts an empty Redis server and an empty Quorate node side by side, and finds the commands that both support. */
 import { spawn, spawnSync } from 'node:child_process';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import { freePorts } from '../../chaos/processes/own-ports.js';
 import { RespClient } from '../../chaos/clients/resp-client.js';

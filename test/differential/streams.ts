@@ -1,5 +1,5 @@
 /** Random command streams: single commands, transactions, scripts, and keys that expire during the stream. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import { ByteWriter } from '../../src/foundation/base/index.js';
 import * as kv from '../../src/shard/kv/index.js';

@@ -41,7 +41,7 @@ export async function sendInput(
   const closed = new Promise((resolve) => socket.once('close', resolve));
   await logIn?.(socket);
   const handshakeBytes = socket.bytesRead;
-  socket.resume().on('data', (received) => {
+  socket.resume().on('data', (received: Buffer) => {
     if (hasReply?.(received) === true) socket.destroy();
   });
   for (let at = 0; at < bytes.length && socket.writable;) {

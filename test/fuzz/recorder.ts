@@ -50,7 +50,7 @@ export class Recorder {
     const connection: RecordedConnection = { port, chunks: [], client };
     this.open.add(connection);
     if (this.isRecording) this.recorded.push(connection);
-    client.on('data', (bytes) => {
+    client.on('data', (bytes: Buffer) => {
       if (this.isRecording) connection.chunks.push(bytes);
     });
     for (const [from, to] of [

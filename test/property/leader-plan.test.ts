@@ -3,7 +3,7 @@
  * check that no further leadership transfer would improve the balance. For small placements, try every choice of
  * leaders.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../src/foundation/base/index.js';
 import { planLeaders, type PlacedShard, type PlacementNode } from '../../src/foundation/topology/index.js';
@@ -58,8 +58,8 @@ function leadersAfter({ nodes, shards }: Cluster): NodeId[] {
 const countOf = (leaders: readonly NodeId[], node: NodeId): number =>
   leaders.filter((id) => id === node).length;
 
-test('no node leads two more shards than a node that it can transfer leadership to, directly or indirectly', () => {
-  fc.assert(
+test('no node leads two more shards than a node that it can transfer leadership to, directly or indirectly', async () => {
+  await fc.assert(
     fc.property(clusters(12, 60), (cluster) => {
       const leaders = leadersAfter(cluster);
       const stay = new Set(cluster.nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id));
@@ -77,8 +77,8 @@ test('no node leads two more shards than a node that it can transfer leadership 
   );
 });
 
-test('leaders that are spread evenly stay', () => {
-  fc.assert(
+test('leaders that are spread evenly stay', async () => {
+  await fc.assert(
     fc.property(clusters(12, 60), (cluster) => {
       const leaders = leadersAfter(cluster);
       const shards = cluster.shards.map(({ id, nodes }, i): PlacedShard => {
@@ -91,8 +91,8 @@ test('leaders that are spread evenly stay', () => {
   );
 });
 
-test('leader zones work as if the replicas outside them were missing, except in shards that have no others', () => {
-  fc.assert(
+test('leader zones work as if the replicas outside them were missing, except in shards that have no others', async () => {
+  await fc.assert(
     fc.property(clusters(12, 60), ({ nodes: all, shards }) => {
       const nodes = all.map((node) => ({ ...node, isOutside: node.id % 3 === 1 }));
       const leaders = leadersAfter({ nodes, shards });
@@ -113,8 +113,8 @@ test('leader zones work as if the replicas outside them were missing, except in 
   );
 });
 
-test('no other choice of leaders is more even, or equally even with two fewer changes', () => {
-  fc.assert(
+test('no other choice of leaders is more even, or equally even with two fewer changes', async () => {
+  await fc.assert(
     fc.property(clusters(5, 7), (cluster) => {
       const stay = cluster.nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id);
       const check = (leaders: readonly NodeId[]): [number, number] => [

@@ -3,7 +3,7 @@
  * Method: fast-check generates machines in zones. Shards are placed, some nodes leave or join, and the plan is
  * simulated.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { MACHINE_LABEL, type NodeId } from '../../src/foundation/base/index.js';
 import {
@@ -22,8 +22,8 @@ const machines = fc.array(
   { minLength: 1, maxLength: 5 },
 );
 
-test('no plan puts two replicas of a shard on one machine, and each shard has as many replicas as possible', () => {
-  fc.assert(
+test('no plan puts two replicas of a shard on one machine, and each shard has as many replicas as possible', async () => {
+  await fc.assert(
     fc.property(machines, fc.integer({ min: 1, max: 4 }), (drawn, replicas) => {
       const nodes = drawn.flatMap(({ zone, processes }, machine) =>
         processes.map((fate, i) => ({

@@ -3,7 +3,7 @@
  * weights, labels and roles, and places shards randomly. Each plan is simulated, and the result is checked by rules
  * that are independent of the planner.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../src/foundation/base/index.js';
 import {
@@ -126,8 +126,8 @@ const isLess = (a: readonly number[], b: readonly number[]): boolean => {
 const everything = clusters({ labels: true, weights: true, roles: true });
 const modes = fc.constantFrom('needed' as const, 'balance' as const);
 
-test('every shard gets its replicas, loses none that it needs, and nodes keep to their roles', () => {
-  fc.assert(
+test('every shard gets its replicas, loses none that it needs, and nodes keep to their roles', async () => {
+  await fc.assert(
     fc.property(everything, modes, (cluster, mode) => {
       const { nodes, shards, replicas } = cluster;
       const roles = new Map(nodes.map(({ id, role }) => [id, role]));
@@ -153,8 +153,8 @@ test('every shard gets its replicas, loses none that it needs, and nodes keep to
   );
 });
 
-test('no replica shares a failure domain if moving it to another node would avoid that', () => {
-  fc.assert(
+test('no replica shares a failure domain if moving it to another node would avoid that', async () => {
+  await fc.assert(
     fc.property(everything, modes, (cluster, mode) => {
       const { nodes, shards, replicas } = cluster;
       const byId = new Map(nodes.map((node) => [node.id, node]));
@@ -176,8 +176,8 @@ test('no replica shares a failure domain if moving it to another node would avoi
   );
 });
 
-test('a plan that was carried out leaves nothing to plan', () => {
-  fc.assert(
+test('a plan that was carried out leaves nothing to plan', async () => {
+  await fc.assert(
     fc.property(everything, modes, (cluster, mode) => {
       const { nodes, shards, replicas } = cluster;
       const after = carriedOut(shards, planRelocations(nodes, shards, replicas, mode));
@@ -189,8 +189,8 @@ test('a plan that was carried out leaves nothing to plan', () => {
   );
 });
 
-test('without labels every node comes within one replica of its share', () => {
-  fc.assert(
+test('without labels every node comes within one replica of its share', async () => {
+  await fc.assert(
     fc.property(clusters({ labels: false, weights: true, roles: false }), (cluster) => {
       const { nodes, shards, replicas } = cluster;
       const shares = sharesByWeight(nodes, shards.length, Math.min(replicas, nodes.length));
@@ -202,8 +202,8 @@ test('without labels every node comes within one replica of its share', () => {
   );
 });
 
-test('equal nodes are balanced by the fewest moves', () => {
-  fc.assert(
+test('equal nodes are balanced by the fewest moves', async () => {
+  await fc.assert(
     fc.property(clusters({ labels: false, weights: false, roles: false }), (cluster) => {
       const { nodes, replicas } = cluster;
       const shards = carriedOut(cluster.shards, planRelocations(nodes, cluster.shards, replicas, 'needed'));
@@ -281,8 +281,8 @@ function expectFewMoves(nodeCount: number, shardCount: number, zones: number): v
   );
 }
 
-test('a new node takes its share, and few other replicas move', () => {
-  fc.assert(
+test('a new node takes its share, and few other replicas move', async () => {
+  await fc.assert(
     fc.property(founded, ({ nodeCount, shards, zones }) => expectFewMoves(nodeCount, shards, zones)),
     { numRuns: seedsToPlay(100) },
   );
@@ -293,8 +293,8 @@ test('few replicas move even with 1,000 nodes and 10,000 shards', () => {
     for (const zones of [0, 4]) expectFewMoves(nodeCount, 10_000, zones);
 });
 
-test('when a node leaves, only its replicas move, except for rounding', () => {
-  fc.assert(
+test('when a node leaves, only its replicas move, except for rounding', async () => {
+  await fc.assert(
     fc.property(founded, fc.nat(), ({ nodeCount, shards: shardCount, zones }, pick) => {
       const cluster = found(nodeCount + 1, shardCount, zones);
       const leaver = (pick % nodeCount) + 1;
@@ -314,8 +314,8 @@ test('when a node leaves, only its replicas move, except for rounding', () => {
   );
 });
 
-test('the plan does not depend on the order in which nodes and shards are listed', () => {
-  fc.assert(
+test('the plan does not depend on the order in which nodes and shards are listed', async () => {
+  await fc.assert(
     fc.property(everything, modes, ({ nodes, shards, replicas }, mode) => {
       const plan = planRelocations(nodes, shards, replicas, mode);
       expect(planRelocations([...nodes].reverse(), [...shards].reverse(), replicas, mode)).toEqual(plan);

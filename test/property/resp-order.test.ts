@@ -2,7 +2,7 @@
  * Goal: replies don't depend on how the bytes were split, the order in which shards replied, when turns ran, or how
  * fast the client reads. Method: the same random pipeline is sent through an ideal connection and a disrupted one.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from '../unit/server/api/resp/kv-gateway.js';
 import { multibulk, RespHarness } from '../unit/server/api/resp/resp-harness.js';
@@ -36,8 +36,8 @@ const OUTPUT_BYTES_MAX = 2 * 1024 * 1024;
 const pipeline = fc.array(command, { minLength: 1, maxLength: 40 });
 
 describe('a pipeline', () => {
-  it('E95 E136 E138 gets the same replies as its commands sent one by one, however it is split, whichever shard is slow, and however the client reads', () => {
-    fc.assert(
+  it('E95 E136 E138 gets the same replies as its commands sent one by one, however it is split, whichever shard is slow, and however the client reads', async () => {
+    await fc.assert(
       fc.property(pipeline, fc.array(fc.nat(), { minLength: 1, maxLength: 50 }), (commands, choices) => {
         const bytes = commands.map((words) => multibulk(...words.map(latin1))).join('');
         const calm = new RespHarness({}, new KvGateway(SHARDS));
@@ -67,7 +67,7 @@ describe('a pipeline', () => {
 });
 
 describe('arbitrary bytes', () => {
-  it('E94 never break the server, which replies, closes the connection, or waits', () => {
+  it('E94 never break the server, which replies, closes the connection, or waits', async () => {
     const piece = fc.oneof(
       fc.constantFrom(
         '*',
@@ -87,7 +87,7 @@ describe('arbitrary bytes', () => {
       ),
       fc.string({ maxLength: 6 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { maxLength: 40 }), (pieces) => {
         const harness = new RespHarness();
         const client = harness.connect();

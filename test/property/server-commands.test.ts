@@ -1,5 +1,5 @@
 /** Goal: server commands reply to any arguments, and the connection stays usable. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { multibulk, RespHarness } from '../unit/server/api/resp/resp-harness.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
@@ -24,8 +24,8 @@ const argument = fc.oneof(
 );
 const line = fc.tuple(wordOf(commands), wordOf(subcommands), fc.array(argument, { maxLength: 5 }));
 
-it('server commands return one reply for any arguments', () => {
-  fc.assert(
+it('server commands return one reply for any arguments', async () => {
+  await fc.assert(
     fc.property(fc.array(line, { minLength: 1, maxLength: 10 }), fc.constantFrom(2, 3), (lines, version) => {
       const harness = new RespHarness();
       const client = harness.connect();

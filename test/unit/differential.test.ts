@@ -1,7 +1,7 @@
 /**
  * The comparison with Redis allows only the differences in docs/internals/redis-differences.md, and is deterministic.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { DATA_COMMAND_LIST } from '../../src/shard/kv/index.js';
@@ -83,19 +83,18 @@ it.each([
   },
 );
 
-function sample(...commands: string[]): (readonly string[])[][] {
+async function sample(...commands: string[]): Promise<(readonly string[])[][]> {
   const syntax = new Map(commands.map((command) => [command, fc.constant(command.split(' '))]));
-  return fc
-    .sample(streamsOf(syntax), { seed: 1, numRuns: 20 })
-    .map(({ batches }) => batches.flatMap((batch) => batch.commands));
+  const streams = await fc.sample(streamsOf(syntax), { seed: 1, numRuns: 20 });
+  return streams.map(({ batches }) => batches.flatMap((batch) => batch.commands));
 }
 
-it('a seed gives the same streams, in whatever order Redis lists its commands', () => {
-  expect(sample('get a', 'del a', 'incr a')).toEqual(sample('incr a', 'get a', 'del a'));
+it('a seed gives the same streams, in whatever order Redis lists its commands', async () => {
+  expect(await sample('get a', 'del a', 'incr a')).toEqual(await sample('incr a', 'get a', 'del a'));
 });
 
-it('GT never compares two equal TTLs', () => {
-  for (const commands of sample('pexpire a 1000000 GT')) {
+it('GT never compares two equal TTLs', async () => {
+  for (const commands of await sample('pexpire a 1000000 GT')) {
     const times = commands.filter((words) => /^pexpire a 1\d{6} GT$/.test(words.join(' '))).map(String);
     expect(new Set(times).size).toBe(times.length);
   }
@@ -122,9 +121,12 @@ it.each([
   ['xread STREAMS a 0 10 text', 'a 0'],
   ['object encoding text', 'text'],
   ['mset a 1 text 2', 'a text'],
-])('a script that runs %s declares every word that is used as a key, or none', (line, keys) => {
-  const declared = fc
-    .sample(commandListsOf(fc.constant(line.split(' ')), true, false), { seed: 1, numRuns: 1000 })
+])('a script that runs %s declares every word that is used as a key, or none', async (line, keys) => {
+  const lists = await fc.sample(commandListsOf(fc.constant(line.split(' ')), true, false), {
+    seed: 1,
+    numRuns: 1000,
+  });
+  const declared = lists
     .flat()
     .filter(([name]) => name === 'EVAL')
     .map((words) => words.slice(3, 3 + Number(words[2])).join(' '));

@@ -56,7 +56,7 @@ async function runClient(
     if (meter.isRunning) send();
     else socket.destroy();
   });
-  socket.on('data', (bytes) => scanner.feed(bytes));
+  socket.on('data', (bytes: Buffer) => scanner.feed(bytes));
   send();
   await once(socket, 'close');
   if (missingReplies > 0) throw new Error(`${address} closed the connection`);

@@ -77,7 +77,7 @@ export class RespConnection {
     this.commandBytesMax = KEY_BYTES + Math.max(...frames.map((frame) => frame.join('').length));
     this.socket = openSocket(address, caFile);
     const scanner = new ReplyScanner((error) => this.onReply(error));
-    this.socket.on('data', (bytes) => scanner.feed(bytes));
+    this.socket.on('data', (bytes: Buffer) => scanner.feed(bytes));
     this.socket.on('error', (error) => this.onBroken(error.message));
     this.socket.on('close', () => {
       if (this.inFlight > 0) this.onBroken(`${address} closed the connection`);

@@ -37,7 +37,7 @@ class Connection {
 
   constructor(address: string) {
     this.socket = openSocket(address, '');
-    this.socket.on('data', (chunk) => this.onData(chunk));
+    this.socket.on('data', (chunk: Buffer) => this.onData(chunk));
     this.socket.on('error', (error) => fail(error.message));
     this.socket.on('end', () => fail(`${address} closed the connection`));
   }

@@ -190,7 +190,7 @@ async function fill(
         if (error !== null) socket.destroy(new Error(`SET: ${error}`));
         else if (--pending === 0) send();
       });
-      socket.on('data', (bytes) => scanner.feed(bytes));
+      socket.on('data', (bytes: Buffer) => scanner.feed(bytes));
       socket.on('error', reject);
       socket.on('close', () => reject(new Error(`${address} closed the connection`)));
       send();

@@ -146,7 +146,7 @@ function runClient(
       else counts.errors.push(error);
       next();
     });
-    socket.on('data', (bytes) => scanner.feed(bytes));
+    socket.on('data', (bytes: Buffer) => scanner.feed(bytes));
     socket.on('error', reject);
     socket.on('close', () => reject(new Error(`${address} closed the connection`)));
     next();

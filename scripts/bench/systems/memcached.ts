@@ -63,7 +63,7 @@ function fill(address: string, keys: number, valueBytes: number): Promise<void> 
       socket.uncork();
     };
     socket.on('error', reject);
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       const problem = dialect.problemIn(chunk);
       missingBytes -= chunk.length;
       if (problem !== null) socket.destroy(new Error(`memcached replied with ${problem}`));

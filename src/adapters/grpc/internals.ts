@@ -18,9 +18,9 @@ export type StreamHandler = (stream: ServerHttp2Stream, headers: IncomingHttpHea
 export function detachStreamHandler(server: Server): { http2: Http2Server; handleStream: StreamHandler } {
   const [found] = (server as unknown as { http2Servers: Map<Http2Server, unknown> }).http2Servers.keys();
   const http2 = must(found, 'the HTTP/2 server of grpc-js');
-  const handleStream = must(http2.listeners('stream')[0], 'the stream handler of grpc-js') as StreamHandler;
+  const handleStream = must(http2.listeners('stream')[0], 'the stream handler of grpc-js');
   http2.off('stream', handleStream);
-  return { http2, handleStream };
+  return { http2, handleStream: handleStream as unknown as StreamHandler };
 }
 
 const ORDINARY_HEADER_BYTES = 1024;
@@ -60,7 +60,7 @@ export class RequestReader {
     const { stream } = this;
     stream.removeAllListeners('data');
     let buffered = stream.read() as Buffer | null;
-    // Since Node.js 26, `read` returns only the first buffered chunk.
+    // `read` returns only the first buffered chunk.
     while (buffered !== null && stream.readableLength > 0)
       buffered = Buffer.concat([buffered, stream.read() as Buffer]);
     const push = stream.push.bind(stream);

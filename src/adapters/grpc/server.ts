@@ -141,7 +141,7 @@ export class GrpcServer {
       maxConcurrentStreams: options.limits.grpcStreamsMax,
     });
     http2.on('session', (session) => (this.newSession = session));
-    http2.on('stream', (stream, headers) => {
+    http2.on('stream', (stream: ServerHttp2Stream, headers) => {
       stream.on('error', ignore); // 'close' follows
       stream.on('trailers', countTrailers);
       const headerBytes = sizeOf(headers);

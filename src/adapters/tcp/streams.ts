@@ -197,7 +197,7 @@ type OnData = (bytes: Uint8Array, isBorrowed: boolean) => void;
  * only during the call (see `isBorrowed`).
  */
 export function readDirectly(socket: Socket, onData: OnData): void {
-  socket.on('data', (bytes) => {
+  socket.on('data', (bytes: Buffer) => {
     noteAllocation(bytes.length);
     onData(plainBytes(bytes), false);
   });

@@ -2,7 +2,7 @@
  * Sends random commands to a Redis server and to Quorate. Every reply must match byte for byte, in RESP2 and RESP3,
  * except for the differences in docs/internals/redis-differences.md. `npm run fuzz -- differential` runs more commands.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import { hasRedis, NO_REDIS, startServers } from '../../differential/servers.js';
@@ -24,7 +24,7 @@ it.for([1, 8])(
     context.onTestFinished(() => sandbox.close());
     // Most commands wait for the one before them, so on disk each would be a write of its own.
     const { comparison, names, streamsWithout } = await startServers(sandbox, shards, { storage: 'memory' });
-    const property = fc.asyncProperty(streamsWithout(new Set()), async (stream) => {
+    const property = fc.property(streamsWithout(new Set()), async (stream) => {
       expect(await comparison.play(stream)).toBeNull();
     });
     const required = [

@@ -3,7 +3,7 @@
  * test takes valid requests of every kind, replaces some fields with extreme values, and sends them to both ports of
  * every node, before and after the cluster is created.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { encodeEventBatch, encodeMetaState } from '../../../src/cluster/meta/index.js';
 import type { ControlFailure, ControlMethod, ControlMethods } from '../../../src/foundation/ports/index.js';
@@ -219,14 +219,14 @@ function send(world: PlainWorld, calls: readonly OddCall[], facts: Facts): void 
 test(
   'E133 malformed control calls do not harm a server that waits for a cluster',
   { timeout: RUN_MS_MAX },
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(fc.array(oddCall, { minLength: 20, maxLength: 60 }), (calls) => {
         const world = new PlainWorld(SHARDS, 154, { skipsBootstrap: true });
         world.run(1_000);
         send(world, calls, { clusterId: '', term: 0, version: 0 });
       }),
-      { numRuns: 15, seed: 154, includeErrorInReport: true, endOnFailure: true },
+      { numRuns: 15, seed: 154, endOnFailure: true },
     );
   },
 );
@@ -234,9 +234,9 @@ test(
 test(
   'E133 malformed control calls do not harm a member or lose keys or replicas',
   { timeout: RUN_MS_MAX },
-  () => {
+  async () => {
     const keys = [1, 2].flatMap((group) => keysOf(group, SHARDS, 20));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(oddCall, { minLength: 40, maxLength: 100 }), (calls) => {
         const world = new PlainWorld(SHARDS, 155);
         world.run(2_000);
@@ -250,7 +250,7 @@ test(
         stored.check();
         stored.write();
       }),
-      { numRuns: 12, seed: 154, includeErrorInReport: true, endOnFailure: true },
+      { numRuns: 12, seed: 154, endOnFailure: true },
     );
   },
 );

@@ -82,7 +82,8 @@ class Run extends ProgramRun {
       yield second.ask(...meddling);
       yield this.rest();
       const result = prng.pick([`${name}result`, `{${keys[0]}}result`]);
-      const [, , reply = '']: string[] = yield connection.ask('MULTI', `SET ${result} ${round}`, 'EXEC');
+      const replies: string[] = yield connection.ask('MULTI', `SET ${result} ${round}`, 'EXEC');
+      const reply = replies[2] ?? '';
       const [stored] = yield second.ask(`GET ${result}`);
       const what = `WATCH ${keys.join(' ')}: ${watched}; ${meddling.join('; ')}; EXEC: ${reply}`;
       assert.ok(!second.isClosed, 'the proxy closed a connection');

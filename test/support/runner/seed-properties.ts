@@ -1,5 +1,5 @@
 /** Seeds fast-check. This runs before each test file, so it also discards the settings of the worker's previous file. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import { TEST_SEED } from './test-seed.js';
 

@@ -1,5 +1,5 @@
 /** The pure parts of the load generators: counting replies however they are split, and the slot map. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { Random, keyName } from '../../../scripts/bench/load/random.js';
@@ -75,8 +75,8 @@ describe('keys', () => {
     expect(keyName(42)).toBe('key:000000000042');
   });
 
-  it('are drawn within their range, spread over it, and repeatably', () => {
-    fc.assert(
+  it('are drawn within their range, spread over it, and repeatably', async () => {
+    await fc.assert(
       fc.property(fc.nat(1000), fc.integer({ min: 2, max: 500 }), (seed, count) => {
         const [one, two] = [new Random(seed), new Random(seed)];
         const drawn = Array.from({ length: 2000 }, () => one.below(count));

@@ -1,7 +1,7 @@
 /**
  * Reads count only if ReadIndex rounds covered them. The proof must fail for servers that reply without a quorum check.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { readCountersOf, findReadProblem } from '../../../scripts/bench/processes/read-proof.js';
@@ -53,9 +53,9 @@ describe('reads', () => {
     expect(findReadProblem(ZERO, ZERO, 0, 64)).toBeNull();
   });
 
-  it('of an honest server always count, however its rounds were filled', () => {
+  it('of an honest server always count, however its rounds were filled', async () => {
     const fills = fc.array(fc.integer({ min: 1, max: 64 }), { minLength: 1, maxLength: 200 });
-    fc.assert(
+    await fc.assert(
       fc.property(fills, (filled) => {
         const reads = filled.reduce((sum, count) => sum + count, 0);
         expect(

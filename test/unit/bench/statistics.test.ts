@@ -1,5 +1,5 @@
 /** The benchmark's medians, spreads and ratios. Also compares the latency histogram with exact quantiles. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { LatencyHistogram } from '../../../scripts/bench/results/latency-histogram.js';
@@ -18,8 +18,8 @@ describe('figures of a few rounds', () => {
     expect(() => median([])).toThrow('empty list');
   });
 
-  it('have a median with at most half of them on each side', () => {
-    fc.assert(
+  it('have a median with at most half of them on each side', async () => {
+    await fc.assert(
       fc.property(figures, (values) => {
         const middle = median(values);
         expect(values.filter((value) => value < middle).length).toBeLessThanOrEqual(values.length / 2);
@@ -76,8 +76,8 @@ describe('the count of a run', () => {
 });
 
 describe('the latency histogram', () => {
-  it('reports a quantile at most 2% above the exact one and never below it', () => {
-    fc.assert(
+  it('reports a quantile at most 2% above the exact one and never below it', async () => {
+    await fc.assert(
       fc.property(figures, fc.constantFrom(0.5, 0.9, 0.99, 1), (values, share) => {
         const histogram = new LatencyHistogram();
         for (const value of values) histogram.add(value);

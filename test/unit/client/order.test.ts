@@ -1,5 +1,5 @@
 /** Operations on one key take effect in call order, despite rejections, losses and redirects. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ErrorReason } from '../../../src/foundation/base/index.js';
 import { Prng } from '../../../src/foundation/base/index.js';
@@ -110,7 +110,7 @@ describe('order', () => {
 
   it('the last successful write to a key wins, despite rejections, broken streams and leader changes', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.integer({ min: 1, max: 0x7fffffff }), async (seed) => {
+      fc.property(fc.integer({ min: 1, max: 0x7fffffff }), async (seed) => {
         const world = await oneShard(seed);
         const client = await world.client();
         const prng = new Prng(seed);

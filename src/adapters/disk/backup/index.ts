@@ -9,7 +9,7 @@ export { lz4Compressor as compressor } from '../lz4.js';
 
 const S3_PACKAGE = '@aws-sdk/client-s3';
 /** The version that Quorate is tested with. A test checks that it matches package.json. */
-const S3_PACKAGE_VERSION = '3.1194.0';
+const S3_PACKAGE_VERSION = '3.1203.0';
 
 /** `target` is `s3://BUCKET/PATH` or a directory path. This doesn't read or write anything yet. */
 export async function openStore(target: string): Promise<DirectoryStore | S3Store> {

@@ -3,7 +3,7 @@
  * reference, arbitrary messages, and the equivalent encodings that a third-party encoder may produce.
  */
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { fileURLToPath } from 'node:url';
 import type { Prng } from '../../../../src/foundation/base/index.js';
 import {

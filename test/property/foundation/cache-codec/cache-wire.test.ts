@@ -4,7 +4,7 @@
  * round-trip even in equivalent encodings. Then messages are truncated, mutated and replaced with noise.
  */
 import type { MethodDefinition } from '@grpc/proto-loader';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { MessageType } from '../../../../src/foundation/base/protobuf/index.js';
 import { Prng } from '../../../../src/foundation/base/index.js';
@@ -76,8 +76,8 @@ function requestOf(head: object, operations: readonly OperationFields[]): Uint8A
 const request = fc.record({ header, operations: fc.array(operation, { maxLength: 6 }) });
 
 describe.each(['Pipeline', 'BatchWrite'])('the request of %s', (name) => {
-  it('encodes to the same bytes as protobufjs, and survives a round trip', () => {
-    fc.assert(
+  it('encodes to the same bytes as protobufjs, and survives a round trip', async () => {
+    await fc.assert(
       fc.property(request, ({ header: head, operations }) => {
         const ours = requestOf(head, operations);
         const other = { ...toTheirs({ header: head }), operations: operations.map(operationToTheirs) };
@@ -89,9 +89,9 @@ describe.each(['Pipeline', 'BatchWrite'])('the request of %s', (name) => {
 });
 
 describe('the request of Pipeline', () => {
-  it('decodes the same with reordered and unknown fields, even with a reused reader', () => {
+  it('decodes the same with reordered and unknown fields, even with a reused reader', async () => {
     const reader = new PipelineRequestReader();
-    fc.assert(
+    await fc.assert(
       fc.property(request, seed, ({ header: head, operations }, s) => {
         const message = scramble(requestOf(head, operations), REQUEST_SHAPE, new Prng(s));
         expect(readRequest(message, reader)).toEqual({ header: head, count: operations.length, operations });
@@ -99,8 +99,8 @@ describe('the request of Pipeline', () => {
     );
   });
 
-  it('is rejected if truncated anywhere except between two fields', () => {
-    fc.assert(
+  it('is rejected if truncated anywhere except between two fields', async () => {
+    await fc.assert(
       fc.property(request, ({ header: head, operations }) => {
         const message = requestOf(head, operations);
         checkCuts(message, readRequest);
@@ -115,8 +115,8 @@ describe.each([
   ['BatchGet', response.map((fields) => ({ ...fields, hints: [], mapVersion: 0, session: null }))],
   ['BatchWrite', response.map((fields) => ({ ...fields, hints: [], mapVersion: 0, session: null }))],
 ] as const)('the response of %s', (name, arbitrary) => {
-  it('encodes to the same bytes as protobufjs, and survives a round trip', () => {
-    fc.assert(
+  it('encodes to the same bytes as protobufjs, and survives a round trip', async () => {
+    await fc.assert(
       fc.property(arbitrary, (fields) => {
         const ours = writeResponse(fields);
         const other = { ...toTheirs(fields), results: fields.results.map(toTheirs) };
@@ -128,9 +128,9 @@ describe.each([
 });
 
 describe('the response of Pipeline', () => {
-  it('decodes the same with reordered and unknown fields, even with a reused reader', () => {
+  it('decodes the same with reordered and unknown fields, even with a reused reader', async () => {
     const reader = new PipelineResponseReader();
-    fc.assert(
+    await fc.assert(
       fc.property(response, seed, (fields, s) => {
         const message = scramble(writeResponse(fields), RESPONSE_SHAPE, new Prng(s));
         expect(readResponse(message, reader)).toEqual(fields);
@@ -138,8 +138,8 @@ describe('the response of Pipeline', () => {
     );
   });
 
-  it('is rejected if truncated anywhere except between two fields', () => {
-    fc.assert(
+  it('is rejected if truncated anywhere except between two fields', async () => {
+    await fc.assert(
       fc.property(response, (fields) => checkCuts(writeResponse(fields), readResponse)),
       { numRuns: 15 },
     );
@@ -297,8 +297,8 @@ describe('the message table', () => {
 describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
   const serialize = side === 'request' ? method(name).requestSerialize : method(name).responseSerialize;
 
-  it('encodes to the same bytes as protobufjs, and survives a round trip', () => {
-    fc.assert(
+  it('encodes to the same bytes as protobufjs, and survives a round trip', async () => {
+    await fc.assert(
       fc.property(arbitrary, (message) => {
         const ours = codec.encode(message);
         expect(hex(ours)).toBe(hex(serialize(toTheirs(message))));
@@ -307,16 +307,16 @@ describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
     );
   });
 
-  it('decodes the same with reordered fields, unknown fields and unpacked lists', () => {
-    fc.assert(
+  it('decodes the same with reordered fields, unknown fields and unpacked lists', async () => {
+    await fc.assert(
       fc.property(arbitrary, seed, (message, s) => {
         expect(codec.decode(scramble(codec.encode(message), shape, new Prng(s)))).toEqual(message);
       }),
     );
   });
 
-  it('is rejected if truncated anywhere except between two fields', () => {
-    fc.assert(
+  it('is rejected if truncated anywhere except between two fields', async () => {
+    await fc.assert(
       fc.property(arbitrary, (message) => checkCuts(codec.encode(message), (cut) => codec.decode(cut))),
       { numRuns: 10 },
     );
@@ -324,8 +324,8 @@ describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
 });
 
 describe('an error', () => {
-  it('has the same bytes alone as in a result, and survives a round trip', () => {
-    fc.assert(
+  it('has the same bytes alone as in a result, and survives a round trip', async () => {
+    await fc.assert(
       fc.property(errorMessage, (error) => {
         const alone = ERROR_MESSAGE.encode(error);
         const other = hex(method('Pipeline').responseSerialize({ results: [{ error: toTheirs(error) }] }));
@@ -354,12 +354,12 @@ const anyMessage: fc.Arbitrary<Uint8Array> = fc.oneof(
 );
 
 describe.each(DECODERS)('the reader of a %s', (_, decode) => {
-  it('returns a message or throws MalformedMessage for random bytes', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (noise) => void attempt(decode, noise)));
+  it('returns a message or throws MalformedMessage for random bytes', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (noise) => void attempt(decode, noise)));
   });
 
-  it('returns a message or throws MalformedMessage for any message with changed bytes', () => {
-    fc.assert(
+  it('returns a message or throws MalformedMessage for any message with changed bytes', async () => {
+    await fc.assert(
       fc.property(anyMessage, fc.array(fc.tuple(seed, seed), { maxLength: 3 }), (message, changes) => {
         const changed = message.slice();
         for (const [at, value] of changes) changed[at % Math.max(1, changed.length)] = value & 255;

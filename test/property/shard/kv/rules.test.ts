@@ -1,5 +1,5 @@
 /** Compares key prefix rules with a model that keeps no counters, and instead adds up all keys on each write. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { call, chunksOf, cmd, loadedFrom } from '../../../unit/shard/kv/kv-driver.js';
@@ -136,7 +136,7 @@ function play(shard: RuleDriver, { kind, database, key, target, length, ttlMs, r
   return false;
 }
 
-it('rejections, usage and expiries match the model', () => {
+it('rejections, usage and expiries match the model', async () => {
   const property = fc.property(rulesArbitrary, stepsArbitrary, (rules, steps) => {
     const [shard, model] = [new RuleDriver(rules), new Model(rules)];
     for (const step of steps) {
@@ -154,10 +154,10 @@ it('rejections, usage and expiries match the model', () => {
     }
     shard.kv.close();
   });
-  fc.assert(property, { numRuns: seedsToPlay(100) });
+  await fc.assert(property, { numRuns: seedsToPlay(100) });
 });
 
-it('writes during a scan are counted once, also by a replica that starts from a snapshot meanwhile', () => {
+it('writes during a scan are counted once, also by a replica that starts from a snapshot meanwhile', async () => {
   const existing = Array.from({ length: 3000 }, (_, i) =>
     cmd.inDatabase(i % 2, cmd.set(`${KEYS[i % KEYS.length]}${i < 18 ? '' : i}`, 'value')),
   );
@@ -179,5 +179,5 @@ it('writes during a scan are counted once, also by a replica that starts from a 
     expect(follower.stateHash()).toBe(shard.kv.stateHash());
     for (const kv of [shard.kv, follower]) kv.close();
   });
-  fc.assert(property, { numRuns: seedsToPlay(8) });
+  await fc.assert(property, { numRuns: seedsToPlay(8) });
 });

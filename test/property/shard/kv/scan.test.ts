@@ -3,7 +3,7 @@
  * Between pages, keys are added and removed, the table grows and shrinks, and the state moves to another replica.
  * Method: random histories, encoded as numbers so that a failure shrinks to a short history.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../../unit/shard/kv/kv-driver.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
@@ -82,9 +82,9 @@ function checkWalk(
 }
 
 describe('a scan of all keys in pages', () => {
-  test('E122: returns every key that exists throughout, once, and none that never existed, through growth and snapshots', () => {
+  test('E122: returns every key that exists throughout, once, and none that never existed, through growth and snapshots', async () => {
     const rounds = fc.array(fc.array(STEP, { maxLength: 3 }), { maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(2500), fc.integer({ min: 1, max: 400 }), rounds, (size, countMax, steps) => {
         checkWalk(size, Math.max(countMax, Math.ceil(size / 60)), null, () => true, steps);
       }),
@@ -92,9 +92,9 @@ describe('a scan of all keys in pages', () => {
     );
   });
 
-  test('E122: does the same with a pattern', () => {
+  test('E122: does the same with a pattern', async () => {
     const rounds = fc.array(fc.array(STEP, { maxLength: 2 }), { maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 50, max: 300 }), rounds, (countMax, steps) => {
         checkWalk(2000, countMax, '[1-3]*5', (key) => /^[1-3].*5$/.test(key), steps);
       }),

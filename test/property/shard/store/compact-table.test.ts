@@ -3,7 +3,7 @@
  * segment moves and frozen views. Method: seeded random operations are compared with arrays of the expected contents.
  * `check()` also walks all bytes and verifies all counts.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { equalBytes, Prng } from '../../../../src/foundation/base/index.js';
 import { CompactTable } from '../../../../src/shard/store/table/compact-table.js';
@@ -273,9 +273,9 @@ describe('items at the limits of their encodings', () => {
     table.check();
   });
 
-  it('keys and values of any bytes', () => {
+  it('keys and values of any bytes', async () => {
     const pairs = fc.array(fc.tuple(fc.uint8Array({ maxLength: 200 }), fc.uint8Array({ maxLength: 300 })));
-    fc.assert(
+    await fc.assert(
       fc.property(pairs, (list) => {
         const table = new CompactTable(HASHER);
         const model = new Map<string, Item>();

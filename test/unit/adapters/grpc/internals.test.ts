@@ -37,7 +37,7 @@ it('streams reach us before grpc-js, and their bytes bypass it with flow control
   });
   let receivedBytes = 0;
   const started = new Promise<[http2.ServerHttp2Stream, RequestReader, number]>((resolve) =>
-    inside.http2.once('stream', (stream, headers) => {
+    inside.http2.once('stream', (stream: http2.ServerHttp2Stream, headers) => {
       inside.handleStream(stream, headers);
       const reader = new RequestReader(stream);
       reader.start((bytes) => (receivedBytes += bytes.length));

@@ -85,7 +85,7 @@ it.for([false, true])(
 it.each([false, true])('an HTTP/2 connection is served again after a pause (TLS: %s)', async (hasTls) => {
   const [socket, client] = await connect(hasTls);
   const events: string[] = [];
-  const server = http2.createServer().on('stream', (stream) => {
+  const server = http2.createServer().on('stream', (stream: http2.ServerHttp2Stream) => {
     events.push('request');
     stream.respond({}, { endStream: true });
   });

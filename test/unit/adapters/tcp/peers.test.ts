@@ -58,7 +58,7 @@ function connectRaw(address: string, bytes: Uint8Array, end = false): Promise<Ui
     const parts: Uint8Array[] = [];
     const socket = connect({ host: host as string, port: Number(port) });
     socket.on('error', () => undefined);
-    socket.on('data', (part) => parts.push(part));
+    socket.on('data', (part: Buffer) => parts.push(part));
     socket.on('close', () => resolve(Buffer.concat(parts)));
     if (end) socket.end(bytes);
     else socket.write(bytes);

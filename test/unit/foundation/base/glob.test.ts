@@ -1,5 +1,5 @@
 /** The matching rules were compared with Redis 7.0 on 8,000 random patterns. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
 import { encodeUtf8, Glob, MATCH_STEPS_MAX, MatchBudget } from '../../../../src/foundation/base/index.js';
 
@@ -69,7 +69,7 @@ describe('a pattern', () => {
     }
   });
 
-  test('agrees with a regular expression, even for segments of more than 32 elements', () => {
+  test('agrees with a regular expression, even for segments of more than 32 elements', async () => {
     const asRegExp = {
       a: 'a',
       b: 'b',
@@ -83,7 +83,7 @@ describe('a pattern', () => {
     const elements = fc.constantFrom(...(Object.keys(asRegExp) as (keyof typeof asRegExp)[]));
     const runs = fc.array(fc.tuple(elements, fc.constantFrom(1, 1, 1, 2, 31, 32, 33, 70)), { maxLength: 6 });
     const noise = fc.array(fc.constantFrom('', '', 'a', 'b', '*', 'ab'), { minLength: 6, maxLength: 6 });
-    fc.assert(
+    await fc.assert(
       fc.property(runs, noise, (parts, extra) => {
         const pattern = parts.map(([element, count]) => element.repeat(count)).join('');
         const source = parts.map(([element, count]) => asRegExp[element].repeat(element === '*' ? 1 : count));

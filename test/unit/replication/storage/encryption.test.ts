@@ -1,6 +1,6 @@
 /** Encryption at rest in one node's storage (docs/decisions/0152-encryption-at-rest.md). */
 import { readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 
 import { aesGcm } from '../../../../src/adapters/disk/aes-gcm.js';
@@ -275,7 +275,7 @@ describe('checkpoints', () => {
     return world.outcome((done) => storeOf(world, log).load(1, POINTER, loader, done)).error?.code;
   }
 
-  it('read back any range, however the writes were divided', () => {
+  it('read back any range, however the writes were divided', async () => {
     const offset = fc.oneof(
       fc.nat(DATA.length),
       fc.nat(73).map((block) => block * 16384),
@@ -302,7 +302,7 @@ describe('checkpoints', () => {
           );
       },
     );
-    fc.assert(property, { numRuns: 40 });
+    await fc.assert(property, { numRuns: 40 });
   });
 
   it('detect a flipped bit anywhere, and a moved block', () => {

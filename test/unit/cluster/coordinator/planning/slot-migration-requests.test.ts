@@ -1,5 +1,5 @@
 /** Requests to split, merge and move slots: their checks, the split points, and the nodes of a new shard. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import {
@@ -54,9 +54,9 @@ describe('split points', () => {
     expect(splitPoints(range, (slot) => (slot === 100 ? 1000 : 1), 4)).toEqual([101, 134, 167]);
   });
 
-  it('give every part a slot, whatever the weights', () => {
+  it('give every part a slot, whatever the weights', async () => {
     const weights = fc.array(fc.oneof(fc.constant(0), fc.nat(2 ** 30)), { minLength: 2, maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, fc.nat(), (list, extra) => {
         const parts = 2 + (extra % (list.length - 1));
         const points = splitPoints(

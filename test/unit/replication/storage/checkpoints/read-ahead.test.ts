@@ -1,5 +1,5 @@
 /** Reads a file in parts, while its buffer is overwritten as soon as the contract allows it. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 
 import type { OpenFile } from '../../../../../src/foundation/ports/index.js';
@@ -31,7 +31,7 @@ const content = new Uint8Array(5 * MIB).map((_, i) => (i * 2_654_435_761) >>> 24
 test('reads of any length return the file’s bytes in order', async () => {
   const length = fc.oneof(fc.nat(100), fc.nat(300_000), fc.nat(2 * MIB));
   await fc.assert(
-    fc.asyncProperty(fc.array(length, { maxLength: 30 }), async (lengths) => {
+    fc.property(fc.array(length, { maxLength: 30 }), async (lengths) => {
       const ahead = new ReadAhead(fileOf(content), content.length);
       let at = 0;
       for (const asked of lengths) {

@@ -1,5 +1,5 @@
 /** Which requests reach the HTTP API, how it encodes bytes, and how it combines samples from many nodes. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
 
@@ -103,8 +103,8 @@ it('G3 changes log levels on POST, but not on GET', async () => {
   expect(asked).toEqual([change]);
 });
 
-it('writes and reads Base64 as Node.js does', () => {
-  fc.assert(
+it('writes and reads Base64 as Node.js does', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       expect(toBase64(bytes)).toBe(Buffer.from(bytes).toString('base64'));
       for (const form of ['base64', 'base64url'] as const)

@@ -2,7 +2,7 @@
  * SCAN returns every key that exists throughout the scan, whatever happens between calls, with bounded work and
  * replies. Runs on real state machines, while leaders change and tables grow between pages.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { NO_PLACEMENTS } from '../../../../../../src/foundation/base/index.js';
 import { KvGateway } from '../kv-gateway.js';
@@ -90,9 +90,9 @@ describe('SCAN', () => {
     expect(found.filter((key) => key.startsWith('stays:'))).toHaveLength(staying.length);
   });
 
-  it('E122 does the same with randomly timed changes and a different node for each call', () => {
+  it('E122 does the same with randomly timed changes and a different node for each call', async () => {
     const event = fc.record({ leader: fc.nat(3), adds: fc.nat(60), deletes: fc.nat(5) });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 4 }),
         fc.integer({ min: 0, max: 200 }),
