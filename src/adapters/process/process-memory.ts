@@ -1,4 +1,5 @@
 /** Measures a server's memory, and keeps it below its limit. */
+import v8 from 'node:v8';
 import type { Logger, ProcessMemory } from '../../foundation/ports/index.js';
 import {
   countClosedSockets,
@@ -18,15 +19,38 @@ const CODE_BYTES = 48 * 1024 * 1024;
 const OTHER_PROGRAMS_SHARE = 1 / 4;
 const WARN_EVERY_MS = 60_000;
 const COUNT_CLOSED_EVERY_MS = 250;
+/** With less free memory, a long request's garbage is collected between its slices. */
+const COLLECT_BELOW_BYTES = 64 * 1024 * 1024;
+/** A slice can allocate one string of this size. */
+const FREE_BYTES_MIN = 32 * 1024 * 1024;
+/** The part of V8's heap limit that only new objects can use. */
+const YOUNG_BYTES = 48 * 1024 * 1024;
+/** A collection blocks the event loop, so the next one waits for this much growth. */
+const COLLECT_AFTER_BYTES = 8 * 1024 * 1024;
 
 /** `withOthers` adds the resident memory of the server's other processes. */
 export function createProcessMemory(
   limitBytes: () => number,
   withOthers: (ownBytes: number) => number,
 ): ProcessMemory {
+  const residentBytes = (): number => withOthers(process.memoryUsage.rss());
+  // V8 ends the process at a limit of its own, which is about half of a small container.
+  const freeBytes = (): number =>
+    Math.min(limitBytes() - residentBytes(), v8.getHeapStatistics().total_available_size - YOUNG_BYTES);
+  /** The most free memory since the last collection. */
+  let mostFreeBytes = Infinity;
   return {
     limitBytes,
-    residentBytes: () => withOthers(process.memoryUsage.rss()),
+    residentBytes,
+    makeRoom() {
+      let bytes = freeBytes();
+      mostFreeBytes = Math.max(mostFreeBytes, bytes);
+      if (bytes < Math.min(COLLECT_BELOW_BYTES, mostFreeBytes - COLLECT_AFTER_BYTES)) {
+        collectGarbageNow();
+        bytes = mostFreeBytes = freeBytes();
+      }
+      return mostFreeBytes >= FREE_BYTES_MIN;
+    },
     collectGarbage() {
       trimNativeHeap();
       triggerMarking();

@@ -26,6 +26,7 @@ import { ShardOwnership } from './shard-ownership.js';
 import { PrefixRules, ShardSwitches, ShardVersions } from './shard-settings.js';
 import { ShardVerifier } from './shard-verify.js';
 import { UseExchange } from './use-exchange.js';
+import { WorkMemory } from './work-memory.js';
 
 /** A checkpoint is due once a group's newest one is this old, if anything has been applied since. */
 const CHECKPOINT_INTERVAL_MS = 300_000;
@@ -75,6 +76,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     isRestoring: deps.isRestoring,
     proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
   });
+  const workMemory = new WorkMemory({ ...context, scripts });
   const uses = new UseExchange(context);
   const loader: ReplicaLoader = new ReplicaLoader({
     ...context,
@@ -112,7 +114,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
   const rules = new PrefixRules(context);
   const verifier = new ShardVerifier(context);
   const checks = new ReplicaChecks({ ...context, verifier });
-  const halted = new HaltedReplicas({ ...context, lifecycle, checks });
+  const halted = new HaltedReplicas({ ...context, fatal: ports.fatal, lifecycle, checks });
   const checkpoints = new ShardCheckpoints({
     ...context,
     intervalMs: CHECKPOINT_INTERVAL_MS,
@@ -153,7 +155,8 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     new ShardVersions(host, view.state.clusterVersion),
     rules,
     new ShardOwnership(context),
-    new ShardSwitches(context),
+    workMemory,
+    new ShardSwitches({ ...context, workLimits: () => workMemory.limits }),
     new MetaBootstrap(host, view.state),
     new ClusterLoss({
       ...context,

@@ -7,6 +7,9 @@
  *   An operator skips the failing request   The replica is reloaded.
  *   The node restarts                       The replica is reloaded once the meta group has registered the restart.
  *
+ * A replica also halts if this node is too small for a request (docs/decisions/0085-small-machines.md). If that request
+ * was in the log when the node started, and the replica can't be rebuilt, the node exits and says what it needs.
+ *
  * Invariant: once a replica has reported its halt, an operator may rely on that report to skip the request. So the
  * replica doesn't retry the entry until it has seen every such skip. Otherwise, it could apply a request that the other
  * replicas skip.
@@ -17,6 +20,7 @@ import {
   ByteReader,
   ByteWriter,
   type Counter,
+  type Fatal,
   type GroupId,
   type MetricsRegistry,
   type MonoMs,
@@ -56,6 +60,7 @@ export interface HaltedReplicasDeps {
   readonly checks: Pick<ReplicaChecks, 'fenceHere'>;
   readonly events: EventRecorder;
   readonly metrics: MetricsRegistry;
+  readonly fatal: Fatal;
 }
 
 interface HaltRecord {
@@ -113,6 +118,10 @@ export class HaltedReplicas {
   onFailure(replica: Replica, halt: Halt | null): void {
     const { view, events, lifecycle } = this.deps;
     const { group, id } = replica;
+    // A group of two has no majority without this replica, so it can't replace it.
+    const { voters } = replica.configuration;
+    if (halt !== null && voters.length <= 2 && voters.includes(id) && this.refusesToStart(replica, halt))
+      return;
     this.failures[halt === null ? 'read' : 'apply'].inc();
     const what =
       halt === null ? 'failed during a read and is being reloaded' : `halted at entry ${halt.index}`;
@@ -123,6 +132,19 @@ export class HaltedReplicas {
       this.save();
     }
     lifecycle.reload(replica);
+  }
+
+  /** Ends the node if it is too small for the log that it started with. */
+  private refusesToStart({ group, id }: Replica, { index, neededBytes }: Halt): boolean {
+    const found = this.deps.store.recovered.groups.find((one) => one.group === group && one.replica === id);
+    if (neededBytes === undefined || index > (found?.lastIndex ?? 0)) return false;
+    this.deps.fatal(
+      'usage',
+      `this node has too little memory to replay a script or transaction in the log of shard ${group} (entry ${index}), and ` +
+        `can't get a snapshot instead. Start it with ${neededBytes / 1024 ** 2} MiB for each process. To return to the ` +
+        'smaller size afterward, first run `quorate shard checkpoint all`',
+    );
+    return true;
   }
 
   /**
@@ -209,6 +231,10 @@ export class HaltedReplicas {
     const others = statuses.flatMap(({ replicas }) => replicas.filter((other) => other.group === group));
     const healthy = others.filter((other) => isHealthy(other, index));
     record.blocksShard = healthy.length === 0;
+    const hasHalted = (voter: ReplicaId): boolean =>
+      voter === id || others.some((other) => other.replica === voter && other.halt?.state === 'halted');
+    if (record.blocksShard && replica.configuration.voters.every(hasHalted))
+      this.refusesToStart(replica, record.halt);
     if (record.blocksShard) return;
     if (replica.raft.role === 'leader') {
       const except = replica.configuration.voters.filter(

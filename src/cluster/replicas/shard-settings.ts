@@ -13,6 +13,7 @@ import {
   type GroupId,
   type MetricsRegistry,
   type MonoMs,
+  type WorkLimits,
 } from '../../foundation/base/index.js';
 import type { ShardSettings } from '../coordinator/index.js';
 import { NO_REPLY, type Replica } from '../../replication/group/index.js';
@@ -242,6 +243,7 @@ export interface ShardSwitchesDeps {
   readonly view: ClusterView;
   readonly clock: Clock;
   readonly metrics: MetricsRegistry;
+  readonly workLimits: () => WorkLimits;
 }
 
 /**
@@ -274,8 +276,19 @@ export class ShardSwitches {
     this.retryAtMs = new WeakMap();
   }
 
+  /** A new leader lowers the limit on memory ahead of its first script, which might not fit into this node. */
+  onRole(replica: Replica): void {
+    const limits = replica.machine.memory?.workLimits;
+    if (limits === undefined || !replica.accepts) return;
+    const workLimits = this.deps.workLimits();
+    const { mapVersion: version } = this.deps.view.state;
+    if (limits.version < version && workLimits.requestMemoryBytesMax < limits.requestMemoryBytesMax)
+      submitAlone(replica, (w) => encodeSetWorkLimits(w, { version, ...workLimits }));
+  }
+
   poll(nowMs: MonoMs): void {
-    const { readOnly, workLimits } = this.settings;
+    const { readOnly } = this.settings;
+    const workLimits = this.deps.workLimits();
     const { mapVersion: version } = this.deps.view.state;
     const isOn = readOnly !== null;
     const writer = readOnly?.writer ?? 0;

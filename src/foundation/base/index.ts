@@ -37,6 +37,7 @@ export * from './shapes.js';
 export * from './short-lists.js';
 export { isSystemFile } from './system-files.js';
 export * from './trend.js';
+export * from './small-nodes.js';
 export * from './work-limits.js';
 export * from './listener-limits.js';
 export { MemoryPressure } from './memory-pressure.js';

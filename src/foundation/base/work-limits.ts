@@ -34,3 +34,13 @@ export function areSameWorkLimits(a: WorkLimits, b: WorkLimits): boolean {
     a.requestMemoryBytesMax === b.requestMemoryBytesMax
   );
 }
+
+/** A request in the log uses more memory than this node has, because the shard's limit was meant for larger nodes. */
+export class NodeTooSmallError extends Error {
+  override readonly name = 'NodeTooSmallError';
+
+  /** @param neededBytes The memory with which a process can run any request within the shard's limit. */
+  constructor(readonly neededBytes: number) {
+    super(`a script or transaction needs a node with ${neededBytes / 1024 ** 2} MiB of memory`);
+  }
+}

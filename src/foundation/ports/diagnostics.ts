@@ -28,6 +28,8 @@ export interface ProcessMemory {
   residentBytes(): number;
   /** Releases what earlier garbage collections in this process have freed, and starts a full one, which runs in small steps. */
   collectGarbage(): void;
+  /** Collects all garbage at once if memory is about to run out. Returns false if it still is. */
+  makeRoom(): boolean;
 }
 
 /** Controls a running node's log. An embedded node has neither `LogControl` nor `Diagnostics`. */

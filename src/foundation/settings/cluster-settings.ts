@@ -5,8 +5,12 @@
  */
 import {
   DEFAULT_WORK_LIMITS,
+  defaultWorkMemoryBytes,
   HIGHEST_WORK_LIMITS,
   LOWEST_WORK_LIMITS,
+  parseSmallNodes,
+  SMALL_NODES_SETTING,
+  smallNodesOf,
   type WorkLimits,
 } from '../base/index.js';
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
@@ -356,7 +360,7 @@ const OPERATOR_ROWS = {
     'the additional steps that a request gets for each stored key or element that it reads or removes, and for each 256 bytes of them',
   ),
   'work.memoryMax': {
-    help: 'the memory that one script or transaction may use at a time; every process needs this much in addition to memory.max',
+    help: 'the memory that one script or transaction may use at a time; every process needs this much in addition to memory.max, so the default is lower while a member has less than 1 GiB',
     fallback: describeByteSize(DEFAULT_WORK_LIMITS.requestMemoryBytesMax),
     accepts: `a size from ${describeByteSize(WORK_MEMORY_BYTES_MIN)} to ${describeByteSize(WORK_MEMORY_BYTES_MAX)}`,
     read: (text) => {
@@ -417,6 +421,12 @@ const INTERNAL_ROWS = {
     help: 'identifies the writes that the followed source has had; following stops if the source has lost any, and copies the source as it is once this setting is reset',
     fallback: OFF,
     ...ONE_LINE,
+  },
+  [SMALL_NODES_SETTING]: {
+    help: 'the members that lower the default of work.memoryMax, each with its room in MiB; maintained by the nodes',
+    fallback: OFF,
+    accepts: `a list such as 3:32 7:96, or ${OFF}`,
+    read: wordOr(OFF, parseSmallNodes),
   },
   'internal.loadMin': {
     help: 'load is balanced only if the busiest node handles at least this many key operations per second',
@@ -482,7 +492,10 @@ export function readClusterSetting(
 export function clusterSettingText({ settings }: SettingsState, name: ClusterSettingName): string {
   const stored = settings.find((setting) => setting.name === name)?.value;
   const value = stored === undefined ? null : CLUSTER_SETTINGS[name].read(stored);
-  return value ?? CLUSTER_SETTINGS[name].fallback;
+  if (value !== null) return value;
+  return name === 'work.memoryMax'
+    ? describeByteSize(defaultWorkMemoryBytes(smallNodesOf(settings)))
+    : CLUSTER_SETTINGS[name].fallback;
 }
 
 export function unknownSetting(name: string): string {

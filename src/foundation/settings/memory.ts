@@ -1,4 +1,5 @@
 /** How much memory a node uses, and how it divides that memory. */
+import { DEFAULT_WORK_LIMITS } from '../base/index.js';
 import type { NodeSettings } from './schema.js';
 
 // ---- memory plan ----------------------------------------------------------------------------------------------------
@@ -165,7 +166,9 @@ const PROCESS_BYTES = 256 * MIB;
  */
 const SCRIPTS_BYTES = 320 * MIB;
 const AVAILABLE_BYTES_MIN = 320 * MIB;
-/** With less memory, V8's own heap limit may be too low for a script, no matter how small the tables are. */
+/** What a request may use on a node that has nothing beyond `PROCESS_BYTES` and its data. */
+const WORK_BYTES_MIN = 32 * MIB;
+/** With less memory, V8's own heap limit may be too low for a script of the default size, however small the tables are. */
 export const AVAILABLE_BYTES_FOR_SCRIPTS = 1024 * MIB;
 /**
  * The lowest default for `memory.max`. It matters for an embedded node, which starts no matter how little memory the
@@ -190,6 +193,28 @@ export function defaultMemoryMax(storage: Storage, availableBytes: number): numb
     fittingBytes(storage, Math.max(availableBytes, AVAILABLE_BYTES_FOR_SCRIPTS) - SCRIPTS_BYTES),
   );
   return Math.floor(Math.max(DEFAULT_BYTES_MIN, bytes));
+}
+
+/**
+ * The highest `work.memoryMax` that fits into a process, up to the default, in whole MiB. `memory.max` must be the
+ * process's own share. A lower one leaves more room, but V8's heap may take only a part of a small container.
+ */
+export function workMemoryRoom({ storage, memory }: NodeSettings, availableBytes: number): number {
+  const { requestMemoryBytesMax } = DEFAULT_WORK_LIMITS;
+  if (availableBytes >= AVAILABLE_BYTES_FOR_SCRIPTS) return requestMemoryBytesMax;
+  const max = memory.max === 'auto' ? defaultMemoryMax(storage, availableBytes) : memory.max;
+  const spareBytes = Math.max(0, availableBytes - residentBytesBound(storage, max, 1, false));
+  const bytes = WORK_BYTES_MIN + ((requestMemoryBytesMax - WORK_BYTES_MIN) * spareBytes) / SCRIPTS_BYTES;
+  const heapBytes = (requestMemoryBytesMax * availableBytes) / AVAILABLE_BYTES_FOR_SCRIPTS;
+  return MIB * Math.floor(Math.max(WORK_BYTES_MIN, Math.min(bytes, heapBytes)) / MIB);
+}
+
+/** The memory with which a process can run the requests of a shard whose `work.memoryMax` is `workBytes`. */
+export function availableBytesFor({ storage, memory }: NodeSettings, workBytes: number): number {
+  const scale = workBytes / DEFAULT_WORK_LIMITS.requestMemoryBytesMax;
+  const max = memory.max === 'auto' ? 0 : memory.max;
+  const bytes = max * BY_STORAGE[storage].factor + PROCESS_BYTES + scale * SCRIPTS_BYTES;
+  return MIB * Math.ceil(Math.max(bytes, Math.max(1, scale) * AVAILABLE_BYTES_FOR_SCRIPTS) / MIB);
 }
 
 /** The largest `memory.max` with which the process stays within `availableBytes`. */
@@ -263,9 +288,8 @@ export function checkMemory(
 ): MemoryCheck {
   const has = `${mibText(availableBytes)} of memory is available to each node on this machine or container`;
   if (availableBytes < AVAILABLE_BYTES_MIN) {
-    const needs = `${mibText(AVAILABLE_BYTES_MIN)}, or ${mibText(AVAILABLE_BYTES_FOR_SCRIPTS)} with Lua scripts`;
     return {
-      problem: `only ${has}, and a node needs at least ${needs}: raise the memory limit, or run fewer nodes here`,
+      problem: `only ${has}, and a node needs at least ${mibText(AVAILABLE_BYTES_MIN)}: raise the memory limit, or run fewer nodes here`,
       warnings: [],
     };
   }
@@ -278,12 +302,13 @@ export function checkMemory(
     );
   }
   const lacksScriptMemory =
-    availableBytes < AVAILABLE_BYTES_FOR_SCRIPTS ||
-    (max <= fitting && max > fittingBytes(storage, availableBytes - SCRIPTS_BYTES));
+    availableBytes >= AVAILABLE_BYTES_FOR_SCRIPTS &&
+    max <= fitting &&
+    max > fittingBytes(storage, availableBytes - SCRIPTS_BYTES);
   if (lacksScriptMemory) {
     warnings.push(
-      `${has}, which doesn't leave the ${mibText(SCRIPTS_BYTES)} that Lua scripts may use, so one script can crash every replica: ` +
-        `give each node at least ${mibText(AVAILABLE_BYTES_FOR_SCRIPTS)} and the default memory.max, or run \`quorate config set scripts.enabled false\``,
+      `${has}, and this memory.max doesn't leave the ${mibText(SCRIPTS_BYTES)} that Lua scripts may use, so one script can crash every replica: ` +
+        'set memory.max to auto, or lower work.memoryMax',
     );
   }
   return { problem: null, warnings };

@@ -69,6 +69,7 @@ export const FINDING_KINDS = [
   'cpu_throttled',
   'memory_full',
   'memory_low',
+  'small_nodes',
   'keys_evicted',
   'prefix_full',
   'index_incomplete',

@@ -6,6 +6,7 @@
 import {
   SLOW_LOG_WRITE_MS,
   CLOCK_AGREEMENT_MS,
+  DEFAULT_WORK_LIMITS,
   type NodeId,
   type RecentCounts,
 } from '../../foundation/base/index.js';
@@ -76,6 +77,7 @@ export function findInNodes(facts: Facts): Finding[] {
     ...findWrongAddresses(facts, dead),
     ...findLaggingReplicas(facts),
     ...findFullMemory(facts),
+    ...findSmallNodes(facts),
   ];
 }
 
@@ -487,6 +489,32 @@ function* checkMemory(id: NodeId, metrics: MetricsPage): Iterable<Finding> {
     "delete keys, raise the container's memory limit, or restart the node with a lower --memory-max",
     'quorate top --keys',
   );
+}
+
+/** Names the nodes that lower the default `work.memoryMax`, or that have no room for the one that was set. */
+function* findSmallNodes({ nodes }: Facts): Iterable<Finding> {
+  const roomOf = ({ metrics }: NodeFacts): number => metrics?.values('work_memory_room_bytes')[0] ?? Infinity;
+  const roomBytes = Math.min(...nodes.map(roomOf));
+  if (roomBytes >= DEFAULT_WORK_LIMITS.requestMemoryBytesMax) return;
+  const setBytes = Math.max(
+    ...nodes.map(({ metrics }) => metrics?.max('work_memory_limit_bytes', 'source="operator"') ?? 0),
+  );
+  const smallest = nodesText(nodes.filter((node) => roomOf(node) === roomBytes).map(({ id }) => id));
+  const what = `${smallest}: there is room for only ${bytesText(roomBytes)} per script or transaction`;
+  const grow = 'give each process 1 GiB of memory';
+  if (setBytes === 0)
+    yield notice(
+      'small_nodes',
+      `${what}, which lowers the default work.memoryMax`,
+      `if requests exceed their memory budget, ${grow}, or lower --memory-max`,
+    );
+  else if (setBytes > roomBytes)
+    yield notice(
+      'small_nodes',
+      `${what}, but work.memoryMax is ${bytesText(setBytes)}, so a large request can halt replicas`,
+      `${grow}, or return to the default`,
+      'quorate config reset work.memoryMax',
+    );
 }
 
 const DAY_SECONDS = 86_400;

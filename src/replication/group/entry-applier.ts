@@ -14,6 +14,7 @@
 import {
   assert,
   NO_ITEMS,
+  NodeTooSmallError,
   type LogIndex,
   type MonoMs,
   type NodeId,
@@ -266,7 +267,8 @@ export class EntryApplier implements EntryResults {
     // waits when the entry is replayed, so the read is skipped then and can't throw again. So if a read threw, the
     // replica doesn't have to halt.
     const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
-    return new MachineFailure(cause, isRead ? null : { index, term, position });
+    const need = cause instanceof NodeTooSmallError && { neededBytes: cause.neededBytes };
+    return new MachineFailure(cause, isRead ? null : { index, term, position, ...need });
   }
 
   private afterSlice(entry: Entry, beganMs: MonoMs): void {

@@ -11,7 +11,7 @@ import type { Clock, ReplicaObserver } from '../../foundation/ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import type { GroupMetrics } from './group-metrics.js';
-import type { Machine } from './machine.js';
+import type { LargeRequestSlot } from './large-request-slot.js';
 import type { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 import type { ClusterTime } from './log-clock.js';
 import type { CommandStages } from './writes/command-stages.js';
@@ -78,31 +78,4 @@ export interface HostServices {
   sendBulk(node: NodeId, frame: Uint8Array): boolean;
   /** Returns a snapshot transfer id that is unique within this process. */
   nextTransferId(): number;
-}
-
-const LARGE_BYTES = 8 * 1024 * 1024;
-
-/**
- * Limits the memory used by a node's paused requests, which are long-running requests that continue in a later turn.
- * Each shard can have one paused request, and each request has its own allocation limit. Among the requests that have
- * already allocated `LARGE_BYTES` or more, only one may continue, and the rest wait for it to finish.
- */
-export class LargeRequestSlot {
-  private holder: Machine | null = null;
-
-  /** Whether this state machine's paused request may continue now. */
-  mayContinue(machine: Machine): boolean {
-    if (!isLarge(machine)) return true;
-    if (this.holder === null || !isLarge(this.holder)) this.holder = machine;
-    return this.holder === machine;
-  }
-
-  /** Frees the slot if this state machine holds it, for example because its replica has stopped. */
-  release(machine: Machine): void {
-    if (this.holder === machine) this.holder = null;
-  }
-}
-
-function isLarge(machine: Machine): boolean {
-  return (machine.requestMemoryBytes ?? 0) >= LARGE_BYTES;
 }

@@ -2,7 +2,8 @@
 export type { CheckpointLimits } from './snapshots/replica-checkpoints.js';
 export { ChangeSubscriptions, type FeedReader, type FeedReply } from './change-subscriptions.js';
 export { createGroupMetrics, type GroupMetrics } from './group-metrics.js';
-export { LargeRequestSlot, type HostServices } from './host-services.js';
+export type { HostServices } from './host-services.js';
+export { LargeRequestSlot } from './large-request-slot.js';
 export type { Halt, Machine } from './machine.js';
 export { Replica, type ReplicaHost } from './replica.js';
 export * from './commands.js';

@@ -12,6 +12,8 @@ export interface Halt {
   readonly term: Term;
   /** The failing request's position in the entry, or -1 if the failure happened outside any request. */
   readonly position: number;
+  /** If the node was too small for the request, the memory that each of its processes needs. It isn't stored. */
+  readonly neededBytes?: number;
 }
 
 /** The state machine threw `cause`, so its state can't be trusted. `halt` is null if the exception came from a read. */

@@ -14,6 +14,7 @@ import type {
 import {
   CLUSTER_SETTINGS,
   clusterSettingsOf,
+  clusterSettingText,
   describeRule,
   describeUnknownZones,
   isClusterSettingName,
@@ -76,10 +77,11 @@ function rowOf(
   name: ClusterSettingName,
   state: MetaState,
 ): ConfigResponse['settings'][number] {
-  const { accepts, help, fallback } = CLUSTER_SETTINGS[name];
+  const { accepts, help } = CLUSTER_SETTINGS[name];
   const kept = state.settings.find((setting) => setting.name === name);
   // `replicas` has no fixed default. It defaults to the number that was chosen when the cluster was created.
-  const value = kept?.value ?? (name === 'replicas' ? String(state.replicas) : fallback);
+  const value =
+    kept?.value ?? (name === 'replicas' ? String(state.replicas) : clusterSettingText(state, name));
   const warning = warningOf(deps, name, state);
   return { name, value, isDefault: kept === undefined, accepts, help, ...(warning !== null && { warning }) };
 }

@@ -17,6 +17,7 @@ class FakeProcess {
 
   limitBytes = (): number => LIMIT_MIB * MIB;
   residentBytes = (): number => (this.mib + this.garbageMib) * MIB;
+  makeRoom = (): boolean => true;
   collectGarbage = (): void => {
     this.collections++;
     this.world.loop.schedule(this.world.loop.owner(), 400, () => (this.garbageMib = 0));

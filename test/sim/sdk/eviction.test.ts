@@ -130,6 +130,7 @@ test(
         limitBytes: () => 2 ** 30,
         residentBytes: () => residentBytes,
         collectGarbage: () => undefined,
+        makeRoom: () => true,
       };
       world.cluster.crash(machine, 'kill');
       world.cluster.start(machine);

@@ -10,6 +10,7 @@
 import {
   areTogether,
   ByteWriter,
+  NodeTooSmallError,
   ShortBytesError,
   type VersionRange,
 } from '../../../foundation/base/index.js';
@@ -185,9 +186,11 @@ export class RequestRunner {
   /** The bytes that a paused request uses, including its result. 0 if no request is paused. */
   get memoryBytes(): number {
     if (this.rest === null) return 0;
-    const { builtBytes, local } = this.context;
+    const { builtBytes, local, script } = this.context;
     const resultBytes = this.out.length - this.mark + (local?.streams?.memoryBytes ?? 0);
-    return this.state.work.usedBytes + builtBytes + resultBytes;
+    return (
+      this.state.work.usedBytes + builtBytes + resultBytes + (script === null ? 0 : this.context.out.length)
+    );
   }
 
   /** Drops a paused request without undoing it. Later requests run on `state`. */
@@ -593,7 +596,22 @@ export class RequestRunner {
     this.hasCaller = state.hasCaller;
     state.isReading = false;
     this.reclaim();
+    this.checkNodeMemory();
     return false;
+  }
+
+  /**
+   * Stops a paused request that this node is too small for. Only this replica runs a read, so the read can fail. A
+   * write must have the same result everywhere, so the replica has to halt.
+   * @throws NodeTooSmallError
+   */
+  private checkNodeMemory(): void {
+    const { work, workLimits } = this.state;
+    const neededBytes =
+      this.scripts?.nodeMemory?.onPause(this.memoryBytes, workLimits.requestMemoryBytesMax) ?? 0;
+    if (neededBytes === 0) return;
+    if (this.context.local === null) throw new NodeTooSmallError(neededBytes);
+    work.spendMemory(Math.max(0, work.memoryBytesLeft + 1));
   }
 
   /** Replaces the result with an error. An unexpected exception is a bug, and is rethrown. */

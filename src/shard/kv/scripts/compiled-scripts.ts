@@ -7,7 +7,6 @@ import type { CreateSha1 } from '../../../foundation/ports/index.js';
 import type { Script } from '../../protocol/index.js';
 import { compileScript, type CompiledScript } from '../../lua/index.js';
 
-const CACHE_BYTES_MAX = 64 * 1024 * 1024;
 /** The memory overhead of an entry, in addition to its text and code. */
 const ENTRY_BYTES = 1024;
 
@@ -30,6 +29,8 @@ export class CompiledScripts {
   private readonly entries = new Map<string, Entry>();
   /** The memory of the cached scripts. */
   bytes = 0;
+  /** A small node lowers it. */
+  bytesMax = 64 * 1024 * 1024;
 
   constructor(readonly createSha1: CreateSha1) {}
 
@@ -62,7 +63,7 @@ export class CompiledScripts {
     const { entries } = this;
     this.bytes += bytesOf(added);
     for (const [oldDigest, old] of entries) {
-      if (this.bytes <= CACHE_BYTES_MAX) break;
+      if (this.bytes <= this.bytesMax) break;
       entries.delete(oldDigest);
       if (old.isUsed) entries.set(oldDigest, old);
       else this.bytes -= bytesOf(old);

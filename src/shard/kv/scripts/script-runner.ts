@@ -56,9 +56,21 @@ export class MissingScriptError extends Error {
   override readonly name = 'MissingScriptError';
 }
 
+/** The node's real memory. It differs between replicas, so it may stop a replica, but never changes a write's result. */
+export interface NodeMemory {
+  /** Whether the paused requests of the node's shards leave no room to start a script. */
+  isCrowded(): boolean;
+  /**
+   * Called when a request pauses, with the memory that it uses and the shard's limit on that. Returns 0 if the request
+   * may go on. If that could get the node killed, returns the memory that the node would need.
+   */
+  onPause(usedBytes: number, limitBytes: number): number;
+}
+
 /** The script execution state that all shards on a node share. None of it affects results or the work budget. */
 export class ScriptRunner {
   observer: ScriptObserver | null = null;
+  nodeMemory: NodeMemory | null = null;
   callCount = 0;
   /** The ACL rules of recent scripts, the newest first. */
   private readonly permissions: Permissions[] = [];
@@ -170,6 +182,7 @@ export function* runEval(
   expectEnd(reader);
   if (runner === null) throw malformed('a script, and no engine to run it');
   work.charge(START_STEPS + end - rulesStart);
+  if (runner.nodeMemory?.isCrowded() === true) yield;
 
   const compiled = transaction?.compile(runner, script, work) ?? runner.compile(script, work);
   const begunAt = beginReply(out);

@@ -7,6 +7,7 @@ import {
   defaultMemoryMax,
   nodeSettingsSchema,
 } from '../../../../src/foundation/settings/index.js';
+import { workMemoryRoom } from '../../../../src/foundation/settings/memory.js';
 
 const MIB = 1024 * 1024;
 
@@ -36,6 +37,13 @@ it.each([
   },
 );
 
+it('has the room for a request that the documentation lists, which is 256 MiB from 1 GiB on', () => {
+  const roomMib = (mib: number, max = 'auto'): number =>
+    workMemoryRoom(nodeSettingsSchema.parse({ memory: { max } }), mib * MIB) / MIB;
+  expect([320, 512, 768, 1024, 2048].map((mib) => roomMib(mib))).toEqual([32, 32, 81, 256, 256]);
+  expect([roomMib(512, '32mb'), roomMib(512, '0'), roomMib(1024, '1gb')]).toEqual([128, 32, 256]);
+});
+
 it('never defaults to 0, which means no limit', () => {
   expect(defaultMemoryMax('disk', 256 * MIB)).toBe(16 * MIB);
 });
@@ -47,9 +55,8 @@ it('refuses to start below the minimum, whatever memory.max is', () => {
 });
 
 it('warns where scripts or memory.max do not fit', () => {
-  const scripts = [expect.stringContaining('scripts.enabled false')];
-  expect(check(512).warnings).toEqual(scripts);
-  expect(check(1024, '512mb').warnings).toEqual(scripts);
+  expect(check(512).warnings).toEqual([]);
+  expect(check(1024, '512mb').warnings).toEqual([expect.stringContaining('lower work.memoryMax')]);
   expect(check(1024, '1gb').warnings).toEqual([expect.stringContaining('at most 667 MiB')]);
   expect([check(1024).warnings, check(1024, '1gb', 4).warnings]).toEqual([[], []]);
 });
