@@ -117,8 +117,8 @@ const STATE_MUTANTS: readonly Mutant[] = [
     rule: 'a version comparison succeeds only for that version',
     arena: ANY,
     file: 'src/shard/kv/commands/strings.ts',
-    find: '  if (version !== expected) return putCompared(c, false, version);\n  putCompared',
-    replace: '  if (version < expected) return putCompared(c, false, version);\n  putCompared',
+    find: '  if (version !== expected) return putCompared(c, false, version);\n  if (!exists',
+    replace: '  if (version < expected) return putCompared(c, false, version);\n  if (!exists',
   },
   {
     name: 'version-starts-again',
