@@ -1,4 +1,5 @@
 /** XCFGSET and XIDMPRECORD, and what XADD needs for IDMP and IDMPAUTO (docs/decisions/0148-newer-commands.md). */
+import { CLUSTER_VERSION_8 } from '../../../foundation/base/index.js';
 import {
   integerAt,
   KvError,
@@ -13,13 +14,20 @@ import {
 } from '../../protocol/index.js';
 import { EventName } from '../feed/feed-events.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
-import { chargeOfRecord, INLINE_BYTES_MAX, NAME_BYTES_MAX, PRODUCER_LIMITS } from '../../store/index.js';
+import {
+  chargeOfRecord,
+  INLINE_BYTES_MAX,
+  NAME_BYTES_MAX,
+  PRODUCER_LIMITS,
+  type Stream,
+  type StreamId,
+} from '../../store/index.js';
 import type { Pausable } from '../../compute/index.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import { findStream, idAt, STREAM_DOCS, streamTimeMs } from './stream-arguments.js';
 import { nameAt } from './stream-groups.js';
-import { xxh3, xxh3InPieces } from './xxh3.js';
+import { rotateLeft, xxh128, xxh3, xxh3InPieces } from './xxh3.js';
 
 /** The maximum size of the state record, and of a message's record without the names that the client gave. */
 const RECORD_BYTES = 48;
@@ -27,6 +35,7 @@ const RECORD_BYTES = 48;
 const DIGEST_STEPS = 150;
 const SLOW_BYTES_MAX = 240;
 const SLOW_BYTE_STEPS = 8;
+const SHORT_DIGEST_BYTES = 8;
 /** The cost of the objects that storing a message takes. */
 export const MESSAGE_STEPS = 500;
 
@@ -47,8 +56,51 @@ export function checkName(args: Arguments, at: number, emptyError: string): numb
   return lengthOf(args, at) === 0 ? reject(emptyError) : at;
 }
 
-/** The name that IDMPAUTO gives a message. As in Redis, it doesn't depend on the order of the fields. */
+/**
+ * The name that IDMPAUTO gives a message. It is the same as in Redis, so a message is recognized after its stream was
+ * imported or exported. It doesn't depend on the order of the fields.
+ */
 export function* digestOfFields(c: CommandContext, fieldsAt: number): Pausable<Uint8Array> {
+  if (c.state.clusterVersion < CLUSTER_VERSION_8) return yield* shortDigestOfFields(c, fieldsAt);
+  const { args, work } = c;
+  const digest = new Uint8Array(16);
+  const view = new DataView(digest.buffer);
+  const fieldLength = digest.subarray(0, 8);
+  let [lowSum, highSum, lowXor, highXor] = [0n, 0n, 0n, 0n];
+  for (let at = fieldsAt; at < args.count; at += 2) {
+    const [field, value] = [nameAt(args, at), nameAt(args, at + 1)];
+    work.charge(2 * DIGEST_STEPS + stepsOfDigest(field.length + value.length));
+    view.setUint32(0, field.length, true);
+    const [low, high] = yield* xxh128(work, [field, fieldLength, value]);
+    lowSum += low;
+    highSum += high;
+    lowXor ^= low;
+    highXor ^= high;
+    if (c.shouldPause()) yield;
+  }
+  view.setBigUint64(0, lowSum ^ rotateLeft(highXor, 1n), true);
+  view.setBigUint64(8, highSum ^ rotateLeft(lowXor, 1n), true);
+  return digest;
+}
+
+/** Looks for the message among those that its producer added with IDMPAUTO before cluster version 8. */
+export function* findByShortDigest(
+  c: CommandContext,
+  { producers }: Stream,
+  producer: Uint8Array,
+  fieldsAt: number,
+): Pausable<StreamId | null> {
+  if (c.state.clusterVersion < CLUSTER_VERSION_8) return null;
+  if (producers.oldestOf(producer)?.name.length !== SHORT_DIGEST_BYTES) return null;
+  return producers.findUnexpired(producer, yield* shortDigestOfFields(c, fieldsAt), streamTimeMs(c));
+}
+
+function stepsOfDigest(bytes: number): number {
+  return DIGEST_STEPS + SLOW_BYTE_STEPS * Math.min(bytes, SLOW_BYTES_MAX) + (bytes >>> 1);
+}
+
+/** What `digestOfFields` returns before cluster version 8. */
+function* shortDigestOfFields(c: CommandContext, fieldsAt: number): Pausable<Uint8Array> {
   const { args, work } = c;
   const pair = new Uint8Array(16);
   const view = new DataView(pair.buffer);
@@ -57,7 +109,7 @@ export function* digestOfFields(c: CommandContext, fieldsAt: number): Pausable<U
     const string = nameAt(args, at);
     const { length } = string;
     const isValue = (at - fieldsAt) % 2 === 1;
-    work.charge(DIGEST_STEPS + SLOW_BYTE_STEPS * Math.min(length, SLOW_BYTES_MAX) + (length >>> 1));
+    work.charge(stepsOfDigest(length));
     view.setBigUint64(
       isValue ? 8 : 0,
       length > LONG_VALUE_BYTES ? yield* xxh3InPieces(work, string) : xxh3(string, 0, length),
@@ -66,7 +118,7 @@ export function* digestOfFields(c: CommandContext, fieldsAt: number): Pausable<U
     if (c.shouldPause()) yield;
   }
   view.setBigUint64(0, sum);
-  return pair.subarray(0, 8);
+  return pair.subarray(0, SHORT_DIGEST_BYTES);
 }
 
 function runXcfgset(c: CommandContext): void {

@@ -54,7 +54,13 @@ import {
   xreadIdAt,
 } from './stream-arguments.js';
 import { allOrNothing, nameAt } from './stream-groups.js';
-import { chargeOfMessage, checkName, digestOfFields, MESSAGE_STEPS } from './stream-idempotence.js';
+import {
+  chargeOfMessage,
+  checkName,
+  digestOfFields,
+  findByShortDigest,
+  MESSAGE_STEPS,
+} from './stream-idempotence.js';
 import { POLICIES, trimAcknowledged, trimWithReferences, type Policy } from './stream-references.js';
 
 /** The most entries that trimming with `~` removes without LIMIT. */
@@ -243,7 +249,8 @@ function* addPausing(c: CommandContext): Pausable<void> {
   }
   const stream = c.open(1, STREAM);
   const { producers } = stream;
-  const known = name && producers.findUnexpired(producer, name, streamTimeMs(c));
+  let known = name && producers.findUnexpired(producer, name, streamTimeMs(c));
+  if (name !== null && own.messageAt === 0) known ??= yield* findByShortDigest(c, stream, producer, fieldsAt);
   if (known !== null) {
     putId(c, known);
     const state = producers.readState();

@@ -1,10 +1,11 @@
 /**
- * 64-bit XXH3 with the default secret and no seed, following the xxHash specification. Newer Redis servers use this
- * digest to compare long values.
+ * 64-bit and 128-bit XXH3 with the default secret and no seed, following the xxHash specification. Newer Redis servers use
+ * these digests to compare long values, and to name idempotent messages.
  *
  * Values of up to 240 bytes are hashed with bigints. For longer values that would take a second per few megabytes, so
  * their loop represents each 64-bit number as two 32-bit words.
  */
+import { assert } from '../../../foundation/base/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { Pausable, WorkBudget } from '../../compute/index.js';
 const SECRET = fromHex(
@@ -87,7 +88,7 @@ function swapBytes(value: bigint): bigint {
   return swapped;
 }
 
-function rotateLeft(value: bigint, bits: bigint): bigint {
+export function rotateLeft(value: bigint, bits: bigint): bigint {
   return u64(value << bits) | (value >> (64n - bits));
 }
 
@@ -259,12 +260,85 @@ function addStripes(
 
 function finishLong(lanes: Lanes, b: Uint8Array, start: number, length: number): bigint {
   lanes.accumulate(b, start + length - STRIPE_BYTES, LAST_SECRET_WORDS, 0);
-  let sum = BigInt(length) * PRIME64_1;
+  return mergeLanes(lanes, BigInt(length) * PRIME64_1, 11);
+}
+
+function mergeLanes(lanes: Lanes, initial: bigint, secretAt: number): bigint {
+  let sum = initial;
   for (let pair = 0; pair < LANES; pair += 2) {
     sum += foldedProduct(
-      lanes.value(pair) ^ read64(SECRET, 11 + 8 * pair),
-      lanes.value(pair + 1) ^ read64(SECRET, 11 + 8 * pair + 8),
+      lanes.value(pair) ^ read64(SECRET, secretAt + 8 * pair),
+      lanes.value(pair + 1) ^ read64(SECRET, secretAt + 8 * pair + 8),
     );
   }
   return avalanche(u64(sum));
+}
+
+// The 128-bit digest.
+
+export type Digest128 = readonly [low: bigint, high: bigint];
+
+/** The digest of the concatenation of `parts`, which must have at least four bytes. Long parts are copied in pieces. */
+export function* xxh128(work: WorkBudget, parts: readonly Uint8Array[]): Pausable<Digest128> {
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  assert(length >= 4, 'the input is too short');
+  if (length <= SHORT_BYTES_MAX) return digestShort128(rangeOf(parts, 0, length));
+  if (length <= PAIRS_BYTES_MAX) return digestPairs128(rangeOf(parts, 0, length));
+  const lanes = createLanes();
+  yield* forEachPiece(work, 0, length, (from, to) =>
+    addStripes(lanes, rangeOf(parts, from, to), -from, length, from, to),
+  );
+  const lastAt = length - STRIPE_BYTES;
+  const low = finishLong(lanes, rangeOf(parts, lastAt, length), -lastAt, length);
+  return [low, mergeLanes(lanes, ~(BigInt(length) * PRIME64_2), SECRET.length - STRIPE_BYTES - 11)];
+}
+
+/** Copies the bytes `[from, to)` of the concatenation of `parts`. */
+function rangeOf(parts: readonly Uint8Array[], from: number, to: number): Uint8Array {
+  const range = new Uint8Array(to - from);
+  let at = 0;
+  for (const part of parts) {
+    if (at < to) range.set(part.subarray(Math.max(0, from - at), to - at), Math.max(0, at - from));
+    at += part.length;
+  }
+  return range;
+}
+
+function digestShort128(b: Uint8Array): Digest128 {
+  const size = BigInt(b.length);
+  if (b.length <= 8) {
+    const both = read32(b, 0) + (read32(b, b.length - 4) << 32n);
+    const product = (both ^ read64(SECRET, 16) ^ read64(SECRET, 24)) * (PRIME64_1 + (size << 2n));
+    const high = u64((product >> 64n) + (product << 1n));
+    const low = u64(product) ^ (high >> 3n);
+    const mixed = u64((low ^ (low >> 35n)) * MIX_2);
+    return [mixed ^ (mixed >> 28n), avalanche(high)];
+  }
+  const last = read64(b, b.length - 8);
+  const product = (read64(b, 0) ^ last ^ read64(SECRET, 32) ^ read64(SECRET, 40)) * PRIME64_1;
+  const keyed = last ^ read64(SECRET, 48) ^ read64(SECRET, 56);
+  const high = u64((product >> 64n) + keyed + (keyed & 0xffffffffn) * (PRIME32_2 - 1n));
+  const low = u64(product + ((size - 1n) << 54n)) ^ swapBytes(high);
+  const mixed = ((high << 64n) | low) * PRIME64_2;
+  return [avalanche(u64(mixed)), avalanche(u64(mixed >> 64n))];
+}
+
+function digestPairs128(b: Uint8Array): Digest128 {
+  const { length } = b;
+  let low = BigInt(length) * PRIME64_1;
+  let high = 0n;
+  const mix32 = (first: number, second: number, secretAt: number): void => {
+    low = u64((low + mix16(b, first, secretAt)) ^ (read64(b, second) + read64(b, second + 8)));
+    high = u64((high + mix16(b, second, secretAt + 16)) ^ (read64(b, first) + read64(b, first + 8)));
+  };
+  if (length <= MIDDLE_BYTES_MAX) {
+    for (let i = Math.floor((length - 1) / 32); i >= 0; i--) mix32(16 * i, length - 16 * (i + 1), 32 * i);
+  } else {
+    for (let i = 0; i < 4; i++) mix32(32 * i, 32 * i + 16, 32 * i);
+    [low, high] = [avalanche(low), avalanche(high)];
+    for (let i = 4; i < Math.floor(length / 32); i++) mix32(32 * i, 32 * i + 16, 32 * (i - 4) + 3);
+    mix32(length - 16, length - 32, 136 - 17 - 16);
+  }
+  const mixed = low * PRIME64_1 + high * PRIME64_4 + BigInt(length) * PRIME64_2;
+  return [avalanche(u64(low + high)), u64(-avalanche(u64(mixed)))];
 }

@@ -88,6 +88,12 @@ export class StreamProducers {
     return { producer, name, id: this.find(producer, name) ?? position };
   }
 
+  /** The producer's message that arrived first. It may have expired. */
+  oldestOf(producer: Uint8Array): Message | null {
+    const [from, to] = this.ranksOf(producer);
+    return from === to ? null : this.messageAt(from);
+  }
+
   /** The ID of a stored message, which may have expired. */
   find(producer: Uint8Array, name: Uint8Array): StreamId | null {
     return this.seek(recordOf(Section.byName, producer, name)) ? this.cursor.id() : null;

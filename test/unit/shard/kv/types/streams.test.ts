@@ -5,16 +5,19 @@ import { describe, expect, test, vi } from 'vitest';
 import {
   ByteWriter,
   encodeUtf8,
+  FIRST_CLUSTER_VERSION,
   fromHex,
   toHex,
   withWallOffset,
   NO_WALL_OFFSET,
 } from '../../../../../src/foundation/base/index.js';
+import { createKv, encodeRaiseVersion } from '../../../../../src/shard/kv/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../../src/shard/kv/rules/shard-rules.js';
 import { StreamEntries } from '../../../../../src/shard/store/types/stream-entries.js';
 import { RecordCursor, StreamId } from '../../../../../src/shard/store/types/stream-id.js';
 import { checkRuleUsage } from '../../../../sim/checks/rule-usage.js';
-import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
+import { encoded } from '../rules/rule-driver.js';
 import { command, liveBlocks, range, TypesDriver } from './types-driver.js';
 
 const U64_MAX = 2n ** 64n - 1n;
@@ -349,6 +352,40 @@ test("a producer's messages are forgotten in their order of arrival, whatever th
   }
   expect(String(d.do('xinfo stream s'))).toContain('$pids-tracked,1,$iids-tracked,3,');
   expect(d.do('xadd s idmp p m3 * f v')).toBe(`$${idOf(4)}`);
+});
+
+// The names are from DUMP on Redis 8.8. The numbers are the lengths of the fields and values.
+test.each([
+  [[0, 0], '1a9f7ebbaea1d61d30b6b8daa3e38da7'],
+  [[0, 1], 'd3927470daeddf988c394d289d8ec11f'],
+  [[3, 5], '1923ef6c38fa844d40fa8c69d921fedd'],
+  [[4, 5], '1b30bcf3cc603cb14db72eeea59c9739'],
+  [[20, 100], 'f5f2525e2daeff75f186027f5ae93a1e'],
+  [[21, 100], 'c5b68c2c0de1c9290faa1e10de4327f4'],
+  [[100, 60], 'cc2ec22823289caa2b3cb614230fd63e'],
+  [[32, 200], '79b1041eeaf797686f565d8ef441f9bb'],
+  [[33, 200], '384e303060375b704016b2d3e7b49325'],
+  [[1000, 16], 'c03c8d9e7ed28e6ef928382b4b12656b'],
+  [[5, 2000000], '70809299abaeb80e7d8e112fe6b300c4'],
+  [[600000, 700000], '3654618dc04a452cc4d0eda1e9a3bf36'],
+  [[1, 2, 3, 4, 5, 600], '0f1ad8ef420abcceab943341ef4f0a3b'],
+  [[1, 1, 1, 1], '10fc6569c462e5c73ea81d0fcb33e505'],
+])('IDMPAUTO recognizes a message that Redis has named: %j', (lengths, name) => {
+  const d = new TypesDriver();
+  const fields = lengths.map((length) => ''.padEnd(length, '0123456789abcdefghijklmnopqrstuvwxyz_'));
+  const id = d.do('xadd s idmp p', [fromHex(name), '*', 'f', 'v']);
+  expect(d.do('xadd s idmpauto p *', fields)).toBe(id);
+  expect(d.do('xlen s')).toBe(1n);
+});
+
+test('IDMPAUTO recognizes a message from before cluster version 8', () => {
+  const d = new TypesDriver();
+  d.kv = createKv({ ...DEFAULTS, initialClusterVersion: FIRST_CLUSTER_VERSION });
+  const add = (value: string): Shown => d.do(`xadd s idmpauto p * f ${value}`);
+  const old = add('old');
+  d.run(encoded((w) => encodeRaiseVersion(w, 8)));
+  const added = add('new');
+  expect([add('old'), add('new'), d.do('xlen s')]).toEqual([old, added, 2n]);
 });
 
 test('an idempotent message expires, and producers that have left take no memory', () => {
