@@ -206,7 +206,7 @@ export const TouchOperationTag = { expiry: 10, fieldMax: 1 } as const;
 
 export const PersistOperationTag = { fieldMax: 0 } as const;
 
-/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. A cross-shard transaction can't use compare-and-set, compare-and-delete, `is_batch`, or the fields for copying data between clusters (such as `writer` and `range_length`). Its results have no versions unless `is_read` is set. */
+/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. A cross-shard transaction can't use compare-and-set, compare-and-delete, `is_batch`, or the fields for copying data between clusters (such as `writer` and `range_length`). Its gets can use `with_meta` and `envelope_only` only if `is_read` is set. */
 export interface TransactionComparisons {
   readonly comparisons: readonly Comparison[];
   /** The Redis database of all the keys, from 0 to 15. */

@@ -102,6 +102,13 @@ const NO_READ = invalid('a transaction with is_read can contain only gets, and c
 const VERSIONS_ACROSS_SHARDS = invalid(
   'a cross-shard transaction cannot contain compare_and_set or compare_and_delete: use its comparisons instead',
 );
+const META_ACROSS_SHARDS = invalid(
+  'a cross-shard transaction cannot contain a get that returns a version, unless it sets is_read: use a separate get, or ttl_only',
+);
+const VERSION_UNKNOWN: Rejection = {
+  reason: 'INCOMPLETE',
+  message: 'the transaction was applied, but its keys moved to different shards, so this version is unknown',
+};
 const NO_STAGING_KEY = invalid('every piece except the last needs a staging_key');
 const TOO_MANY_STEPS: Rejection = {
   reason: 'TOO_LARGE',
@@ -390,6 +397,7 @@ export class ShardOperation {
         );
       }
       if (this.steps.some(({ kind }) => comparesVersion(kind))) return VERSIONS_ACROSS_SHARDS;
+      if (this.hasVersions) return META_ACROSS_SHARDS;
       if (headerFlags !== 0 && !this.hasHome) return SESSION_ACROSS_SHARDS;
       this.slot = ACROSS_SHARDS;
     }
@@ -436,11 +444,9 @@ export class ShardOperation {
    */
   beginResults(reader: ByteReader): void {
     if (reader.u32() !== this.commandCount) throw new UnexpectedResult('unexpected number of results');
-    // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
-    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration
-    // may have separated the keys since the transaction was submitted.
-    this.hidesVersions =
-      this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
+    // A slot migration may have separated the keys since the transaction was submitted. Its results may then come from a
+    // trial run, whose versions aren't the keys' real ones.
+    this.hidesVersions = this.hasVersions && this.spansShards();
   }
 
   /**
@@ -467,7 +473,7 @@ export class ShardOperation {
           outcome.ttlMs = Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
         else if (outcome.failure === null) outcome.reject(KV_REJECTIONS[KvError.tooLarge]);
       }
-      if (this.hidesVersions) outcome.version = 0;
+      if (this.hidesVersions && outcome.version !== 0) outcome.reject(VERSION_UNKNOWN);
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
     return results.finish(0);

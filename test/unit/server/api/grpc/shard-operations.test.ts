@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { VALUE_RANGE } from '../../../../../src/foundation/cache-codec/index.js';
 
 import { OPEN_DEFAULT_USER } from '../../../../../src/server/access/user-table.js';
-import { reasonFromNumber, slotOfKey } from '../../../../../src/foundation/base/index.js';
+import { KeyPlacements, reasonFromNumber, slotOfKey } from '../../../../../src/foundation/base/index.js';
 import { theirs } from '../../../../property/foundation/cache-codec/cache-wire-support.js';
 import { GrpcHarness, utf8 } from './grpc-harness.js';
 
@@ -109,11 +109,13 @@ describe('a transaction', () => {
     expect(run(harness, { key: A, get: {} })).toEqual({});
   });
 
-  it('may have keys in several shards, and then has no session, and no versions if it writes', () => {
+  it('may have keys in several shards, and then has no session, and returns versions only if it just reads', () => {
     const harness = new GrpcHarness();
     const other = utf8('b');
     const get = { key: other, get: { withMeta: true } };
-    const both = transaction([set(A), set(other), get], [{ key: other }]);
+    for (const each of [get, { key: other, get: { envelopeOnly: true } }])
+      expect(reasonOf(run(harness, transaction([set(A), set(other), each])))).toBe('INVALID_ARGUMENT');
+    const both = transaction([set(A), set(other), { key: other, get: {} }], [{ key: other }]);
     const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs };
     expect(reasonOf(run(harness, { ...both, sequence: 1 }, header))).toBe('SEVERAL_SHARDS');
     const found = { found: true, value: Buffer.from('v') };
@@ -124,6 +126,18 @@ describe('a transaction', () => {
       found,
       { ...found, version: expect.any(String) },
     ]);
+  });
+
+  it('has an error instead of a version if its keys move apart while it runs', () => {
+    const harness = new GrpcHarness();
+    const stream = harness.open();
+    const operation = transaction([set(A), set(B), { key: B, get: { withMeta: true } }]);
+    stream.handler?.onMessage(requestSerialize({ operations: [operation] }));
+    const slot = (slotOfKey(A) + 8192) % 16_384;
+    harness.gateway.placements = new KeyPlacements([{ prefix: '{t}b', slot, isQueue: false }]);
+    harness.settle();
+    const { results } = responseDeserialize(Buffer.from(stream.writes[0] ?? [])) as { results: Result[] };
+    expect(results[0]?.transaction?.results.map(reasonOf)).toEqual(['ok', 'ok', 'INCOMPLETE']);
   });
 
   it('is applied once in a session, and a retry gets all its results', () => {
