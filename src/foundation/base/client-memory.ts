@@ -138,6 +138,11 @@ export class ClientMemory {
     return this.pressureBytes + bytes <= this.limitBytes || this.bytes <= this.limitBytes * ANY_SIZE_SHARE;
   }
 
+  /** Like `hasRoomFor`, but the limit is strict, even for the largest consumer. */
+  hasUnused(bytes: number): boolean {
+    return !ALLOCATIONS.isShort && this.bytes + bytes <= this.limitBytes;
+  }
+
   /** Like `hasRoomFor`, but true for a short result, unless the process is near its memory limit. */
   admits(bytes: number): boolean {
     if (ALLOCATIONS.isShort) return false;

@@ -204,7 +204,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'unread_replies',
-    what: "A client's unread replies. Beyond the limit, [some reads fail](redis-compatibility.md#slow-clients)",
+    what: "A client's unread replies. Beyond the limit, [some reads fail](redis-compatibility.md#slow-clients) if the node's memory for clients is full",
     value: { setting: 'limits.outputBytesMax' },
     errors: ['unread replies of this connection', 'client has too many unread'],
   },
@@ -439,7 +439,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'stalled_client',
-    what: 'The unread replies of a Redis client that reads nothing for ten seconds',
+    what: "The unread replies of a Redis client that reads nothing for ten seconds, unless it would [lose a write's reply](redis-compatibility.md#slow-clients)",
     value: { setting: 'limits.outputSoftBytesMax' },
     redis: '8 MiB for 60 s for a subscriber, and none for other clients',
     effect: 'The connection is closed',

@@ -64,9 +64,17 @@ test.each([
   );
 });
 
-test('E282 a client that reads nothing for the grace period is disconnected, and its delayed writes never run', async () => {
+test("E282 a client that is owed scripts' replies gets them all, however long it reads nothing", async () => {
   const { world, via } = setUp('follower');
-  const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(POP_SCRIPT), 15_000));
+  const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(POP_SCRIPT), 30_000));
+  expect(replies.map((reply) => /\d+|.*/.exec(reply)?.[0])).toEqual(
+    Array.from({ length: BATCHES }, (_, i) => `${i}`),
+  );
+});
+
+test('E282 a client that reads none of its pops for the grace period is disconnected, and its delayed pops never run', async () => {
+  const { world, via } = setUp('follower');
+  const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(['LPOP', 'q']), 15_000));
   expect(replies.length).toBeLessThan(BATCHES);
   world.run(10_000);
   expect(Number(askRedis(world, via, ['LLEN', 'q']))).toBeGreaterThan(BATCHES - 30);

@@ -45,8 +45,8 @@ const NOT_WRITING = -1;
 const NO_ROOM = resultOf((w) =>
   putErrorText(
     w,
-    'ERR the unread replies of this connection are larger than the setting limits.outputBytesMax allows; ' +
-      'read them before you send more commands',
+    'ERR the unread replies of this connection are larger than the setting limits.outputBytesMax allows, ' +
+      "and the node's memory for clients is full; read them before you send more commands",
   ),
 );
 const STREAM_LOST = resultOf((w) =>
@@ -86,6 +86,8 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   outputBytesMax: number;
   /** The size of the first command's result, if memory was reserved for it before it was repeated. */
   reservedBytes = 0;
+  /** Whether a write's reply may be unsent that would be lost with the connection. A pop would be requeued instead. */
+  holdsWriteResult = false;
   private onOutput: ((sequence: number) => void) | null = null;
   private readonly pending = new PendingReplies();
   private readonly queries: Queries;
@@ -175,6 +177,7 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   onSent(streamBytes: number): void {
     this.exemptBytesMax = Math.min(this.exemptBytesMax, this.keptBytes + streamBytes);
     this.sliceBytesMax = Math.min(this.sliceBytesMax, this.output.length + streamBytes);
+    if (this.keptBytes + streamBytes === 0 && !this.hasLongReplies) this.holdsWriteResult = false;
     this.followLimit(streamBytes);
   }
 
@@ -234,6 +237,22 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
     const { pendingValues } = this.pending;
     return (
       pendingValues > 0 && (pendingValues * ASSUMED_VALUE_BYTES > this.roomBytes || this.deps.memory.isFull)
+    );
+  }
+
+  /**
+   * Like `mustReadBeforeWrite`, for a write that removes data. The replies to the reads before it may then be the only copy
+   * of that data, so they must fit even if every value has the maximum size.
+   */
+  mustReadBeforeRemoval(valueBytesMax: number): boolean {
+    const { readValues } = this.pending;
+    return readValues > 0 && !this.canKeep(readValues * valueBytesMax);
+  }
+
+  /** Whether there is room for this many more bytes of results that can't be fetched again. */
+  private canKeep(bytes: number): boolean {
+    return (
+      this.keptBytes + bytes <= this.outputBytesMax * OVERFLOW_RATIO || this.deps.memory.hasUnused(bytes)
     );
   }
 
@@ -319,6 +338,7 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
       streams.discard(bytes, start);
       return encoder.encode(token, NO_ROOM, 0, NO_ROOM.length);
     }
+    if (kind === ReplyKind.write && this.pops?.has(sequence) !== true) this.holdsWriteResult = true;
     if (kind === ReplyKind.local || !streams.isLong(bytes, start, end))
       encoder.encode(token, bytes, start, end);
     else encoder.encodeLong(token, this.open(sequence, bytes, start, end, 'strings'));
@@ -332,8 +352,7 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
 
   /** Whether the result of a read that can't be repeated is too much to buffer. */
   private overflows(sequence: number, bytes: number): boolean {
-    if (bytes <= SHORT_RESULT_BYTES_MAX || this.pending.isFirst(sequence)) return false;
-    return this.keptBytes + bytes > this.outputBytesMax * OVERFLOW_RATIO;
+    return bytes > SHORT_RESULT_BYTES_MAX && !this.pending.isFirst(sequence) && !this.canKeep(bytes);
   }
 
   /**

@@ -75,6 +75,8 @@ export class PendingReplies {
   pendingCount = 0;
   /** The number of values that those commands read. */
   pendingValues = 0;
+  /** How many of `pendingValues` belong to commands of the kind `read`. */
+  readValues = 0;
   /** The number of reads that have to be repeated. */
   toRepeatCount = 0;
   /** The total size of the dropped results of the reads to repeat. */
@@ -155,6 +157,7 @@ export class PendingReplies {
     this.words[slot + Field.keySlot] = keySlot;
     this.doubles[(slot + Field.commandAt) >> 1] = this.reads.add(bytes, start, end);
     this.words[slot + Field.commandBytes] = end - start;
+    this.readValues += this.words[slot + Field.values] as number;
   }
 
   /** Records that the command must not be repeated. This also prevents all earlier reads from being repeated. */
@@ -224,6 +227,7 @@ export class PendingReplies {
     this.words[slot + Field.repeated] = 1;
     this.pendingCount++;
     this.pendingValues += this.words[slot + Field.values] as number;
+    this.readValues += this.words[slot + Field.values] as number;
     this.toRepeatCount--;
     this.droppedBytes -= this.words[slot + Field.earlyEnd] as number;
     this.firstToRepeat = this.toRepeatCount === 0 ? NONE : this.nextToRepeat(this.firstToRepeat);
@@ -361,8 +365,10 @@ export class PendingReplies {
   }
 
   private countCompleted(slot: number): void {
+    const values = this.words[slot + Field.values] as number;
     this.pendingCount--;
-    this.pendingValues -= this.words[slot + Field.values] as number;
+    this.pendingValues -= values;
+    if (this.words[slot + Field.commandBytes] !== 0) this.readValues -= values;
   }
 
   private setToRepeat(slot: number, replyBytes: number): void {

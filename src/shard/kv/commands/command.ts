@@ -394,6 +394,8 @@ export class Command implements Action {
   readonly isWrite: boolean;
   readonly needsLogin: boolean;
   readonly isDeleting: boolean;
+  /** Whether it may remove keys or elements. Unlike `isDeleting`, this includes pops. */
+  readonly removesData: boolean;
   readonly isTaking: boolean | ((args: Arguments) => boolean);
   /** The definition's `run`, and whether its `growth` is null. These copies save two cache misses per call. */
   readonly run: CommandDefinition['run'] | undefined;
@@ -443,6 +445,7 @@ export class Command implements Action {
         : !INSPECTIONS.includes(this.container);
     this.needsLogin = !flags.includes('no_auth');
     this.isDeleting = definition?.isDeleting ?? first?.flags.includes('delete') ?? false;
+    this.removesData = this.isDeleting || first?.flags.includes('delete') === true;
     const readsAndDeletes =
       first !== undefined && first.flags.includes('access') && first.flags.includes('delete');
     this.isTaking = definition?.isTaking ?? (readsAndDeletes || definition?.requeue !== undefined);

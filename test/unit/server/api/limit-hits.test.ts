@@ -124,10 +124,12 @@ const REDIS_CASES: readonly Case[] = [
     'unread_replies',
     'command get',
     () => {
-      const harness = new RespHarness({ outputBytesMax: MIB });
+      const gateway = new KvGateway(16);
+      gateway.clientBytesMax = 4 * MIB;
+      const harness = new RespHarness({ outputBytesMax: MIB }, gateway);
       redis([['set', 'k', text(5 * MIB)]], harness);
       // The write makes the read unrepeatable, and the first command delays its reply.
-      const pipeline = multibulk('set', 'a', '1') + multibulk('get', 'k') + multibulk('del', 'k');
+      const pipeline = multibulk('set', 'a', '1') + multibulk('get', 'k') + multibulk('set', 'k', '');
       harness.ask(harness.connect(), pipeline, (count) => Math.min(1, count - 1));
       return harness;
     },

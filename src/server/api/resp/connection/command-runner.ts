@@ -187,6 +187,8 @@ export class CommandRunner
   private waitingFor: WaitReason = 'nothing';
   /** Whether the previous command was a transaction on all shards, such as SWAPDB. */
   private followsSwap = false;
+  /** Whether the current command removes keys or elements. */
+  private removesData = false;
   /** True if the next command was requeued in the parser, because it had to wait. */
   private isRetry = false;
   /** True if that command has been prepared (`NodeCommand.prepare`). */
@@ -289,7 +291,8 @@ export class CommandRunner
 
   /** Whether the next write or EXEC has to wait for the replies to earlier commands. */
   private get mustWait(): boolean {
-    const { replies, client } = this;
+    const { replies, client, server } = this;
+    if (this.removesData && replies.mustReadBeforeRemoval(server.valueBytesMax)) return true;
     return replies.mustReadBeforeWrite || (client.transaction.hasLateCommands && replies.count > 0);
   }
 
@@ -331,7 +334,7 @@ export class CommandRunner
     if (server.trace.isOn && !this.isRetry) this.observer.traceCommand(server.trace);
     if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
-    this.isRetry = this.isPrepared = this.hasAwaitedLease = this.wasPassedOn = false;
+    this.isRetry = this.isPrepared = this.hasAwaitedLease = this.wasPassedOn = this.removesData = false;
     const spec = this.findCommand();
     const node = spec?.node;
     const { resumable } = client;
@@ -370,6 +373,7 @@ export class CommandRunner
       return this.retryAfter('allReplies');
     if (resumable !== null && !isQueued && !this.isAdmitted(resumable, spec, mayBlock)) return;
     if (!isQueued && spec.access === ShardAccess.once) {
+      this.removesData = node?.runsCommands ? client.transaction.removesData : command.removesData;
       if (this.mustWait) return this.retryAfter('earlierReads');
       if (this.onlyReadsKeys(spec) && replies.mustWaitForMemory()) return this.retryAfter('memory');
     }
@@ -585,6 +589,7 @@ export class CommandRunner
     this.commandCount++;
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
+    transaction.removesData ||= command.removesData;
     transaction.isPausedAsWrite ||= isPausedAsWrite(this, spec, command);
     this.login.audit.onQueued();
     if (node?.usesFunctions) {

@@ -581,10 +581,11 @@ export class Connection
    * includes long replies, and read results that were dropped for lack of space and will be fetched again. If those weren't counted, a
    * client that reads nothing might never be disconnected, depending on the size of the kernel's buffers. A connection
    * that is closing counts as above the soft limit, however little is left. A resumable client would only reconnect,
-   * so it may take its time.
+   * so it may take its time. So may a client that would lose the reply to a write, unless it is a subscriber.
    */
   private get readyBytes(): number {
-    const { output, droppedBytes, longBytes } = this.runner.replies;
+    const { output, droppedBytes, longBytes, holdsWriteResult } = this.runner.replies;
+    if (holdsWriteResult && !this.getsMessages && !this.isOverflowing) return -Infinity;
     if (this.phase === 'draining' && this.flow.isFull) return Infinity;
     if (this.client.resumable !== null && !this.getsMessages) return 0;
     return output.length + (this.flow.isFull ? droppedBytes + longBytes : 0);

@@ -39,6 +39,8 @@ export class ClientTransaction implements KeptInput {
   hasLateCommands = false;
   /** True if a queued command is a write, or a read that names no keys. */
   mayWrite = false;
+  /** True if a queued command may remove keys or elements. */
+  removesData = false;
   /** True if CLIENT PAUSE WRITE holds back a queued command, and therefore EXEC. */
   isPausedAsWrite = false;
   /** Whether a queued command uses the function libraries, and whether one changes them. */
@@ -146,6 +148,7 @@ export class ClientTransaction implements KeptInput {
   /** Clears the transaction, including the watched keys. */
   end(): void {
     this.isOpen = this.isFailed = this.isRunning = this.hasLateCommands = this.mayWrite = false;
+    this.removesData = false;
     this.isPausedAsWrite = false;
     this.usesFunctions = this.changesFunctions = false;
     this.failureText = FAILED;

@@ -283,6 +283,26 @@ describe('limits', () => {
     expect(client.destroyed).toBe(true);
   });
 
+  it.each([
+    ['GETDEL', ['GETDEL big']],
+    ['a script', ["EVAL return(redis.call('getdel',KEYS[1])) 1 big"]],
+    ['a transaction', ['MULTI', 'GET big', 'DEL big', 'EXEC']],
+    ['GET before DEL', ['GET big', 'DEL big']],
+    ['GETDEL before QUIT', ['GETDEL big', 'QUIT']],
+  ])('E96 a client that reads nothing for a minute still gets the reply to %s', (_name, commands) => {
+    const harness = new RespHarness({ outputSoftBytesMax: 1024 * 1024 });
+    const client = harness.connect();
+    const value = 'x'.repeat(3 * 1024 * 1024);
+    harness.ask(client, multibulk('SET', 'big', value));
+    client.takes = false;
+    harness.send(client, commands.map((command) => multibulk(...command.split(' '))).join(''));
+    harness.settle();
+    for (let second = 0; second < 60; second++) harness.time.advance(1_000);
+    expect(client.destroyed).toBe(false);
+    harness.takeAll(client);
+    expect(client.text.includes(value)).toBe(true);
+  });
+
   it('E96 replies that wait for an earlier one do not count as unread', () => {
     const harness = new RespHarness({ outputSoftBytesMax: 1024 * 1024 });
     const client = harness.connect();

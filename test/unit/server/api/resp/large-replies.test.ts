@@ -110,6 +110,58 @@ it('a count from several shards is delivered however full the buffer is', () => 
   expect(client.text.replaceAll(bulkOf(value), '|')).toBe(':16\r\n|'.repeat(70));
 });
 
+describe('a pipeline that reads values and then writes their keys', () => {
+  const BIG = 'x'.repeat(900_000);
+  const keys = Array.from({ length: 8 }, (_, i) => `k${i}`);
+  const reads = keys.map((key) => `GET ${key}`);
+
+  /** Returns the replies, and the most that was buffered. */
+  function run(clientBytesMax: number, commands: readonly string[]): { text: string; keptMax: number } {
+    const gateway = new KvGateway(1);
+    gateway.clientBytesMax = clientBytesMax;
+    const harness = new RespHarness({ outputBytesMax: LIMIT_BYTES, valueBytesMax: LIMIT_BYTES }, gateway);
+    const writer = harness.connect();
+    for (const key of keys) harness.ask(writer, multibulk('SET', key, BIG));
+    // This client hasn't seen any value, so it sends all of its reads at once.
+    const client = harness.connect(false);
+    harness.send(client, commands.map((command) => multibulk(...command.split(' '))).join(''));
+    const keptMax = readAll(harness, client, (count) => count - 1);
+    return { text: client.text.replaceAll(bulkOf(BIG), '|'), keptMax };
+  }
+
+  const overwrites = keys.flatMap((key) => [`GET ${key}`, `SET ${key} new`]);
+
+  it("gets every value while the node has memory, however far that exceeds the client's limit", () => {
+    expect(run(16 * LIMIT_BYTES, overwrites).text).toBe('|+OK\r\n'.repeat(8));
+  });
+
+  it("gets errors instead of exceeding the node's memory too", () => {
+    const { text, keptMax } = run(4 * LIMIT_BYTES, overwrites);
+    expect(text).toContain('-ERR the unread replies of this connection');
+    expect(keptMax).toBeLessThan(6 * LIMIT_BYTES);
+  });
+
+  it.each([
+    ['DEL', keys.flatMap((key) => [`GET ${key}`, `DEL ${key}`]), '|:1\r\n'.repeat(8)],
+    ['one UNLINK', [...reads, `UNLINK ${keys.join(' ')}`], '||||||||:8\r\n'],
+    ['FLUSHDB', [...reads, 'FLUSHDB'], '||||||||+OK\r\n'],
+    ['a transaction', [...reads, 'MULTI', 'DEL k1', 'EXEC'], '||||||||+OK\r\n+QUEUED\r\n*1\r\n:1\r\n'],
+  ])(
+    'gets every value that it removes with %s, even if the node has little memory',
+    (_name, commands, replies) => {
+      const { text, keptMax } = run(4 * LIMIT_BYTES, commands);
+      expect(text).toBe(replies);
+      expect(keptMax).toBeLessThan(5 * LIMIT_BYTES);
+    },
+  );
+
+  it("doesn't wait for the reads if any values would fit", () => {
+    const harness = new RespHarness({ outputBytesMax: LIMIT_BYTES });
+    harness.send(harness.connect(), [...reads, 'DEL k0', ''].join('\r\n'));
+    expect(harness.gateway.waiting).toHaveLength(keys.length + 1);
+  });
+});
+
 describe("E139 an MGET's reply may exceed the client's output limit", () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
 
