@@ -7,12 +7,20 @@ import { gather, type MetricsRegistry, type MonoMs } from '../../foundation/base
 import {
   encodeBeginPlan,
   encodePrefer,
+  encodeSetting,
+  SMALL_START_ENTRY,
   isPlanFinished,
   type MetaState,
   type NewPlan,
 } from '../meta/index.js';
 import { DeadNodes, flappingNodes, NodeForgetter } from './planning/absent-nodes.js';
-import { neededLeaders, neededPlans, PAUSE_MS_MAX, type PlanningFacts } from './planning/planner.js';
+import {
+  hasOutgrownStart,
+  neededLeaders,
+  neededPlans,
+  PAUSE_MS_MAX,
+  type PlanningFacts,
+} from './planning/planner.js';
 import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
 import { openMoves, type NodeFacts } from './planning/placement-view.js';
@@ -167,6 +175,7 @@ export class Coordinator {
     this.lastSweep = seen;
     this.janitor.sweep(state, nowMs);
     this.preferLeaders(state, facts);
+    if (hasOutgrownStart(state, facts)) return this.endSmallStart();
     const wanted = neededPlans(state, facts);
     const propose = (plan: NewPlan, done: () => void): void =>
       this.begin(plan, (rejection, planId) => {
@@ -181,6 +190,15 @@ export class Coordinator {
       });
     this.isPlanning = true;
     gather(wanted, propose, () => (this.isPlanning = false));
+  }
+
+  /** The next sweep adds the replicas, or tries again. */
+  private endSmallStart(): void {
+    this.isPlanning = true;
+    this.ports.propose(encodeSetting(SMALL_START_ENTRY, ''), () => {
+      this.isPlanning = false;
+      this.lastSweep = '';
+    });
   }
 
   /**

@@ -3,6 +3,7 @@ import { assert, machineOf, knowsVersion, DEFAULT_WEIGHT } from '../../foundatio
 import {
   firstMembers,
   NO_COORDINATION,
+  withStartRecorded,
   type MetaNode,
   type MetaShard,
   type MetaState,
@@ -71,7 +72,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
   const first = firstOfEachMachine.slice(0, metaCount).map(({ id }) => id);
   const metaNodes = votersAfter(first, planMetaVoters(takers, first, metaCount));
   metaNodes.sort((a, b) => Number(outside.has(a)) - Number(outside.has(b)));
-  return {
+  const state: MetaState = {
     clusterId: options.clusterId,
     clusterVersion,
     mapVersion: 1,
@@ -85,6 +86,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
     ...NO_COORDINATION,
     profiles,
   };
+  return withStartRecorded(state, firstOfEachMachine.length);
 }
 
 /** The newest cluster version that all servers support, or 0 if there is none. */

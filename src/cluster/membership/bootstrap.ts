@@ -76,7 +76,7 @@ export interface OwnCluster {
 }
 
 export function ownClusterOf({ single, storage, shards, replicas }: NodeSettings): OwnCluster | null {
-  return single || storage === 'memory' ? { shards, replicas: single ? 1 : replicas } : null;
+  return single || storage === 'memory' ? { shards, replicas } : null;
 }
 
 export interface UninitializedNodeDeps {
@@ -431,7 +431,9 @@ export class UninitializedNode {
     }
     // Once there are enough servers, wait only one call timeout for an unresponsive `--join` address.
     const graceOver = this.deps.clock.monoMs() - pendingInit.sinceMs >= CALL_MS;
-    if (!timeUp && (!enough || (missing.length > 0 && !graceOver))) {
+    // A request that says how many servers there are, and allows too few, has nobody else to wait for.
+    const expectsMore = !enough && !(request.allowFewer && nodes > 0);
+    if (!timeUp && (expectsMore || (missing.length > 0 && !graceOver))) {
       this.deps.timers.after(HELLO_MS / 3, () => this.tryBootstrap());
       return;
     }

@@ -27,7 +27,7 @@ import {
   type WallMs,
 } from '../../foundation/base/index.js';
 import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
-import { raiseRejection, readRaise, replicasRejection } from './node-states.js';
+import { raiseRejection, readRaise, replicasRejection, withVersionRaised } from './node-states.js';
 import { CommandKind, rejected, type MetaOutcome } from './outcome.js';
 import {
   applyBeginSlotMigration,
@@ -165,7 +165,7 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       const rejection = raiseRejection(state, to);
       if (rejection !== null) return rejected(state, 'UNSUPPORTED_VERSION', rejection);
       if (to === state.clusterVersion) return { state, nodeId: 0 };
-      return { state: { ...state, clusterVersion: to, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
+      return { state: withVersionRaised(state, to), nodeId: 0 };
     }
     case CommandKind.report: {
       const group = r.u32();

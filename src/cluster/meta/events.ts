@@ -26,6 +26,8 @@ import { describeSlots } from './slot-migrations.js';
 import { isRetired, placementsOf } from './ownership.js';
 import { isMoveFinished, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
+import { wantedReplicas } from './node-states.js';
+import { SMALL_START_ENTRY } from './small-start.js';
 import type { MetaState } from './state.js';
 import { REPLACED_NODES_ENTRY } from './replaced-nodes.js';
 import { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';
@@ -278,13 +280,19 @@ function addSettingEvents(before: MetaState, after: MetaState, add: AddEvent): v
     // being copied into this one.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
     if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE || name === REPLACED_NODES_ENTRY) continue;
-    if (name === LAST_BACKUP) add('backup', 'a backup finished');
+    if (name === SMALL_START_ENTRY) addGrowthEvent(before, after, add);
+    else if (name === LAST_BACKUP) add('backup', 'a backup finished');
     else if (name === RESTORE) addRestoreEvents(was, is, add);
     else if (name !== READ_ONLY) add('setting', `${name} changed from ${was} to ${is}`);
     else if (!isWritable(is)) add('read_only', `the cluster is read-only: ${is}`);
     else if (!isWritable(was))
       add('writable', `the cluster accepts writes again; the reason for read-only mode was: ${was}`);
   }
+}
+
+function addGrowthEvent(before: MetaState, after: MetaState, add: AddEvent): void {
+  const [was, is] = [wantedReplicas(before), wantedReplicas(after)];
+  if (is > was) add('setting', `replicas changed from ${was} to ${is}, because enough nodes have joined`);
 }
 
 /** Adds an event when a restore starts or ends. Its intermediate steps produce no events. */

@@ -31,6 +31,7 @@ export * from './machine.js';
 export * from './settings-and-shares.js';
 export { encodeAdmit, encodeForget, encodeRegister, knowsStart, rejectionToForget } from './node-commands.js';
 export * from './node-states.js';
+export { GROWN_MACHINES, isStartingSmall, SMALL_START_ENTRY, withStartRecorded } from './small-start.js';
 export type { MetaOutcome } from './outcome.js';
 export {
   encodeAdvance,

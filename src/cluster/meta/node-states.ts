@@ -13,11 +13,11 @@ import {
   type NodeId,
   type VersionRange,
 } from '../../foundation/base/index.js';
+import { SETTING_REPLICAS, SMALL_START_ENTRY, withStartAssumed } from './small-start.js';
 import type { MetaNode, MetaState } from './state.js';
 
-/** The names of the cluster settings used here. They are defined in foundation/settings/cluster-settings.ts. */
+/** The name of a cluster setting, which is defined in foundation/settings/cluster-settings.ts. */
 export const SETTING_ADMISSION = 'admission';
-export const SETTING_REPLICAS = 'replicas';
 
 /** The maximum number of ids to list in a message. */
 const NAMED_MAX = 20;
@@ -98,12 +98,12 @@ function machinesOf(
 
 /** The number of replicas that each shard should have. */
 export function wantedReplicas(state: MetaState): number {
-  return replicasIn(state.settings) || state.replicas;
+  return replicasIn(state.settings) || replicasIn(state.settings, SMALL_START_ENTRY) || state.replicas;
 }
 
-/** The value of the `replicas` setting, or 0 if it isn't set. */
-function replicasIn(settings: MetaState['settings']): number {
-  const set = Number(settings.find(({ name }) => name === SETTING_REPLICAS)?.value ?? '');
+/** The value of the `replicas` setting, or of another entry with such a number, or 0 if it isn't set. */
+function replicasIn(settings: MetaState['settings'], entry = SETTING_REPLICAS): number {
+  const set = Number(settings.find(({ name }) => name === entry)?.value ?? '');
   return Number.isInteger(set) && set > 0 ? set : 0;
 }
 
@@ -155,6 +155,11 @@ export function raiseRejection(state: MetaState, to: number): string | null {
     ({ id, addresses, versions }) => `node ${id} (${addresses.grpc}) supports ${describeVersions(versions)}`,
   );
   return `not all nodes support version ${to}: ${names.join(', ')}. Upgrade those nodes, then finish the upgrade again`;
+}
+
+export function withVersionRaised(state: MetaState, to: number): MetaState {
+  const machines = machinesOf(state, (node) => node.state !== 'removed').size;
+  return { ...withStartAssumed(state, to, machines), clusterVersion: to, mapVersion: state.mapVersion + 1 };
 }
 
 /** An upgrade's target, which is the newest version that any node supports. */

@@ -77,7 +77,7 @@ export interface ClusterSettings {
   readonly usesLeases: boolean;
   /** Whether a new node can get replicas immediately, or only after `quorate node add`. */
   readonly admission: Automation;
-  /** Replicas per shard. 0 means the number that was passed to `quorate init` (`wantedReplicas` in cluster/meta/). */
+  /** Replicas per shard. 0 means the cluster's own default (`wantedReplicas` in cluster/meta/). */
   readonly replicas: number;
   /** Whether replicas are moved automatically to spread them evenly across the nodes. */
   readonly rebalance: Automation;

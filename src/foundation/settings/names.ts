@@ -103,10 +103,14 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   single: isCommon(
     'boolean',
     'true|false',
-    "on first start, create a cluster from this server alone, with one replica per shard, so you don't need `quorate init`",
+    "on first start, create a cluster from this server alone, so you don't need `quorate init`; shards have one replica until the cluster has three machines",
   ),
   shards: isCommon('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
-  replicas: isCommon('integer', 'COUNT', 'with --storage memory and --join: replicas per shard'),
+  replicas: isCommon(
+    'integer',
+    'COUNT',
+    'with --single or --storage memory: replicas per shard, once there are enough machines',
+  ),
   label: isCommon(
     'list',
     'NAME=VALUE,…',

@@ -61,7 +61,6 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
     join: [...siblings, ...server.join],
     // Only the first process creates the cluster. It waits for its siblings, and includes them.
     single: server.single && number === 1,
-    replicas: server.single ? 1 : server.replicas,
     label: [...server.label, `${MACHINE_LABEL}${machine.id}`],
     memory: { ...memory, max: memory.max === 'auto' ? 'auto' : Math.floor(memory.max / machine.count) },
     audit: { ...audit, directory: audit.directory === '' ? '' : processDirectory(audit.directory, number) },

@@ -128,10 +128,7 @@ export const nodeSettingsSchema = z.strictObject({
   rejoinIfRemoved: z.boolean().default(false),
   /** The node creates its own cluster. */
   single: z.boolean().default(false),
-  /**
-   * The shard count and the replicas per shard, for a cluster that is created without `quorate init`. `replicas` is
-   * ignored with `single`.
-   */
+  /** The shard count and the replicas per shard, for a cluster that is created without `quorate init`. */
   shards: z.int().min(1).max(4096).default(1),
   replicas: z.int().min(1).max(9).default(3),
   /**

@@ -52,7 +52,8 @@ export function findInCluster(facts: Facts): Finding[] {
     ...checkPlans(cluster),
     ...findStuckSlotMigration(cluster),
     ...checkVersions(cluster),
-    ...checkSettings(cluster, settings),
+    ...checkReplicas(cluster, facts),
+    ...checkSettings(settings),
     ...checkLeaderZones(cluster, settings),
   ];
 }
@@ -145,9 +146,9 @@ function* checkLeaderZones(
     );
 }
 
-function* checkSettings(
+function* checkReplicas(
   { nodes, replicas }: ClusterResponse,
-  settings: Facts['settings'],
+  { isReplicasDefault }: Facts,
 ): Iterable<Finding> {
   const members = nodes.filter(({ state }) => state === 'up');
   const machines = countMachines(members);
@@ -158,14 +159,28 @@ function* checkSettings(
     const what = `each shard should have ${count(replicas, 'replica')}, but the cluster has only ${count(machines, unit)}`;
     yield notice('too_few_nodes', what, startMore);
   }
-  if (replicas < SAFE_REPLICAS) {
-    const next =
-      machines < SAFE_REPLICAS
-        ? `${startMore}. Once there are three, raise the number of replicas`
-        : 'there are enough nodes, so raise the number of replicas';
-    const what = `with ${count(replicas, 'replica')} per shard, the cluster can't survive a node failure`;
-    yield notice('too_few_replicas', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
-  }
+  if (replicas >= SAFE_REPLICAS) return;
+  const what = `with ${count(replicas, 'replica')} per shard, the cluster can't survive a node failure`;
+  const raise = `quorate config set replicas ${SAFE_REPLICAS}`;
+  const enough = 'there are enough nodes, so raise the number of replicas';
+  // A cluster that began small adds the replicas by itself. Any other gets the next finding once it has grown.
+  if (machines < SAFE_REPLICAS && isReplicasDefault === true)
+    yield notice('too_few_replicas', what, `${startMore}, until there are three`);
+  else if (machines < SAFE_REPLICAS)
+    yield notice(
+      'too_few_replicas',
+      what,
+      `${startMore}. Once there are three, raise the number of replicas`,
+      raise,
+    );
+  else if (replicas === 1 && isReplicasDefault === true) {
+    // Before cluster version 8, it wasn't recorded whether the operator chose one replica.
+    const next = `${enough}. If one copy is intended, confirm that with \`quorate config set replicas 1\``;
+    yield problem('too_few_replicas', what, next, raise);
+  } else yield notice('too_few_replicas', what, enough, raise);
+}
+
+function* checkSettings(settings: Facts['settings']): Iterable<Finding> {
   if (settings.get('repair.afterMs') === 'off') {
     const what =
       'automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere';

@@ -71,6 +71,8 @@ export interface Facts {
   readonly nodes: readonly NodeFacts[];
   /** The cluster settings by name. Empty if there is no coordinator. */
   readonly settings: ReadonlyMap<string, string>;
+  /** Whether nobody has set the `replicas` setting. Absent if that is unknown. */
+  readonly isReplicasDefault?: boolean | undefined;
   readonly advice: readonly Advice[];
   readonly firstLimit?: LimitUsage | undefined;
   readonly stuck: readonly StuckTransaction[];
@@ -144,10 +146,11 @@ async function collectThrough(sources: FactSources): Promise<Facts> {
     firstLimit: valueOf(advised)?.firstLimit,
     stuck: valueOf(transactions)?.stuck ?? [],
     settings: new Map(valueOf(config)?.settings.map(({ name, value }) => [name, value])),
+    isReplicasDefault: valueOf(config)?.settings.find(({ name }) => name === 'replicas')?.isDefault,
     unchecked: [
       ...describeGap("the shards' sizes", advised),
       ...describeGap('locked keys', transactions),
-      // No other problem depends on the settings, so a user who may not read them can still check most clusters.
+      // Hardly any other problem depends on the settings, so a user who may not read them can still check most clusters.
       ...(QuorateError.is(config) && cluster?.readOnly !== '' ? describeGap('following', config) : []),
     ],
   };

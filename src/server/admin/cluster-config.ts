@@ -3,7 +3,7 @@
  * group, so they are linearizable.
  */
 import type { NodeId } from '../../foundation/base/index.js';
-import { encodeMetaState, upgradeTarget, type MetaState } from '../../cluster/meta/index.js';
+import { encodeMetaState, upgradeTarget, wantedReplicas, type MetaState } from '../../cluster/meta/index.js';
 import type {
   ConfigRequest,
   ConfigResponse,
@@ -79,9 +79,9 @@ function rowOf(
 ): ConfigResponse['settings'][number] {
   const { accepts, help } = CLUSTER_SETTINGS[name];
   const kept = state.settings.find((setting) => setting.name === name);
-  // `replicas` has no fixed default. It defaults to the number that was chosen when the cluster was created.
+  // `replicas` has no fixed default. That depends on how the cluster was created, and on whether it has grown since.
   const value =
-    kept?.value ?? (name === 'replicas' ? String(state.replicas) : clusterSettingText(state, name));
+    kept?.value ?? (name === 'replicas' ? String(wantedReplicas(state)) : clusterSettingText(state, name));
   const warning = warningOf(deps, name, state);
   return { name, value, isDefault: kept === undefined, accepts, help, ...(warning !== null && { warning }) };
 }

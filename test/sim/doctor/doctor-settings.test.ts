@@ -121,8 +121,8 @@ test('finding too_few_replicas: more nodes, then more replicas', async () => {
 });
 
 test('finding too_few_nodes: another node joins', async () => {
-  const world = new DoctorWorld(2, 8, { nodes: 2, skipsBootstrap: true });
-  const founding = { shards: 2, replicas: 3, waitMs: 2_000, allowFewer: true };
+  const world = new DoctorWorld(2, 8, { nodes: 4, skipsBootstrap: true });
+  const founding = { shards: 2, replicas: 5, waitMs: 2_000, allowFewer: true };
   let why: string | null = 'no answer';
   const found = (): void =>
     world.cluster.call(world.three[0], 'init', founding, (failure) => {

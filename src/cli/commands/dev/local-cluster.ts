@@ -58,6 +58,7 @@ import {
 import {
   checkPorts,
   decideShape,
+  DEFAULT_REPLICAS,
   DEV_HOST,
   DEV_LISTENERS,
   planNodes,
@@ -226,6 +227,14 @@ class LocalCluster {
     return this.exitCode;
   }
 
+  /** Without `--replicas`, a cluster of one or two nodes gets the usual number if more servers join it. */
+  private get wantedReplicas(): number {
+    const { nodes, replicas } = this.shape;
+    const isDefault =
+      this.options.asked.replicas === undefined && replicas === Math.min(DEFAULT_REPLICAS, nodes);
+    return isDefault ? DEFAULT_REPLICAS : replicas;
+  }
+
   private get isInMemory(): boolean {
     return this.options.storage === 'memory';
   }
@@ -247,7 +256,8 @@ class LocalCluster {
 
   private storageFlags({ addresses }: PlannedNode): string[] {
     if (!this.isInMemory) return [];
-    const { nodes, shards, replicas } = this.shape;
+    const { nodes, shards } = this.shape;
+    const replicas = this.wantedReplicas;
     const alone = nodes === 1 ? ['--join', addresses.grpc] : [];
     return ['--storage', 'memory', '--shards', String(shards), '--replicas', String(replicas), ...alone];
   }
@@ -308,12 +318,12 @@ class LocalCluster {
   }
 
   private async createCluster(): Promise<void> {
-    const { shards, replicas } = this.shape;
+    const { nodes, shards, replicas } = this.shape;
     const first = this.nodes[0]?.addresses.grpc ?? '';
     this.printNote(
       `creating the cluster: ${count(shards, 'shard')}, ${count(replicas, 'replica')} per shard`,
     );
-    const request = { shards, replicas, waitMs: INIT_WAIT_MS, allowFewer: false };
+    const request = { shards, replicas: this.wantedReplicas, nodes, waitMs: INIT_WAIT_MS, allowFewer: true };
     await callControl(this.deps.control, first, 'init', request, INIT_DEADLINE_MS);
   }
 

@@ -44,7 +44,7 @@ export interface PlannedNode {
 export const DEV_HOST = '127.0.0.1';
 const DEFAULT_NODES = 3;
 const DEFAULT_SHARDS = 1;
-const DEFAULT_REPLICAS = 3;
+export const DEFAULT_REPLICAS = 3;
 
 /** Why a cluster can't be started, and what to do about it. */
 export interface Rejection {

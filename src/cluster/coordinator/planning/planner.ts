@@ -5,7 +5,9 @@
  */
 import { countMachines, META_GROUP, type NodeId, type WallMs } from '../../../foundation/base/index.js';
 import {
+  GROWN_MACHINES,
   isPlanFinished,
+  isStartingSmall,
   LEADERS_BY_LOAD_ENTRY,
   openSlotMigration,
   wantedReplicas,
@@ -99,6 +101,13 @@ export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLead
     ...(shards.some(isMisplaced) ? planLeaders(nodes, shards) : []),
     ...(isMisplaced(meta) ? planLeaders(nodes, [meta]) : []),
   ];
+}
+
+/** Whether a cluster that began small now has enough machines for its default number of replicas. */
+export function hasOutgrownStart(state: MetaState, facts: NodeFacts): boolean {
+  if (!isStartingSmall(state)) return false;
+  const takers = placementNodes(state, facts).filter(({ role }) => role === 'takes');
+  return countMachines(takers) >= GROWN_MACHINES;
 }
 
 export function areLeadersByLoad({ settings }: MetaState): boolean {

@@ -29,7 +29,7 @@ describe('settings', () => {
   });
 
   it('are bounded', () => {
-    let state = makeState(1);
+    let state = makeState(3);
     for (let i = 0; i < SETTINGS_MAX; i++) state = after(state, encodeSetting(`s${i}`, 'x'));
     expect(() => after(state, encodeSetting('more', 'x'))).toThrow(RangeError);
     expect(() => after(state, encodeSetting('s1', 'x'.repeat(2000)))).toThrow(RangeError);
