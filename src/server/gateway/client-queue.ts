@@ -27,12 +27,13 @@ export type WaitReason = 'nothing' | 'responses' | 'shard' | 'client' | 'transac
 
 /** The value of `ClientQueue.heldFrom` while the queue has a cross-shard transaction, or a request with `isInOrder`. */
 const HOLDS_ALL = 0;
-/** A set of counters has the numbers of reads, ordered requests and local reads, and the shard that they belong to. */
+/** A set of counters has the numbers of reads, ordered requests, local reads and held reads, and the shard that they belong to. */
 const READS = 0;
 const ORDERED = 1;
 const LOCAL = 2;
-const OWNER = 3;
-const SET_LENGTH = 4;
+const HELD = 3;
+const OWNER = 4;
+const SET_LENGTH = 5;
 const SET_COUNT = 32;
 /** See `ClientQueue.id`. */
 export const QUEUE_ID_COUNT = 65_536;
@@ -185,6 +186,16 @@ export class ClientQueue {
   /** Counts a pending read as local, or with -1 no longer. */
   countLocal(shard: GroupId, change: 1 | -1): void {
     this.count(shard, LOCAL, change);
+  }
+
+  /** The number of reads that this queue holds. `routedOf` includes them. */
+  heldReadsOf(shard: GroupId): number {
+    return this.countOf(shard, HELD);
+  }
+
+  /** Counts a pending read as held, or with -1 no longer. */
+  countHeld(shard: GroupId, change: 1 | -1): void {
+    this.count(shard, HELD, change);
   }
 
   /** Returns the flags for the next command on the shard, adding any ordering that the pending ones require. */

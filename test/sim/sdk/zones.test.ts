@@ -117,7 +117,11 @@ test.each(Object.keys(FAULTS))(
     const world = new ProxyWorld({ zone: 'z3' });
     labelZones(world);
     const local = world.machineOf(3);
-    for (const shard of [1, 2]) if (world.leaderOf(shard) === local) world.cluster.transfer(local, shard, 1);
+    // Only a follower has a lease. A manual transfer keeps balancing from giving the node a shard later.
+    for (const shard of [1, 2]) {
+      const leader = world.leaderOf(shard);
+      world.cluster.transfer(leader, shard, leader.nodeId === 1 ? 2 : 1);
+    }
     world.run(1000);
     const [client, subscriber] = [world.connect(), world.connect()];
     subscriber.ask('SUBSCRIBE news');

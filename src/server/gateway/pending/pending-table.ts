@@ -39,6 +39,10 @@ export const PendingState = {
 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
+function isHeldByQueue(state: PendingState): boolean {
+  return state === PendingState.queued || state === PendingState.transaction;
+}
+
 /** Bit flags for a write. */
 export const Mark = {
   /** The write is never sent without a session. */
@@ -216,6 +220,8 @@ export class PendingTable {
     const client = this.clients[pendingIndex] as GatewayClient;
     client.queue.remove(this.shardOf(pendingIndex), isInLog(this.flagsOf(pendingIndex)));
     if (this.isWrite(pendingIndex)) client.queue.writes--;
+    else if (isHeldByQueue(this.stateOf(pendingIndex)))
+      client.queue.countHeld(this.shardOf(pendingIndex), -1);
     else this.leaveLocal(pendingIndex);
     if (this.homes.size > 0) this.homes.delete(pendingIndex);
     this.count--;
@@ -344,6 +350,7 @@ export class PendingTable {
     assert(this.stateOf(pendingIndex) < PendingState.queued, 'a command was queued twice');
     assert(!this.has(pendingIndex, Mark.inDoubt), 'a write that may have been applied must not be rerouted');
     this.leaveLocal(pendingIndex);
+    if (!this.isWrite(pendingIndex)) this.queueOf(pendingIndex).countHeld(this.shardOf(pendingIndex), 1);
     this.states[pendingIndex] = PendingState.queued;
   }
 

@@ -21,11 +21,11 @@ export function leave(deps: LeftRequestsDeps, client: GatewayClient): void {
   const { table, drop } = deps;
   const { queue } = client;
   const lastKept = lastKeptOf(table, client);
-  const heir = lastKept === 0 ? client : heirOf(deps, client);
+  const standIn = lastKept === 0 ? client : standInFor(deps, client);
   for (let pendingIndex = queue.newestIndex; pendingIndex >= 0;) {
     const older = table.olderOf(pendingIndex);
     if (table.sequenceOf(pendingIndex) > lastKept) drop(pendingIndex);
-    else table.setClient(pendingIndex, heir);
+    else table.setClient(pendingIndex, standIn);
     pendingIndex = older;
   }
 }
@@ -46,7 +46,7 @@ function lastKeptOf(table: PendingTable, { queue }: GatewayClient): number {
 }
 
 /** Takes the client's place, and discards the results. */
-function heirOf({ streams, drop }: LeftRequestsDeps, client: GatewayClient): GatewayClient {
+function standInFor({ streams, drop }: LeftRequestsDeps, client: GatewayClient): GatewayClient {
   const { queue, mayCrossShards, linkOwner } = client;
   return {
     queue,

@@ -85,8 +85,9 @@ export class LocalReads {
     const queue = table.queueOf(pendingIndex);
     if (!turnTo(follower, queue, shard)) return false;
     let waiting = this.waiting.size === 0 ? undefined : this.waiting.get(queue)?.get(shard);
-    // The count includes the new read.
-    if (waiting === undefined && queue.routedOf(shard) === 1) {
+    // The count includes the new read. If that keeps its place in the client's order, the held reads all follow it.
+    const laterCount = table.has(pendingIndex, Mark.inOrder) ? queue.heldReadsOf(shard) : 0;
+    if (waiting === undefined && queue.routedOf(shard) - laterCount === 1) {
       table.setLocal(pendingIndex, nodeId);
       this.submit(follower, pendingIndex, bytes, start, end);
       return true;

@@ -51,7 +51,7 @@ import type { ScriptTrials } from './script-trials.js';
 import type { ShardViews } from './shard-views.js';
 
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
-/** Group 0 is the meta group. */
+/** This is the meta group's ID, which no shard has. */
 const NO_SHARD: GroupId = 0;
 /** See `gather`. It waits only if that is short compared with a transaction. */
 const GATHER_MS = 1;
