@@ -231,6 +231,8 @@ export class ShardState {
    * the command.
    */
   hasCaller = false;
+  /** Set while a committed part runs again (transactions/parts.ts). Its first run has counted the uses of its keys. */
+  isSecondRun = false;
   /** Set while a read command runs. Only lookups by read commands bring a cold item back into memory. */
   isReading = false;
 
@@ -582,7 +584,7 @@ export class ShardState {
 
   /** Counts a use of the key of the last `find` for eviction. `isLocal` is true if the other replicas don't run it. */
   countUse(bytes: Uint8Array, start: number, end: number, isLocal: boolean): void {
-    countUse(this, this.lookupHash | 0, bytes, start, end, isLocal);
+    if (!this.isSecondRun) countUse(this, this.lookupHash | 0, bytes, start, end, isLocal);
   }
 
   /** Sets the idle time of the key of the last `find`. */

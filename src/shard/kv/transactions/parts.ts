@@ -392,12 +392,15 @@ export class PartRunner {
     try {
       for (const rest = this.runPart(c); ; yield) {
         state.timestampMs = moment.timeMs;
+        state.isSecondRun = guard instanceof CommittedKeys;
         const { done, value } = rest.next();
         state.timestampMs = timestampMs;
+        state.isSecondRun = false;
         if (done === true) return value;
       }
     } finally {
       state.timestampMs = timestampMs;
+      state.isSecondRun = false;
       c.guard = null;
       c.nowMs = nowMs;
       c.aheadOfWallMs = aheadOfWallMs;
