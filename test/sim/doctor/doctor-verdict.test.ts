@@ -211,7 +211,7 @@ test("a command hangs even if its client's later commands succeed in another sha
   world.run(1_000);
   const client = connect(world);
   const [first, second] = [keysOf(1, 2, 1)[0], keysOf(2, 2, 1)[0]];
-  client.ask(`SET ${first} value`, `SET ${second} value`);
+  client.ask('CLIENT NO-ORDER ON', `SET ${first} value`, `SET ${second} value`);
   vi.spyOn(CommandRouter.prototype, 'submit').mockImplementationOnce(() => undefined);
   client.send(`SET ${first} value`);
   for (let i = 0; i < 40; i++) {

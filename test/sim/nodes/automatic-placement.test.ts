@@ -12,6 +12,7 @@ import { playing } from '../worlds/cache-world.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 
 const ADD_JOB = "local id = redis.call('INCR', KEYS[1]) redis.call('SET', ARGV[1] .. id, 'job') return id";
+const NO_ORDER = ['CLIENT', 'NO-ORDER', 'ON'];
 const INCREMENT = "return redis.call('INCR', ARGV[1])";
 
 const stateOf = (world: PlainWorld) => world.checkers.truth.state ?? EMPTY_META;
@@ -64,9 +65,16 @@ test('E336 a script that a later command has overtaken is not run after it', () 
   const world = new BackupWorld(4, 2);
   const increment = (key: string): string[] => ['EVAL', INCREMENT, '1', '{a}', key];
   world.ask(...range(TRIALS, () => increment('{a}')));
-  const [script, set] = world.ask(increment('{b}'), ['SET', '{b}', '10']);
+  const [, script, set] = world.ask(NO_ORDER, increment('{b}'), ['SET', '{b}', '10']);
   expect([script, set]).toEqual([expect.stringContaining('TRYAGAIN'), expect.stringContaining('OK')]);
   expect(numbersOf(world.ask(increment('{b}'), increment('{c}')))).toEqual([11, 1]);
+});
+
+test('E336 a command for another shard waits for a script whose keys are being placed', () => {
+  const world = new BackupWorld(4, 2);
+  const increment = (key: string): string[] => ['EVAL', INCREMENT, '1', '{a}', key];
+  world.ask(...range(TRIALS, () => increment('{a}')));
+  expect(numbersOf(world.ask(increment('{b}'), ['INCRBY', '{b}', '10']))).toEqual([1, 11]);
 });
 
 test("E336 that also holds if the later command's key isn't in the script's link", () => {
@@ -74,7 +82,7 @@ test("E336 that also holds if the later command's key isn't in the script's link
   const script = "redis.call('INCR', ARGV[1]) return redis.call('INCR', ARGV[2])";
   const increment = (...keys: string[]): string[] => ['EVAL', script, '1', '{a}', ...keys];
   world.ask(...range(TRIALS, () => increment('{a}', '{a}')));
-  const [reply] = world.ask(increment('{b}', '{c}'), ['SET', '{c}', '10']);
+  const [, reply] = world.ask(NO_ORDER, increment('{b}', '{c}'), ['SET', '{c}', '10']);
   expect([reply, placed(world)]).toEqual([expect.stringContaining('TRYAGAIN'), ['prefix {a}', 'prefix {b}']]);
   expect(world.number('INCR', '{c}')).toBe(11);
 });
