@@ -3,7 +3,8 @@ import { expect, test } from 'vitest';
 
 import type { Reply } from '../../../chaos/clients/resp-client.js';
 import { NumberedCalls, sendWithSdk } from '../../../chaos/workloads/numbered-calls.js';
-import { META_GROUP } from '../../../src/foundation/base/index.js';
+import type { CacheClient } from '../../../src/client/index.js';
+import { META_GROUP, must } from '../../../src/foundation/base/index.js';
 import { splitting } from '../slot-migrations/requests.js';
 import { currentStep } from '../slot-migrations/steps.js';
 import type { Machine } from '../world/cluster.js';
@@ -17,26 +18,47 @@ const QUEUE_ROUND_TRIPS = 50;
 /** What a fault may add. Most of it is the time until the shards release the locks of the failed node's transactions. */
 const RECOVERY_MS_MAX = 2_250;
 
-test('cross-shard calls on hot keys share log entries, and outlast a failover with the default deadline', async () => {
-  const world = new CacheWorld({ requestTimeoutMs: 5_000 });
+/** Makes calls until `count` have started, with the callers divided among the clients. */
+function callUpTo(calls: NumberedCalls, count: number, clients: CacheClient[]): Promise<unknown> {
+  return Promise.all(
+    Array.from({ length: CALLERS }, async (_, i) => {
+      const send = sendWithSdk(must(clients[i % clients.length], 'a client'));
+      while (calls.started < count) await calls.call(send);
+    }),
+  );
+}
+
+function distantWorld(seed: number): CacheWorld {
+  const world = new CacheWorld({ seed, requestTimeoutMs: 5_000 });
   world.network.setQuality({ delayMs: [8, 12] });
+  return world;
+}
+
+test('cross-shard calls on hot keys share log entries', async () => {
+  let [entries, finished] = [0, 0];
+  // Which calls meet is a matter of chance, so one run's count is off by up to a tenth.
+  for (let seed = 1; seed <= 8; seed++) {
+    const world = distantWorld(seed);
+    await world.play(async () => {
+      const calls = new NumberedCalls('sdk', () => true);
+      // One client keeps its calls on a key in order, so only those of different clients or keys can share an entry.
+      const clients = [await world.connect(), await world.connect(), await world.connect()];
+      world.checkers.onEntry = (group) => void (entries += Number(group > 0));
+      await callUpTo(calls, CALLS / 2, clients);
+      finished += calls.finished;
+    });
+  }
+  // Alone, half of the calls would need one entry, and the others about seven.
+  expect(entries / finished).toBeLessThan(2.5);
+}, 60_000);
+
+test('cross-shard calls on hot keys outlast a failover with the default deadline', async () => {
+  const world = distantWorld(1);
   await world.play(async () => {
     const cache = await world.connect();
     const calls = new NumberedCalls('sdk', () => true);
-    const callUpTo = (count: number, clients = [cache]): Promise<unknown> =>
-      Promise.all(
-        Array.from({ length: CALLERS }, async (_, i) => {
-          const send = sendWithSdk(clients[i % clients.length] ?? cache);
-          while (calls.started < count) await calls.call(send);
-        }),
-      );
-    let entries = 0;
-    world.checkers.onEntry = (group) => void (entries += Number(group > 0));
-    // One client keeps its calls on a key in order, so only those of different clients or keys can share an entry.
-    await callUpTo(CALLS / 2, [cache, await world.connect(), await world.connect()]);
-    // Alone, half of the calls would need one entry, and the others about seven.
-    expect(entries / calls.finished).toBeLessThan(2.5);
-    const calling = callUpTo(CALLS);
+    await callUpTo(calls, CALLS / 2, [cache, await world.connect(), await world.connect()]);
+    const calling = callUpTo(calls, CALLS, [cache]);
     await world.sleep(300);
     world.cluster.crash(world.leaderOf(3), 'kill');
     await calling;

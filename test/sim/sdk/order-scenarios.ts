@@ -175,10 +175,10 @@ export function namespaceReadsFollowTagsAndLeases(seed: number): Promise<void> {
       let failures = 0;
       await users.getOrLoad(key, () => Promise.reject(new Error(`failure ${++failures}`))).catch(String);
       while (failures === 0) await world.sleep(0.1);
-      let isLoaded = false;
-      const beganMs = world.loop.now();
-      for (; !isLoaded; await world.sleep(1)) await users.getOrLoad(key, () => ((isLoaded = true), 'new'));
-      assert.ok(world.loop.now() - beganMs < 20, `the load of ${key} waited for a lease`);
+      // A call that found the lease would get the holder's failure, or would leave the refresh to the holder.
+      await users.getOrLoad(key, () => 'new');
+      await world.sleep(1000);
+      assert.equal(await users.get(key), 'new', `the load of ${key} found a lease`);
     }
   });
 }

@@ -23,8 +23,10 @@ test('A3 reads pass a write that fills their stream', () => ORDER_SCENARIOS.read
 test('A3 reads stay in order with a script, whose keys are unknown', () =>
   ORDER_SCENARIOS.readsKeepOrderWithScripts(1));
 
-test("A3 a namespace's read follows the writes to its tags and its lease", () =>
-  ORDER_SCENARIOS.namespaceReadsFollowTagsAndLeases(1));
+test.each([1, 2, 3])(
+  "A3 a namespace's read follows the writes to its tags and its lease, with seed %i",
+  (seed) => ORDER_SCENARIOS.namespaceReadsFollowTagsAndLeases(seed),
+);
 
 test('A3 a write that waits for an earlier read keeps its place among the writes', () =>
   ORDER_SCENARIOS.writesWaitForEarlierReads(1));
