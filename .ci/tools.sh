@@ -81,19 +81,6 @@ from_conda_forge() {
   echo "$prefix/bin"
 }
 
-# Prints the image's version of Node.js. The Dockerfile is the only place that chooses it.
-image_node_version() {
-  sed -n 's/^FROM node:\([0-9.]*\).*/\1/p' Dockerfile | tail -n 1
-}
-
-# Prints a directory with the image's version of Node.js. Unless it is the one on PATH, it is installed.
-image_node() {
-  case $(node --version). in
-    "v$(image_node_version)".*) node --print 'path.dirname(process.execPath)' ;;
-    *) from_conda_forge "nodejs=$(image_node_version)" ;;
-  esac
-}
-
 # Installs the packages of test/libraries, unless an earlier run installed them from the same lock file.
 install_libraries() {
   lock=$LIBRARIES/package-lock.json installed=$LIBRARIES/node_modules/.installed-lock.json

@@ -15,7 +15,7 @@ updates:
         # An error message and the installation guide name this package's version, so its update needs more edits.
         exclude-patterns: ['@aws-sdk/client-s3']
     ignore:
-      # The types are those of the oldest supported version of Node.js.
+      # The types are those of the required version of Node.js.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
 
@@ -46,7 +46,7 @@ updates:
     groups:
       actions: { patterns: ['*'] }
 
-  # The tag names only the major version of Node.js. Accept a new one if it is an LTS line, and add it to .ci/runtimes.
+  # The tag names only the major version of Node.js. Accept a new one if it is an LTS line, and update the workflows with it.
   - package-ecosystem: docker
     directories: [/]
     schedule: { interval: monthly }

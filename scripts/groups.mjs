@@ -9,7 +9,6 @@ const BUILD = ['scripts/build.mjs', '--if-needed'];
 const tsx = (file) => ['node_modules/tsx/dist/cli.mjs', file];
 /** Runs the program without tsx's parent process. */
 const importTsx = (file) => ['--import', 'tsx', file];
-const onImageNode = (file) => ['scripts/image/node.mjs', ...importTsx(file)];
 const bundled = (file) => ['scripts/run-bundled.mjs', file];
 const tsc = (...args) => ['node_modules/typescript-native/bin/tsc', '-p', ...args];
 
@@ -148,7 +147,7 @@ export const GROUPS = {
     },
     'memory-limit': {
       about: 'flood real nodes that run in memory cgroups',
-      steps: [BUILD, onImageNode('test/memory-limit/main.ts')],
+      steps: [BUILD, importTsx('test/memory-limit/main.ts')],
       hasHelp: true,
     },
     failover: {
@@ -163,12 +162,12 @@ export const GROUPS = {
     },
     containers: {
       about: 'build the image, and run it and the Compose file in real containers',
-      steps: [SETUP, onImageNode('test/containers/main.ts')],
+      steps: [SETUP, importTsx('test/containers/main.ts')],
       hasHelp: true,
     },
     'power-cuts': {
       about: 'cut the power of real nodes under load, on ext4 and xfs',
-      steps: [BUILD, onImageNode('test/power-cuts/main.ts')],
+      steps: [BUILD, importTsx('test/power-cuts/main.ts')],
       hasHelp: true,
     },
   },

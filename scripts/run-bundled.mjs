@@ -24,7 +24,7 @@ buildSync({
   bundle: true,
   platform: 'node',
   format: 'esm',
-  target: 'node20',
+  target: 'node26',
   packages: 'external',
   sourcemap: 'inline',
   banner: { js: REMOVE_ITSELF },

@@ -1,7 +1,8 @@
 /**
- * Runs a member of a group of npm scripts (groups.mjs): `node scripts/run.mjs GROUP [MEMBER] [OPTIONS]`. It imports only
- * Node's own modules, so that it works in a fresh clone.
+ * Runs a member of a group of npm scripts (groups.mjs): `node scripts/run.mjs GROUP [MEMBER] [OPTIONS]`. It imports no
+ * packages, so that it works in a fresh clone.
  */
+import './check-node.mjs';
 import { GROUPS } from './groups.mjs';
 import { runChild } from './run-child.mjs';
 

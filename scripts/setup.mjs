@@ -1,7 +1,8 @@
 /**
  * Installs the dependencies unless they already match package-lock.json, so that `npm start` and `npm test` work in a fresh
- * clone. It imports only Node's own modules.
+ * clone. It imports no packages.
  */
+import './check-node.mjs';
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';

@@ -8,8 +8,6 @@
  *
  * Tests with real processes and sockets mostly wait, but are sensitive to CPU delays. The static checks, the other unit
  * tests and the simulator are CPU-bound, so they run concurrently at a low priority.
- *
- * With `--all` or `--ci`, QUORATE_TEST_SIM_NODE may name another Node.js executable for the simulator's tests.
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -32,8 +30,6 @@ const checks = [
   ['lint', bin('oxlint', 'bin', 'oxlint')],
   ['format', [...bin('oxfmt', 'bin', 'oxfmt'), '--check']],
 ];
-/** These tests connect only to this machine. Loading extra CA certificates doubles the time that Node.js 20 takes to start. */
-const CI_ENVIRONMENT = { QUORATE_TEST_PART: 'ci', NODE_EXTRA_CA_CERTS: undefined };
 const LOW_PRIORITY = Math.min(os.getPriority() + 10, os.constants.priority.PRIORITY_LOW);
 
 /** Returns the exit code. */
@@ -67,14 +63,13 @@ async function runStep(name, command, priority) {
   total[code === 0 ? 'passed' : 'failed']++;
 }
 
-async function runTests(options, priority, node = process.execPath) {
+async function runTests(options, priority) {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-test-'));
   const counts = path.join(directory, 'counts.json');
-  const [, vitest] = bin('vitest', 'vitest.mjs');
-  const code = await run([node, vitest, 'run', ...options], priority, {
+  const code = await run([...bin('vitest', 'vitest.mjs'), 'run', ...options], priority, {
     QUORATE_TEST_COUNTS: counts,
     ...(isShort ? { QUORATE_TEST_LENGTH: 'short' } : {}),
-    ...(args.includes('--ci') ? CI_ENVIRONMENT : {}),
+    ...(args.includes('--ci') ? { QUORATE_TEST_PART: 'ci' } : {}),
   });
   let result = { passed: 0, failed: 0, skipped: 0 };
   try {
@@ -119,7 +114,7 @@ async function runBackground() {
   }
   if (picked.length > 0) return;
   await runTests(projects('quick'), LOW_PRIORITY);
-  if (!isShort) await runTests(projects('sim'), LOW_PRIORITY, process.env.QUORATE_TEST_SIM_NODE);
+  if (!isShort) await runTests(projects('sim'), LOW_PRIORITY);
 }
 
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs'), '--if-needed']);

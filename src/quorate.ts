@@ -6,11 +6,21 @@
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import { ttyOfProcess, runCommandLine, defaultEndpoints } from './cli/index.js';
 import type { Certificates } from './adapters/index.js';
 import type { ChaosOutcome, ChaosRequest } from './cli/index.js';
 import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
 import type { ControlClient } from './foundation/ports/index.js';
+
+const NODE_VERSION_MIN = 26;
+
+// The rest of the program is loaded after this check, because an older Node.js may be unable to load it.
+if (parseInt(process.versions.node, 10) < NODE_VERSION_MIN) {
+  console.error(
+    `Quorate needs Node.js ${NODE_VERSION_MIN} or later, but this is Node.js ${process.versions.node}.`,
+  );
+  process.exit(1);
+}
+const { ttyOfProcess, runCommandLine, defaultEndpoints } = await import('./cli/index.js');
 
 // A reader that closes the pipe early (`quorate status | head`) is not an error.
 let hasReader = true;

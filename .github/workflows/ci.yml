@@ -19,17 +19,12 @@ defaults:
     shell: bash
 
 jobs:
-  # Every supported version of Node.js on Linux, and the oldest and newest on macOS and Windows.
   test:
-    name: Node.js ${{ matrix.node }} on ${{ matrix.os }}
+    name: Tests on ${{ matrix.os }}
     strategy:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04, macos-15, windows-2025]
-        node: ['20.19', '26']
-        include:
-          - { os: ubuntu-24.04, node: '22' }
-          - { os: ubuntu-24.04, node: '24' }
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     steps:
@@ -38,7 +33,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: ${{ matrix.node }}
+          node-version: '26'
           cache: npm
       - run: npm run e2e -- smoke
       - run: npm test
@@ -50,7 +45,7 @@ jobs:
     # .ci/run installs the tools that tests need from Debian, which requires root. It fails if a test is skipped, and
     # some tests mount a small file system or drop packets, which requires a privileged container.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     timeout-minutes: 60
     steps:

@@ -59,7 +59,7 @@ jobs:
     runs-on: ubuntu-24.04
     # ci.yml explains the container and the setup steps.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Without /dev, the container wouldn't see the loop devices that the power cuts create.
       options: --init --privileged --volume /dev:/dev
     timeout-minutes: 60
@@ -92,12 +92,16 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: '26'
+          cache: npm
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: |
           . .ci/tools.sh
-          PATH="$(image_node):$(from_conda_forge "$GRPCURL"):$PATH"
+          PATH="$(from_conda_forge "$GRPCURL"):$PATH"
           npm run e2e -- containers
       - uses: actions/upload-artifact@v7
         if: failure()

@@ -21,7 +21,7 @@ export function makeFeedBuild(directory: string, ...more: readonly Edit[]): stri
     outdir: path.join(directory, 'dist', 'chaos', 'feeds'),
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     logLevel: 'warning',
   });
   return makeEditedBuild(directory, openSocket, ...more);

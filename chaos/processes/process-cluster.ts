@@ -136,9 +136,7 @@ export class Sandbox {
     const [command = '', ...rest] = [...wrap, process.execPath, program, ...words];
     const child = spawn(command, rest, {
       cwd: this.directory,
-      // These processes connect only to this machine, so they need no extra CA certificates. Loading those doubles the
-      // time that Node.js 20 takes to start.
-      env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...options.env },
+      env: { ...process.env, ...options.env },
       stdio: log === null ? ['pipe', 'pipe', 'pipe'] : ['pipe', log, log],
     });
     if (log !== null) closeSync(log);

@@ -98,11 +98,7 @@ function runTests(paths: readonly string[]): boolean {
     run(['node_modules/vitest/vitest.mjs', 'run', WARM_UP], { QUORATE_TEST_LENGTH: 'short' });
   writeModules();
   assert(run(['scripts/build.mjs']), 'the instrumented build failed');
-  const hasPassed = run(['scripts/test.mjs', '--all', ...paths], {
-    QUORATE_TEST_PART: 'coverage',
-    // The tests connect only to this machine, and extra certificates slow down the start of every process.
-    NODE_EXTRA_CA_CERTS: undefined,
-  });
+  const hasPassed = run(['scripts/test.mjs', '--all', ...paths], { QUORATE_TEST_PART: 'coverage' });
   const isRestored = run(['scripts/build.mjs'], { QUORATE_TEST_COVERAGE: undefined });
   return isWarm && hasPassed && isRestored;
 }

@@ -46,7 +46,6 @@ const EVERY_RUN: Parts = {
   'tests-deployment': [longTests('deployment')],
   'tests-packaging': [longTests('packaging'), 'npm run release'],
   install: ['npm run e2e -- install'],
-  runtimes: ['QUORATE_TEST_LENGTH=long .ci/runtimes'],
   platforms: [simulate('darwin'), simulate('win32')],
   'mutants-1': ['npm run sim -- mutants --part 1/2'],
   'mutants-2': ['npm run sim -- mutants --part 2/2'],
@@ -98,7 +97,7 @@ const TURNS: readonly Parts[] = [
     'chaos-migrations': [
       'npm run chaos -- --seed $seed --minutes 10 --report data/chaos-migrations --faults split,merge,move-slots,kill,partition,coordinator --workload register,counter,transaction,cas,set,ttl,steady,large,queue,proxy,bank,append,backup',
     ],
-    coverage: ['QUORATE_TEST_SIM_NODE=$(image_node)/node npm run check -- coverage'],
+    coverage: ['npm run check -- coverage'],
   },
   {
     'chaos-tier': ['npm run chaos -- long --seed $seed --run tier'],

@@ -102,7 +102,7 @@ async function bundle(entries, directory, format, { plugins, external }) {
     bundle: true,
     platform: 'node',
     format,
-    target: 'node20',
+    target: 'node26',
     plugins: [sharedEntries(entries, format), ...plugins],
     legalComments: 'none', // full licenses are in a separate file
     ...COMPACT,

@@ -14,7 +14,7 @@ interface Job {
   readonly needs?: string | readonly string[];
   readonly environment?: string;
   readonly permissions?: Readonly<Record<string, string>>;
-  readonly strategy?: { readonly matrix: { node: string[]; include: { node: string }[] } };
+  readonly strategy?: { readonly matrix: object };
   readonly steps?: readonly { readonly run?: string; readonly uses?: string; readonly env?: object }[];
 }
 
@@ -133,13 +133,11 @@ it('Dependabot covers every package.json, Dockerfile and Compose file, and the w
   expect(covered.sort()).toEqual(['github-actions /', ...manifestsIn('/')].sort());
 });
 
-it('test the same versions of Node.js as .ci/runtimes, from the oldest supported to that of the image', () => {
-  const { node = [], include = [] } = jobs.find(({ strategy }) => strategy)?.strategy?.matrix ?? {};
-  const versions = [...node, ...include.map((one) => one.node)].sort();
-  expect(read('.ci/runtimes')).toContain(`set -- ${versions.join(' ')}\n`);
-  expect(manifest.engines.node).toBe(`>=${versions[0]}`);
-  const ofImage = [...read('Dockerfile').matchAll(/^FROM node:(\d+)/gm)].map(([, version]) => version);
-  expect(new Set(ofImage)).toEqual(new Set([versions.at(-1)]));
-  const ofOtherJobs = files.flatMap((file) => [...read(file).matchAll(/node-version: '(.*)'/g)]);
-  expect(new Set(ofOtherJobs.map(([, version]) => version))).toEqual(new Set(ofImage));
+it('use the version of Node.js that the packages require, as the image does', () => {
+  const used = [...files, 'Dockerfile'].flatMap((file) => [
+    ...read(file).matchAll(/node(?::|-version: ')(\d+)/g),
+  ]);
+  const client = JSON.parse(read('packages/client/package.json')) as typeof manifest;
+  const ranges = [client.engines.node, ...used.map(([, version]) => `>=${version}`)];
+  expect(new Set(ranges)).toEqual(new Set([manifest.engines.node]));
 });

@@ -12,7 +12,8 @@ it('a fresh clone is set up once, and again when the lock file changes', () => {
   const clone = mkdtempSync(path.join(os.tmpdir(), 'quorate-setup-'));
   onTestFinished(() => rmSync(clone, { recursive: true }));
   mkdirSync(path.join(clone, 'scripts'));
-  copyFileSync('scripts/setup.mjs', path.join(clone, 'scripts/setup.mjs'));
+  for (const file of ['package.json', 'scripts/setup.mjs', 'scripts/check-node.mjs'])
+    copyFileSync(file, path.join(clone, file));
   writeFileSync(path.join(clone, 'fake-npm.cjs'), FAKE_NPM);
   const command = `"${process.execPath}" fake-npm.cjs`;
   writeFileSync(path.join(clone, 'npm'), `#!/bin/sh\n${command} "$@"\n`, { mode: 0o755 });
@@ -29,6 +30,22 @@ it('a fresh clone is set up once, and again when the lock file changes', () => {
     return /^npm ci$/m.test(String(stderr));
   });
   expect(installs).toEqual([true, false, true]);
+});
+
+it.each([
+  ['scripts/setup.mjs'],
+  ['scripts/run.mjs', 'build', '--help'],
+  ['--import', 'tsx', 'src/quorate.ts', '--version'],
+])('an older Node.js gets a clear error: %s %s', (...words) => {
+  const { engines } = JSON.parse(readFileSync('package.json', 'utf8')) as { engines: { node: string } };
+  const required = Number(engines.node.replace('>=', ''));
+  const older = `${required - 1}.9.0`;
+  const pretend = `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '${older}' })`;
+  const { status, stdout, stderr } = spawnSync(process.execPath, ['--import', pretend, ...words], {
+    encoding: 'utf8',
+  });
+  expect([status, stdout]).toEqual([1, '']);
+  expect(stderr).toContain(`Quorate needs Node.js ${required} or later, but this is Node.js ${older}.\n`);
 });
 
 it("the README's two commands begin with the set-up, and CI runs its test command", () => {

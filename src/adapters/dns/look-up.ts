@@ -128,7 +128,7 @@ function query(name: string, signal: AbortSignal): Promise<Answer> {
  * is reused shortens its timeout after fast answers. Either would turn a slow server into a silent one.
  */
 function createAttempt(earlierAttempts: number): dns.promises.Resolver {
-  // Versions of Node.js without `maxTimeout` wait for at most 5 s.
+  // Without `maxTimeout`, a resolver waits for at most 5 s.
   const options = { tries: 1, timeout: QUERY_MS_MAX, maxTimeout: QUERY_MS_MAX };
   const resolver = new dns.promises.Resolver(options);
   const servers = resolver.getServers();

@@ -92,7 +92,7 @@ export function recentMachineMemoryBytes(): number {
 
 /**
  * Returns the number of cores that the process may use, which is fractional under some CPU quotas. The quota is read
- * from the cgroup, because Node.js 20 doesn't take it into account.
+ * from the cgroup, because Node.js rounds it to whole cores.
  */
 export function machineCores(read: ReadText = readText, cores = availableParallelism()): number {
   return lowest([cores, ...groupsOf('cpu', read).map((group) => quotaOf(group, read))]);

@@ -36,7 +36,7 @@ export class MutantBuilder {
       splitting: true,
       platform: 'node',
       format: 'esm',
-      target: 'node20',
+      target: 'node26',
       packages: 'external',
       plugins: [edits],
       logLevel: 'error',

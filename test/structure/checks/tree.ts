@@ -48,7 +48,7 @@ export function syntaxOf(file: string, text: string): ts.SourceFile {
   const cached = syntaxTrees.get(file);
   if (cached?.text === text) return cached;
   const options = {
-    languageVersion: ts.ScriptTarget.ES2023,
+    languageVersion: ts.ScriptTarget.ES2025,
     jsDocParsingMode: ts.JSDocParsingMode.ParseNone,
   };
   const source = ts.createSourceFile(file, text, options, true);

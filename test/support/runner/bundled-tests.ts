@@ -53,7 +53,7 @@ async function bundle(files: readonly string[]): Promise<ReadonlyMap<string, str
     splitting: true,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     packages: 'external',
     define: { 'import.meta': 'importMeta' },
     plugins: [loadSources],

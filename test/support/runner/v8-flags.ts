@@ -10,9 +10,8 @@ export const TEST_V8_FLAGS = [
   '--no-parallel-scavenge',
   // A later file would have to compile the code again.
   '--no-flush-bytecode',
-  // Later versions don't have this flag.
-  ...(process.version.startsWith('v20.') ? ['--interrupt-budget=500000'] : []),
   // Otherwise every 64 MiB of new buffers causes a full collection, and simulated nodes often replace a 33 MiB arena.
+  // A later V8 may not have the first flag.
   ...(process.version.startsWith('v26.')
     ? ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=768']
     : []),

@@ -83,7 +83,7 @@ describe.each([
     expect(await host.nightly({ all })).toEqual([1, `${parts} on c1`]);
     host.set({});
     host.head = 'c2';
-    host.nodeVersion = '20.19.0';
+    host.nodeVersion = '26.1.0';
     expect(await host.nightly({ all })).toEqual([1, '']);
     expect(host.output).toContain('| `b` | FAILED | c1 |');
 
@@ -91,7 +91,7 @@ describe.each([
     expect(host.seeds.size).toBe(1);
     expect(await host.nightly({ all, status: true })).toEqual([0, '']);
     expect(host.output).toContain(
-      '| `a` | passed | c1 | 26.0.0 | 1 min 00 s | |\n| `b` | passed | c2 | 20.19.0 | 1 min 00 s | Failed earlier on c1. |',
+      '| `a` | passed | c1 | 26.0.0 | 1 min 00 s | |\n| `b` | passed | c2 | 26.1.0 | 1 min 00 s | Failed earlier on c1. |',
     );
     expect(host.output).toContain(
       `${parts.length} passed. 1 ran on another commit. Total time: ${parts.length} min`,

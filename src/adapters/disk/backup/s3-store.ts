@@ -220,8 +220,6 @@ export class S3Store {
 
 async function createClient({ lookup }: NameResolver): Promise<S3Client> {
   const { env } = process;
-  // Disable the AWS SDK's warning about the Node.js version, which only concerns future releases of the SDK.
-  env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
   // The configuration that the AWS SDK finds on its own, in the environment and the profile.
   const { config } = new S3Client({});
   const caBundle = env['AWS_CA_BUNDLE'] ?? '';
