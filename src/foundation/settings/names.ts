@@ -277,7 +277,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'limits.outputSoftBytesMax': tuning(
     'integer',
     'BYTES',
-    'disconnect a client that reads nothing for ten seconds while its unread replies exceed this size',
+    "disconnect a client that reads nothing for ten seconds while its unread replies exceed this size, unless it would lose a write's reply",
   ),
   'limits.requestTimeoutMs': tuning('integer', 'MS', 'time limit for a request'),
   'limits.grpcConnectionsMax': tuning(
