@@ -786,14 +786,7 @@ function beginSteps(): PipelineRequestWriter {
 }
 
 function groupBy<T>(items: readonly T[], groupOf: (item: T) => number): T[][] {
-  const groups = new Map<number, T[]>();
-  for (const item of items) {
-    const id = groupOf(item);
-    const group = groups.get(id);
-    if (group === undefined) groups.set(id, [item]);
-    else group.push(item);
-  }
-  return [...groups.values()];
+  return [...Map.groupBy(items, groupOf).values()];
 }
 
 function* batchesOf(states: readonly KeyState[]): Generator<readonly KeyState[]> {

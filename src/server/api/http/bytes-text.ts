@@ -4,7 +4,6 @@ import { ByteWriter, encodeUtf8 } from '../../../foundation/base/index.js';
 const DIGITS = encodeUtf8('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
 /** The built-in decoder. Values can be megabytes long, and `decodeUtf8` is too slow for that. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-const PADDING = 0x3d;
 const PERCENT = 0x25;
 
 /** Each character's value, or -1 if it isn't a Base64 digit. */
@@ -12,15 +11,6 @@ const VALUES = new Int8Array(128).fill(-1);
 DIGITS.forEach((digit, value) => (VALUES[digit] = value));
 VALUES['-'.charCodeAt(0)] = 62;
 VALUES['_'.charCodeAt(0)] = 63;
-
-export function toBase64(bytes: Uint8Array): string {
-  const out = new Uint8Array(Math.ceil(bytes.length / 3) * 4);
-  for (let from = 0, to = 0; from < bytes.length; from += 3) {
-    const bits = ((bytes[from] ?? 0) << 16) | ((bytes[from + 1] ?? 0) << 8) | (bytes[from + 2] ?? 0);
-    for (let shift = 18; shift >= 0; shift -= 6) out[to++] = DIGITS[(bits >> shift) & 63] as number;
-  }
-  return UTF8.decode(out.fill(PADDING, Math.ceil((bytes.length * 4) / 3)));
-}
 
 /**
  * Decodes Base64 in the standard or URL-safe alphabet, with or without padding. Returns null if the text isn't Base64.
@@ -70,5 +60,5 @@ export function textOf(bytes: Uint8Array): string | null {
  */
 export function bytesField(name: 'key' | 'value', bytes: Uint8Array): Record<string, string> {
   const text = textOf(bytes);
-  return text !== null ? { [name]: text } : { [`${name}Base64`]: toBase64(bytes) };
+  return text !== null ? { [name]: text } : { [`${name}Base64`]: bytes.toBase64() };
 }

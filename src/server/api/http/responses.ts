@@ -16,7 +16,7 @@ import type {
   HttpStream,
   Timers,
 } from '../../../foundation/ports/index.js';
-import { textOf, toBase64 } from './bytes-text.js';
+import { textOf } from './bytes-text.js';
 import { object, oneOf, text } from './route.js';
 
 /**
@@ -78,7 +78,7 @@ export function toJson(value: unknown): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown) {
     const original = this[name];
     if (typeof original === 'bigint') return Number(original);
-    return typeof original === 'object' && isBytes(original) ? toBase64(original) : converted;
+    return typeof original === 'object' && isBytes(original) ? original.toBase64() : converted;
   });
 }
 
@@ -188,7 +188,7 @@ export function* jsonWithValue(fields: object, value: Uint8Array): Generator<str
     const end = at + SLICE_LENGTH;
     // If this splits a surrogate pair, its halves are written as escapes, which parsers rejoin.
     piece +=
-      text === null ? toBase64(value.subarray(at, end)) : JSON.stringify(text.slice(at, end)).slice(1, -1);
+      text === null ? value.subarray(at, end).toBase64() : JSON.stringify(text.slice(at, end)).slice(1, -1);
     if (end >= length) return yield `${piece}"}`;
     yield piece;
     at = end;

@@ -18,7 +18,7 @@ import {
 import { SCAN_COUNT_MAX } from '../../../../shard/kv/index.js';
 import type { HttpRequest, HttpResponse } from '../../../../foundation/ports/index.js';
 import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
-import { bytesField, fromBase64, toBase64 } from '../bytes-text.js';
+import { bytesField, fromBase64 } from '../bytes-text.js';
 import { runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import {
@@ -384,7 +384,7 @@ async function scanRange(
 }
 
 function cursorOf(bound: Uint8Array): string {
-  return RANGE_CURSOR + toBase64(bound).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  return RANGE_CURSOR + bound.toBase64({ alphabet: 'base64url', omitPadding: true });
 }
 
 function boundOf(cursor: string): Uint8Array {

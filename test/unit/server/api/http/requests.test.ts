@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
 
 import type { Login } from '../../../../../src/server/access/index.js';
-import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../../src/server/api/http/bytes-text.js';
+import { fromBase64, fromPercentEncoding } from '../../../../../src/server/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../../src/server/api/http/cluster-load.js';
 import type { ApiExposure, HttpApiDeps } from '../../../../../src/server/api/http/index.js';
 import {
@@ -103,10 +103,9 @@ it('G3 changes log levels on POST, but not on GET', async () => {
   expect(asked).toEqual([change]);
 });
 
-it('writes and reads Base64 as Node.js does', async () => {
+it('reads Base64 as Node.js does', async () => {
   await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
-      expect(toBase64(bytes)).toBe(Buffer.from(bytes).toString('base64'));
       for (const form of ['base64', 'base64url'] as const)
         expect(fromBase64(Buffer.from(bytes).toString(form))).toEqual(bytes);
     }),
