@@ -5,6 +5,8 @@ export {
   chargeBytesMax,
   canYieldMemory,
   evenShareOf,
+  largestShareOf,
+  shardCountOf,
   partOfMachineLimit,
   hasSpareMemory,
   minimumShareOf,

@@ -4,7 +4,7 @@
  *
  *   1. a small minimum
  *   2. the data that the shard can't evict
- *   3. what its waiting writes lack
+ *   3. what its waiting writes lack, and then room for the next ones
  *   4. its evictable data, except for the least valuable part, which it offers
  *   5. the offered data, and room for data that the shard would otherwise evict or reject, in order of their value
  *   6. room for all the data that is coming in
@@ -75,6 +75,7 @@ export function divideByValue(
 
   serveAll(({ nodes }) => Math.min(...nodes.map(floorOn)));
   serveAll(({ kept }) => kept);
+  serveAll(({ kept, needed, used }) => kept + Math.max(0, needed - used));
   serveAll((demand) => demand.kept + lackOf(demand));
   // `used` falls only once the shard has evicted, so it offers nothing more until it has reported a new value.
   serveAll((demand) => Math.min(heldBy(demand), demand.used * (1 - STEP_RATIO)) + lackOf(demand));

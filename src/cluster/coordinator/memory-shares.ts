@@ -123,10 +123,23 @@ export function shardsByMachine({ shards, profiles }: MetaState, limits: ShareIn
 }
 
 /** The share of each of a node's shards if all of them are short of memory. Any of them can grow to it. */
-export function evenShareOf(state: MetaState, node: NodeId, limits: NodeLimits): NodeLimits {
-  const shards = shardsByMachine(state, new Map([[node, limits]])).filter((shard) => hasSlots(shard));
-  const shardCount = groupsByNode(shards).get(node)?.length ?? 1;
+export function evenShareOf(limits: NodeLimits, shardCount: number): NodeLimits {
   return { bytesMax: chargeBytesMax(limits) / shardCount, itemsMax: limits.itemsMax / shardCount };
+}
+
+/** The share of one of a node's shards if all others have only their minimum. */
+export function largestShareOf(limits: NodeLimits, shardCount: number): NodeLimits {
+  const minimum = minimumShareOf(limits, shardCount);
+  return {
+    bytesMax: Math.floor(chargeBytesMax(limits) - (shardCount - 1) * minimum.bytesMax),
+    itemsMax: Math.floor(limits.itemsMax - (shardCount - 1) * minimum.itemsMax),
+  };
+}
+
+/** How many shards divide the memory of a node's machine. It is at least 1. */
+export function shardCountOf(state: MetaState, node: NodeId, limits: NodeLimits): number {
+  const shards = shardsByMachine(state, new Map([[node, limits]])).filter((shard) => hasSlots(shard));
+  return groupsByNode(shards).get(node)?.length ?? 1;
 }
 
 /**
@@ -453,6 +466,8 @@ interface Need {
   readonly comingKept: number;
   readonly comingEvictable: number;
   readonly isUnderPressure: boolean;
+  /** What the shard's waiting writes would add. */
+  readonly lacking: number;
 }
 
 function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | 'orphans' | 'evictable'> {
@@ -474,6 +489,7 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
     evictable: parts.evictable - gained,
     gained,
     isUnderPressure: isUnderPressure(use),
+    lacking: use === undefined ? 0 : Math.max(0, d.neededOf(use) - d.useOf(use)),
   };
   // A shard that has not reported may be using all of its share.
   if (!uses.has(group))
@@ -490,8 +506,8 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
 }
 
 /**
- * Divides `total` during a slot migration. Data that can't be evicted is served first, then the copy, then caches. The
- * rest is divided partly evenly, and partly by size.
+ * Divides `total` during a slot migration. Data that can't be evicted is served first, then the copy, then waiting
+ * writes, then caches. The rest is divided partly evenly, and partly by size.
  */
 function divideByNeed(total: number, needs: readonly Need[], d: Dimension): number[] {
   const floor = Math.min(d.floor, (total * HEADROOM_RATIO) / needs.length);
@@ -506,6 +522,7 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
       (need.isUnderPressure && need.comingKept + need.comingEvictable === 0
         ? need.orphans * COPY_ROOM_RATIO
         : 0),
+    ({ lacking }) => lacking,
     ({ evictable, comingEvictable }) => evictable + comingEvictable,
     ({ gained }) => gained,
   ];

@@ -19,16 +19,19 @@ import {
 import { encodeMemoryReport, type MemoryReport, type MemoryRow } from '../../replication/codec/index.js';
 import {
   canYieldMemory,
+  chargeBytesMax,
   evenShareOf,
   hasSpareMemory,
   hasUnassignedMemory,
   isShortOfMemory,
   isUnderPressure,
+  largestShareOf,
   MemoryAllocator,
   minimumShareOf,
   needsMemory,
   partOfMachineLimit,
   PRESSURE_MS,
+  shardCountOf,
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
@@ -227,8 +230,9 @@ export class Memory {
     this.allocator.onMap(state);
     const { nodeId, host } = this.deps;
     host.nodeMemory.limitBytes = this.ownLimits.bytesMax;
-    const evenShare = evenShareOf(state, nodeId, this.ownLimits);
-    this.possibleShare = this.isMigratingSlots ? NO_LIMITS : evenShare;
+    const shardCount = shardCountOf(state, nodeId, this.ownLimits);
+    const evenShare = evenShareOf(this.ownLimits, shardCount);
+    this.possibleShare = largestShareOf(this.ownLimits, shardCount);
     const partOf = (limit: number): number => Math.ceil(LEASE_RATIO * limit) || Number.MAX_SAFE_INTEGER;
     this.isCache = evictsKeys(state);
     this.leaseLimit =
@@ -239,8 +243,18 @@ export class Memory {
   }
 
   private setLimits(replica: Replica): void {
-    replica.setPossibleBudget(this.possibleShare);
+    replica.setPossibleBudget(this.possibleShare, () => this.obtainableBytes());
     replica.setLeaseLimit(this.leaseLimit);
+  }
+
+  /** The memory that would be free on this node if its shards evicted all that they can. */
+  private obtainableBytes(): number {
+    let bytes = chargeBytesMax(this.ownLimits) || Infinity;
+    for (const { machine } of this.deps.host.all()) {
+      if (machine.memory === undefined) continue;
+      bytes -= machine.memory.charge - partsOfCharge(machine, this.settings.evictionPolicy).evictableBytes;
+    }
+    return bytes;
   }
 
   onRole(replica: Replica): void {

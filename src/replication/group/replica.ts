@@ -327,8 +327,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /** The budget that the writes around that time needed. */
-  get neededMemory(): WriteAdmission['needed'] {
-    return this.admission.needed;
+  get neededMemory(): WriteAdmission['neededMemory'] {
+    return this.admission.neededMemory;
   }
 
   get evictedMemory(): WriteAdmission['evicted'] {
@@ -353,9 +353,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.admission.expectsBudgetUntilMs = untilMs;
   }
 
-  /** Sets the limits that the shard's budget can grow to. Only a write beyond them is too large to be retried. */
-  setPossibleBudget(limits: BudgetLimits): void {
+  /**
+   * Sets the limits that the shard's budget can grow to. Only a write beyond them is too large to be retried.
+   * `obtainableBytes` returns the node's memory that is free, or that evictions can free.
+   */
+  setPossibleBudget(limits: BudgetLimits, obtainableBytes: () => number): void {
     this.admission.possibleBudget = limits;
+    this.admission.obtainableBytes = obtainableBytes;
   }
 
   /** How many leases the shard accepts (shard/kv/state/leases.ts). Null means any number. */

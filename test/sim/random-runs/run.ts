@@ -19,7 +19,7 @@ import { SimConnection } from '../clients/clients.js';
 import { SimCollectionClient } from '../clients/collection-client.js';
 import { whatIsAwake, whatIsMissing, whatIsPlanned } from '../checks/converge.js';
 import { EvictionRecord } from '../checks/eviction-record.js';
-import { exceedsEvenShare } from '../checks/too-large.js';
+import { exceedsLargestShare } from '../checks/too-large.js';
 import { expiryBounds } from '../faults/expiry-bounds.js';
 import { planFaults, type FaultKind, type PlannedFault } from '../faults/fault-plan.js';
 import { Faults } from '../faults/faults.js';
@@ -234,7 +234,7 @@ class Run {
     const { loop, history, checkers, network, options } = this;
     const { clients: counts, thinkMsMax } = this.swarm;
     const mayBeTooLarge = (value: HistoryValue): boolean =>
-      exceedsEvenShare(value, this.swarm.memory, checkers.truth.state?.shards.length ?? 1);
+      exceedsLargestShare(value, this.swarm.memory, checkers.truth.state?.shards.length ?? 1);
     const world = {
       loop,
       history,

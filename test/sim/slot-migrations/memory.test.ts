@@ -119,7 +119,8 @@ test('a write that exceeds a lowered budget waits for a larger one, however long
   for (const machine of world.cluster.machines) world.cluster.start(machine);
   world.run(10_000);
   const write = (mib: number): string => JSON.stringify(world.ask(['SET', '{b}', 'v'.repeat(mib * MIB)]));
-  expect(write(2)).toContain('too large');
+  expect(write(3.5)).toContain('too large');
+  expect(write(3)).toContain('OOM');
   expect(write(1.375)).toContain('OK');
 });
 

@@ -9,7 +9,7 @@
  *   it needs no extra space  the write is proposed, because it replaces a value that is at least as large
  *   otherwise                the write is rejected with the cause: `OUT_OF_MEMORY` if this node's memory is full,
  *                            `MEMORY_SHARE_EXCEEDED` if only the budget is, `SHARD_FULL` at `SHARD_BYTES_MAX`, or
- *                            `TOO_LARGE` if the budget can't grow enough for it
+ *                            `TOO_LARGE` if it wouldn't fit even if this node were empty
  *
  * While one of the shard's nodes is near its container's memory limit, a write must also fit below the ceiling
  * (memory-ceiling.ts), or it is rejected with `LOW_MEMORY`.
@@ -190,11 +190,14 @@ export class WriteAdmission implements CommandSink {
    */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The budget that the writes around that time needed. 0 means that they didn't lack any. */
-  readonly needed = { bytes: 0, items: 0 };
+  private readonly needed = { bytes: 0, items: 0 };
+  /** If the shard holds more than this, it has stored the write that was larger than its whole budget. */
+  private outgrownBytes = Infinity;
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** See `Replica.setPossibleBudget`. */
   possibleBudget: BudgetLimits | null = null;
+  obtainableBytes = (): number => Infinity;
   /** See `Replica.setLeaseLimit`. */
   leaseLimit: LeaseAmount | null = null;
   /** Whether the node has memory beyond this shard's budget that is unused, or that other shards can free. */
@@ -288,6 +291,15 @@ export class WriteAdmission implements CommandSink {
     return this.reservations.evicted;
   }
 
+  /** The budget to ask for. Asking again for a stored write would keep that memory from others after its key is gone. */
+  get neededMemory(): Readonly<{ bytes: number; items: number }> {
+    if ((this.memory as Kv).charge > this.outgrownBytes) {
+      this.needed.bytes = 0;
+      this.outgrownBytes = Infinity;
+    }
+    return this.needed;
+  }
+
   /** Records that a write needed a budget of `bytes` and `items`, so that the next memory report asks for it. */
   noteLack(bytes: number, items: number): void {
     const { needed } = this;
@@ -295,6 +307,7 @@ export class WriteAdmission implements CommandSink {
     const nowMs = this.host.clock.monoMs();
     if (nowMs - this.lackedAtMs >= LONG_WAIT_MS) needed.bytes = needed.items = 0;
     this.lackedAtMs = nowMs;
+    this.outgrownBytes = Infinity;
     if (bytes > (bytesMax || Infinity)) needed.bytes = Math.max(needed.bytes, Math.ceil(bytes));
     if (items > (itemsMax || Infinity)) needed.items = Math.max(needed.items, Math.ceil(items));
   }
@@ -713,7 +726,7 @@ export class WriteAdmission implements CommandSink {
 
   /** The queue's length is no reason to fail, because the writes in flight are all that the command waits for. */
   private hasWaitedForWrites({ sinceMs }: WaitingBatch): boolean {
-    return this.host.clock.monoMs() - sinceMs >= LONG_WAIT_MS || this.waitingBytes > WAITING_BYTES_MAX;
+    return this.host.clock.monoMs() - sinceMs >= LONG_WAIT_MS || this.hasTooManyBytes;
   }
 
   /** Decides whether to admit the command last passed to `estimate`. */
@@ -749,7 +762,12 @@ export class WriteAdmission implements CommandSink {
   }
 
   private get isQueueFull(): boolean {
-    return this.waitingBytes > WAITING_BYTES_MAX || this.waitingCount > WAITING_COUNT_MAX;
+    return this.hasTooManyBytes || this.waitingCount > WAITING_COUNT_MAX;
+  }
+
+  /** One command may wait, however large it is. */
+  private get hasTooManyBytes(): boolean {
+    return this.waitingBytes > WAITING_BYTES_MAX && this.waitingCount > 1;
   }
 
   private isWaitOver(sinceMs: MonoMs): boolean {
@@ -762,9 +780,11 @@ export class WriteAdmission implements CommandSink {
     if (this.isTooLarge(budget)) {
       if (this.isTooLarge(this.possibleBudget ?? budget)) return 'TOO_LARGE';
       if (this.mayPassWhileFull()) return 'admitted';
-      // The budget doesn't grow at the cost of a slot migration's copy.
-      if (this.isBudgetTemporary) return 'MEMORY_SHARE_EXCEEDED';
+      // Other shards must not evict for a write that wouldn't fit anyway.
+      if (this.need.bytes.max > this.obtainableBytes())
+        return this.isBudgetTemporary ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
       this.noteLackOfWrite();
+      this.outgrownBytes = Math.max(shardBytesMax(budget), (this.memory as Kv).charge);
       return this.awaitBudget(sinceMs) ?? 'MEMORY_SHARE_EXCEEDED';
     }
     const fits = this.fitsBudget;
@@ -808,7 +828,7 @@ export class WriteAdmission implements CommandSink {
     const nowMs = this.host.clock.monoMs();
     if (!this.isLoading && this.isFilling && (this.memory as Kv).evictor !== null) {
       // If no memory comes, the write evicts after all.
-      if (nowMs - sinceMs >= LONG_WAIT_MS - ADMISSION_WAIT_MS || this.waitingBytes > WAITING_BYTES_MAX) {
+      if (nowMs - sinceMs >= LONG_WAIT_MS - ADMISSION_WAIT_MS || this.hasTooManyBytes) {
         this.evictedAtMs = nowMs;
         this.wake();
       }
