@@ -11,8 +11,7 @@ import {
   type NodeId,
   type WorkLimits,
 } from '../../foundation/base/index.js';
-import { clusterSettingsOf } from '../../foundation/settings/index.js';
-import { availableBytesFor, workMemoryRoom } from '../../foundation/settings/memory.js';
+import { availableBytesFor, clusterSettingsOf, workMemoryRoom } from '../../foundation/settings/index.js';
 import type { ScriptRunner } from '../../shard/kv/index.js';
 import type { MemberContext } from '../membership/index.js';
 import type { MetaState } from '../meta/index.js';

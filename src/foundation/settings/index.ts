@@ -39,6 +39,8 @@ export {
   memoryPlan,
   residentBytesBound,
   tailBytesMax,
+  availableBytesFor,
+  workMemoryRoom,
   type ConnectionRoom,
   type MemoryPlan,
 } from './memory.js';

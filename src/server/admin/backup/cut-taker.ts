@@ -12,6 +12,7 @@ import {
   hasSlots,
   readOwnership,
   SLOT_COUNT,
+  SMALL_NODES_SETTING,
   type GroupId,
   type MonoMs,
   type NodeId,
@@ -59,6 +60,7 @@ const NOT_SETTINGS = [
   LAST_BACKUP_ENTRY,
   ARCHIVE_ENTRY,
   RESTORE_ENTRY,
+  SMALL_NODES_SETTING,
 ];
 
 type Step = ControlMethods['cutStep'];

@@ -6,8 +6,8 @@ import {
   checkMemory,
   defaultMemoryMax,
   nodeSettingsSchema,
+  workMemoryRoom,
 } from '../../../../src/foundation/settings/index.js';
-import { workMemoryRoom } from '../../../../src/foundation/settings/memory.js';
 
 const MIB = 1024 * 1024;
 
