@@ -75,7 +75,11 @@ export function divideByValue(
 
   serveAll(({ nodes }) => Math.min(...nodes.map(floorOn)));
   serveAll(({ kept }) => kept);
-  serveAll(({ kept, needed, used }) => kept + Math.max(0, needed - used));
+  // A part of what a write needs is of no use to it, so the shards take turns, the smallest need first.
+  const needs = demands
+    .map(({ kept, needed, used }, shard) => ({ shard, lack: needed - used, level: kept + needed - used }))
+    .filter(({ lack }) => lack > 0);
+  for (const need of needs.sort((a, b) => a.lack - b.lack)) division.serve([need]);
   serveAll((demand) => demand.kept + lackOf(demand));
   // `used` falls only once the shard has evicted, so it offers nothing more until it has reported a new value.
   serveAll((demand) => Math.min(heldBy(demand), demand.used * (1 - STEP_RATIO)) + lackOf(demand));

@@ -35,7 +35,7 @@ import {
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
-import { NO_REPLY, type Replica, type Machine } from '../../replication/group/index.js';
+import { NO_REPLY, type Replica, type Machine, type PossibleBudget } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { encodeSetBudget, type Kv, type LeaseAmount } from '../../shard/kv/index.js';
 import { chargeLimit, itemsLimit, SHARED_ARENAS, type EvictionPolicy } from '../../shard/store/index.js';
@@ -56,7 +56,6 @@ import {
 import type { ClusterView } from '../membership/index.js';
 import { MemoryDemand } from './memory-demand.js';
 
-const NO_LIMITS: NodeLimits = { bytesMax: 0, itemsMax: 0 };
 const REPORT_MS = 5000;
 /** Time between the reports of a shard that keeps running short of memory. */
 const PRESSURE_REPORT_MS = 1000;
@@ -112,8 +111,7 @@ export class Memory {
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
   private isCache = false;
-  /** See `Replica.setPossibleBudget`. */
-  private possibleShare = NO_LIMITS;
+  private shardCount = 1;
   private leaseLimit: LeaseAmount | null = null;
   /**
    * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
@@ -196,6 +194,11 @@ export class Memory {
     return this.effective(this.deps.limits);
   }
 
+  /** Whether a restore or a copy is the cluster's only writer. */
+  private get hasLoader(): boolean {
+    return this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
+  }
+
   /** Sets a state machine's eviction policy. */
   configure(machine: Replica['machine']): void {
     machine.memory?.setEviction(this.settings.evictionPolicy, this.deps.seed);
@@ -230,9 +233,8 @@ export class Memory {
     this.allocator.onMap(state);
     const { nodeId, host } = this.deps;
     host.nodeMemory.limitBytes = this.ownLimits.bytesMax;
-    const shardCount = shardCountOf(state, nodeId, this.ownLimits);
-    const evenShare = evenShareOf(this.ownLimits, shardCount);
-    this.possibleShare = largestShareOf(this.ownLimits, shardCount);
+    this.shardCount = shardCountOf(state, nodeId, this.ownLimits);
+    const evenShare = evenShareOf(this.ownLimits, this.shardCount);
     const partOf = (limit: number): number => Math.ceil(LEASE_RATIO * limit) || Number.MAX_SAFE_INTEGER;
     this.isCache = evictsKeys(state);
     this.leaseLimit =
@@ -243,18 +245,24 @@ export class Memory {
   }
 
   private setLimits(replica: Replica): void {
-    replica.setPossibleBudget(this.possibleShare, () => this.obtainableBytes());
+    replica.setPossibleBudget(() => this.possibleBudget());
     replica.setLeaseLimit(this.leaseLimit);
   }
 
-  /** The memory that would be free on this node if its shards evicted all that they can. */
-  private obtainableBytes(): number {
-    let bytes = chargeBytesMax(this.ownLimits) || Infinity;
+  private possibleBudget(): PossibleBudget {
+    const { ownLimits, shardCount } = this;
+    const { bytesMax, itemsMax } = largestShareOf(ownLimits, shardCount);
+    let bytes = chargeBytesMax(ownLimits) || Infinity;
     for (const { machine } of this.deps.host.all()) {
       if (machine.memory === undefined) continue;
       bytes -= machine.memory.charge - partsOfCharge(machine, this.settings.evictionPolicy).evictableBytes;
     }
-    return bytes;
+    return {
+      bytesMax,
+      // A loader fills all shards at once, and splits a batch that is too large. That is faster than taking turns.
+      itemsMax: this.hasLoader ? evenShareOf(ownLimits, shardCount).itemsMax : itemsMax,
+      obtainableBytes: bytes,
+    };
   }
 
   onRole(replica: Replica): void {
@@ -340,8 +348,7 @@ export class Memory {
     }
     // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
     const hasUnassigned = hasUnassignedMemory(ownLimits, takenBytes, takenItems);
-    const hasLoader = this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
-    const isLoading = hasLoader && hasSpareMemory(ownLimits, bytes, items);
+    const isLoading = this.hasLoader && hasSpareMemory(ownLimits, bytes, items);
     const cheapest = this.cheapestReplicas();
     for (const replica of this.deps.host.all()) {
       if (replica.machine.memory === undefined) continue;

@@ -11,3 +11,4 @@ export { SnapshotReceiver, snapshotMessage, type SnapshotOffer } from './snapsho
 export type { StreamStatus } from './snapshots/snapshot-sender.js';
 export { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 export { CommandStages, type FollowedCommand } from './writes/command-stages.js';
+export type { PossibleBudget } from './writes/write-admission.js';

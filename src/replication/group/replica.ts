@@ -70,7 +70,7 @@ import { BackgroundWork, batchesInFlightMax } from './writes/background-work.js'
 import { backgroundTasksOf } from './writes/background-tasks.js';
 import { Redelivery } from './writes/redelivery.js';
 import type { Budget } from '../../shard/store/index.js';
-import { WriteAdmission, type BudgetLimits } from './writes/write-admission.js';
+import { WriteAdmission, type PossibleBudget } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
 
@@ -353,13 +353,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.admission.expectsBudgetUntilMs = untilMs;
   }
 
-  /**
-   * Sets the limits that the shard's budget can grow to. Only a write beyond them is too large to be retried.
-   * `obtainableBytes` returns the node's memory that is free, or that evictions can free.
-   */
-  setPossibleBudget(limits: BudgetLimits, obtainableBytes: () => number): void {
-    this.admission.possibleBudget = limits;
-    this.admission.obtainableBytes = obtainableBytes;
+  /** `possible` is called for a write that is larger than the shard's whole budget. */
+  setPossibleBudget(possible: () => PossibleBudget): void {
+    this.admission.possibleBudget = possible;
   }
 
   /** How many leases the shard accepts (shard/kv/state/leases.ts). Null means any number. */

@@ -75,6 +75,13 @@ test('nothing is evicted for a value that the keys without a TTL leave no room f
   expect(world.ask(['DEL', 'b'], ['SET', 'a', LARGE]).join()).not.toContain('OOM');
 });
 
+test("shards take turns if their values don't fit together", () => {
+  const world = createWorld('lfu');
+  const value = 'v'.repeat(2 * MIB);
+  // The second reply may be an error, because its write has waited for the first.
+  expect(world.ask(['SET', 'a', value], ['SET', 'b', value]).join()).toContain('OK');
+});
+
 test('it fits while a shard splits', () => {
   const world = createWorld('none');
   world.fillMany('key:', 1000, 1000);

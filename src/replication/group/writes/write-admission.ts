@@ -115,7 +115,13 @@ const LARGE_VICTIM_RATIO = 1 / 4;
 /** For this long after an eviction, a shard counts as full, whatever its leader's node has. Another of its nodes may be smaller. */
 const FULL_FOR_MS = 60_000;
 
-export type BudgetLimits = Omit<Budget, 'version'>;
+type BudgetLimits = Omit<Budget, 'version'>;
+
+/** The limits that a shard's budget can grow to. Only a write beyond them is too large to be retried. */
+export interface PossibleBudget extends BudgetLimits {
+  /** The node's memory that is free, or that evictions can free. */
+  readonly obtainableBytes: number;
+}
 
 type Verdict = 'admitted' | 'waits' | ErrorReason;
 
@@ -196,8 +202,7 @@ export class WriteAdmission implements CommandSink {
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** See `Replica.setPossibleBudget`. */
-  possibleBudget: BudgetLimits | null = null;
-  obtainableBytes = (): number => Infinity;
+  possibleBudget: (() => PossibleBudget) | null = null;
   /** See `Replica.setLeaseLimit`. */
   leaseLimit: LeaseAmount | null = null;
   /** Whether the node has memory beyond this shard's budget that is unused, or that other shards can free. */
@@ -778,10 +783,11 @@ export class WriteAdmission implements CommandSink {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as Kv;
     if (this.isTooLarge(budget)) {
-      if (this.isTooLarge(this.possibleBudget ?? budget)) return 'TOO_LARGE';
+      const possible = this.possibleBudget?.();
+      if (possible === undefined || this.isTooLarge(possible)) return 'TOO_LARGE';
       if (this.mayPassWhileFull()) return 'admitted';
       // Other shards must not evict for a write that wouldn't fit anyway.
-      if (this.need.bytes.max > this.obtainableBytes())
+      if (this.need.bytes.max > possible.obtainableBytes)
         return this.isBudgetTemporary ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
       this.noteLackOfWrite();
       this.outgrownBytes = Math.max(shardBytesMax(budget), (this.memory as Kv).charge);
