@@ -60,17 +60,14 @@ try {
       const difference = await (playing = comparison.play(stream));
       if (difference !== null) throw new Error(JSON.stringify(difference));
     });
-    const { promise: details, resolve } = Promise.withResolvers<fc.RunDetails<[Stream]>>();
-    await fc.assert(property, {
-      seed,
-      numRuns: 200,
-      noDefaultPlugins: true, // the default reporter would throw
-      plugins: [
+    // `assert` also rejects after a difference, or if the time ends before the first stream. By then there is a result.
+    const result = await new Promise<fc.RunDetails<[Stream]>>((resolve, reject) => {
+      const plugins = [
         fc.interruptAfterTimeLimit(endMs - performance.now()),
         () => ({ onAllRunsComplete: resolve }),
-      ],
+      ];
+      fc.assert(property, { seed, numRuns: 200, plugins }).catch(reject);
     });
-    const result = await details;
     // At the time limit a stream may still be running, and would disturb the next one.
     await playing;
     if (!result.failed || result.counterexample === null) continue;
