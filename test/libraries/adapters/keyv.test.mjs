@@ -4,6 +4,7 @@
  */
 import { createCache } from 'cache-manager';
 import Keyv from 'keyv';
+import Keyv6 from 'keyv-6';
 import { describe, expect, it } from 'vitest';
 
 import { KeyvQuorate } from '../../../src/roots/stores/keyv.js';
@@ -52,6 +53,27 @@ describe('Keyv', () => {
     await expect(keyv.get('a')).rejects.toMatchObject({ name: 'QuorateError' });
     await expect(keyv.delete('a')).rejects.toMatchObject({ name: 'QuorateError' });
     expect(() => new KeyvQuorate(Promise.resolve(cache))).toThrow('await connect');
+  });
+});
+
+describe('Keyv 6', () => {
+  it('stores values with a TTL, and iterates and clears only its namespace', async () => {
+    // keyv-kit.test.mjs clears the prefix `keyv:`, which this version would use in the same cluster.
+    const store = new KeyvQuorate(cache);
+    store.namespace = 'six';
+    const [people, pages] = ['people', 'pages'].map((namespace) => new Keyv6({ store, namespace }));
+    await people.set('7', { name: 'Ada' }, HOUR_MS);
+    await pages.setMany([{ key: 'home', value: 1 }]);
+    expect(await people.getMany(['7', 'home'])).toEqual([{ name: 'Ada' }, undefined]);
+    expect(await cache.ttl('six:people::7')).toSatisfy((ms) => ms > HOUR_MS / 2 && ms <= HOUR_MS);
+    await people.clear();
+    expect(await people.has('7')).toBe(false);
+    expect(await Array.fromAsync(pages.iterator())).toEqual([['home', 1]]);
+  });
+
+  it("passes on the client's errors", async () => {
+    const keyv = new Keyv6({ store: new KeyvQuorate(await closedClient()) });
+    await expect(keyv.get('a')).rejects.toMatchObject({ name: 'QuorateError' });
   });
 });
 
