@@ -39,7 +39,7 @@ export const PendingState = {
 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
-function isHeldByQueue(state: PendingState): boolean {
+function isHeldByQueue(state: number): boolean {
   return state === PendingState.queued || state === PendingState.transaction;
 }
 
