@@ -95,7 +95,8 @@ describe('help', () => {
   });
 
   it('is fast: the command list loads almost nothing, and server flags load no schema', () => {
-    const list = graphOf('src/quorate.ts', false);
+    // The entry point loads the command line after it has checked the version of Node.js.
+    const list = new Set([...graphOf('src/quorate.ts', false), ...graphOf('src/cli/index.ts', false)]);
     const outside = [...list].filter((name) => !name.startsWith('src/cli/'));
     expect(outside.sort()).toEqual(['commander', 'src/foundation/base/addresses/index.ts', 'src/quorate.ts']);
     expect(list.size).toBeLessThan(14);

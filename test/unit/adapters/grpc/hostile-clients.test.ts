@@ -341,9 +341,13 @@ describe('L12 calls without a login', () => {
     const world = await World.start(WITHOUT_LOGIN);
     const part = framed(new Uint8Array(100 * KIB)).subarray(0, 16 * KIB);
     const socket = net.connect(world.port, '127.0.0.1').on('error', () => undefined);
-    const calls = times(256, (id) => [begin(id), data(id, part)]);
-    socket.resume().write(Buffer.concat([Buffer.from(PREFACE), initialWindow(0), ...calls]));
-    await new Promise((resolve) => socket.once('close', resolve));
+    socket.resume().write(Buffer.concat([Buffer.from(PREFACE), initialWindow(0)]));
+    // One call at a time, because Node.js itself closes a connection that exceeds the connection's window.
+    for (let sent = 0; sent < 256 && world.cutOffs.length === 0; sent++) {
+      socket.write(Buffer.concat([begin(2 * sent + 1), data(2 * sent + 1, part)]));
+      await until(() => world.calls.length > sent || world.cutOffs.length > 0);
+    }
+    await until(() => socket.closed);
     expect(world.cutOffs).toEqual(['no_login']);
     expect(world.calls.length * part.length).toBeLessThanOrEqual(ANONYMOUS_BYTES_MAX);
   });

@@ -27,10 +27,12 @@ const THREAD_PROGRAM = `
   const free = libc.func('void free(void *)');
   const { keepThreadHeapsSmall, trimNativeHeap } = await import(${JSON.stringify(MODULE)});
   const bytes = 28 * 2 ** 20;
-  async function work() {
-    const block = await new Promise((done) => malloc.async(bytes, (_, pointer) => done(pointer)));
-    free(memset(block, 1, bytes));
-  }
+  const allocate = (size) => new Promise((done) => malloc.async(size, (_, pointer) => done(pointer)));
+  const work = async () => free(memset(await allocate(bytes), 1, bytes));
+  // Leave a gap for the thread's small allocations. One that followed the block would keep it from being the top.
+  const gap = await allocate(100_000);
+  await allocate(2_000);
+  free(gap);
   const trimmedMiB = () => (trimNativeHeap(), process.memoryUsage.rss() / 2 ** 20);
   // The first block is mapped on its own. Freeing it raises glibc's limits.
   await work();
