@@ -248,8 +248,8 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     edits: [
       {
         file: 'shard/kv/commands/strings.js',
-        from: 'if (version !== expected)\n        return putCompared(c, false, version);\n    putCompared(c, true, c.store',
-        to: 'if (version !== expected && expected !== 0)\n        return putCompared(c, false, version);\n    putCompared(c, true, c.store',
+        from: 'if (version !== expected)\n        return putCompared(c, false, version);\n    if (!exists',
+        to: 'if (version !== expected && expected !== 0)\n        return putCompared(c, false, version);\n    if (!exists',
       },
     ],
     faults: ['kill'],

@@ -25,7 +25,8 @@ function blocksOf(text: string, language = ''): string[] {
 
 function wordsOfServers(text: string): string[][] {
   const lines = [...text.matchAll(/^ *(?:npm run )?quorate (?:-- )?(server .*)$/gm)];
-  return lines.map((line) => (line[1] ?? '').replace(/\s+#.*$/, '').split(/\s+/));
+  // A shell removes the quotes.
+  return lines.map((line) => (line[1] ?? '').replace(/\s+#.*$|["']/g, '').split(/\s+/));
 }
 
 async function rejectionsOf(commands: readonly string[][]): Promise<string[]> {

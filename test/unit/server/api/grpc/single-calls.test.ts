@@ -280,11 +280,11 @@ describe('single calls', () => {
     expect(harness.gateway.submitted).toBe(code === undefined ? 1 : 0);
   });
 
-  it.each([1, 3])('of the removed consistency %i are told its replacement', (consistency) => {
+  it.each([1, 3])('of the reserved consistency %i are rejected', (consistency) => {
     const header = { consistency } as RequestHeader;
     const { failure } = new GrpcHarness().call('Get', UNARY_REQUESTS.Get.encode({ header, key: utf8('k') }));
     expect(failure?.code).toBe('INVALID_ARGUMENT');
-    expect(failure?.message).toContain('use LINEARIZABLE');
+    expect(failure?.message).toBe('unknown consistency level');
   });
 
   it('answer a malformed request once, and run none of it', () => {
