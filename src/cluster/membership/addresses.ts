@@ -2,7 +2,7 @@
  * Derives the addresses that this node advertises. Warns if an advertised address or a `--join` address doesn't reach
  * the expected node.
  */
-import type { MonoMs } from '../../foundation/base/index.js';
+import { describesLoading, type MonoMs } from '../../foundation/base/index.js';
 import type {
   Clock,
   ControlClient,
@@ -28,6 +28,11 @@ const CALL_MS = 2000;
 /** The response from a node that hasn't opened its data directory yet. */
 export const STILL_STARTING = 'this node is still starting';
 
+/** Whether a node responded that it can't handle the call yet. Nothing is wrong with its address in that case. */
+export function isStillStarting(failure: ControlFailure | null): boolean {
+  return failure !== null && (failure.message === STILL_STARTING || describesLoading(failure.message));
+}
+
 export interface AdvertisedAddressDeps {
   readonly self: Instance;
   readonly client: ControlClient;
@@ -42,7 +47,7 @@ export function checkAdvertisedAddress(deps: AdvertisedAddressDeps): void {
   const address = self.addresses.grpc;
   client.call(address, 'hello', { from: self, clusterId: '' }, CALL_MS, (failure, response) => {
     if (isStopped()) return;
-    const isStarting = failure?.message === STILL_STARTING;
+    const isStarting = isStillStarting(failure);
     const problem = isStarting ? null : problemWith(self, failure, response);
     if (problem === null) problems.clear(address);
     else problems.note(address, `${problem}, but this node advertises that address (--advertise-host)`);
@@ -109,6 +114,13 @@ export class AddressProblems {
     if (known?.text === text && nowMs - known.loggedAtMs < LOG_INTERVAL_MS) return;
     this.known.set(address, { text, loggedAtMs: nowMs });
     this.logger.warn('an address is wrong or unreachable', { address, reason: text });
+  }
+
+  /** Records why a call to a `--join` address failed. */
+  noteFailedJoin(address: string, failure: ControlFailure | null): void {
+    if (isStillStarting(failure)) return this.clear(address);
+    const reason = failure?.message ?? 'no response';
+    this.note(address, `--join ${reason.startsWith(address) ? reason : `${address}: ${reason}`}`);
   }
 
   /** Called when the address reaches the expected node, or is no longer needed. */

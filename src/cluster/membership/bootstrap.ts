@@ -190,9 +190,7 @@ export class UninitializedNode {
         const isGiven = this.deps.join.includes(address);
         this.waitingAt.delete(address);
         if (response === null) {
-          const reason = failure?.message ?? 'no response';
-          const problem = reason.startsWith(address) ? reason : `${address}: ${reason}`;
-          if (isGiven) this.deps.problems.note(address, `--join ${problem}`);
+          if (isGiven) this.deps.problems.noteFailedJoin(address, failure);
           return;
         }
         if (isInMemory(response.clusterId || response.self.instanceId) !== this.isInMemory) {

@@ -7,7 +7,7 @@
 import type { Fatal, MonoMs, NodeId } from '../../foundation/base/index.js';
 import type { Clock, ControlClient, HelloResponse, Instance } from '../../foundation/ports/index.js';
 import type { NodeSettings } from '../../foundation/settings/index.js';
-import { STILL_STARTING, type AddressProblems } from './addresses.js';
+import type { AddressProblems } from './addresses.js';
 import type { ClusterView } from './cluster-view.js';
 import { greet } from './node-calls.js';
 import type { PeerRegistry } from './peer-registry.js';
@@ -93,9 +93,7 @@ export class SeedNodes {
       this.asked.delete(address);
       if (this.isStopped) return;
       if (response !== null) this.onReply(address, response, isStart);
-      else if (failure?.message === STILL_STARTING) problems.clear(address);
-      else if (this.addresses.includes(address))
-        problems.note(address, `--join ${failure?.message ?? `${address}: no response`}`);
+      else if (this.addresses.includes(address)) problems.noteFailedJoin(address, failure);
     });
   }
 

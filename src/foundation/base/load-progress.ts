@@ -8,6 +8,8 @@ export interface LoadProgress {
   readonly leftSeconds: number;
 }
 
+const IS_LOADING = 'is loading its data';
+
 export function loadedPercent({ loadedBytes, totalBytes }: LoadProgress): number {
   return Math.min(99.99, (100 * loadedBytes) / Math.max(1, totalBytes));
 }
@@ -15,5 +17,10 @@ export function loadedPercent({ loadedBytes, totalBytes }: LoadProgress): number
 /** Returns text such as `node 2 is loading its data (42%, about 7 s left)`. */
 export function describeLoading(who: string, progress: LoadProgress): string {
   const left = progress.leftSeconds === 0 ? '' : `, about ${progress.leftSeconds} s left`;
-  return `${who} is loading its data (${Math.floor(loadedPercent(progress))}%${left})`;
+  return `${who} ${IS_LOADING} (${Math.floor(loadedPercent(progress))}%${left})`;
+}
+
+/** Whether `describeLoading` wrote the text. */
+export function describesLoading(text: string): boolean {
+  return text.includes(` ${IS_LOADING} (`);
 }

@@ -6,7 +6,12 @@ import type {
   Instance,
   Logger,
 } from '../../../../src/foundation/ports/index.js';
-import { AddressProblems, checkAdvertisedAddress } from '../../../../src/cluster/membership/addresses.js';
+import {
+  AddressProblems,
+  checkAdvertisedAddress,
+  STILL_STARTING,
+} from '../../../../src/cluster/membership/addresses.js';
+import { describeLoading } from '../../../../src/foundation/base/index.js';
 import { SeedNodes } from '../../../../src/cluster/membership/seed-nodes.js';
 import type { AddressRecord } from '../../../../src/replication/codec/index.js';
 import { ControlNet, TestServer } from '../../../support/loop/control.js';
@@ -20,6 +25,7 @@ class Addresses {
   readonly world = new LoopWorld();
   readonly told: string[] = [];
   readonly replies: Replies = new Map();
+  readonly failures = new Map<string, string>();
   readonly asked: string[] = [];
   readonly logger: Logger = {
     ...quietLogger,
@@ -31,7 +37,8 @@ class Addresses {
       this.asked.push(address);
       const reply = this.replies.get(address);
       this.world.timers.after(1, () => {
-        if (reply === undefined) done({ code: 'UNAVAILABLE', message: `${address}: refused` }, null);
+        const message = this.failures.get(address) ?? `${address}: refused`;
+        if (reply === undefined) done({ code: 'UNAVAILABLE', message }, null);
         else done(null, { self: makeInstance(1), clusterId: 'cluster-a', waiting: [], ...reply } as never);
       });
     },
@@ -110,6 +117,20 @@ test('E153 a member calls its --join addresses until it is in contact with all m
   world.asked.length = 0;
   poll(4000);
   expect([world.asked, world.problems.list()]).toEqual([[], []]);
+});
+
+test('a failed call names its --join address, and a node that is starting or loading is no problem', () => {
+  const world = new Addresses();
+  const { poll } = seedsOf(world, ['b:7600']);
+  const loading = describeLoading('the node', { loadedBytes: 13, totalBytes: 100, leftSeconds: 2 });
+  for (const message of [STILL_STARTING, loading]) {
+    world.failures.set('b:7600', 'busy');
+    poll(1000);
+    expect(world.problems.list()).toEqual(['--join b:7600: busy']);
+    world.failures.set('b:7600', message);
+    poll(1000);
+    expect(world.problems.list()).toEqual([]);
+  }
 });
 
 test('a member exits if a --join address belongs to another cluster at startup, but not later', () => {
