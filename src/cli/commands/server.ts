@@ -1,5 +1,5 @@
 /** `quorate server`: runs a node. Each setting has a flag, which is generated from the settings table. */
-import { Option, type Command } from 'commander';
+import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import {
   FLAG_DEFAULTS,
@@ -78,9 +78,16 @@ function optionOf(name: SettingName): Option {
   if (kind === 'boolean') return new Option(`--${flagOf(name)} [${argument}]`, withDefault(name, help));
   const option = new Option(`--${flagOf(name)} <${argument}>`, withDefault(name, help));
   if (kind !== 'repeated') return option;
+  if (name === 'rule') return option.argParser(addRule);
   return option.argParser((text: string, before: string | undefined) =>
     before === undefined ? text : `${before} ${text}`,
   );
+}
+
+/** Puts each rule on its own line. An empty rule is usually an unset shell variable, and would get lost among the others. */
+function addRule(text: string, before: string | undefined): string {
+  if (text.trim() === '') throw new InvalidArgumentError('expected a rule such as "rows:*,evict=lfu"');
+  return before === undefined ? text : `${before}\n${text}`;
 }
 
 function withDefault(name: SettingName, help: string): string {

@@ -37,7 +37,8 @@ export interface DeclaredRules {
   readonly problems: readonly string[];
 }
 
-const DECLARED_RULE_FORM = 'a pattern and its options, joined by commas, such as "rows:*,evict=lfu"';
+const DECLARED_RULE_FORM =
+  'a pattern and its options, joined by commas without spaces, such as "rows:*,evict=lfu"';
 /** What stands for the value of a rule that doesn't exist. */
 const NO_RULE = 'none';
 
@@ -71,15 +72,34 @@ export function readDeclaredRules(texts: readonly string[], storage: NodeSetting
 
 /** A prefix may contain commas, but no `*`. */
 function readDeclaredRule(text: string): RuleOrProblem {
-  const [, pattern, options = ''] = /^([^*]*\*),([^*]+)$/.exec(text) ?? [];
+  const [, pattern, options = ''] = /^([^*]*\*),([^*\s]+)$/.exec(text) ?? [];
   if (pattern === undefined) return { ok: false, problem: `expected ${DECLARED_RULE_FORM}; got "${text}"` };
-  return readRule(pattern, options.replaceAll(',', ' '));
+  const words = options.split(',');
+  const read = readRule(pattern, words.join(' '));
+  const names = words.map((word) => word.split('=')[0]);
+  const repeated = names.find((name, i) => names.indexOf(name) < i);
+  if (!read.ok || repeated === undefined) return read;
+  return { ok: false, problem: `"${text}" sets ${repeated} more than once` };
 }
 
 /** What `state` has for a setting or a rule that can be declared, in its stored form. */
 export function declaredValueIn(state: SettingsState, name: string): string {
   if (isClusterSettingName(name)) return clusterSettingText(state, name);
   return state.settings.find((setting) => setting.name === name)?.value ?? NO_RULE;
+}
+
+/** Says what a cluster has instead of the declared setting, and how to change that. Null if they agree. */
+export function declarationIgnoredBy(state: SettingsState, declared: DeclaredSetting): string | null {
+  const { name } = declared;
+  const kept = declaredValueIn(state, name);
+  if (kept === declared.value) return null;
+  const instead =
+    patternOf(name) === null
+      ? `keeps the value ${kept}`
+      : kept === NO_RULE
+        ? 'has no rule for that prefix'
+        : `keeps its rule (${kept})`;
+  return `${declaringFlagOf(name)} applies only to a new cluster, and this one ${instead}; run \`${changingCommandOf(declared)}\``;
 }
 
 /** The name of the first setting or rule in which two servers' declarations differ, or null. */

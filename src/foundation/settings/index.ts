@@ -4,7 +4,6 @@ export {
   addressSchema,
   describeRespListener,
   RESP_ROUTINGS,
-  splitWords,
   type ClientAuth,
   type RespListener,
   type RespRouting,

@@ -5,6 +5,7 @@
 import { parseByteSize, parseDurationMs } from './units.js';
 import { isSettingName, SETTINGS, type SettingName } from './names.js';
 import { splitWords } from './listeners.js';
+import { splitDeclaredRules } from './rules/index.js';
 
 export type Parsed =
   | { readonly ok: true; readonly value: unknown }
@@ -37,7 +38,7 @@ export function parseSettingText(name: SettingName, text: string): Parsed {
     case 'list':
       return { ok: true, value: splitList(text) };
     case 'repeated':
-      return { ok: true, value: splitWords(text) };
+      return { ok: true, value: splitRepeated(name, text) };
     case 'boolean':
       if (text === 'true' || text === 'false') return { ok: true, value: text === 'true' };
       return { ok: false, expected: 'true or false' };
@@ -53,6 +54,10 @@ function parseInteger(name: SettingName, text: string): Parsed {
   const unit = UNITS[SETTINGS[name].argument];
   const value = unit === undefined ? (/^-?\d+$/.test(text) ? Number(text) : null) : unit.parse(text);
   return value === null ? { ok: false, expected: unit?.expected ?? 'a whole number' } : { ok: true, value };
+}
+
+function splitRepeated(name: SettingName, text: string): string[] {
+  return name === 'rule' ? splitDeclaredRules(text) : splitWords(text);
 }
 
 export function splitList(text: string): string[] {
@@ -73,7 +78,10 @@ export function flattenSettings(tree: unknown): { known: Map<SettingName, unknow
       const { kind } = SETTINGS[path];
       if (typeof value !== 'string') known.set(path, value);
       else
-        known.set(path, kind === 'list' ? splitList(value) : kind === 'repeated' ? splitWords(value) : value);
+        known.set(
+          path,
+          kind === 'list' ? splitList(value) : kind === 'repeated' ? splitRepeated(path, value) : value,
+        );
     } else if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
       for (const [key, inner] of Object.entries(value)) visit(inner, path === '' ? key : `${path}.${key}`);
     } else {

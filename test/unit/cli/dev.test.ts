@@ -168,6 +168,11 @@ describe('the directory', () => {
     const errorOf = async (...words: string[]): Promise<string> =>
       (await runCommand(['dev', '--data', directory, ...words], noCluster)).err;
     expect(await errorOf('--rule', 'a:*,evict=mru', '--rule', 'b:*,evict=lfu')).toContain('--rule: evict: ');
+    const withEmpty = ['--rule', 'a:*,evict=lfu', '--rule', ''];
+    expect(await errorOf(...withEmpty)).toContain('got ""');
+    expect((await runCommand(['server', '--data', directory, ...withEmpty], noCluster)).err).toContain(
+      'expected a rule such as',
+    );
     expect(await errorOf('a:*,evict=mru')).toContain('too many arguments');
     vi.stubEnv('npm_config_rule', 'true');
     onTestFinished(() => void vi.unstubAllEnvs());

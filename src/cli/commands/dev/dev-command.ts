@@ -33,7 +33,7 @@ interface Flags {
   readonly processes?: string;
   readonly baseProcess?: number;
   readonly storage: 'disk' | 'memory';
-  readonly rule?: string;
+  readonly rule?: readonly string[];
   readonly evictionPolicy?: string;
   readonly reads?: string;
 }
@@ -96,7 +96,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option(
       '--rule <PATTERN,OPTION=VALUE>',
       'a prefix rule that a new cluster starts with, such as "rows:*,evict=lfu"; can be repeated',
-      (text, before?: string) => (before === undefined ? text : `${before} ${text}`),
+      (text, before: readonly string[] = []) => [...before, text],
     )
     .option(
       '--eviction-policy <POLICY>',
@@ -107,7 +107,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .allowExcessArguments(npmTookRuleFlag)
     .action(async (flags: Flags) => {
       const { runLocalCluster } = await import('./local-cluster.js');
-      const rule = [flags.rule ?? '', ...dev.args].join(' ');
+      const rule = [...(flags.rule ?? []), ...dev.args];
       setExitCode(await runLocalCluster(optionsFrom({ ...flags, rule }), deps));
     });
 }

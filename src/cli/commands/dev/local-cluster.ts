@@ -20,14 +20,12 @@ import {
   PROCESS_PORTS_OFFSET,
   PROCESSES_MAX,
   readClusterSetting,
-  changingCommandOf,
+  declarationIgnoredBy,
   DECLARED_NAMES,
-  declaredValueIn,
-  declaringFlagOf,
   declaringWordsOf,
   flagOf,
   readDeclaredRules,
-  splitWords,
+  splitDeclaredRules,
   type DeclaredRules,
   type DeclaredSetting,
 } from '../../../foundation/settings/index.js';
@@ -102,8 +100,8 @@ function declaredIn(options: DevOptions): DeclaredSetting[] {
   return [...named, ...rulesIn(options).settings];
 }
 
-function rulesIn({ rules = '', storage = 'disk' }: DevOptions): DeclaredRules {
-  return readDeclaredRules(splitWords(rules), storage);
+function rulesIn({ rules = [], storage = 'disk' }: DevOptions): DeclaredRules {
+  return readDeclaredRules(rules.flatMap(splitDeclaredRules), storage);
 }
 
 /** Checks everything that can be checked before a process is started or a file changed. */
@@ -305,12 +303,8 @@ class LocalCluster {
     const request = { action: 'get', name, value: '' } as const;
     try {
       const { settings } = await callControl(this.deps.control, first, 'config', request, INIT_DEADLINE_MS);
-      const kept = declaredValueIn({ settings }, name);
-      if (kept === asked.value) return;
-      this.printNote(
-        `${declaringFlagOf(name)} applies only to a new cluster, and this one keeps the value ${kept}; ` +
-          `run \`${changingCommandOf(asked)}\`, or start again with --fresh`,
-      );
+      const ignored = declarationIgnoredBy({ settings }, asked);
+      if (ignored !== null) this.printNote(`${ignored}, or start again with --fresh`);
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       this.printNote(`can't check that the cluster's ${name} is ${asked.value}: ${error.message}`);

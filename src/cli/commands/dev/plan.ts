@@ -24,7 +24,7 @@ export interface DevOptions {
   /** The cluster settings that each server is started with, such as `--eviction-policy`. */
   readonly declared?: Readonly<Partial<Record<DeclaredName, string | undefined>>>;
   /** The values of each server's `--rule`. */
-  readonly rules?: string | undefined;
+  readonly rules?: readonly string[] | undefined;
   /**
    * Each server's `--processes`. Default: same as the last start, or 1. `baseProcessPort` is the first of the ports
    * that those processes use.

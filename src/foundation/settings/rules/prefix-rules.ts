@@ -40,10 +40,13 @@ export type RuleOrProblem =
 
 /** Describes what is wrong with a rule's pattern, or returns null if it is valid. */
 export function patternProblem(pattern: string): string | null {
-  if (PATTERN.test(pattern) && pattern.length <= PREFIX_LENGTH_MAX + 1) return null;
+  const { length } = pattern.replace(/\*$/, '');
+  if (length > PREFIX_LENGTH_MAX)
+    return `a prefix can have at most ${PREFIX_LENGTH_MAX} characters, but "${pattern.slice(0, 20)}..." has ${length}`;
+  if (PATTERN.test(pattern)) return null;
   return (
     `expected a prefix followed by a single *, such as 'session:*'; got "${pattern}". ` +
-    `A prefix can have at most ${PREFIX_LENGTH_MAX} characters, and can't contain spaces, quotes or any of * ? [ \\`
+    "A prefix can't contain spaces, quotes or any of * ? [ \\"
   );
 }
 
@@ -96,6 +99,14 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
     }
   }
   return { ok: true, rule };
+}
+
+/**
+ * Splits a text into declared rules, such as `a:*,ttl=1h b:*,evict=lfu`. A space within a pattern or after a comma
+ * doesn't end a rule, and a blank text counts as one rule, so that each mistake is reported as it was written.
+ */
+export function splitDeclaredRules(text: string): string[] {
+  return text.trim().split(/\s*\n\s*|(?<=\*(?:\S*[^\s,])?)\s+/);
 }
 
 /** The value of the rule's setting. */

@@ -8,6 +8,7 @@ import {
   describeSettings,
   environmentVariableOf,
   changingCommandOf,
+  declarationIgnoredBy,
   declaredSettings,
   flagOf,
   loadSettings,
@@ -79,12 +80,35 @@ describe('declared rules', () => {
     ['rows:*,evict=mru', 'evict: expected never, lfu'],
     ['rows:*,lfu', 'got "lfu"'],
     ['a*,ttl=1h a*,evict=lru', '"a*" has two rules'],
+    ['', 'such as "rows:*,evict=lfu"; got ""'],
+    ['a*,evict=lfu,ttl=1h,evict=never', 'sets evict more than once'],
+    ['a*,ttl=1h my rows:*,evict=lfu', `got "my rows:*". A prefix can't contain spaces`],
+    ['rows:*, evict=lfu', 'without spaces, such as "rows:*,evict=lfu"; got "rows:*, evict=lfu"'],
+    ['rows:* a*,ttl=1h', 'got "rows:*"'],
+    [`${'x'.repeat(3000)}*,evict=lfu`, `at most 58 characters, but "${'x'.repeat(20)}..." has 3000`],
     ['a*,max-disk=1gb', 'max-disk requires disk storage'],
     [Array.from({ length: 129 }, (_, i) => `${i}:*,ttl=1h`).join(' '), 'at most 128 rules'],
   ])('are checked: %#', (rule, expected) => {
     const text = problems({ flags: { rule, storage: 'memory', single: 'true' } });
     expect(text).toMatch(/^rule \(--rule\): /);
     expect(text).toContain(expected);
+  });
+
+  it('can be an empty list, but not an empty text', () => {
+    expect(problems({ yaml: 'rule: []' })).toBe('');
+    for (const way of [{ environment: { QUORATE_RULE: ' ' } }, { yaml: 'rule: ""' }, { yaml: 'rule: [""]' }])
+      expect(problems(way)).toContain('got ""');
+  });
+
+  it('are compared with the rules that a cluster has', () => {
+    const asked = { name: 'rule:a*', value: 'evict=lfu' };
+    expect(declarationIgnoredBy({ settings: [asked] }, asked)).toBeNull();
+    expect(declarationIgnoredBy({ settings: [] }, asked)).toBe(
+      '--rule for a* applies only to a new cluster, and this one has no rule for that prefix; run `quorate rules set "a*" --evict lfu`',
+    );
+    expect(declarationIgnoredBy({ settings: [{ ...asked, value: 'ttl=1h' }] }, asked)).toContain(
+      'keeps its rule (ttl=1h)',
+    );
   });
 
   it('name their form if the file has a map', () => {
