@@ -20,7 +20,7 @@ export type ClientOptions = Omit<ConnectOptions, 'endpoints'>;
 
 /** Where a node listens. If an embedded node has a `password`, the URLs for the SDK and for Redis clients contain it. */
 export interface NodeUrls {
-  /** The gRPC address as HOST:PORT, for the SDK and for `quorate --endpoint`. */
+  /** The gRPC address as HOST:PORT, for the SDK and for the CLI's `--endpoint`. */
   readonly endpoint: string;
   /** The URL for the SDK's `connect`, as `quorate://HOST:PORT`, or `quorates://` with TLS. */
   readonly url: string;

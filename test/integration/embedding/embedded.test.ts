@@ -3,11 +3,12 @@
  * and joins.
  */
 import { once } from 'node:events';
-import { mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { Redis } from 'ioredis';
+import { Cluster, Redis } from 'ioredis';
+import { createCluster } from 'redis';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
@@ -143,6 +144,32 @@ it('serves only those who have its password, on every port, and keeps the passwo
     expect((await fetch(`${node.httpUrl}/${page}`, { headers })).status).toBe(200);
   }
   expect(JSON.stringify(log)).not.toContain(password);
+});
+
+it('serves cluster clients and the CLI that connect as the guide says', async () => {
+  const node = await start();
+  const password = node.password ?? '';
+  const ioredis = new Cluster([node.redisClusterUrl], { redisOptions: { password } });
+  onTestFinished(() => ioredis.disconnect());
+  expect(await ioredis.set('card', 'private')).toBe('OK');
+  ioredis.disconnect();
+
+  const nodeRedis = createCluster({ rootNodes: [{ url: node.redisClusterUrl }], defaults: { password } });
+  try {
+    await nodeRedis.connect();
+    expect(await nodeRedis.get('card')).toBe('private');
+  } finally {
+    nodeRedis.destroy();
+  }
+
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  const [, command = ''] =
+    /The CLI \| `quorate (.*?)`/.exec(readFileSync('docs/guides/embedding.md', 'utf8')) ?? [];
+  const words = command.replace('ENDPOINT', node.endpoint).split(' ');
+  expect(await sandbox.start(words, { env: { QUORATE_PASSWORD: password } }).ended).toMatchObject({
+    code: 0,
+  });
 });
 
 it('admits the nodes of its own process, and a server only with a token', async () => {
