@@ -91,6 +91,10 @@ export class ClientConnection implements StreamHandler, Application {
     this.advance();
   }
 
+  owesReplies(): boolean {
+    return !this.isGone && (this.reader.upstream?.queue.length ?? 0) > 0;
+  }
+
   onClose(): void {
     this.hasInputEnded = this.isGone = this.isStreamClosed = true;
     this.advance();

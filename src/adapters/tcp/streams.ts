@@ -20,9 +20,7 @@ import { closeServer, listenOn, subjectOf, type Protect } from './listen.js';
 /** The number of connections that can wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
 
-/**
- * A client that has half-closed its connection still gets pending replies, until no reply has been sent for this long.
- */
+/** A half-closed connection is ended once it has been silent for this long, unless its handler `owesReplies`. */
 const HALF_OPEN_MS = 250;
 
 /** Client IDs outlive a node behind the proxy, so a restarted node must not begin with the same ones. */
@@ -98,7 +96,10 @@ class TcpStream implements ByteStream {
     socket.on('drain', () => handler.onDrain());
     // A client that has half-closed its connection (`printf … | nc`) still gets its pending replies.
     socket.on('end', () => {
-      socket.setTimeout(HALF_OPEN_MS, () => socket.end());
+      socket.setTimeout(HALF_OPEN_MS);
+      socket.on('timeout', () =>
+        handler.owesReplies?.() === true ? socket.setTimeout(HALF_OPEN_MS) : socket.end(),
+      );
       handler.onEnd?.();
     });
     socket.on('close', () => handler.onClose());

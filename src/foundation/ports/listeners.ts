@@ -49,6 +49,8 @@ export interface StreamHandler {
   onDrain(): void;
   /** The peer has finished sending. It may still be reading, or it may be gone. */
   onEnd?(): void;
+  /** After `onEnd`, a stream that stays silent is ended, unless this returns true. */
+  owesReplies?(): boolean;
   /** This is always the last callback, and runs once. */
   onClose(): void;
 }

@@ -205,17 +205,15 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
   };
 }
 
-/**
- * Guards every method of an event handler whose methods return nothing. If creating the handler fails, the methods do
- * nothing.
- */
+/** Guards every method of an event handler. If creating the handler fails, the methods do nothing. */
 function guardHandler<Handler extends object>(make: () => Handler, life: Lifetime): Handler {
   const handler = life.run<Handler | null>(make, null) as Record<
     string,
-    (...event: unknown[]) => void
+    (...event: unknown[]) => unknown
   > | null;
   return new Proxy({} as Record<string, unknown>, {
-    get: (guarded, name: string) => (guarded[name] ??= life.guard((...event) => handler?.[name]?.(...event))),
+    get: (guarded, name: string) =>
+      (guarded[name] ??= (...event: unknown[]) => life.run(() => handler?.[name]?.(...event), undefined)),
   }) as Handler;
 }
 

@@ -72,6 +72,10 @@ export class Gateway implements CommandGateway {
     this.deps.dispatcher.forget(client);
   }
 
+  waitsForLeader(client: GatewayClient): boolean {
+    return this.deps.dispatcher.waitsForLeader(client);
+  }
+
   get hasRoom(): boolean {
     return this.deps.dispatcher.hasRoom;
   }

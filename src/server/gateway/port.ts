@@ -79,6 +79,8 @@ export interface CommandGateway {
    * element, the element is requeued.
    */
   forget(client: GatewayClient): void;
+  /** Whether one of the client's requests can't be sent, because its shard's leader isn't known. */
+  waitsForLeader(client: GatewayClient): boolean;
   /**
    * Whether the gateway accepts more requests. If not, stop reading from clients until the `onRoom` listener is called.
    */

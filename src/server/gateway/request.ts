@@ -266,6 +266,7 @@ export interface ShardDispatcher {
   reply(client: GatewayClient, request: Request, result: Uint8Array): void;
   /** Forgets the requests in the client's queue. They get no results, but may still run (routing/left-requests.ts). */
   forget(client: GatewayClient): void;
+  waitsForLeader(client: GatewayClient): boolean;
   readonly isStopped?: boolean;
   readonly hasRoom: boolean;
   onRoom(listener: () => void): void;

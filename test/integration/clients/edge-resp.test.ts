@@ -214,6 +214,14 @@ describe('a live RESP port', () => {
     await expectServes(again);
   });
 
+  it('a half-closed pipeline runs whole and gets all of its replies, however slow a command is', async () => {
+    const client = await RawClient.open(node.ports.resp);
+    client.read();
+    client.socket.end(`EVAL "for i = 1, 1e8 do end" 0\r\n${'INCR half-closed\r\n'.repeat(5000)}`);
+    await until(() => client.isClosed, 'the node has closed the connection');
+    expect(client.text.slice(-9)).toBe('\r\n:5000\r\n');
+  });
+
   it('E97 partial commands and half-closed or silent connections block no other client, and only count toward the limit', async () => {
     const other = await connectPolite();
     await untilClients(other, 1);

@@ -86,22 +86,25 @@ test('each command of a pipeline has its own result, and runs once', () => {
   expect(sendRedis(world, world.bystander, commands)()).toEqual(expected.flat());
 });
 
-test('a pipeline runs although its client disconnects without reading, but takes no element', () => {
-  const world = new TransactionWorld(1);
-  const via = world.bystander;
-  sendRedis(world, via, [['RPUSH', 'jobs', 'a'], ...gets(3)])();
-  const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
-    onData: () => stream.destroy(),
-    onDrain: () => undefined,
-    onClose: () => undefined,
-  });
-  stream.write(
-    Buffer.concat([['PING'], ...sets(30), ['LPOP', 'jobs'], ['SET', 'last', '1']].map(encodeRequest)),
-  );
-  world.run(2000);
-  const replies = sendRedis(world, via, [...gets(30), ['LLEN', 'jobs'], ['GET', 'last']])();
-  expect(replies).toEqual([...times(30, String), '1', '(nil)']);
-});
+test.each([7, 31])(
+  'a pipeline runs although its client disconnects without reading, except for its pop at %i',
+  (at) => {
+    const world = new TransactionWorld(1);
+    const via = world.bystander;
+    sendRedis(world, via, [['RPUSH', 'jobs', 'a'], ...gets(3)])();
+    const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+      onData: () => stream.destroy(),
+      onDrain: () => undefined,
+      onClose: () => undefined,
+    });
+    const pipeline = [['PING'], ...sets(30), ['SET', 'last', '1']];
+    pipeline.splice(at, 0, ['LPOP', 'jobs']);
+    stream.write(Buffer.concat(pipeline.map(encodeRequest)));
+    world.run(2000);
+    const replies = sendRedis(world, via, [...gets(30), ['LLEN', 'jobs'], ['GET', 'last']])();
+    expect(replies).toEqual([...times(30, String), '1', '1']);
+  },
+);
 
 test('the proxy keeps the waiver across a failover', () => {
   const world = new ProxyWorld({}, 1, undefined, { shards: 3 });

@@ -590,9 +590,20 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
 
   forget(client: GatewayClient): void {
     if (client.queue.newestIndex < 0) return;
-    leave({ table: this.table, streams: this.deps.streams, drop: this.drop }, client);
+    const { table, drop, lacksLeader } = this;
+    leave({ table, streams: this.deps.streams, drop, lacksLeader }, client);
     this.replies.announceRoom();
   }
+
+  waitsForLeader({ queue }: GatewayClient): boolean {
+    for (let at = queue.newestIndex; at >= 0; at = this.table.olderOf(at))
+      if (this.lacksLeader(at)) return true;
+    return false;
+  }
+
+  private readonly lacksLeader = (pendingIndex: number): boolean =>
+    this.table.stateOf(pendingIndex) === PendingState.held &&
+    this.router.routeOf(this.table.shardOf(pendingIndex)).isRerouting;
 
   private readonly drop = (pendingIndex: number): void => {
     if (!this.sessionWrites.onForgotten(pendingIndex)) this.release(pendingIndex);

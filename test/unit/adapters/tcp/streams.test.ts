@@ -8,14 +8,24 @@ import { realWorld } from '../../../conformance/world.js';
 import { holdFault } from '../../../support/real-time.mjs';
 
 describe('a client that half-closes', () => {
-  it('still gets the in-flight replies, and then the end of the stream', async () => {
+  it.each([
+    [30, false],
+    [700, true],
+  ])('still gets a reply after %i ms, and then the end of the stream', async (delayMs, isSlow) => {
     let bound = '';
     let close: CloseListener = (done) => done();
     let closes = 0;
+    let isOwed = isSlow;
     createTcpStreams(() => true).listen(
       '127.0.0.1:0',
       (stream: ByteStream) => ({
-        onData: () => void holdFault(30).then(() => stream.write(new Uint8Array([80, 79, 78, 71]))),
+        owesReplies: () => isOwed,
+        onData() {
+          void holdFault(delayMs).then(() => {
+            stream.write(new Uint8Array([80, 79, 78, 71]));
+            isOwed = false;
+          });
+        },
         onDrain: () => undefined,
         onClose: () => closes++,
       }),

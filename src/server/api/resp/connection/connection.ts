@@ -237,6 +237,13 @@ export class Connection
     this.closeWhenIdle();
   }
 
+  /** The client may be gone, so a write that has no leader isn't kept. It could run long after the client's retry. */
+  owesReplies(): boolean {
+    const waitsForRoom = !this.flow.isReading && !this.runner.isWaiting;
+    const hasWork = this.pendingCount > 0 || this.unsentBytes > 0 || waitsForRoom;
+    return hasWork && !this.deps.gateway.waitsForLeader(this.runner);
+  }
+
   onClose(): void {
     if (this.phase === 'closed') return;
     this.phase = 'closed';

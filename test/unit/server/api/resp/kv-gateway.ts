@@ -317,6 +317,10 @@ export class KvGateway implements ShardDispatcher {
     return out.take();
   }
 
+  waitsForLeader(): boolean {
+    return false;
+  }
+
   forget(client: GatewayClient): void {
     const { queue } = client;
     this.forgotten.add(client);
