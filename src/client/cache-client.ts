@@ -1,6 +1,7 @@
 /** The public API of `quorate/client`, the class that implements it, and `connectWith`, which builds a client. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { QuorateError } from '../foundation/base/index.js';
+import { AgeClock } from './age-clock.js';
 import { BlockingCalls } from './blocking/blocking-calls.js';
 import { afterRejections, asOperation } from './calls/call-errors.js';
 import { CallRunner } from './calls/call-runner.js';
@@ -479,7 +480,7 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
   };
   const runner = new CallRunner({ ...shared, breakers, signals });
   waits.onClose(() => runner.close());
-  return { ...shared, mapIsKnown, waits, runner };
+  return { ...shared, ageClock: new AgeClock(ports.clock), mapIsKnown, waits, runner };
 }
 
 function noCluster({ endpoints, deadlineMs }: ClientSettings, lastFailure: string): QuorateError {

@@ -1,5 +1,6 @@
 /** The dependencies that a client's components share. `cache-client.ts` creates them. */
 import type { ClientTracer, ValueFormats } from '../foundation/ports/index.js';
+import type { AgeClock } from './age-clock.js';
 import type { CallRunner } from './calls/call-runner.js';
 import type { Waits } from './calls/waits.js';
 import type { ClientEvents } from './client-events.js';
@@ -12,6 +13,7 @@ export interface ClientPorts extends RequestDispatcherPorts {
 }
 
 export interface ClientDeps extends ClientPorts {
+  readonly ageClock: AgeClock;
   readonly dispatcher: RequestDispatcher;
   /** Resolves when the first shard map arrives. */
   readonly mapIsKnown: Promise<void>;

@@ -11,6 +11,7 @@ import {
   type MonoMs,
 } from '../../foundation/base/index.js';
 import type { CancelTimer } from '../../foundation/ports/index.js';
+import type { AgeMs } from '../age-clock.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import { runCallback } from '../calls/call-errors.js';
@@ -63,7 +64,11 @@ export interface Lock {
    * next renewal.
    */
   readonly signal: PlatformSignal;
-  /** Whether the lock is currently held, according to this process's clock. */
+  /**
+   * Whether the lock is known to be held now. Time that the process or its machine was suspended counts, so check this
+   * before each step: `signal` fires only at the next renewal after a suspension. Setting the wall clock forward looks like
+   * a suspension, and can make this false until that renewal.
+   */
   readonly isHeld: boolean;
   /** Returns false if the lock was already lost or released. If this call fails, the lock expires after its `ttl`. */
   release(options?: CallOptions): Promise<boolean>;
@@ -117,7 +122,7 @@ export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Prom
     new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired');
   try {
     // Only a successful release proves that we held the key the whole time.
-    if (!held.isHeld) held.release().catch(() => false);
+    if (held.signal.aborted) held.release().catch(() => false);
     else if (await held.release()) return result;
   } catch (error) {
     cause = error;
@@ -181,8 +186,8 @@ const RETRY_MS = 100;
  *
  * Each write is followed by a read, and the lease relies only on that read. The read shows whether the value is ours,
  * even if the write's outcome is unknown. It also shows the actual TTL, which the cluster's rule for the key's prefix
- * may have shortened. The owner starts counting that TTL just before it sends the read, on this process's monotonic
- * clock. So the owner gives up the lease before the cluster can grant it to anyone else.
+ * may have shortened. The owner starts counting that TTL just before it sends the read, on this process's own
+ * clocks. So the owner gives up the lease before the cluster can grant it to anyone else.
  */
 export class Lease {
   /** The key's version when we first saw that it was ours. Every later owner has a higher version. */
@@ -194,7 +199,10 @@ export class Lease {
   private version = 0;
   /** The cluster that `version` belongs to. */
   private clusterId = '';
+  /** When to give up renewing. A jump of the wall clock doesn't move this, so it never costs a lease that is still ours. */
   private heldUntil: MonoMs = 0;
+  /** Until when `isHeld` is true. This comes before `heldUntil` if the machine may have been suspended. */
+  private certainUntil: AgeMs = 0;
   private renewal: Promise<void> = Promise.resolve();
   private stops: CancelTimer[] = [];
 
@@ -209,7 +217,7 @@ export class Lease {
   }
 
   get isHeld(): boolean {
-    return !this.signal.aborted && this.deps.clock.monoMs() < this.heldUntil;
+    return !this.signal.aborted && this.deps.ageClock.nowMs() < this.certainUntil;
   }
 
   /**
@@ -304,9 +312,9 @@ export class Lease {
     options: CallOptions,
     write: Call<unknown>,
   ): Promise<ValueWithMeta<Uint8Array> | null> {
-    const { runner, clock } = this.deps;
+    const { runner, clock, ageClock } = this.deps;
     await runner.run('lease', options, () => write).catch(ignoreUnknownOutcome);
-    const sentAt = clock.monoMs();
+    const sentAt = { monoMs: clock.monoMs(), ageMs: ageClock.nowMs() };
     const found = await this.read(options);
     this.version = this.versionIfOurs(found);
     this.clusterId = this.deps.dispatcher.routes.clusterId;
@@ -315,12 +323,13 @@ export class Lease {
     return found;
   }
 
-  private holdFor(fromMs: MonoMs, ttlMs: number): void {
+  private holdFor(from: { monoMs: MonoMs; ageMs: AgeMs }, ttlMs: number): void {
     const { clock, waits, events } = this.deps;
     // The client may have been closed since the read's reply arrived. Its timers and listeners would then never run, so
     // fire the signal now.
     if (waits.isClosed) return this.abort(clientIsClosed());
-    this.heldUntil = fromMs + TRUSTED_RATIO * ttlMs;
+    this.heldUntil = from.monoMs + TRUSTED_RATIO * ttlMs;
+    this.certainUntil = from.ageMs + TRUSTED_RATIO * ttlMs;
     const nowMs = clock.monoMs();
     const expired = new QuorateError(
       'DEADLINE_EXCEEDED',
@@ -329,7 +338,7 @@ export class Lease {
     this.stopTimers();
     this.stops = [
       waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
-      waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
+      waits.after(from.monoMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
       waits.onClose(() => this.abort(clientIsClosed())),
       events.on('resync', ({ shard }) => this.onResync(shard)),
     ];

@@ -154,7 +154,7 @@ export class EntryStore {
   }
 
   async entryOf({ value, version, freshUntil, knownAt }: Copy): Promise<Entry<unknown>> {
-    const nowMs = this.deps.clock.monoMs();
+    const nowMs = this.deps.ageClock.nowMs();
     return {
       value: await value.take(),
       version,

@@ -13,24 +13,23 @@
  * When keys move to or from a shard (a slot migration), the shard's copies are removed. New copies don't rely on probes
  * until the client's shard map includes that slot migration.
  */
-import {
-  encodeUtf8,
-  type GroupId,
-  type MapVersion,
-  type MonoMs,
-  type QuorateError,
-} from '../../foundation/base/index.js';
+import { encodeUtf8, type GroupId, type MapVersion, type QuorateError } from '../../foundation/base/index.js';
 import { EventType, type ShardChangesMessage } from '../../foundation/cache-codec/index.js';
 import type { CancelTimer } from '../../foundation/ports/index.js';
+import type { AgeMs } from '../age-clock.js';
 import type { ClientDeps } from '../client-deps.js';
 import { lossyTextOf } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
+import { HeapSizes, sizeOfString } from './heap-sizes.js';
 import type { PrefetchStats } from './namespace.js';
 import { NO_VALUE, type SharedValue } from './value-coder.js';
 import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
 
-/** The bytes counted for each copy in addition to its encoded value and its keys. */
-const COPY_BYTES = 256;
+/** The memory that keeps track of a copy, and of each of its tag markers. */
+const COPY_BYTES = 640;
+const MARKER_BYTES = 384;
+/** The part of the limit that the shapes of objects may take without being counted (heap-sizes.ts). */
+const COMMON_SHAPES_RATIO = 1 / 16;
 /** The number of probes per `maxStale` period. There are several, so that one late probe does no harm. */
 const PROBES_PER_BOUND = 3;
 const PROBE_MS_MIN = 10;
@@ -65,7 +64,7 @@ class WatchedShard {
    */
   run = 0;
   /** The watch has reported all changes that were acknowledged before this time. */
-  completeAt: MonoMs = -Infinity;
+  completeAt: AgeMs = -Infinity;
   readonly copies = new Set<Copy>();
 
   constructor(readonly id: GroupId) {}
@@ -78,7 +77,7 @@ export class Copy {
   version = 0;
   /** The highest version of a change to the key that the watch reported during the read. */
   changedVersion = 0;
-  freshUntil: MonoMs = 0;
+  freshUntil: AgeMs = 0;
   bytes = 0;
   isUsed = false;
   /** Set from the start of a prefetch until the application first uses the value. */
@@ -92,7 +91,7 @@ export class Copy {
   constructor(
     readonly key: string,
     readonly shard: WatchedShard,
-    readonly readAt: MonoMs,
+    readonly readAt: AgeMs,
   ) {}
 
   dependOn(shard: WatchedShard, run: number): void {
@@ -102,7 +101,7 @@ export class Copy {
   }
 
   /** The latest time at which this is known to have been the key's value. */
-  get knownAt(): MonoMs {
+  get knownAt(): AgeMs {
     let completeAt = Infinity;
     for (const { shard, run } of this.sources) {
       if (run === 0 || run !== shard.run) return this.readAt;
@@ -138,21 +137,24 @@ export class NearCache implements WatchStreamOwner {
   private stream: WatchStream | null = null;
   /** The prefixes of the markers that are watched. */
   private markerScopes: string[] = [];
-  private mayWatchAt: MonoMs = -Infinity;
-  private watchedAt: MonoMs = -Infinity;
+  private mayWatchAt: AgeMs = -Infinity;
+  private watchedAt: AgeMs = -Infinity;
   private hitKeys: string[] = [];
   private report = 1;
   /** Includes the keys that aren't in `hitKeys`. */
   private hitKeyCount = 0;
   private cancelReport: CancelTimer | null = null;
   private isClosed = false;
-  private usedAt: MonoMs = 0;
+  private usedAt: AgeMs = 0;
   private cancelProbe: CancelTimer | null = null;
+  private readonly sizes: HeapSizes;
 
   constructor(
     private readonly deps: ClientDeps,
     private readonly options: NearCacheOptions,
-  ) {}
+  ) {
+    this.sizes = new HeapSizes(COMMON_SHAPES_RATIO * options.bytesMax);
+  }
 
   get size(): number {
     return this.copies.size;
@@ -165,7 +167,7 @@ export class NearCache implements WatchStreamOwner {
   find(key: string, maxStaleMs: number, freshMs: number): Copy | undefined {
     const copy = this.copies.get(key);
     if (copy === undefined) return undefined;
-    const nowMs = (this.usedAt = this.deps.clock.monoMs());
+    const nowMs = (this.usedAt = this.deps.ageClock.nowMs());
     if (nowMs + freshMs >= copy.freshUntil || nowMs - copy.knownAt >= maxStaleMs) return undefined;
     copy.isUsed = true;
     if (copy.report !== this.report) this.noteHit(copy);
@@ -176,7 +178,7 @@ export class NearCache implements WatchStreamOwner {
   has(key: string, mustBeWatched: boolean): boolean {
     if (this.reads.has(key)) return true;
     const copy = this.copies.get(key);
-    const nowMs = this.deps.clock.monoMs();
+    const nowMs = this.deps.ageClock.nowMs();
     if (copy === undefined || nowMs >= copy.freshUntil || nowMs - copy.knownAt >= this.options.maxStaleMs)
       return false;
     return !mustBeWatched || copy.sources.every(({ shard, run }) => run !== 0 && run === shard.run);
@@ -184,7 +186,7 @@ export class NearCache implements WatchStreamOwner {
 
   /** Starts the watch if there is none. Returns false while it is worth waiting for shards to confirm it. */
   startWatch(): boolean {
-    const nowMs = this.deps.clock.monoMs();
+    const nowMs = this.deps.ageClock.nowMs();
     if (this.stream === null && !this.isClosed && nowMs >= this.mayWatchAt) this.watch();
     if (this.stream === null || nowMs - this.watchedAt >= WATCH_START_MS) return true;
     return this.deps.dispatcher.routes.shards.every(({ id }) => (this.shards.get(id)?.run ?? 0) !== 0);
@@ -192,16 +194,18 @@ export class NearCache implements WatchStreamOwner {
 
   /** Call this before reading the key, and `endRead` afterward. Returns null if the result won't be cached. */
   beginRead(key: string, fullKey: Uint8Array): Copy | null {
-    const { dispatcher, clock } = this.deps;
+    const { dispatcher, ageClock } = this.deps;
     // A pending prefetch gives way. Otherwise it could cache an older value than this read returns.
     const pending = this.reads.get(key);
     if (pending?.prefetch) this.remove(pending);
     if (this.isClosed || this.reads.has(key) || !dispatcher.routes.isKnown) return null;
-    this.usedAt = clock.monoMs();
+    this.usedAt = ageClock.nowMs();
     if (this.stream === null) this.startWatch();
     if (this.cancelProbe === null) this.probeLater();
-    const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOfKey(fullKey)), this.usedAt);
-    this.reads.set(key, copy);
+    // The key may be a slice of a long string, such as a request's body, which it would keep in memory.
+    const ownKey = JSON.parse(JSON.stringify(key)) as string;
+    const copy = new Copy(ownKey, this.shardOf(dispatcher.routes.shardOfKey(fullKey)), this.usedAt);
+    this.reads.set(ownKey, copy);
     this.addSource(copy, copy.shard);
     return copy;
   }
@@ -229,7 +233,9 @@ export class NearCache implements WatchStreamOwner {
     if (this.reads.get(key) !== copy) return;
     if (found === 'unknown') return this.remove(copy);
     if (found === 'missing' || copy.changedVersion > found.version) return this.drop(key);
-    copy.bytes = COPY_BYTES + found.bytes + 2 * (key + copy.markers.join()).length;
+    const kept = found.value.toKeep(this.sizes, found.bytes);
+    copy.bytes = COPY_BYTES + sizeOfString(key) + kept.bytes;
+    for (const marker of copy.markers) copy.bytes += MARKER_BYTES + sizeOfString(marker);
     if (copy.bytes > this.options.bytesMax && copy.prefetch?.isWarming !== true) return this.drop(key);
     const old = this.copies.get(key);
     this.remove(old);
@@ -242,7 +248,7 @@ export class NearCache implements WatchStreamOwner {
       if (old?.prefetch?.counts !== counts) counts.fetched++;
     }
     this.reads.delete(key);
-    copy.value = found.value;
+    copy.value = kept.value;
     copy.version = found.version;
     copy.freshUntil = copy.readAt + found.freshMs;
     this.bytes += copy.bytes;
@@ -279,7 +285,7 @@ export class NearCache implements WatchStreamOwner {
     this.reset();
   }
 
-  onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void {
+  onChanges(changes: ShardChangesMessage, completeAt: AgeMs | null): void {
     const { shard: id, events, resync, migrated, ended } = changes;
     this.epoch = Math.max(this.epoch, changes.position.epoch);
     const shard = this.shardOf(id);
@@ -304,7 +310,7 @@ export class NearCache implements WatchStreamOwner {
 
   onFailure(error: QuorateError): void {
     this.endWatch();
-    this.mayWatchAt = this.deps.clock.monoMs() + REWATCH_MS;
+    this.mayWatchAt = this.deps.ageClock.nowMs() + REWATCH_MS;
     this.deps.events.emit('notWatched', { namespace: this.options.namespace, error });
   }
 
@@ -377,7 +383,7 @@ export class NearCache implements WatchStreamOwner {
   private watch(): void {
     this.endWatch();
     this.watchCount++;
-    this.watchedAt = this.deps.clock.monoMs();
+    this.watchedAt = this.deps.ageClock.nowMs();
     const prefixes = [this.options.prefix, ...this.markerScopes].map(encodeUtf8);
     const watched = { prefixes, keys: [], withValues: false, fromOldest: false };
     this.stream = new WatchStream(this.deps, watched, new Map(), this);
@@ -391,12 +397,12 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private probeLater(): void {
-    const { clock, waits } = this.deps;
+    const { ageClock, waits } = this.deps;
     const { maxStaleMs } = this.options;
     if (maxStaleMs === 0) return;
     this.cancelProbe = waits.after(Math.max(PROBE_MS_MIN, maxStaleMs / PROBES_PER_BOUND), () => {
       this.cancelProbe = null;
-      if (clock.monoMs() - this.usedAt > IDLE_MS) return;
+      if (ageClock.nowMs() - this.usedAt > IDLE_MS) return;
       const shards = [...this.shards.values()].filter(({ copies }) => copies.size > 0);
       if (shards.length > 0) this.stream?.probe(shards.map(({ id }) => id));
       this.probeLater();

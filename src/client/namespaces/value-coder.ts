@@ -4,6 +4,7 @@ import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../foundation/cach
 import type { ValueFormat, ValueFormats } from '../../foundation/ports/index.js';
 import { messageOf } from '../client-events.js';
 import { checked, decodeJson, encodeJson, isJsonLeaf, isPlainObject, kindOf } from '../keys-and-values.js';
+import type { HeapSizes } from './heap-sizes.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
 import { decodeInForm, encodeByType, type CodedValue } from '../value-forms.js';
 
@@ -98,7 +99,11 @@ export class ValueCoder {
 
   /** Wraps a value so that several callers can receive it. `value` is what `coded` decodes to. */
   share(value: unknown, coded: CodedValue): SharedValue {
-    const shared = new SharedValue(value, async () => (await this.decode(coded)).value);
+    const shared = new SharedValue(
+      value,
+      async () => (await this.decode(coded)).value,
+      coded.payload.buffer.byteLength,
+    );
     if (this.freezes) shared.freezeIfPossible();
     return shared;
   }
@@ -150,6 +155,9 @@ function isMsgpackName(name: string): boolean {
   return name !== '__proto__' && isMsgpackLeaf(name);
 }
 
+/** The memory of the objects that refer to an encoded value. */
+const ENCODED_VALUE_BYTES = 512;
+
 /** A value that several callers may receive. No caller can change what another caller sees. */
 export class SharedValue {
   /**
@@ -160,10 +168,11 @@ export class SharedValue {
   /** Makes a new copy of the value. Null if the value is immutable. */
   private decode: (() => Promise<unknown>) | null;
 
-  /** `decode` makes a new copy from the encoded value. */
+  /** `decode` makes a new copy from the encoded value, which is in a buffer of `bufferBytes`. */
   constructor(
     private value: unknown,
     decode: () => Promise<unknown>,
+    private readonly bufferBytes = 0,
   ) {
     this.original = Promise.resolve(value);
     this.decode = isPrimitive(value) ? null : decode;
@@ -174,6 +183,19 @@ export class SharedValue {
     const { original, decode } = this;
     if (decode !== null) this.original = this.value = null;
     return original ?? (decode as () => Promise<unknown>)();
+  }
+
+  /**
+   * Returns what a near cache keeps, and how much memory that takes. A mutable value is kept only in its encoded form,
+   * because the size of a class instance is unknown.
+   */
+  toKeep(sizes: HeapSizes, encodedBytes: number): { value: SharedValue; bytes: number } {
+    const { decode } = this;
+    // A codec's strings may be slices of the whole text.
+    if (decode === null) return { value: this, bytes: Math.max(sizes.sizeOf(this.value), encodedBytes) };
+    const value = new SharedValue(null, decode);
+    [value.original, value.decode] = [null, decode];
+    return { value, bytes: ENCODED_VALUE_BYTES + this.bufferBytes };
   }
 
   /** Freezes the value if possible, so that all callers can share one object. Call it before the first `take`. */

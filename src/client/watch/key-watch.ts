@@ -5,14 +5,7 @@
  * cluster. Once the loop has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import {
-  copyBytes,
-  EMPTY_BYTES,
-  QuorateError,
-  toHex,
-  type GroupId,
-  type MonoMs,
-} from '../../foundation/base/index.js';
+import { copyBytes, EMPTY_BYTES, QuorateError, toHex, type GroupId } from '../../foundation/base/index.js';
 import {
   decodeEntry,
   EntryKind,
@@ -24,6 +17,7 @@ import {
   type ShardChangesMessage,
   type StoredEntry,
 } from '../../foundation/cache-codec/index.js';
+import type { AgeMs } from '../age-clock.js';
 import { checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -187,7 +181,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
    */
   private resumed: Set<GroupId> | null = null;
   private readonly announced = new Set<GroupId>();
-  private completeAt: MonoMs = -Infinity;
+  private completeAt: AgeMs = -Infinity;
 
   /** Null while the watch is open. */
   private end: { readonly error?: unknown } | null = null;
@@ -241,12 +235,12 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
 
   async ready(options?: CallOptions): Promise<void> {
     checkOptions(options, CALL_OPTIONS);
-    const { clock, runner, waits, dispatcher } = this.deps;
+    const { ageClock, runner, waits, dispatcher } = this.deps;
     const timeoutMs = runner.timeoutOf(options);
     const signal = readSignal(options?.signal);
     // A probe asks the shards to confirm that they have sent all changes up to the probe's time, which must not be
     // earlier than this call. That time is rounded down to a whole millisecond, so sleep briefly before probing.
-    const calledAt = Math.ceil(clock.monoMs());
+    const calledAt = Math.ceil(ageClock.nowMs());
     await waits.sleep(2, signal);
     this.stream?.probe([]);
     const late = (): Error => {
@@ -310,7 +304,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.wake();
   }
 
-  onComplete(completeAt: MonoMs): void {
+  onComplete(completeAt: AgeMs): void {
     this.completeAt = Math.max(this.completeAt, completeAt);
     this.wake();
   }
@@ -321,7 +315,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.wake();
   }
 
-  private async completeUpTo(time: MonoMs): Promise<void> {
+  private async completeUpTo(time: AgeMs): Promise<void> {
     while (this.completeAt < time) {
       if (this.end !== null) throw this.end.error ?? new QuorateError('UNAVAILABLE', 'the watch is closed');
       await this.nextChange();

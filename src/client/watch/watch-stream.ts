@@ -5,7 +5,7 @@
  * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
  * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.
  */
-import { isTransient, QuorateError, type GroupId, type MonoMs } from '../../foundation/base/index.js';
+import { isTransient, QuorateError, type GroupId } from '../../foundation/base/index.js';
 import {
   WATCH_REQUEST,
   WATCH_RESPONSE,
@@ -14,6 +14,7 @@ import {
   type WatchResponse,
 } from '../../foundation/cache-codec/index.js';
 import type { ClientStream, ClientStreamHandler, TransportFailure } from '../../foundation/ports/index.js';
+import type { AgeMs } from '../age-clock.js';
 import type { ClientDeps } from '../client-deps.js';
 import { RoamingStream } from '../connections/roaming-stream.js';
 
@@ -39,12 +40,12 @@ export interface WatchedKeys {
 export interface WatchStreamOwner {
   /**
    * Delivers one shard's changes. After this call, the owner has all of the shard's changes that were acknowledged
-   * before `completeAt`, a time on this client's monotonic clock. `completeAt` is null if the message doesn't respond
+   * before `completeAt`, a time on this client's `AgeClock`. `completeAt` is null if the message doesn't respond
    * to a probe.
    */
-  onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
+  onChanges(changes: ShardChangesMessage, completeAt: AgeMs | null): void;
   /** The owner now has the changes of all shards that were acknowledged before `completeAt`. */
-  onComplete?(completeAt: MonoMs): void;
+  onComplete?(completeAt: AgeMs): void;
   /** The keys don't include the prefix. */
   onHotKeys?(keys: readonly Uint8Array[]): void;
   /** The stream has failed permanently. */
@@ -115,9 +116,9 @@ export class WatchStream extends RoamingStream<WatchResponse, ClientStream> {
    * Sends a probe, which asks these shards to report a `completeAt`. An empty list means all shards. Returns the
    * current time, which is the `completeAt` value that their responses will carry.
    */
-  probe(shards: readonly GroupId[]): MonoMs {
+  probe(shards: readonly GroupId[]): AgeMs {
     // The probe's number encodes the time, so nothing has to be stored. It must not be 0.
-    const probe = Math.floor(this.deps.clock.monoMs()) + 1;
+    const probe = Math.floor(this.deps.ageClock.nowMs()) + 1;
     this.stream?.write(WATCH_REQUEST.encode({ probe, probeShards: shards }));
     return probe - 1;
   }

@@ -222,7 +222,7 @@ describe('warming a near cache', () => {
       world.killAllBut(2);
       await world.sleep(5000);
       const started = await world.connect();
-      const rows = started.namespace('rows', { near: { bytesMax: '4kb' }, maxStale: '1m' });
+      const rows = started.namespace('rows', { near: { bytesMax: '6kb' }, maxStale: '1m' });
       await rows.get(59);
       let reads = 0;
       started.on('call', () => reads++);
