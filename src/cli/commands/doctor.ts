@@ -10,7 +10,7 @@ import { EXIT_BY_HEALTH, HEALTH_EXITS_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
 Queries the coordinator and each node's status and metrics. It doesn't change anything.
-Notices include advice based on the last 15 minutes: how much more memory would help, which prefix has the most misses,
+Notices include advice based on the last 15 minutes: how much more memory would help, which prefixes miss and why,
 which TTLs are too short, what is being evicted, and when a disk will be full.`;
 
 export function define(doctor: Command, { cluster }: CommandSetup): void {

@@ -42,6 +42,7 @@ export class Call<T> implements ClientOperation {
   withMeta = false;
   ttlOnly = false;
   envelopeOnly = false;
+  isUncounted = false;
   consistency: Consistency = Consistency.linearizable;
   isForAnyReplica = false;
   maxStalenessMs = 0;

@@ -6,7 +6,12 @@
  * any other operation definitely didn't.
  */
 import type { AddressBook, KnownAddress, MonoMs } from '../../foundation/base/index.js';
-import { Order, PipelineRequestWriter, type SessionMessage } from '../../foundation/cache-codec/index.js';
+import {
+  Order,
+  PipelineRequestWriter,
+  type ReadReport,
+  type SessionMessage,
+} from '../../foundation/cache-codec/index.js';
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../foundation/ports/index.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
 import { ReplyParts } from './reply-parts.js';
@@ -196,6 +201,12 @@ export class NodeLink {
   askForSession(isProbe = false): void {
     this.flush();
     this.writer.begin({ wantSession: true, confirmsPops: isProbe, clusterId: this.owner.clusterId() });
+    this.write();
+  }
+
+  report(readReport: ReadReport): void {
+    this.flush();
+    this.writer.begin({ readReport, clusterId: this.owner.clusterId() });
     this.write();
   }
 

@@ -66,6 +66,8 @@ export interface ClientOperation {
   readonly withMeta: boolean;
   readonly ttlOnly?: boolean;
   readonly envelopeOnly?: boolean;
+  /** True for a get that the cluster should leave out of the hit rate (see dispatch/read-reports.ts). */
+  readonly isUncounted?: boolean;
   /** True for a `call` whose command is known not to write. */
   readonly isReadCommand?: boolean;
   /** True for one of a script's first runs. Later operations on `key` aren't sent until it has a response. */
@@ -152,7 +154,7 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
     operation;
   switch (kind) {
     case OperationKind.get:
-      w.get(id, key, withMeta, operation.ttlOnly, operation.envelopeOnly);
+      w.get(id, key, withMeta, operation.ttlOnly, operation.envelopeOnly, operation.isUncounted);
       return;
     case OperationKind.set:
       w.set(id, key, value, expiryKind, expiryMs, condition, keepTtl);

@@ -25,6 +25,7 @@ import {
   Order,
   PipelineResponseReader,
   type MapMessage,
+  type ReadReport,
 } from '../../foundation/cache-codec/index.js';
 import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../foundation/ports/index.js';
 import { LinkPool } from '../connections/link-pool.js';
@@ -52,6 +53,7 @@ import {
   type OperationBatch,
   type PendingLimits,
 } from './operation-table.js';
+import { ReadReports } from './read-reports.js';
 import { isIndependent, isUnordered, Lane, ShardQueues, type ShardQueue } from './shard-queues.js';
 
 /** How long a rejected operation waits before it is retried. */
@@ -95,6 +97,7 @@ export class RequestDispatcher {
   /** All of the client's streams share it. */
   readonly book: AddressBook;
   readonly routes: RouteTable;
+  readonly reads: ReadReports;
   /**
    * Called when `isConnected` changes, and when the first attempts to connect have all failed. `detail` is the node's
    * address if the client is connected, and otherwise the reason for the failure.
@@ -126,6 +129,7 @@ export class RequestDispatcher {
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
   private readonly limits = new StreamLimits();
   private sessionTurn = 0;
+  private reportTurn = 0;
   private isTurnScheduled = false;
   /** The last response has left other operations of its stream in flight. */
   private expectsResponse = false;
@@ -143,7 +147,7 @@ export class RequestDispatcher {
   private loginRejection: QuorateError | null = null;
   private onReady: ((rejection: QuorateError | null) => void) | null = null;
   private isClosed = false;
-  /** After `close`, the streams whose nodes may not have received the request to close the session. */
+  /** After `close`, the streams whose nodes may not have received the last report, or the request to close the session. */
   private readonly closingLinks = new Set<NodeLink>();
   private onSessionsClosed: (() => void) | null = null;
 
@@ -166,6 +170,7 @@ export class RequestDispatcher {
       onMap: (map) => this.onMap(map),
       onUnreachable: (why, loginRejection) => this.onUnreachable(why, loginRejection),
     });
+    this.reads = new ReadReports(timers, (report) => this.sendReport(report));
     this.deadlineTimer = new SingleTimer(clock, timers, () => this.failOverdue());
     this.sendTimer = new SingleTimer(clock, timers, () => this.wakeAll());
     this.streamTimer = new SingleTimer(clock, timers, () => this.checkStreams());
@@ -295,6 +300,7 @@ export class RequestDispatcher {
     this.watch.stop();
     // Closing a stream discards what it hasn't sent. So each one is asked for a session, just to get a response.
     const closing = this.closingLinks;
+    this.reads.close();
     this.closeSessions();
     for (const link of this.links)
       if (closing.has(link)) link.askForSession();
@@ -482,10 +488,24 @@ export class RequestDispatcher {
   private askForSession(now: MonoMs): void {
     const { sessions } = this.queues;
     if (!sessions.isWanted(now)) return;
-    const links = [...this.links].filter(({ isUsable, isFull, isTrial }) => isUsable && !isFull && !isTrial);
+    const links = this.linksWithRoom();
     if (links.length === 0) return;
     sessions.onAsked(now);
     links[this.sessionTurn++ % links.length]?.askForSession();
+  }
+
+  /** The nodes take turns, so that each one's metrics show the application's hit rate. */
+  private sendReport(report: ReadReport): boolean {
+    const links = this.linksWithRoom();
+    const link = links[this.reportTurn++ % links.length];
+    if (link === undefined) return false;
+    link.report(report);
+    if (this.isClosed) this.closingLinks.add(link);
+    return true;
+  }
+
+  private linksWithRoom(): NodeLink[] {
+    return [...this.links].filter(({ isUsable, isFull, isTrial }) => isUsable && !isFull && !isTrial);
   }
 
   // Responses

@@ -25,6 +25,7 @@ export * from './client-memory.js';
 export * from './in-flight-map.js';
 export * from './input-budget.js';
 export * from './key-placements.js';
+export * from './tag-vote.js';
 export * from './linked-keys.js';
 export * from './load-progress.js';
 export * from './metrics.js';

@@ -303,6 +303,14 @@ const SDK_PREFIX = 'quorate:';
 /** The SDK also reaches a shard with keys such as `{12}` and `{12}quorate-import:…`. This matches their prefixes. */
 const SDK_TAG = /^\{(\d*|\d+\}(q|qu|quo|quor|quora|quorat|quorate.*)?)$/;
 
+/** Whether `bytes[start, end)` is one of the SDK's own keys, such as a tag's marker or a lease. */
+export function isSdkKey(bytes: Uint8Array, start: number, end: number): boolean {
+  if (end - start < SDK_PREFIX.length) return false;
+  for (let at = 0; at < SDK_PREFIX.length; at++)
+    if (bytes[start + at] !== SDK_PREFIX.charCodeAt(at)) return false;
+  return true;
+}
+
 /** Whether the keys include some that the SDK needs in specific shards. */
 export function overlapsSdkKeys(keys: PlacedKeys): boolean {
   return (

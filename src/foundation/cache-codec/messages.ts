@@ -50,6 +50,9 @@ export function placementsIn({ placements }: MapMessage): KeyPlacements {
 /** A header without any options. */
 export const NO_HEADER: RequestHeader = Object.freeze(REQUEST_HEADER.create());
 
+/** The limit on the prefixes in a `ReadReport`. */
+export const REPORTED_PREFIXES_MAX = 256;
+
 /** The fields common to all single-key requests. */
 export interface KeyRequest {
   readonly header: RequestHeader;

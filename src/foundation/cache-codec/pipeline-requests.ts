@@ -93,12 +93,24 @@ export class PipelineRequestWriter {
     this.isResolve = isResolve;
   }
 
-  get(id: number, key: Uint8Array, withMeta: boolean, ttlOnly = false, envelopeOnly = false): void {
-    const bytes = flagFieldBytes(withMeta) + flagFieldBytes(ttlOnly) + flagFieldBytes(envelopeOnly);
+  get(
+    id: number,
+    key: Uint8Array,
+    withMeta: boolean,
+    ttlOnly = false,
+    envelopeOnly = false,
+    isUncounted = false,
+  ): void {
+    const bytes =
+      flagFieldBytes(withMeta) +
+      flagFieldBytes(ttlOnly) +
+      flagFieldBytes(envelopeOnly) +
+      flagFieldBytes(isUncounted);
     let at = this.open(id, key, OperationKind.get, bytes);
     at = putFlagField(this.w.buffer, at, GetOperationTag.withMeta, withMeta);
     at = putFlagField(this.w.buffer, at, GetOperationTag.ttlOnly, ttlOnly);
-    this.close(putFlagField(this.w.buffer, at, GetOperationTag.envelopeOnly, envelopeOnly));
+    at = putFlagField(this.w.buffer, at, GetOperationTag.envelopeOnly, envelopeOnly);
+    this.close(putFlagField(this.w.buffer, at, GetOperationTag.uncounted, isUncounted));
   }
 
   /** `condition` is a `CacheSetCondition`. `expiryMs` is ignored if `expiryKind` is `none`. */
@@ -265,6 +277,7 @@ export class PipelineRequestReader implements ExpirySlots {
   withMeta = false;
   ttlOnly = false;
   envelopeOnly = false;
+  isUncounted = false;
   /** A `CacheSetCondition`, or an unknown number from a newer client. */
   condition = 0;
   keepTtl = false;
@@ -371,6 +384,7 @@ export class PipelineRequestReader implements ExpirySlots {
         if (tag === GetOperationTag.withMeta) this.withMeta = r.bool();
         else if (tag === GetOperationTag.ttlOnly) this.ttlOnly = r.bool();
         else if (tag === GetOperationTag.envelopeOnly) this.envelopeOnly = r.bool();
+        else if (tag === GetOperationTag.uncounted) this.isUncounted = r.bool();
         else return false;
         return true;
       case OperationKind.set:
@@ -423,6 +437,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.withMeta = false;
     this.ttlOnly = false;
     this.envelopeOnly = false;
+    this.isUncounted = false;
     this.condition = 0;
     this.keepTtl = false;
     this.expiryKind = CacheExpiryKind.none;

@@ -44,11 +44,14 @@ export class FrontEndMetrics {
   ) {
     this.bytesIn = registry.counter('bytes_in_total', 'Bytes received from clients');
     this.bytesOut = registry.counter('bytes_out_total', 'Bytes sent to clients');
-    this.gets = registry.counter('cache_get_total', 'Keys read');
-    this.hits = registry.counter('cache_get_hits_total', 'Key reads that found the key (cache hits)');
+    this.gets = registry.counter(
+      'cache_get_total',
+      "Keys that applications read, including the SDK's near-cache hits",
+    );
+    this.hits = registry.counter('cache_get_hits_total', 'Key reads that got a usable value (cache hits)');
     this.misses = registry.counter(
       'cache_get_misses_total',
-      'Key reads that did not find the key (cache misses)',
+      'Key reads that got no usable value (cache misses)',
     );
     this.puts = registry.counter(
       'cache_put_total',
@@ -109,7 +112,7 @@ export class FrontEndMetrics {
     return { durations, failures };
   }
 
-  /** Counts the keys that a transaction's commands read. */
+  /** Counts the keys that a transaction's commands read, or that a client has reported. */
   countReads(hits: number, misses: number): void {
     this.gets.inc(hits + misses);
     this.hits.inc(hits);

@@ -9,6 +9,7 @@ import {
   describePlaced,
   EMPTY_BYTES,
   encodeUtf8,
+  must,
   placeCommandOf,
   placeCommandsOf,
   placementProblem,
@@ -49,7 +50,7 @@ import { mostConflicts } from './transaction-watch.js';
 const READS_MIN = 1000;
 /** More memory is recommended only if it would turn at least this fraction of all reads into hits. */
 const GAIN_MIN = 0.01;
-/** A prefix's misses are reported only if at least this fraction of its reads miss an expired or evicted key. */
+/** A prefix's misses are reported only if at least this fraction of its reads miss for a known cause. */
 const MISSES_MIN = 0.1;
 /** A longer TTL is recommended only if at least this fraction of a prefix's reads miss because the key has expired. */
 const EXPIRED_MIN = 0.05;
@@ -261,25 +262,68 @@ function raiseMemory({ nodes, state }: Facts, factor: number): [next: string, co
   return [`give the cluster ${factor} times the memory${how}`, commands];
 }
 
+/** The known reasons why a prefix's reads miss, each with its remedy. */
+const MISS_CAUSES: readonly {
+  readonly text: string;
+  readonly missesOf: (row: PrefixCounts) => number;
+  readonly remedy: (row: PrefixCounts, facts: Facts) => [next: string, commands: string[]];
+}[] = [
+  { text: 'were evicted', missesOf: (row) => row.evictedMisses, remedy: keepFromEviction },
+  {
+    text: 'had expired',
+    missesOf: (row) => row.expiredMisses + row.staleMisses,
+    remedy: (row, facts) =>
+      row.expiredMisses >= row.staleMisses ? lengthenTtl(row, facts) : [SERVE_STALE, []],
+  },
+  {
+    text: 'had an invalidated tag',
+    missesOf: (row) => row.invalidatedMisses,
+    remedy: () => [NARROW_TAGS, []],
+  },
+  { text: 'were unreadable', missesOf: (row) => row.unreadableMisses, remedy: () => [SEPARATE_SHAPES, []] },
+];
+const SERVE_STALE =
+  "if older values are acceptable, raise the namespace's `ttl` or `staleWhileRevalidate` in the application";
+const NARROW_TAGS =
+  'have the application invalidate less often, or use narrower tags, such as one for each record. ' +
+  'If older values are acceptable during a reload, use `invalidateTag(tag, { soft: true })`';
+const SEPARATE_SHAPES =
+  "the values don't match the codec or schema of their reader, and the SDK's `unreadable` event says how. " +
+  'If two releases share the namespace, give each shape its own `version`';
+
 /**
- * Only misses of expired and evicted keys lead to advice. Many programs look for keys that needn't exist, such as sessions
- * and locks, and no setting would turn those reads into hits.
+ * Only misses with a known cause lead to advice. Many programs look for keys that needn't exist, such as sessions and
+ * locks, and no setting would turn those reads into hits.
  */
 function mostMisses(facts: Facts): Advice[] {
-  const avoidable = (row: PrefixCounts): number =>
-    Math.min(row.misses, row.expiredMisses + row.evictedMisses);
-  const [row] = mostBy(facts.prefixes, avoidable);
-  if (row === undefined || row.reads < READS_MIN || avoidable(row) < MISSES_MIN * row.reads) return [];
-  const { reads, misses, expiredMisses, evictedMisses } = row;
-  const whole = Math.max(misses, expiredMisses + evictedMisses);
-  const absent = whole - expiredMisses - evictedMisses;
-  const allMisses = sum(facts.prefixes, (other) => other.misses);
-  const what =
-    `${percent(misses, reads)} of its reads miss, which is ${percent(misses, allMisses)} of all misses. ` +
-    `Of the missed keys, ${percent(expiredMisses, whole)} had expired, ${percent(evictedMisses, whole)} were evicted, ` +
-    `and ${percent(absent, whole)} were deleted or not written recently`;
-  const remedy = evictedMisses >= expiredMisses ? keepFromEviction : lengthenTtl;
-  return [aboutPrefix('prefix_misses', row, what, ...remedy(row, facts))];
+  const explained = (row: PrefixCounts): number =>
+    MISS_CAUSES.reduce((all, { missesOf }) => all + missesOf(row), 0);
+  // A read that waits for a load has the same cause as the miss that began the load.
+  const firstMisses = (row: PrefixCounts): number =>
+    Math.max(1, row.misses - row.loadingMisses, explained(row));
+  const avoidable = (row: PrefixCounts): number => (row.misses * explained(row)) / firstMisses(row);
+  const allMisses = sum(facts.prefixes, (row) => row.misses);
+  const missing = facts.prefixes.filter(
+    (row) => row.reads >= READS_MIN && avoidable(row) >= MISSES_MIN * row.reads,
+  );
+  return mostBy(missing, avoidable).map((row) => {
+    const { reads, misses, prefix, tag, invalidatedMisses } = row;
+    const whole = firstMisses(row);
+    const causes = MISS_CAUSES.filter(({ missesOf }) => missesOf(row) > 0).sort(
+      (a, b) => b.missesOf(row) - a.missesOf(row),
+    );
+    const main = must(causes[0], 'a cause');
+    const shares = causes.map(({ text, missesOf }) => `${percent(missesOf(row), whole)} ${text}`);
+    const what =
+      `${percent(misses, reads)} of its reads miss, which is ${percent(misses, allMisses)} of all misses. ` +
+      `Of the missed keys, ${shares.join(', ')}, and ${percent(whole - explained(row), whole)} were deleted or not written recently`;
+    const advice = aboutPrefix('prefix_misses', row, what, ...main.remedy(row, facts));
+    // Only the subject is hidden from a user who may not read the prefix, and only if there is a prefix.
+    const namesTag = tag !== '' && prefix.length > 0 && main.missesOf(row) === invalidatedMisses;
+    return namesTag
+      ? { ...advice, subject: `${advice.subject}, with tags such as '${printable(tag)}'` }
+      : advice;
+  });
 }
 
 /**
@@ -415,12 +459,14 @@ function timeText(ms: number): string {
   return describeDurationMs(Math.max(1, Math.round(ms / unit)) * unit);
 }
 
-/**
- * Formats a prefix as a pattern such as `user:*`. Clients choose the bytes, so terminal control characters are
- * replaced.
- */
+/** Formats a prefix as a pattern such as `user:*`. */
 function patternOf(prefix: Uint8Array): string {
-  return `${decodeUtf8(prefix).replace(/[\p{C}\p{Zl}\p{Zp}\ufffd]/gu, '?')}*`;
+  return `${printable(decodeUtf8(prefix))}*`;
+}
+
+/** Replaces terminal control characters in text that a client has chosen. */
+function printable(text: string): string {
+  return text.replace(/[\p{C}\p{Zl}\p{Zp}\ufffd]/gu, '?');
 }
 
 function ruleCommand(rule: PrefixRule): string {

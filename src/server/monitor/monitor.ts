@@ -4,7 +4,7 @@
  */
 import { decodeLatin1, gather, type GroupId, type MonoMs, type NodeId } from '../../foundation/base/index.js';
 import type { Replica } from '../../replication/group/index.js';
-import { highestScores } from '../../shard/kv/index.js';
+import { highestScores, type ReportedReads } from '../../shard/kv/index.js';
 import type { MetaState } from '../../cluster/meta/index.js';
 import type { ControlMethods, EventsRequest, TopKeysRequest } from '../../foundation/ports/index.js';
 import type { RoleChange } from '../../replication/raft/index.js';
@@ -151,6 +151,10 @@ export class Monitor implements NodeService {
 
   onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void {
     if (this.sampling.isOn) this.sampling.sampler.addNearHits(prefix, keys);
+  }
+
+  onReportedReads(reads: ReportedReads): void {
+    if (this.sampling.isOn) this.sampling.sampler.addReported(reads);
   }
 
   slowCommands(asked: Request<'slowCommands'>, reply: Replied<'slowCommands'>): void {

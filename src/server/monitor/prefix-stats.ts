@@ -55,10 +55,10 @@ export class PrefixMeter {
     private readonly sampling: KeySampling,
   ) {
     this.onMap(deps.view.state);
-    sampling.sampler.onSampledRead = ({ key, kind, weight }) => {
+    sampling.sampler.onReads = (key, hits, misses) => {
       const counters = this.exported.get(decodeLatin1(prefixOfKey(key)));
-      counters?.reads.inc(weight);
-      if (kind === 'hit') counters?.hits.inc(weight);
+      counters?.reads.inc(hits + misses);
+      counters?.hits.inc(hits);
     };
     const sizeGauge = (name: string, help: string, field: 'keys' | 'memoryBytes'): void =>
       deps.metrics.gauge(name, help, () => {
@@ -99,7 +99,7 @@ export class PrefixMeter {
         reads: metrics.counter('prefix_reads_total', 'Estimated reads of keys with a prefix', { prefix }),
         hits: metrics.counter(
           'prefix_hits_total',
-          'Estimated cache hits (reads that found the key) for keys with a prefix',
+          'Estimated cache hits (reads that got a usable value) for keys with a prefix',
           {
             prefix,
           },

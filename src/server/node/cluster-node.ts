@@ -336,6 +336,7 @@ export class ClusterNode {
       slowLog: resp.statistics,
       isCutOff: () => resp.health.isCutOff() && resp.health.isWorseThanOthers(),
       keyUsage: () => this.monitoring.monitor,
+      onReportedReads: (reads) => this.monitoring.monitor.onReportedReads(reads),
       countReads: (prefix, keys) => replicas.uses.onNearHits(prefix, keys),
     }));
     const respListeners = settings.resp.map(({ address, routing: mode, auth }) => ({

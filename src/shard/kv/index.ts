@@ -131,6 +131,7 @@ export {
   sumByPrefix,
   usesOf,
   type PrefixCounts,
+  type ReportedReads,
 } from './key-sampler.js';
 export {
   commandOfCall,

@@ -6,6 +6,9 @@
  *     These yield hot keys, load per slot, and reads and misses per prefix. Under light load, every access is sampled.
  *   - Some keys, selected by hash, are tracked to see when they expire or are evicted. This shows why reads miss.
  *
+ * The reads and misses per prefix are the application's. A client that judges values itself reports its own counts
+ * (docs/decisions/0120-prefix-statistics.md).
+ *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
 import {
@@ -13,9 +16,12 @@ import {
   copyBytes,
   decodeLatin1,
   EMPTY_BYTES,
+  isSdkKey,
   SLOT_COUNT,
   type KeyPlacements,
+  voteForTag,
   type Slot,
+  type TagVote,
   type WallMs,
 } from '../../foundation/base/index.js';
 import { chargeOfItem, type Item, type StoredItem } from '../store/index.js';
@@ -86,7 +92,9 @@ export interface KeyLookup {
   readonly keyStart: number;
   readonly keyEnd: number;
   readonly nowMs: number;
+  readonly name: string;
   readonly isWrite: boolean;
+  readonly isUncounted: boolean;
   readonly state: {
     readonly database: number;
     readonly lookupHash: number;
@@ -106,8 +114,8 @@ export class KeySampler {
   readonly hotKeys = new HotKeys();
   readonly slotLoad = new SlotLoad();
   readonly prefixes = new PrefixUsage();
-  /** Called for each sampled read. `key` is only valid during the call. */
-  onSampledRead: ((use: SampledUse) => void) | null = null;
+  /** Called for the reads that count toward the hit rate. `key` is only valid during the call. */
+  onReads: ((key: Uint8Array, hits: number, misses: number) => void) | null = null;
   /** The keys that clients have served from their near caches. No command looks them up. */
   private readonly nearHits = new HotKeys();
   /** The uses of each slot since the last `takeSlotUses`. */
@@ -165,6 +173,16 @@ export class KeySampler {
     }
   }
 
+  /** Counts reads whose lookups were left out, now that their client knows how they ended. */
+  addReported({ key, hits, absent, stale, invalidated, unreadable, loading, tag }: ReportedReads): void {
+    const counts = this.countReads(key, hits, absent + stale + invalidated + unreadable + loading);
+    counts.staleMisses += stale;
+    counts.invalidatedMisses += invalidated;
+    counts.unreadableMisses += unreadable;
+    counts.loadingMisses += loading;
+    voteForTag(counts, tag.slice(0, TAG_LENGTH_MAX), invalidated);
+  }
+
   /** The most read keys with this prefix, without the prefix (docs/decisions/0157-sdk-prefetching.md). */
   popularKeys(prefix: Uint8Array, limit: number): ScoredKey[] {
     const text = decodeLatin1(prefix);
@@ -185,6 +203,14 @@ export class KeySampler {
     if ((item.hash & this.followedMask) === 0) this.follow(kind, item, state);
   }
 
+  private countReads(key: Uint8Array, hits: number, misses: number): PrefixCounts {
+    const counts = this.prefixes.of(key);
+    counts.reads += hits + misses;
+    counts.misses += misses;
+    this.onReads?.(key, hits, misses);
+    return counts;
+  }
+
   private sample(lookup: KeyLookup, isThere: boolean): void {
     const { found, database, placements } = lookup.state;
     const weight = this.oneIn;
@@ -199,12 +225,7 @@ export class KeySampler {
     this.hotKeys.add(use);
     this.slotLoad.add(use);
     this.slotUses.set(use.slot, (this.slotUses.get(use.slot) ?? 0) + weight);
-    if (use.kind !== 'write') {
-      const counts = this.prefixes.of(use.key);
-      counts.reads += weight;
-      if (!isThere) counts.misses += weight;
-      this.onSampledRead?.(use);
-    }
+    if (isCountedRead(lookup)) this.countReads(use.key, isThere ? weight : 0, isThere ? 0 : weight);
     this.roundUses += weight;
     // Twice as many samples as planned means that the load has grown since the last `advance`, so sample less often.
     if (++this.roundSamples % (2 * SAMPLES_PER_ROUND) === 0) this.oneIn *= 4;
@@ -265,6 +286,13 @@ export class KeySampler {
     this.followedMask = wanted - 1;
     this.causes = null;
   }
+}
+
+/** Clients send these beside a read or write of the value, so they would count the application's call twice. */
+const TTL_COMMANDS = new Set(['ttl', 'pttl', 'expiretime', 'pexpiretime']);
+
+function isCountedRead({ isWrite, isUncounted, name, keyBytes, keyStart, keyEnd }: KeyLookup): boolean {
+  return !isWrite && !isUncounted && !TTL_COMMANDS.has(name) && !isSdkKey(keyBytes, keyStart, keyEnd);
 }
 
 function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
@@ -471,8 +499,19 @@ export function prefixOfKey(key: Uint8Array): Uint8Array {
   return key.subarray(0, key.subarray(0, PREFIX_BYTES_MAX).indexOf(COLON) + 1);
 }
 
-/** All counts are estimates from samples. */
-export interface PrefixCounts {
+/** Longer tags are truncated. */
+const TAG_LENGTH_MAX = 128;
+
+/** See `ReadCounts` in cache.proto. */
+export type ReportedReads = Readonly<
+  Record<'hits' | 'absent' | 'stale' | 'invalidated' | 'unreadable' | 'loading', number> & {
+    key: Uint8Array;
+    tag: string;
+  }
+>;
+
+/** The counts are estimates from samples, apart from what clients have reported. */
+export interface PrefixCounts extends TagVote {
   readonly prefix: Uint8Array;
   reads: number;
   misses: number;
@@ -485,6 +524,11 @@ export interface PrefixCounts {
   /** Misses of evicted keys, and how many of them would have been hits at each of `MEMORY_FACTORS`. */
   evictedMisses: number;
   readonly savedMisses: number[];
+  /** The misses that clients have explained. */
+  staleMisses: number;
+  invalidatedMisses: number;
+  unreadableMisses: number;
+  loadingMisses: number;
 }
 
 const NO_COUNTS = {
@@ -496,6 +540,10 @@ const NO_COUNTS = {
   evictedKeys: 0,
   evictedBytes: 0,
   evictedMisses: 0,
+  staleMisses: 0,
+  invalidatedMisses: 0,
+  unreadableMisses: 0,
+  loadingMisses: 0,
 };
 const PREFIX_COUNTS = Object.keys(NO_COUNTS) as (keyof typeof NO_COUNTS)[];
 
@@ -543,6 +591,7 @@ export function sumByPrefix(rows: readonly ReadonlyCounts[]): PrefixCounts[] {
   for (const row of rows) {
     const sum = countsIn(sums, row.prefix.subarray(0, PREFIX_BYTES_MAX));
     for (const field of PREFIX_COUNTS) sum[field] += row[field];
+    voteForTag(sum, row.tag, row.tagLead);
     for (const [at, saved] of sum.savedMisses.entries())
       sum.savedMisses[at] = saved + (row.savedMisses[at] ?? 0);
   }
@@ -553,7 +602,13 @@ function countsIn(rows: Map<string, PrefixCounts>, prefix: Uint8Array): PrefixCo
   const name = decodeLatin1(prefix);
   let counts = rows.get(name);
   if (counts === undefined) {
-    counts = { ...NO_COUNTS, prefix: copyBytes(prefix), savedMisses: MEMORY_FACTORS.map(() => 0) };
+    counts = {
+      ...NO_COUNTS,
+      tag: '',
+      tagLead: 0,
+      prefix: copyBytes(prefix),
+      savedMisses: MEMORY_FACTORS.map(() => 0),
+    };
     rows.set(name, counts);
   }
   return counts;

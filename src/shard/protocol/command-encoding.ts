@@ -213,6 +213,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (foundation/base/linked-keys.ts). On the ops of a cross-shard transaction, it means that
  *   several requests share the transaction, which lowers its limits (docs/decisions/0138-transaction-batches.md).
+ * - `uncounted`: a single read is left out of the hit rate (docs/decisions/0120-prefix-statistics.md). It has the bit of
+ *   `batch`, which means nothing on a read, and a nested command can't have it.
  * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
  *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command. On
  *   the ops of a cross-shard transaction, it applies to the whole part.
@@ -226,6 +228,7 @@ export const HeaderFlag = {
   session: 4,
   nodeSession: 8,
   batch: 16,
+  uncounted: 16,
   sliced: 32,
   streamed: 64,
   connectionSession: 128,
@@ -281,6 +284,17 @@ export function markAsNoTouch(request: Uint8Array): void {
 
 export function isNoTouch(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & HeaderFlag.noTouch) !== 0;
+}
+
+/** Sets `HeaderFlag.uncounted` on a single read. */
+export function markAsUncounted(request: Uint8Array): void {
+  (request[1] as number) |= HeaderFlag.uncounted;
+}
+
+export function isUncounted(bytes: Uint8Array, commandStart: number): boolean {
+  return (
+    ((bytes[commandStart + 1] as number) & HeaderFlag.uncounted) !== 0 && bytes[commandStart] === Op.read
+  );
 }
 
 /** Sets `HeaderFlag.batch`. */

@@ -53,9 +53,11 @@ export interface RequestHeader {
   readonly order: number;
   /** Pipeline only. If set, a `resolve` looks nothing up. Its shard requeues what the session's blocking pop with this sequence has taken, and rejects that pop from then on. The operation needs a higher sequence of its own. Its reply is the number of pops that were undone, or INCOMPLETE if the shard no longer has the elements. */
   readonly requeueSequence: number;
+  /** Pipeline only. How the application's reads have ended since the client's last report. It has no result, and is ignored until the cluster version is 8. */
+  readonly readReport?: ReadReport | undefined;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false, order: 0, requeueSequence: 0 }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, closeSession: false, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false, order: 0, requeueSequence: 0, readReport: undefined }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -80,6 +82,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 20: m.acceptsLargeValues = r.expect(tag, 0).bool(); return;
       case 21: m.order = r.expect(tag, 0).uint32(); return;
       case 22: m.requeueSequence = r.expect(tag, 0).uint64(); return;
+      case 23: m.readReport = pb.readMessage(r, tag, READ_REPORT, m.readReport); return;
       default: r.skip(tag);
     }
   },
@@ -106,6 +109,69 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeBool(w, 20, m.acceptsLargeValues);
     pb.writeUint32(w, 21, m.order);
     pb.writeUint64(w, 22, m.requeueSequence);
+    pb.writeMessage(w, 23, READ_REPORT, m.readReport, false);
+  },
+});
+
+/** Only a client knows whether a value that it got was of use. It marks its gets as `uncounted`, and reports here instead. */
+export interface ReadReport {
+  /** The first 256 are counted. */
+  readonly prefixes: readonly ReadCounts[];
+}
+export const READ_REPORT: pb.MessageType<ReadReport> = /* @__PURE__ */ pb.messageType({
+  create: (): ReadReport => ({ prefixes: [] }),
+  readField(m: pb.Draft<ReadReport>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.prefixes = pb.append(m.prefixes, pb.readMessage(r, tag, READ_COUNTS)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ReadReport>) {
+    pb.writeMessages(w, 1, READ_COUNTS, m.prefixes);
+  },
+});
+
+export interface ReadCounts {
+  /** One of the keys that were read. The counts are for its prefix, and are ignored if the user may not read it. */
+  readonly key: Uint8Array;
+  readonly hits: number;
+  /** The key wasn't there. The cluster finds out whether it had expired or was evicted. */
+  readonly absent: number;
+  /** The value was past its TTL, and was stored only for use as a stale value. */
+  readonly stale: number;
+  /** One of the value's tags was invalidated or missing. */
+  readonly invalidated: number;
+  /** The value couldn't be decoded, or failed the application's schema. */
+  readonly unreadable: number;
+  /** The value was already being loaded, after an earlier miss. */
+  readonly loading: number;
+  /** The tag that caused the most misses, if one caused more than half of `invalidated`. Otherwise any of the tags. */
+  readonly tag: string;
+}
+export const READ_COUNTS: pb.MessageType<ReadCounts> = /* @__PURE__ */ pb.messageType({
+  create: (): ReadCounts => ({ key: pb.EMPTY_BYTES, hits: 0, absent: 0, stale: 0, invalidated: 0, unreadable: 0, loading: 0, tag: '' }),
+  readField(m: pb.Draft<ReadCounts>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.key = r.expect(tag, 2).view(); return;
+      case 2: m.hits = r.expect(tag, 0).uint32(); return;
+      case 3: m.absent = r.expect(tag, 0).uint32(); return;
+      case 4: m.stale = r.expect(tag, 0).uint32(); return;
+      case 5: m.invalidated = r.expect(tag, 0).uint32(); return;
+      case 6: m.unreadable = r.expect(tag, 0).uint32(); return;
+      case 7: m.loading = r.expect(tag, 0).uint32(); return;
+      case 8: m.tag = r.expect(tag, 2).text(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ReadCounts>) {
+    pb.writeBytes(w, 1, m.key);
+    pb.writeUint32(w, 2, m.hits);
+    pb.writeUint32(w, 3, m.absent);
+    pb.writeUint32(w, 4, m.stale);
+    pb.writeUint32(w, 5, m.invalidated);
+    pb.writeUint32(w, 6, m.unreadable);
+    pb.writeUint32(w, 7, m.loading);
+    pb.writeString(w, 8, m.tag);
   },
 });
 
@@ -165,7 +231,7 @@ export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, comp
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
-export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, fieldMax: 3 } as const;
+export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, uncounted: 32, fieldMax: 4 } as const;
 
 export interface KeyInfo {
   /** The data type, as returned by the Redis TYPE command. */

@@ -5030,9 +5030,17 @@ export interface PrefixUsageInfo {
   /** `evicted_misses` is the number of misses on evicted keys. `saved_misses` has four entries, which count how many of those misses would have been hits with 1.25, 1.5, 2 and 4 times as much memory. */
   readonly evictedMisses: number;
   readonly savedMisses: readonly number[];
+  /** The misses that clients have explained (see `ReadCounts` in cache.proto). They are 0 until the cluster version is 8. */
+  readonly staleMisses: number;
+  readonly invalidatedMisses: number;
+  readonly unreadableMisses: number;
+  readonly loadingMisses: number;
+  /** The tag that leads a majority vote of `invalidated_misses`, and by how many votes. */
+  readonly tag: string;
+  readonly tagLead: number;
 }
 export const PREFIX_USAGE_INFO: pb.JsonMessageType<PrefixUsageInfo> = /* @__PURE__ */ pb.messageType({
-  create: (): PrefixUsageInfo => ({ prefix: pb.EMPTY_BYTES, reads: 0, misses: 0, expiredMisses: 0, ttlMsSum: 0, lateMsSum: 0, evictedKeys: 0, evictedBytes: 0, evictedMisses: 0, savedMisses: [] }),
+  create: (): PrefixUsageInfo => ({ prefix: pb.EMPTY_BYTES, reads: 0, misses: 0, expiredMisses: 0, ttlMsSum: 0, lateMsSum: 0, evictedKeys: 0, evictedBytes: 0, evictedMisses: 0, savedMisses: [], staleMisses: 0, invalidatedMisses: 0, unreadableMisses: 0, loadingMisses: 0, tag: '', tagLead: 0 }),
   readField(m: pb.Draft<PrefixUsageInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefix = r.expect(tag, 2).view(); return;
@@ -5045,6 +5053,12 @@ export const PREFIX_USAGE_INFO: pb.JsonMessageType<PrefixUsageInfo> = /* @__PURE
       case 8: m.evictedBytes = r.expect(tag, 0).uint64(); return;
       case 9: m.evictedMisses = r.expect(tag, 0).uint64(); return;
       case 10: m.savedMisses = pb.readUint32List(r, tag, m.savedMisses); return;
+      case 11: m.staleMisses = r.expect(tag, 0).uint64(); return;
+      case 12: m.invalidatedMisses = r.expect(tag, 0).uint64(); return;
+      case 13: m.unreadableMisses = r.expect(tag, 0).uint64(); return;
+      case 14: m.loadingMisses = r.expect(tag, 0).uint64(); return;
+      case 15: m.tag = r.expect(tag, 2).text(); return;
+      case 16: m.tagLead = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -5059,8 +5073,14 @@ export const PREFIX_USAGE_INFO: pb.JsonMessageType<PrefixUsageInfo> = /* @__PURE
     pb.writeUint64(w, 8, pb.clamp64(m.evictedBytes));
     pb.writeUint64(w, 9, pb.clamp64(m.evictedMisses));
     pb.writeUint32List(w, 10, m.savedMisses);
+    pb.writeUint64(w, 11, pb.clamp64(m.staleMisses));
+    pb.writeUint64(w, 12, pb.clamp64(m.invalidatedMisses));
+    pb.writeUint64(w, 13, pb.clamp64(m.unreadableMisses));
+    pb.writeUint64(w, 14, pb.clamp64(m.loadingMisses));
+    pb.writeString(w, 15, m.tag);
+    pb.writeUint64(w, 16, pb.clamp64(m.tagLead));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.bytes, reads: pb.SCALAR_SCHEMAS.uint64, misses: pb.SCALAR_SCHEMAS.uint64, expiredMisses: pb.SCALAR_SCHEMAS.uint64, ttlMsSum: pb.SCALAR_SCHEMAS.uint64, lateMsSum: pb.SCALAR_SCHEMAS.uint64, evictedKeys: pb.SCALAR_SCHEMAS.uint64, evictedBytes: pb.SCALAR_SCHEMAS.uint64, evictedMisses: pb.SCALAR_SCHEMAS.uint64, savedMisses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.bytes, reads: pb.SCALAR_SCHEMAS.uint64, misses: pb.SCALAR_SCHEMAS.uint64, expiredMisses: pb.SCALAR_SCHEMAS.uint64, ttlMsSum: pb.SCALAR_SCHEMAS.uint64, lateMsSum: pb.SCALAR_SCHEMAS.uint64, evictedKeys: pb.SCALAR_SCHEMAS.uint64, evictedBytes: pb.SCALAR_SCHEMAS.uint64, evictedMisses: pb.SCALAR_SCHEMAS.uint64, savedMisses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), staleMisses: pb.SCALAR_SCHEMAS.uint64, invalidatedMisses: pb.SCALAR_SCHEMAS.uint64, unreadableMisses: pb.SCALAR_SCHEMAS.uint64, loadingMisses: pb.SCALAR_SCHEMAS.uint64, tag: pb.SCALAR_SCHEMAS.string, tagLead: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface LogLevelRequest {

@@ -75,6 +75,11 @@ export class GrpcMetrics extends FrontEndMetrics {
     this.count(kind, outcomeFor(failure), CACHE_USES[kind] ?? 'none', 1, hits, 1 - hits, failure, durationMs);
   }
 
+  /** Counts a completed read that is left out of the hit rate. */
+  repliedUncounted(failure: ErrorReason | null, durationMs: number): void {
+    this.count(OperationKind.get, outcomeFor(failure), 'get', 0, 0, 0, failure, durationMs);
+  }
+
   /** Counts a completed generic call. `failure` is also set for an error reply. */
   completedCall(
     { use, keyCount, hits, misses }: CallCounts,

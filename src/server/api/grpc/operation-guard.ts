@@ -178,6 +178,14 @@ export class OperationGuard {
     return this.deny(request, command, bytes.subarray(keyStart, keyEnd), 'this key');
   }
 
+  /** Whether the user may read the key. Unlike `check`, it doesn't record a denial. */
+  mayRead(key: Uint8Array): boolean {
+    const { isChecked, permissions } = this.login.principal;
+    const { command, uses } = PERMISSIONS[OperationKind.get];
+    if (this.ended !== null) return false;
+    return !isChecked || permissions.allowsOnKey(command, uses, key, 0, key.length, this.budget);
+  }
+
   /** Checks an action that has no keys. */
   checkAction(request: Correlated, action: Action): Rejection | null {
     const { isChecked, permissions } = this.login.principal;

@@ -51,6 +51,7 @@ import {
   hasSession,
   HeaderFlag,
   isWriteOp,
+  markAsUncounted,
   Op,
   putPrevious,
   SessionKind,
@@ -91,6 +92,7 @@ import {
   type Rejection,
 } from './operation.js';
 import { PipelineBlocking } from './pipeline-blocking.js';
+import { countReport, isCountedGet, isReportedGet, type ReadReportDeps } from './read-reports.js';
 import { CallInParts, TransactionInParts, type ReplyInParts } from './reply-parts.js';
 import { isLookupDespite, SessionOrder } from './session-order.js';
 import { ShardOperation } from './shard-operations.js';
@@ -124,7 +126,7 @@ const READ_NOT_APPLIED: Rejection = { reason: 'NOT_APPLIED', message: 'the comma
 const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 
 /** What a stream needs from its server in addition to `CallDeps`. */
-export interface PipelineDeps extends CallDeps {
+export interface PipelineDeps extends CallDeps, ReadReportDeps {
   readonly turns: StreamTurns;
   /** Grants a new session, which is sent to the client with the next response. */
   grantSession(): SessionMessage | null;
@@ -395,6 +397,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.queue.isShared ||= header.order === Order.strict;
     if (header.releaseBelow !== 0 && this.rejection === null) this.release(header);
     if (header.closeSession && header.session !== 0 && this.rejection === null) this.closeSession(header);
+    if (header.readReport !== undefined && this.rejection === null)
+      countReport(this.deps, this.guard, header.readReport);
     if (header.confirmId !== 0 || header.cancelId !== 0) this.endDelivery(header);
     if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
     // This is the SDK's probe. An answer from a node that is cut off would attract calls.
@@ -531,6 +535,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       const isAcross = order === Order.strict && ofShard?.spansShards() === true;
       this.order.onLookup(token, unfit ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
     }
+    if (isReportedGet(deps, reader)) markAsUncounted(scratch.buffer);
     const request = deps.request.resetFrom(scratch, token, this.deadline);
     const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
     request.until(this.deadlineMax, renewalMs);
@@ -569,6 +574,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     operation.id = reader.id;
     operation.kind = reader.kind;
     operation.flags = resultFlags(reader);
+    operation.isUncounted = reader.kind === OperationKind.get && !isCountedGet(this.deps, reader);
     operation.reportsWaiting = reader.header.waitsForLongRequests;
     operation.traceParent = reader.header.traceParent;
     operation.ofShard = ofShard;
@@ -804,7 +810,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       deps.logFailure(CALL, outcome.failure, correlationId);
     }
     const durationMs = deps.clock.monoMs() - operation.startedMs;
-    if (call === null) deps.metrics.replied(kind, outcome.failure, outcome.found, durationMs);
+    if (operation.isUncounted) deps.metrics.repliedUncounted(outcome.failure, durationMs);
+    else if (call === null) deps.metrics.replied(kind, outcome.failure, outcome.found, durationMs);
     else deps.metrics.completedCall(call, outcome.failure ?? call.error, durationMs);
     if (deps.slowLog.isSlow(durationMs))
       deps.slowLog.onSlowOperation(
@@ -967,6 +974,8 @@ class PendingOperation {
   flags = 0;
   valueKind: ValueOf = ValueOf.read;
   reportsWaiting = false;
+  /** It is a get that is left out of the hit rate. */
+  isUncounted = false;
   /** `NO_SHARD` if it spans several shards, or the shard map wasn't known. */
   shard = NO_SHARD;
   /** The size of its command. */

@@ -12,6 +12,7 @@ import {
   MalformedMessage,
   type SessionMessage,
   UNARY_RESPONSES,
+  type ReadCounts,
 } from '../../../foundation/cache-codec/index.js';
 import {
   Request,
@@ -65,6 +66,7 @@ export interface CacheServerDeps {
   readonly changes: WatchesDeps['changes'];
   readonly keyUsage: WatchesDeps['keyUsage'];
   readonly countReads: WatchesDeps['countReads'];
+  readonly onReportedReads: PipelineDeps['onReportedReads'];
   readonly scripts: ScriptStore;
   /** The `scripts.enabled` setting. */
   readonly scriptsEnabled: () => boolean;
@@ -150,6 +152,10 @@ class Server implements CacheServer, PipelineDeps {
     this.largeCalls = new LargeCalls(this.turns, deps.clock);
     this.maps = new ShardMapCalls({ directory, timers, encoder: this.encoder });
     this.watches = new Watches(this, deps);
+  }
+
+  onReportedReads(reads: ReadCounts): void {
+    this.deps.onReportedReads(reads);
   }
 
   isCutOff(): boolean {

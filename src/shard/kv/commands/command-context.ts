@@ -242,6 +242,8 @@ export class CommandContext implements CollectionHost {
   isSliced = false;
   /** Whether the running command or script has `HeaderFlag.noTouch`. */
   isNoTouch = false;
+  /** Whether the running request has `HeaderFlag.uncounted`. */
+  isUncounted = false;
   /** Whether lookups reset the idle times of existing keys. */
   touchesKeys = false;
   /** The last argument whose key the running command has reported as missing. */

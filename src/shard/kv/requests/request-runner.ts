@@ -32,6 +32,7 @@ import {
   isCall,
   isClientWrite,
   isNoTouch,
+  isUncounted,
   isScript,
   isSliced,
   isStreamed,
@@ -298,6 +299,7 @@ export class RequestRunner {
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     context.isSliced = isSliced(bytes, start);
     context.isNoTouch = isNoTouch(bytes, start);
+    context.isUncounted = isUncounted(bytes, start);
     if (isCall(op)) return this.call(op, wantsVersion);
     if (wantsVersion) throw malformed(`op ${op} with a version`);
     switch (op) {

@@ -26,7 +26,7 @@ export class RespMetrics extends FrontEndMetrics {
     registry.gaugeRow('connections', 'Open client connections', { protocol: PROTOCOL }, connections);
     registry.gaugeValue(
       'cache_hit_ratio',
-      'Fraction of key reads that found the key since the node started',
+      'Fraction of key reads that were hits since the node started',
       () => {
         const looked = this.hits.value + this.misses.value;
         return looked === 0 ? 0 : this.hits.value / looked;

@@ -184,6 +184,7 @@ export class GrpcHarness {
       scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
       isCutOff: () => false,
+      onReportedReads: () => undefined,
       countReads: (_prefix, keys) => void (this.nearReads += keys.length),
       keyUsage: () => ({
         hotKeys: (_prefix, done) => void this.hotKeyQueries.push(done),

@@ -9,7 +9,19 @@ const found = new Item();
 
 function read(sampler: KeySampler, key: Uint8Array): void {
   const state = { placements: NO_PLACEMENTS, database: 0, lookupHash: 1, found };
-  sampler.onLookup({ keyBytes: key, keyStart: 0, keyEnd: key.length, nowMs: 0, isWrite: false, state }, true);
+  sampler.onLookup(
+    {
+      keyBytes: key,
+      keyStart: 0,
+      keyEnd: key.length,
+      nowMs: 0,
+      name: 'get',
+      isWrite: false,
+      isUncounted: false,
+      state,
+    },
+    true,
+  );
 }
 
 it('finds a key with 2 % of the load among many, from a bounded number of samples', () => {
