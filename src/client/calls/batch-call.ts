@@ -9,6 +9,7 @@
 import {
   count,
   ByteWriter,
+  isBytes,
   QuorateError,
   recognizeInAllCopies,
   type ErrorReason,
@@ -20,7 +21,7 @@ import { notSentInTime } from '../connections/operation.js';
 import type { RouteTable } from '../connections/routing.js';
 import { hashOfKey } from '../dispatch/key-index.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
-import { encodeKey, type Key } from '../keys-and-values.js';
+import type { Key } from '../keys-and-values.js';
 import type { Call } from './call.js';
 
 /**
@@ -38,6 +39,8 @@ const NO_ITEM = -1;
  */
 export interface BatchItems<T> {
   readonly keys: readonly Key[];
+  /** The errors of the items that are invalid, by index. They aren't sent, and their keys may be placeholders. */
+  readonly invalid?: ReadonlyMap<number, QuorateError>;
   callOf(index: number): Call<T>;
 }
 
@@ -175,6 +178,8 @@ export class BatchCall<T> {
       QuorateError.is(error) ? end({ ok: false, error }) : this.failWaiting(error);
     call.settleWith((value) => end({ ok: true, value }), fail);
     window.openCount++;
+    const invalid = this.items.invalid?.get(item);
+    if (invalid !== undefined) return fail(invalid);
     try {
       this.deps.submit(call, this.remainingMs(), window.hasReplied);
     } catch (error) {
@@ -191,7 +196,7 @@ export class BatchCall<T> {
     if (done % PROGRESS_ITEMS === 0 || done === total) deps.onProgress({ done, failed: this.failed, total });
     if (done < total) return;
     try {
-      deps.resolve(unwrapAll(results, (index) => encodeKey(this.items.keys[index])));
+      deps.resolve(unwrapAll(results, this.items.keys));
     } catch (error) {
       deps.reject(error);
     }
@@ -318,8 +323,8 @@ interface FailuresOfReason {
   readonly keys: string[];
 }
 
-/** Returns the values if all items succeeded, and throws `BatchError` otherwise. `keyOf` returns an item's key. */
-export function unwrapAll<T>(results: readonly ItemResult<T>[], keyOf: (index: number) => Uint8Array): T[] {
+/** Returns the values if all items succeeded, and throws `BatchError` otherwise. The keys may be invalid. */
+export function unwrapAll<T>(results: readonly ItemResult<T>[], keys: readonly unknown[]): T[] {
   const values: T[] = [];
   const failures = new Map<ErrorReason, FailuresOfReason>();
   let failedCount = 0;
@@ -335,7 +340,7 @@ export function unwrapAll<T>(results: readonly ItemResult<T>[], keyOf: (index: n
       failed = { count: 0, first: error, keys: [] };
       failures.set(error.code, failed);
     }
-    if (failed.count++ < KEYS_NAMED) failed.keys.push(shownKey(keyOf(index)));
+    if (failed.count++ < KEYS_NAMED) failed.keys.push(shownKey(keys[index]));
   }
   if (failedCount === 0) return values;
   const all = [...failures.values()];
@@ -348,7 +353,9 @@ function describe({ count, first, keys }: FailuresOfReason): string {
   return `  ${count} ${first.code} (${names}): ${first.message}`;
 }
 
-function shownKey(key: Uint8Array): string {
+function shownKey(given: unknown): string {
+  if (typeof given !== 'string' && typeof given !== 'number' && !isBytes(given)) return typeof given;
+  const key = isBytes(given) ? given : new TextEncoder().encode(String(given));
   const text = JSON.stringify(new TextDecoder().decode(key.subarray(0, KEY_BYTES_SHOWN)));
   return key.length > KEY_BYTES_SHOWN ? `${text}…` : text;
 }

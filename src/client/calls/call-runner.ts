@@ -100,7 +100,7 @@ export class CallRunner {
   }
 
   /**
-   * Runs a batch call. If any argument is invalid, no item is sent. Otherwise each item succeeds or fails
+   * Runs a batch call. If an option is invalid, no item is sent. Otherwise each item succeeds or fails
    * independently.
    */
   runMany<T>(name: string, options: ManyOptions | undefined, make: () => BatchItems<T>): Promise<T[]> {

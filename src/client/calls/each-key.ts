@@ -1,9 +1,9 @@
 /** Runs a multi-step operation for each of many keys, and reports results and errors as a batch call does. */
-import { QuorateError } from '../../foundation/base/index.js';
+import { QuorateError, type ErrorReason } from '../../foundation/base/index.js';
 import { checkFunction } from '../arguments.js';
 import type { ClientDeps } from '../client-deps.js';
+import { messageOf } from '../client-events.js';
 import type { ManyOptions } from '../client-options.js';
-import { encodeKey, type Key } from '../keys-and-values.js';
 import { PROGRESS_ITEMS, unwrapAll, type ItemResult } from './batch-call.js';
 
 /**
@@ -18,7 +18,7 @@ const CHUNK_ITEMS = 5000;
  */
 export async function runForEachKey<T>(
   { events }: ClientDeps,
-  keys: readonly Key[],
+  keys: readonly unknown[],
   onProgress: ManyOptions['onProgress'],
   run: (index: number) => Promise<T>,
 ): Promise<T[]> {
@@ -30,7 +30,7 @@ export async function runForEachKey<T>(
     try {
       results[index] = { ok: true, value: await run(index) };
     } catch (error) {
-      // An error that isn't a `QuorateError` is an abort signal's reason, and rejects the whole call.
+      // An error that isn't a `QuorateError` rejects the whole call. It is an abort reason, or the call's loader threw it.
       if (!QuorateError.is(error)) throw error;
       results[index] = { ok: false, error };
       failed++;
@@ -43,5 +43,12 @@ export async function runForEachKey<T>(
     await Promise.all(
       Array.from({ length: Math.min(CHUNK_ITEMS, total - first) }, (_, i) => settle(first + i)),
     );
-  return unwrapAll(results, (index) => encodeKey(keys[index]));
+  return unwrapAll(results, keys);
+}
+
+/** Makes an error of the application's code the result of one key, so that it doesn't reject the whole call. */
+export function asItemError(code: ErrorReason, what: string, cause: unknown): QuorateError {
+  return QuorateError.is(cause)
+    ? cause
+    : new QuorateError(code, `${what}: ${messageOf(cause)}`, {}, { cause });
 }

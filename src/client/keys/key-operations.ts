@@ -1,10 +1,11 @@
 /** Implements the client's key-value methods, which key-client.ts documents. */
+import type { QuorateError } from '../../foundation/base/index.js';
 import { CacheSetCondition } from '../../foundation/cache-codec/index.js';
 import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
 import { BatchError, type ItemResult } from '../calls/batch-call.js';
 import type { CallRunner } from '../calls/call-runner.js';
 import type { ReplyReader, Call } from '../calls/call.js';
-import { runForEachKey } from '../calls/each-key.js';
+import { asItemError, runForEachKey } from '../calls/each-key.js';
 import type { ClientDeps } from '../client-deps.js';
 import {
   CALL_OPTIONS,
@@ -181,9 +182,10 @@ export class KeyOperations implements KeyClient {
       const values = await this.runner.runMany('getMany', options, () => {
         checkOptions(options, [...READ_OPTIONS, 'onProgress']);
         const [reader, settings] = [this.readerOf<T>(options), { ...options }];
-        list = keysOf(keys);
+        const items = itemsOf(keys);
+        list = items.keys;
         return {
-          keys: list,
+          ...items,
           callOf: (index) => deferredCall(this.deps, list[index] as Key, settings, reader, defer),
         };
       });
@@ -203,15 +205,18 @@ export class KeyOperations implements KeyClient {
   setMany(entries: Iterable<readonly [Key, Value]>, options?: SetOptions & ManyOptions): Promise<Written[]> {
     return this.runner.runMany('setMany', options, () => {
       checkOptions(options, [...WRITE_OPTIONS, 'onProgress']);
+      readForm(options?.as);
       const keys: Key[] = [];
+      const invalid = new Map<number, QuorateError>();
       const values = listOf('entries', entries).map((entry, i) => {
         if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'a [key, value] pair');
-        keys.push(checkKey(entry[0], `entries[${i}]key`));
-        return this.encode(entry[1], options, `entries[${i}]value`);
+        keys.push(checkItem(invalid, i, () => checkKey(entry[0], `entries[${i}]key`)));
+        return checkItem(invalid, i, () => this.encode(entry[1], options, `entries[${i}]value`));
       });
       const expiry = { ...options };
       return {
         keys,
+        invalid,
         callOf: (index) =>
           setCall(keys[index] as Key, values[index] as Uint8Array | string, expiry, readWritten),
       };
@@ -221,8 +226,8 @@ export class KeyOperations implements KeyClient {
   deleteMany(keys: Iterable<Key>, options?: ManyOptions): Promise<boolean[]> {
     return this.runner.runMany('deleteMany', options, () => {
       checkOptions(options, [...CALL_OPTIONS, 'onProgress']);
-      const list = keysOf(keys);
-      return { keys: list, callOf: (index) => deleteCall(list[index] as Key) };
+      const items = itemsOf(keys);
+      return { ...items, callOf: (index) => deleteCall(items.keys[index] as Key) };
     });
   }
 
@@ -294,6 +299,21 @@ function affectsTagChecks(options: ReadOptions | undefined): boolean {
   return (options?.deadline ?? options?.signal ?? options?.consistency) !== undefined;
 }
 
-function keysOf(keys: Iterable<Key>): Key[] {
-  return listOf('keys', keys).map((key, i) => checkKey(key, `keys[${i}]`));
+function itemsOf(given: Iterable<Key>): { keys: Key[]; invalid: Map<number, QuorateError> } {
+  const invalid = new Map<number, QuorateError>();
+  const keys = listOf('keys', given).map((key, i) =>
+    checkItem(invalid, i, () => checkKey(key, `keys[${i}]`)),
+  );
+  return { keys, invalid };
+}
+
+/** Returns the key or value of a batch's item. If it is invalid, notes the item's first error, and returns a placeholder. */
+function checkItem<T>(invalid: Map<number, QuorateError>, index: number, check: () => T): T | '' {
+  try {
+    return check();
+  } catch (error) {
+    if (!invalid.has(index))
+      invalid.set(index, asItemError('INVALID_ARGUMENT', 'the value was rejected', error));
+    return '';
+  }
 }

@@ -11,7 +11,7 @@ import {
 } from '../arguments.js';
 import { BatchError } from '../calls/batch-call.js';
 import { asOperation, failed, runCallback, withOperation } from '../calls/call-errors.js';
-import { runForEachKey } from '../calls/each-key.js';
+import { asItemError, runForEachKey } from '../calls/each-key.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -58,6 +58,7 @@ import type {
 import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { noPrefetches, Prefetching } from './prefetching.js';
+import { RefreshAhead } from './refresh-ahead.js';
 import type { SharedValue } from './value-coder.js';
 import { warm } from './warm.js';
 
@@ -75,6 +76,7 @@ type Outcome = ClientEventMap['read']['outcome'];
 export class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
   private readonly loaders: LoaderCalls;
+  private readonly refreshAhead: RefreshAhead;
   private readonly loading: Loading;
   private readonly prefetching: Prefetching | null;
   private readonly methods = new Map<string, MethodCounts>();
@@ -91,7 +93,8 @@ export class CachedNamespace<T> implements Namespace<T> {
   ) {
     this.store = new EntryStore(deps, name, settings, (key) => this.onWrite(key));
     this.loaders = new LoaderCalls(deps, this.store, settings);
-    this.loading = new Loading(deps, this.store, this.loaders);
+    this.refreshAhead = new RefreshAhead(deps.clock);
+    this.loading = new Loading(deps, this.store, this.loaders, this.refreshAhead);
     this.prefetching = this.store.near && new Prefetching(deps, this.store, this.store.near, settings);
   }
 
@@ -138,12 +141,15 @@ export class CachedNamespace<T> implements Namespace<T> {
     options?: LoadOptions & ManyOptions,
   ): Promise<(T | undefined)[]> {
     checkFunction('loader', loader);
-    const addToBatch = this.loaders.batchOf(loader);
-    return this.forEachKey('getOrLoadMany', listOf('keys', keys), options, LOAD_OPTIONS, (key, each) => {
+    const batch = this.loaders.batchOf(loader);
+    const load = (key: string, each: LoadOptions): Promise<T> => {
       const policy = this.policyOf(each, LOAD_OPTIONS);
       return (this.takeNear(key, policy) ??
-        this.obtain('getOrLoadMany', key, addToBatch(), policy)) as Promise<T>;
-    });
+        this.obtain('getOrLoadMany', key, batch.add(), policy)) as Promise<T>;
+    };
+    return this.forEachKey('getOrLoadMany', listOf('keys', keys), options, LOAD_OPTIONS, load, (error) =>
+      batch.hasThrown(error) ? error : asItemError('UNAVAILABLE', 'the load failed', error),
+    );
   }
 
   warm(
@@ -467,14 +473,19 @@ export class CachedNamespace<T> implements Namespace<T> {
     options: (LoadOptions & ManyOptions) | undefined,
     known: readonly string[],
     run: (key: string, options: LoadOptions, index: number) => Promise<Result>,
+    errorOf = (error: unknown): unknown => asItemError('INVALID_ARGUMENT', 'the value was rejected', error),
   ): Promise<Result[]> {
     this.policyOf(options, [...known, 'onProgress']);
-    const keys = given.map(readKey);
     const { onProgress, ...rest } = options ?? {};
     const call = sharedDeadlineIfGiven(this.deps, options);
-    return runForEachKey(this.deps, keys, onProgress, (i) =>
-      run(keys[i] as string, { ...rest, ...call }, i),
-    ).catch((error: unknown) => {
+    const runOne = async (i: number): Promise<Result> => {
+      try {
+        return await run(readKey(given[i]), { ...rest, ...call }, i);
+      } catch (error) {
+        throw options?.signal?.aborted === true && error === options.signal.reason ? error : errorOf(error);
+      }
+    };
+    return runForEachKey(this.deps, given, onProgress, runOne).catch((error: unknown) => {
       throw error instanceof BatchError ? withOperation(operation, error) : error;
     });
   }
@@ -488,7 +499,7 @@ export class CachedNamespace<T> implements Namespace<T> {
    * refreshed it in the cluster.
    */
   private takeNear(key: NamespaceKey, policy: Policy): Promise<unknown> | undefined {
-    return this.findNear(key, policy, policy.refreshAheadMs)?.value.take();
+    return this.findNear(key, policy, this.refreshAhead.marginMsOf(key, policy))?.value.take();
   }
 
   private obtain(operation: string, key: string, source: Source, policy: Policy): Promise<unknown> {

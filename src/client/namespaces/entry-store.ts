@@ -34,6 +34,7 @@ import { untilApplied } from '../coordination/transaction.js';
 import { entryStateOf, ttlOf } from '../keys/live-values.js';
 import { unreadable } from '../value-forms.js';
 import { NearCache, type Copy, type Prefetch } from './near-cache.js';
+import type { FreshVersion } from './refresh-ahead.js';
 import {
   decodeEntry,
   encodeEntry,
@@ -49,7 +50,7 @@ import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
-/** If the granted TTL is shorter than the requested one by more than this, a cluster rule has capped it. */
+/** If a TTL that is read after its write is too short by more than this, a cluster rule has capped it. */
 const CUT_MS_MIN = 1000;
 
 /** What a read found. */
@@ -278,7 +279,7 @@ export class EntryStore {
   }
 
   /**
-   * Stores a loaded value if all comparisons hold, and returns whether they did. If the loader's lease has a separate
+   * Stores a loaded value if all comparisons hold, and returns null otherwise. If the loader's lease has a separate
    * key (`lease`), that key is deleted in the same step.
    */
   commit(
@@ -287,7 +288,7 @@ export class EntryStore {
     comparisons: readonly Comparison[],
     lease: Uint8Array | null,
     options: CallOptions,
-  ): Promise<boolean> {
+  ): Promise<FreshVersion | null> {
     return this.store(this.fullKey(key), draft, comparisons, lease, options).finally(() =>
       this.near?.drop(key),
     );
@@ -346,7 +347,7 @@ export class EntryStore {
     if (draft.staleMs === 0) return written;
     const granted = runner.run('ttl', options, () => ttlCall(fullKey)).catch(() => null);
     const result = await written;
-    await this.fitStalePeriod(fullKey, draft, (await granted) ?? Infinity, options);
+    await this.fitStalePeriod(fullKey, draft, (await granted) ?? Infinity, CUT_MS_MIN, options);
     return result;
   }
 
@@ -413,8 +414,8 @@ export class EntryStore {
     comparisons: readonly Comparison[],
     lease: Uint8Array | null,
     options: CallOptions,
-  ): Promise<boolean> {
-    const { applied, results } = await this.deps.runner.run('set', options, () => {
+  ): Promise<FreshVersion | null> {
+    const { results } = await this.deps.runner.run('set', options, () => {
       const steps = [
         setCallOf(fullKey, draft),
         ttlCall(fullKey),
@@ -423,17 +424,21 @@ export class EntryStore {
       const call = transactionCall(comparisons, steps);
       return call.asOptional();
     });
-    await this.fitStalePeriod(fullKey, draft, results?.[1] ?? Infinity, options);
-    return applied;
+    if (results === null) return null;
+    const grantedMs = results[1] ?? Infinity;
+    // The TTL was read in the same step as the write, so no time has passed.
+    await this.fitStalePeriod(fullKey, draft, grantedMs, 0, options);
+    return { version: results[0].version, freshMs: Math.min(draft.freshMs, grantedMs) };
   }
 
   private async fitStalePeriod(
     fullKey: Uint8Array,
     draft: Draft,
     grantedMs: number,
+    passedMsMax: number,
     options: CallOptions,
   ): Promise<void> {
-    const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - CUT_MS_MIN;
+    const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - passedMsMax;
     // The value is already stored, so the write counts as successful even if this step fails. The value then just
     // becomes stale too early.
     if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);

@@ -24,18 +24,27 @@ export interface Load {
   /** Includes what the loader has chosen with `setOptions`. */
   policy: Policy;
   isSkipped: boolean;
-  value: unknown;
+  /** Set if a batch's loader has chosen invalid options for this key. */
+  failure: { readonly error: unknown } | null;
 }
 
 /** Where one call for one key gets its value. */
 export interface Source {
   /** The longest time between `load` and the start of the loader. */
   readonly delayMs: number;
-  load(load: Load): Promise<void>;
+  /** Returns the loader's value, or undefined if it found none. */
+  load(load: Load): Promise<unknown>;
   /** The key waits for another caller's loader. */
   onWaiting?(): void;
   /** The call, and any load that it started, have ended. */
   onEnded?(): void;
+}
+
+/** The keys of one `getOrLoadMany`. */
+export interface Batch {
+  add(): Source;
+  /** Whether a call of the batch's own loader has failed with this error. */
+  hasThrown(error: unknown): boolean;
 }
 
 export class LoaderCalls {
@@ -55,14 +64,12 @@ export class LoaderCalls {
     return { delayMs: 0, load: (load) => this.callForOne(loader, load) };
   }
 
-  /** Returns a function that adds a key to a new batch. */
-  batchOf(loader: ManyLoader<unknown>): () => Source {
-    const batch = new LoadBatch(this.deps, (loads) => this.callForMany(loader, loads));
-    return () => batch.add();
+  batchOf(loader: ManyLoader<unknown>): Batch {
+    return new LoadBatch(this.deps, (loads) => this.callForMany(loader, loads));
   }
 
-  private callForOne(loader: Loader<unknown>, load: Load): Promise<void> {
-    return this.call([load], async (signal) => [
+  private async callForOne(loader: Loader<unknown>, load: Load): Promise<unknown> {
+    const [value] = await this.call([load], async (signal) => [
       await loader({
         key: load.key,
         signal,
@@ -72,9 +79,10 @@ export class LoaderCalls {
         skip: () => void (load.isSkipped = true),
       }),
     ]);
+    return value;
   }
 
-  private callForMany(loader: ManyLoader<unknown>, loads: readonly Load[]): Promise<void> {
+  private callForMany(loader: ManyLoader<unknown>, loads: readonly Load[]): Promise<Promise<unknown>[]> {
     const byKey = new Map<string, Load[]>();
     for (const load of loads) byKey.set(load.key, [...(byKey.get(load.key) ?? []), load]);
     const loadsOf = (key: NamespaceKey): Load[] => byKey.get(readKey(key)) ?? [];
@@ -82,7 +90,7 @@ export class LoaderCalls {
       const found = await loader({
         keys: [...byKey.keys()],
         signal,
-        setOptions: (key, options) => loadsOf(key).forEach((load) => choose(load, options)),
+        setOptions: (key, options) => loadsOf(key).forEach((load) => chooseOrFail(load, options)),
         skip: (key) => loadsOf(key).forEach((load) => (load.isSkipped = true)),
       });
       if (Object.prototype.toString.call(found) !== '[object Map]')
@@ -92,11 +100,14 @@ export class LoaderCalls {
     });
   }
 
-  /** `run` returns one value for each load. */
+  /**
+   * `run` returns one value for each load. Each value is validated on its own, so the result has a promise for each
+   * load. The call counts as failed if no load gets a result.
+   */
   private async call(
     loads: readonly Load[],
     run: (signal: PlatformSignal) => Promise<unknown[]>,
-  ): Promise<void> {
+  ): Promise<Promise<unknown>[]> {
     const { clock, waits, events, tracer } = this.deps;
     const { namespace, coder } = this.store;
     const { loadTimeoutMs } = (loads[0] as Load).policy;
@@ -109,25 +120,41 @@ export class LoaderCalls {
       new QuorateError('DEADLINE_EXCEEDED', `the loader did not finish within ${loadTimeoutMs} ms`, {
         waitedFor: 'loader',
       });
-    const end = (error: unknown): void => {
-      span?.end(error);
-      const durationMs = clock.monoMs() - startedMs;
-      for (const { key } of loads) events.emit('load', { namespace, key, durationMs, error });
+    let [endedCount, failedCount] = [0, 0];
+    const end = ({ key }: Load, failure: Load['failure']): void => {
+      const error = failure?.error;
+      if (failure === null) this.breaker.onSuccess();
+      else if (++failedCount === loads.length) {
+        controller.abort(error);
+        this.loadErrors++;
+        this.breaker.onFailure(error, clock.monoMs());
+      }
+      if (++endedCount === loads.length) span?.end(failedCount === loads.length ? error : undefined);
+      events.emit('load', { namespace, key, durationMs: clock.monoMs() - startedMs, error });
+    };
+    const accept = async (load: Load, value: unknown): Promise<unknown> => {
+      try {
+        if (load.failure !== null) throw load.failure.error;
+        const valid = value === undefined ? undefined : await coder.validate(value);
+        end(load, null);
+        return valid;
+      } catch (error) {
+        end(load, { error });
+        throw error;
+      }
     };
     this.loads++;
+    let values: unknown[];
     try {
-      const values = await waits.within(span === null ? start() : span.run(start), loadTimeoutMs, late);
-      for (const [i, load] of loads.entries())
-        if (values[i] !== undefined) load.value = await coder.validate(values[i]);
-      this.breaker.onSuccess();
-      end(undefined);
+      values = await waits.within(span === null ? start() : span.run(start), loadTimeoutMs, late);
     } catch (error) {
-      controller.abort(error);
-      this.loadErrors++;
-      this.breaker.onFailure(error, clock.monoMs());
-      end(error);
+      for (const load of loads) end(load, { error });
       throw error;
     }
+    const results = loads.map((load, i) => accept(load, values[i]));
+    // Nobody waits for the results once the client is closed.
+    for (const result of results) result.catch(() => undefined);
+    return results;
   }
 }
 
@@ -137,21 +164,31 @@ function choose(load: Load, options: LifetimeOptions): void {
   load.policy = readPolicy({ ...load.policy, refreshAheadMs: 0 }, options);
 }
 
+/** Throwing would end the loader, and with it the loads of all other keys. */
+function chooseOrFail(load: Load, options: LifetimeOptions): void {
+  try {
+    choose(load, options);
+  } catch (error) {
+    load.failure ??= { error };
+  }
+}
+
 /**
  * Gathers the keys of one `getOrLoadMany` for its loader. The loader starts as soon as each key is cached, is ready to
  * load, or waits for another caller. It never waits for another caller's load, so overlapping batches can't deadlock.
  */
-class LoadBatch {
+class LoadBatch implements Batch {
   /** The keys for which it isn't known yet whether they need the loader. */
   private readonly undecided = new Set<Source>();
   /** The number of keys that haven't ended, and are neither gathered nor being loaded. */
   private outsideCount = 0;
   private gathered: Load[] = [];
-  private next: { readonly loaded: Promise<void>; readonly start: () => void } | null = null;
+  private readonly errors = new Set<unknown>();
+  private next: { readonly loaded: Promise<Promise<unknown>[]>; readonly start: () => void } | null = null;
 
   constructor(
     private readonly deps: ClientDeps,
-    private readonly call: (loads: readonly Load[]) => Promise<void>,
+    private readonly call: (loads: readonly Load[]) => Promise<Promise<unknown>[]>,
   ) {}
 
   add(): Source {
@@ -159,10 +196,10 @@ class LoadBatch {
       delayMs: GATHER_MS,
       load: (load) => {
         const { loaded } = (this.next ??= this.gather());
-        this.gathered.push(load);
+        const index = this.gathered.push(load) - 1;
         this.outsideCount--;
         this.decide(source);
-        return loaded;
+        return loaded.then((values) => values[index]);
       },
       onWaiting: () => this.decide(source),
       onEnded: () => {
@@ -175,6 +212,10 @@ class LoadBatch {
     return source;
   }
 
+  hasThrown(error: unknown): boolean {
+    return this.errors.has(error);
+  }
+
   private decide(source: Source): void {
     const wasLast = this.undecided.delete(source) && this.undecided.size === 0;
     if (wasLast || this.outsideCount === 0) this.next?.start();
@@ -184,7 +225,7 @@ class LoadBatch {
     const { waits } = this.deps;
     let cancel: CancelTimer = () => undefined;
     let start = (): void => undefined;
-    const loaded = new Promise<void>((resolve) => {
+    const loaded = new Promise<Promise<unknown>[]>((resolve) => {
       start = () => {
         const loads = this.gathered;
         [this.gathered, this.next] = [[], null];
@@ -192,6 +233,7 @@ class LoadBatch {
         resolve(this.call(loads).finally(() => (this.outsideCount += loads.length)));
       };
     });
+    loaded.catch((error: unknown) => this.errors.add(error));
     cancel = waits.after(this.undecided.size > 0 ? GATHER_MS : REGATHER_MS, start);
     return { loaded: waits.race(loaded, null), start };
   }

@@ -33,6 +33,7 @@ import {
 } from './load-leases.js';
 import type { Load, LoaderCalls, Source } from './loader-calls.js';
 import { TAGS_MAX, type Policy } from './namespace-options.js';
+import type { RefreshAhead } from './refresh-ahead.js';
 import { NO_VALUE, type CodedValue, type SharedValue, type StoredTag } from './value-coder.js';
 
 /** A lease lasts this much longer than the loader's timeout, to cover the requests before and after the loader. */
@@ -113,6 +114,7 @@ export class Loading {
     private readonly deps: ClientDeps,
     private readonly store: EntryStore,
     private readonly loaders: LoaderCalls,
+    private readonly refreshAhead: RefreshAhead,
   ) {
     this.leases = new LoadLeases(deps, store);
   }
@@ -196,12 +198,14 @@ export class Loading {
         (state === 'stale' && -freshMs < policy.revalidateMs) ||
         (isFallback && !policy.waitsForRefresh && (await this.isFailing(request, seen)));
       if (isUsable) {
-        const isDue = (state !== 'fresh' || freshMs <= policy.refreshAheadMs) && !callers.isOvertaken;
+        const taken = await value.take();
+        const isOld = state !== 'fresh' || this.refreshAhead.isDue(key, seen, isNothing(taken), policy);
+        const isDue = isOld && !callers.isOvertaken;
         const refresh = isDue ? this.flightOf(request, () => this.refresh(request, seen)).result : null;
         if (policy.waitsForRefresh) await refresh;
         // If a background load fails, the `load` event reports it.
         else refresh?.catch(() => undefined);
-        return { value: await value.take(), outcome: state === 'fresh' ? 'hit' : 'stale' };
+        return { value: taken, outcome: state === 'fresh' ? 'hit' : 'stale' };
       }
       try {
         const result = await this.joinFlight(request, () => this.loadOrWait(request, seen));
@@ -425,13 +429,15 @@ export class Loading {
             ? { freshMs: policy.negativeTtlMs, staleMs: 0 }
             : store.lifetimeOf(loaded.policy);
           const ownKey = lease.beside && lease.key;
-          isStored = await store.commit(
+          const stored = await store.commit(
             key,
             { coded, tags, ...lifetime },
             comparisonsOf(lease),
             ownKey,
             policy.call,
           );
+          isStored = stored !== null;
+          if (stored !== null) this.refreshAhead.onStored(key, stored, loaded.isNothing, policy);
           ending = null;
         } catch (error) {
           this.onNotStored(request, error);
@@ -489,21 +495,25 @@ export class Loading {
       stale,
       policy: request.policy,
       isSkipped: false,
-      value: undefined,
+      failure: null,
     };
-    await request.source.load(load);
-    const { value, policy, isSkipped } = load;
+    const value = await request.source.load(load);
+    const { policy, isSkipped } = load;
     const coded = value === undefined ? null : coder.encode(value);
     const shared = coded === null ? NO_VALUE : await coder.shareLoaded(value, coded);
     return {
       value: shared,
       beganAt,
       coded,
-      isNothing: value === undefined || value === null,
+      isNothing: isNothing(value),
       policy,
       isSkipped,
     };
   }
+}
+
+function isNothing(value: unknown): boolean {
+  return value === undefined || value === null;
 }
 
 function noteSighting(callers: Callers, token: number, askedAt: number): void {

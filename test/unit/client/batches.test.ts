@@ -83,11 +83,15 @@ describe('a multi-key call', () => {
     expect(submitted.size).toBe(keys.length);
   });
 
-  it('sends nothing if its last item is invalid, and writes objects as they were at call time', async () => {
+  it('fails only the items that are invalid, and writes objects as they were at call time', async () => {
     const { world, client } = await oneShard();
-    const wrong = outcomeOf(client.setMany([...entries(20_000), ['last', new WeakMap()]]));
-    await world.run(20);
-    expect([wrong.code, world.cluster.applied.length]).toEqual(['INVALID_ARGUMENT', 0]);
+    const wrong = outcomeOf(client.setMany([[7 as never, 'v'], ...entries(20_000), ['last', new WeakMap()]]));
+    await world.run(500);
+    expect([wrong.code, world.cluster.applied.length]).toEqual(['INVALID_ARGUMENT', 20_000]);
+    expect((wrong.error as BatchError).results.filter(({ ok }) => !ok)).toMatchObject([
+      { error: { details: { argument: 'entries[0]key' } } },
+      { error: { details: { argument: 'entries[20001]value' } } },
+    ]);
     const row = { n: 1 };
     void client.setMany([...entries(20_000), ['last', row]]);
     row.n = 2;

@@ -161,11 +161,6 @@ describe('arguments', () => {
       (c: CacheClient) => c.setMany(['k'] as unknown as [string, string][]),
       'entries[0]',
     ],
-    [
-      'one invalid key among many',
-      (c: CacheClient) => c.deleteMany(['a', 7 as unknown as string]),
-      'keys[1]',
-    ],
   ])('%s is INVALID_ARGUMENT, and nothing is sent', async (_, ask, argument) => {
     const { world, client } = await oneShard();
     await expect(after(world, ask(client) as Promise<unknown>)).rejects.toMatchObject({
