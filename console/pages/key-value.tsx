@@ -34,7 +34,7 @@ export async function readValue(path: string): Promise<Value | null> {
   if (value === null) return null;
   if (value.isCut) return { ...start, problem: `it is larger than ${size(DECODED_BYTES_MAX)}` };
   return decodeSdkValue(value.bytes).then(
-    (decoded) => ({ ...value, decoded }),
+    (decoded) => (decoded.hasEnvelope ? { ...value, decoded } : start),
     (error: unknown) => ({ ...value, problem: messageOf(error) }),
   );
 }

@@ -10,6 +10,7 @@ import { isWrongType } from './connections/operation.js';
 import { keyInfoCall, type ValueWithMeta } from './keys/operations.js';
 import type { Key } from './keys-and-values.js';
 import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
+import { payloadOf } from './value-forms.js';
 import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
@@ -195,7 +196,7 @@ async function inspectEntry(
     const removal = state === 'hard' && withHistory ? await removalOfMarker(cache, marker) : null;
     return { name: tag.name, state, marker, removal };
   });
-  const payload = (): Uint8Array => (isCompressed ? formats.inflate(entry.payload) : entry.payload);
+  const payload = (): Uint8Array => payloadOf(formats, entry);
   return {
     kind: entry.kind === EntryKind.loading ? 'lease' : entry.kind === EntryKind.nothing ? 'nothing' : 'value',
     codec,

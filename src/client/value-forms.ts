@@ -8,6 +8,7 @@ import {
   encodeEnvelope,
   EntryKind,
   hasEnvelope,
+  INFLATED_BYTES_MAX,
   parseStoredNumber,
   type StoredEntry,
 } from '../foundation/cache-codec/index.js';
@@ -116,11 +117,20 @@ export function decodeBare(bytes: Uint8Array, form: ValueForm | undefined): unkn
   return form === undefined ? decodeBareValue(bytes) : decodeValue(bytes, form === 'raw' ? 'bytes' : form);
 }
 
+/** Returns the uncompressed payload. Throws if it is malformed, or larger than `bytesMax`. */
+export function payloadOf(
+  formats: ValueFormats,
+  { isCompressed, payload }: CodedValue,
+  bytesMax = INFLATED_BYTES_MAX,
+): Uint8Array {
+  return isCompressed ? formats.inflate(payload, bytesMax) : payload;
+}
+
 /** Decodes a value of any built-in codec. Throws WRONG_TYPE. */
 export function decodeInForm(formats: ValueFormats, entry: CodedValue, form: ValueForm | undefined): unknown {
   const { codec } = entry;
   try {
-    const payload = entry.isCompressed ? formats.inflate(entry.payload) : entry.payload;
+    const payload = payloadOf(formats, entry);
     if (BARE_CODECS.includes(codec)) return decodeBare(payload, form ?? FORMS.find((name) => name === codec));
     if (codec !== 'structured' && codec !== 'msgpack')
       throw new TypeError(
@@ -133,6 +143,11 @@ export function decodeInForm(formats: ValueFormats, entry: CodedValue, form: Val
   } catch (cause) {
     throw unreadable(cause);
   }
+}
+
+/** Whether `decodeInForm` parses a payload of this codec as JSON. */
+export function isReadAsJson(codec: string, form: ValueForm | undefined): boolean {
+  return BARE_CODECS.includes(codec) && (form ?? codec) === 'json';
 }
 
 export function unreadable(cause: unknown): QuorateError {

@@ -1,7 +1,12 @@
 /** Decodes the SDK's values for display in the console. It uses only APIs that browsers have. */
 import { concatBytes } from '../../foundation/base/index.js';
-import { decodeBareValue, decodeEntry, EntryKind, hasEnvelope } from '../../foundation/cache-codec/index.js';
-import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-formats.js';
+import {
+  decodeBareValue,
+  decodeEntry,
+  EntryKind,
+  INFLATED_BYTES_MAX,
+} from '../../foundation/cache-codec/index.js';
+import { msgpackFormat, structuredFormat } from './portable-formats.js';
 
 export interface DecodedSdkValue {
   /** `nothing` is a cached miss. `lease` is the placeholder that a client stores while it loads the value. */
@@ -33,7 +38,7 @@ export async function decodeSdkValue(bytes: Uint8Array): Promise<DecodedSdkValue
   const isValue = kind === EntryKind.value;
   return {
     kind: isValue ? 'value' : kind === EntryKind.loading ? 'lease' : 'nothing',
-    hasEnvelope: hasEnvelope(bytes),
+    hasEnvelope: payload !== bytes,
     codec,
     isCompressed,
     staleMs,

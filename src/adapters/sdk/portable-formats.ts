@@ -4,8 +4,6 @@ import { DevalueError, parse, stringify } from 'devalue';
 import { isBytes } from '../../foundation/base/index.js';
 import type { ValueFormat } from '../../foundation/ports/index.js';
 
-export const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
-
 interface Base64 {
   encode(bytes: Uint8Array): string;
   decode(text: string): Uint8Array;

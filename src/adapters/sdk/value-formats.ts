@@ -1,7 +1,8 @@
 /** The serialization formats of SDK values in Node.js: those that also work in browsers, plus DEFLATE. */
+import { isDeepStrictEqual } from 'node:util';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import type { ValueFormats } from '../../foundation/ports/index.js';
-import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-formats.js';
+import { msgpackFormat, structuredFormat } from './portable-formats.js';
 
 /** The fastest level, because compression runs on the application's event loop. */
 const DEFLATE_LEVEL = 1;
@@ -13,5 +14,6 @@ export const valueFormats: ValueFormats = {
   }),
   msgpack: msgpackFormat,
   deflate: (bytes) => deflateRawSync(bytes, { level: DEFLATE_LEVEL }),
-  inflate: (bytes) => inflateRawSync(bytes, { maxOutputLength: INFLATED_BYTES_MAX }),
+  inflate: (bytes, bytesMax) => inflateRawSync(bytes, { maxOutputLength: bytesMax }),
+  areEqual: (a, b) => isDeepStrictEqual(a, b),
 };

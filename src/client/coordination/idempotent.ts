@@ -88,7 +88,8 @@ export async function idempotent<T>(
   const { value, failure } = recordOf(deps, result);
   await keep(deps, lease, bytes, value, ttlMs);
   if (failure !== null) throw failure;
-  return result;
+  // The first caller gets what later callers get, such as a `Uint8Array` for a `Buffer`.
+  return resultOf(deps, value) as T;
 }
 
 function runningValueOf(owner: Uint8Array): Uint8Array {

@@ -20,10 +20,13 @@ import type { AsBytes, AsString, FormOptions } from '../keys/key-client.js';
 import { encodeKey, type Key, type Value } from '../keys-and-values.js';
 import { compareAndSetCall, deleteCall, readWritten, setCall, transactionCall } from '../keys/operations.js';
 import { liveCall, parseEntry, type LiveReader } from '../keys/live-values.js';
+import { keepForm } from '../untouched-parts.js';
 import {
   decodeInForm,
   encodeEntry,
   encodeInForm,
+  isReadAsJson,
+  payloadOf,
   readForm,
   toStored,
   type ValueForm,
@@ -134,8 +137,16 @@ export async function update<T>(
     // Start over if a new cluster has replaced the one that served the read. Their versions can't be compared.
     if (deps.dispatcher.routes.clusterId !== clusterId) return null;
     if (result === undefined) return { result: current() };
+    let coded = encodeInForm(deps.formats, result, form);
+    if (entry !== null) {
+      const isJson = isReadAsJson(entry.codec, form);
+      coded = keepForm(
+        { isJson, isBare: entry.codec === '', payload: payloadOf(deps.formats, entry) },
+        coded,
+      );
+    }
     const encoded = encodeEntry({
-      ...encodeInForm(deps.formats, result, form),
+      ...coded,
       kind: EntryKind.value,
       staleMs: keepsTtl ? (entry?.staleMs ?? 0) : 0,
       tags: entry?.tags ?? [],
@@ -146,7 +157,7 @@ export async function update<T>(
     const { applied } = await deps.runner.run('update', call, () =>
       compareAndSetCall(bytes, version, encoded, expiry),
     );
-    return applied ? { result } : null;
+    return applied ? { result: decodeInForm(deps.formats, coded, form) as T } : null;
   };
   return retryInTurn(deps, queue, toHex(bytes), call, attempt);
 }

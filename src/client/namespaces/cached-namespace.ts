@@ -460,10 +460,15 @@ export class CachedNamespace<T> implements Namespace<T> {
       const current = async (): Promise<T | undefined> =>
         seen.live === null ? undefined : ((await store.coder.decode(seen.live)).value as T);
       const result = await beforeDeadline(deps, call, 'the function', current().then(change));
+      const next =
+        result === undefined
+          ? null
+          : await beforeDeadline(deps, call, 'the schema', store.coder.encodeUpdate(seen.live, result));
       // Versions can't be compared across clusters.
       if (deps.dispatcher.routes.clusterId !== clusterId) return null;
-      if (result === undefined) return { result: await current() };
-      return (await store.update(key, seen, result, policy, keepsTtl, call)).applied ? { result } : null;
+      if (next === null) return { result: await current() };
+      const { applied } = await store.update(key, seen, next.coded, policy, keepsTtl, call);
+      return applied ? { result: next.value as T } : null;
     });
   }
 

@@ -230,15 +230,13 @@ export class EntryStore {
   update(
     key: string,
     seen: Lookup,
-    value: unknown,
+    coded: CodedValue,
     policy: Policy,
     keepsTtl: boolean,
     options: SharedDeadline,
   ): Promise<Applied> {
-    const encoding = this.encode(value, options);
     const { live } = seen;
     return this.change(key, options, async (fullKey) => {
-      const coded = await encoding;
       if (live !== null && keepsTtl) {
         const stored = encodeEntry({ ...live, ...coded });
         return this.deps.runner.run('update', options, () =>
@@ -312,10 +310,12 @@ export class EntryStore {
   private encode(value: unknown, options: SharedDeadline): Promise<CodedValue> {
     const { coder } = this;
     if (value === undefined) throw invalidArgument('value', value, 'a value (use delete() to remove a key)');
-    if (!coder.hasSchema) return Promise.resolve(coder.encode(value));
-    const encoding = beforeDeadline(this.deps, options, 'the schema', coder.validate(value)).then((valid) =>
-      coder.encode(valid),
-    );
+    if (!coder.needsReadBack) return Promise.resolve(coder.encode(value));
+    const check = (coded: CodedValue): Promise<CodedValue> => coder.readBack(coded).then(() => coded);
+    const checked = coder.hasSchema
+      ? coder.validate(value).then((valid) => check(coder.encode(valid)))
+      : check(coder.encode(value));
+    const encoding = beforeDeadline(this.deps, options, 'the schema', checked);
     encoding.catch(() => undefined); // The caller awaits it later, after the key's earlier calls.
     return encoding;
   }

@@ -500,7 +500,8 @@ export class Loading {
     const value = await request.source.load(load);
     const { policy, isSkipped } = load;
     const coded = value === undefined ? null : coder.encode(value);
-    const shared = coded === null ? NO_VALUE : await coder.shareLoaded(value, coded);
+    // Callers get what a hit would return, rather than the loader's own object.
+    const shared = coded === null ? NO_VALUE : coder.share(await coder.readBack(coded), coded);
     return {
       value: shared,
       beganAt,

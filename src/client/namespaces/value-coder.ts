@@ -1,12 +1,25 @@
 /** Converts a namespace's values to bytes and back, applying its schema, codec and compression. */
-import { isBytes, QuorateError } from '../../foundation/base/index.js';
-import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../foundation/cache-codec/index.js';
+import { equalBytes, isBytes, QuorateError } from '../../foundation/base/index.js';
+import {
+  EntryKind,
+  INFLATED_BYTES_MAX,
+  STORED_ENTRY,
+  type StoredEntry,
+} from '../../foundation/cache-codec/index.js';
 import type { ValueFormat, ValueFormats } from '../../foundation/ports/index.js';
 import { messageOf } from '../client-events.js';
 import { checked, decodeJson, encodeJson, isJsonLeaf, isPlainObject, kindOf } from '../keys-and-values.js';
 import type { HeapSizes } from './heap-sizes.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
-import { decodeInForm, encodeByType, type CodedValue } from '../value-forms.js';
+import { keepDropped, keepForm, wouldChange } from '../untouched-parts.js';
+import {
+  decodeInForm,
+  encodeByType,
+  isReadAsJson,
+  payloadOf,
+  type ValueForm,
+  type CodedValue,
+} from '../value-forms.js';
 
 export {
   decodeEntry,
@@ -24,6 +37,12 @@ export interface ValueCoderOptions {
   /** Values above this size are compressed. Infinity if compression is off. */
   readonly compressOverBytes: number;
 }
+
+/**
+ * The most that a namespace with `compressOver` inflates. Values are no longer written above `INFLATED_BYTES_MAX`, but
+ * larger ones may be stored.
+ */
+const OWN_INFLATED_BYTES_MAX = 2 ** 32;
 
 /** The MessagePack library alters lone surrogates, and drops a byte order mark. */
 const LOST_IN_MSGPACK = /^\ufeff|\p{Surrogate}/u;
@@ -56,6 +75,11 @@ export class ValueCoder {
     this.format = typeof codec === 'string' ? builtInFormat(formats, codec) : codec;
   }
 
+  /** Whether the application's code takes part in reads, so that a write needs `readBack`. */
+  get needsReadBack(): boolean {
+    return this.options.schema !== null || typeof this.options.codec !== 'string';
+  }
+
   get hasSchema(): boolean {
     return this.options.schema !== null;
   }
@@ -77,24 +101,88 @@ export class ValueCoder {
 
   /** Throws INVALID_ARGUMENT. */
   encode(value: unknown): CodedValue {
-    let coded: CodedValue;
+    return this.compress(this.serialize(value));
+  }
+
+  /**
+   * Returns what a read of `coded` will return. Rejects with INVALID_ARGUMENT if that read would fail, or if the schema
+   * would convert its own output once more.
+   */
+  async readBack(coded: CodedValue): Promise<unknown> {
     try {
-      coded = this.name === 'structured' ? encodeByType(this.formats, value) : this.encodeWithFormat(value);
+      const payload = this.payloadOf(coded);
+      const value = await this.validate(this.decodePayload(coded.codec, payload));
+      if (value === undefined) throw new TypeError('it decodes to undefined');
+      if (!this.hasSchema) return value;
+      // Compare what the codec keeps of both. Their bytes alone may differ, for example if the codec encrypts.
+      const again = this.serialize(value);
+      const isUnchanged =
+        equalBytes(again.payload, payload) ||
+        this.formats.areEqual(
+          this.decodePayload(again.codec, again.payload),
+          this.decodePayload(coded.codec, payload),
+        );
+      if (isUnchanged) return value;
+      throw new TypeError('the schema changes its own output; convert values in the loader instead');
     } catch (cause) {
-      const message = `value: the codec '${this.name}' can't store it: ${messageOf(cause)}`;
-      throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'value' }, { cause });
+      throw refused(`would not read back unchanged: ${messageOf(cause)}`, cause);
     }
+  }
+
+  /**
+   * Encodes the result of an update of `old`, and returns it with what a read will return. Rejects with
+   * INVALID_ARGUMENT or WRONG_TYPE.
+   */
+  async encodeUpdate(
+    old: CodedValue | null,
+    result: unknown,
+  ): Promise<{ coded: CodedValue; value: unknown }> {
+    const valid = this.hasSchema ? await this.validate(result) : result;
+    let coded = this.serialize(valid);
+    let value = await this.readBack(coded);
+    if (old === null) return { coded: this.compress(coded), value };
+    const payload = this.payloadOf(old);
+    if (this.hasSchema) {
+      const stored = (): unknown => this.decodePayload(old.codec, payload);
+      const whole = keepDropped(this.formats, stored(), await this.validate(stored()), valid);
+      if (whole !== valid) {
+        coded = this.serialize(whole);
+        const { value: read } = await this.decode(coded);
+        if (!this.formats.areEqual(read, value))
+          throw wouldChange('the schema converts properties that the function never saw');
+        value = read;
+      }
+    }
+    const isJson = typeof this.options.codec === 'string' && isReadAsJson(old.codec, this.formOf(old.codec));
+    return { coded: this.compress(keepForm({ isJson, isBare: old.codec === '', payload }, coded)), value };
+  }
+
+  private serialize(value: unknown): CodedValue {
+    const codec = this.name;
+    try {
+      if (codec === 'structured') return encodeByType(this.formats, value);
+      const bytes = this.format.encode(value);
+      if (!isBytes(bytes)) throw new TypeError("encode() didn't return a Uint8Array");
+      // A custom codec may reuse its buffer.
+      const payload = typeof this.options.codec === 'string' ? bytes : new Uint8Array(bytes);
+      return { codec, isCompressed: false, payload, mayOmitEnvelope: codec === 'json' || codec === 'bytes' };
+    } catch (cause) {
+      throw refused(`the codec '${codec}' can't store it: ${messageOf(cause)}`, cause);
+    }
+  }
+
+  private compress(coded: CodedValue): CodedValue {
     const { payload } = coded;
-    const compressed =
-      payload.length > this.options.compressOverBytes ? this.formats.deflate(payload) : payload;
+    if (payload.length <= this.options.compressOverBytes) return coded;
+    if (payload.length > INFLATED_BYTES_MAX)
+      throw refused(`expected at most ${INFLATED_BYTES_MAX} bytes before compression, got ${payload.length}`);
+    const compressed = this.formats.deflate(payload);
     return compressed.length < payload.length ? { ...coded, isCompressed: true, payload: compressed } : coded;
   }
 
-  private encodeWithFormat(value: unknown): CodedValue {
-    const payload = this.format.encode(value);
-    if (!isBytes(payload)) throw new TypeError("encode() didn't return a Uint8Array");
-    const codec = this.name;
-    return { codec, isCompressed: false, payload, mayOmitEnvelope: codec === 'json' || codec === 'bytes' };
+  private payloadOf(coded: CodedValue): Uint8Array {
+    const compresses = this.options.compressOverBytes !== Infinity;
+    return payloadOf(this.formats, coded, compresses ? OWN_INFLATED_BYTES_MAX : INFLATED_BYTES_MAX);
   }
 
   /** Wraps a value so that several callers can receive it. `value` is what `coded` decodes to. */
@@ -108,14 +196,10 @@ export class ValueCoder {
     return shared;
   }
 
-  /** Like `share`, for a loader's value. That object belongs to the application, so only a copy may be frozen. */
-  async shareLoaded(value: unknown, coded: CodedValue): Promise<SharedValue> {
-    return this.share(this.freezes ? (await this.decode(coded)).value : value, coded);
-  }
-
   /** `bytes` is the uncompressed length. Rejects if the codec can't read the value, or the schema rejects it. */
-  async decode({ codec, isCompressed, payload }: CodedValue): Promise<{ value: unknown; bytes: number }> {
-    const bytes = isCompressed ? this.formats.inflate(payload) : payload;
+  async decode(coded: CodedValue): Promise<{ value: unknown; bytes: number }> {
+    const { codec } = coded;
+    const bytes = this.payloadOf(coded);
     return { value: await this.validate(this.decodePayload(codec, bytes)), bytes: bytes.length };
   }
 
@@ -125,15 +209,22 @@ export class ValueCoder {
    */
   private decodePayload(codec: string, payload: Uint8Array): unknown {
     const { name } = this;
-    if (typeof this.options.codec === 'string') {
-      const form = name === 'bytes' || (name === 'json' && codec === '') ? name : undefined;
-      return decodeInForm(this.formats, { codec, isCompressed: false, payload }, form);
-    }
+    if (typeof this.options.codec === 'string')
+      return decodeInForm(this.formats, { codec, isCompressed: false, payload }, this.formOf(codec));
     if (codec !== '' && codec !== name)
       throw new QuorateError('WRONG_TYPE', `the value was written with the codec '${codec}', not '${name}'`);
     // A custom codec may return a view of its input, and the payload may be decoded again for another caller.
     return this.format.decode(new Uint8Array(payload));
   }
+
+  private formOf(codec: string): ValueForm | undefined {
+    const { name } = this;
+    return name === 'bytes' || (name === 'json' && codec === '') ? name : undefined;
+  }
+}
+
+function refused(problem: string, cause?: unknown): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', `value: ${problem}`, { argument: 'value' }, { cause });
 }
 
 function builtInFormat({ structured, msgpack }: ValueFormats, name: CodecName): ValueFormat {

@@ -1,5 +1,5 @@
 /** The bytes that the SDK stores for a value: bare text, or an envelope (docs/decisions/0119-sdk-values.md). */
-import { concatBytes } from '../base/index.js';
+import { concatBytes, equalBytes } from '../base/index.js';
 import { MalformedMessage, WireReader } from '../base/protobuf/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
 
@@ -9,9 +9,18 @@ const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
 const PAYLOAD_FIELD = 6;
 /** The limit on an envelope without its payload. The SDK's limits on tags and codec names keep it below this size. */
 export const ENVELOPE_BYTES_MAX = 16 * 1024;
+/** The protobuf tags of `StoredEntry.kind` and `StoredEntry.codec`. An envelope starts with one of these fields. */
+const KIND_TAG = 0x08;
+const CODEC_TAG = 0x12;
+/** The kinds up to this one are in use, or reserved for later versions. */
+const KIND_MAX = 15;
+const BUILT_IN_CODECS = ['string', 'number', 'bytes', 'json', 'structured', 'msgpack'];
+/** The limit on a compressed payload's original size. Every reader accepts this much. */
+export const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
 const NUMBER_LENGTH_MAX = 25;
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
+/** Whether the bytes start like an envelope. Only `decodeEntry` tells whether they are one. */
 export function hasEnvelope(bytes: Uint8Array): boolean {
   return bytes[0] === ENVELOPE_MARK[0] && bytes[1] === ENVELOPE_MARK[1];
 }
@@ -40,10 +49,29 @@ export function envelopeLengthOf(bytes: Uint8Array): number {
   return bytes.length;
 }
 
-/** A bare value becomes an entry with an empty codec name. The payload is a view of `bytes`. Throws `MalformedMessage`. */
+/**
+ * A bare value becomes an entry with an empty codec name, whose payload is `bytes` itself. That includes binary data
+ * that merely starts like an envelope. Otherwise the payload is a view of `bytes`. Throws `MalformedMessage`.
+ */
 export function decodeEntry(bytes: Uint8Array): StoredEntry {
-  if (hasEnvelope(bytes)) return STORED_ENTRY.decode(bytes.subarray(ENVELOPE_MARK.length));
+  const firstTag = bytes[ENVELOPE_MARK.length];
+  if (hasEnvelope(bytes) && (firstTag === KIND_TAG || firstTag === CODEC_TAG)) {
+    try {
+      const entry = STORED_ENTRY.decode(bytes.subarray(ENVELOPE_MARK.length));
+      if (entry.kind <= KIND_MAX) return entry;
+    } catch (error) {
+      if (!(error instanceof MalformedMessage) || namesBuiltInCodec(bytes)) throw error;
+    }
+  }
   return { ...STORED_ENTRY.create(), kind: EntryKind.value, payload: bytes };
+}
+
+/** No data starts this way by chance, so it is an envelope, even if a command such as `APPEND` has damaged it. */
+function namesBuiltInCodec(bytes: Uint8Array): boolean {
+  return BUILT_IN_CODECS.some((codec) => {
+    const start = encodeEnvelope({ codec });
+    return equalBytes(bytes.subarray(0, start.length), start);
+  });
 }
 
 /**

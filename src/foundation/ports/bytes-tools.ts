@@ -49,9 +49,11 @@ export interface ValueFormats {
   /** Preserves dates, maps, sets, bigints, byte arrays and cycles. Rejects instances of other classes. */
   readonly structured: ValueFormat;
   readonly msgpack: ValueFormat;
-  /** Raw DEFLATE (RFC 1951). `inflate` throws if the input is malformed or the result exceeds 256 MiB. */
+  /** Raw DEFLATE (RFC 1951). `inflate` throws if the input is malformed or the result exceeds `bytesMax`. */
   deflate(bytes: Uint8Array): Uint8Array;
-  inflate(bytes: Uint8Array): Uint8Array;
+  inflate(bytes: Uint8Array, bytesMax: number): Uint8Array;
+  /** Whether two decoded values have the same types and contents. */
+  areEqual(a: unknown, b: unknown): boolean;
 }
 
 /** Above this uncompressed size, a `Compressor` returns a newly allocated buffer that the caller may keep. */

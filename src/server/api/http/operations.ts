@@ -29,7 +29,13 @@ const unused = (): never => {
   throw new QuorateError('INTERNAL', 'operations do not support value formats');
 };
 const NO_FORMAT = { encode: unused, decode: unused };
-const NO_FORMATS = { structured: NO_FORMAT, msgpack: NO_FORMAT, deflate: unused, inflate: unused };
+const NO_FORMATS = {
+  structured: NO_FORMAT,
+  msgpack: NO_FORMAT,
+  deflate: unused,
+  inflate: unused,
+  areEqual: unused,
+};
 
 /**
  * Runs `operation` with the caller's login. `timeoutMs` applies to each of its calls. Rejects with NOT_INITIALIZED if
