@@ -2,10 +2,11 @@
  * `wrap`: a proxy that puts a cache in front of an object. Read methods go through `getOrLoad`, with a key built from
  * the method's name and arguments. Write methods call the object, and then invalidate the results that they changed.
  */
-import { QuorateError } from '../../foundation/base/index.js';
+import { encodeUtf8, hashBytes, QuorateError } from '../../foundation/base/index.js';
 import { messageOf } from '../client-events.js';
 import { checkFunction, checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import { isPlainObject } from '../keys-and-values.js';
+import { copyArguments, exactTextOf, looseTextOf } from './call-arguments.js';
 import {
   DEFAULT_POLICY,
   LOAD_OPTIONS,
@@ -27,12 +28,16 @@ type ArgumentsOf<Method> = Method extends (...args: infer Args) => unknown ? Arg
 /** How `wrap` caches the results of a read method. */
 export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 'tags' | 'signal'> {
   /**
-   * Builds a call's cache key. By default, the key is built from all arguments, which must be plain data, and the
-   * method receives copies of them. With this option the arguments aren't copied. Don't modify them after the call,
-   * because the wrapped method may run later.
+   * Builds a call's cache key. By default, the key describes the arguments exactly, including the order of their
+   * properties, and the method receives copies of them. They must then be plain data: primitives, symbols from
+   * `Symbol.for`, dates, arrays and plain objects, without getters, hidden properties or cycles. Other calls reject
+   * with INVALID_ARGUMENT.
+   *
+   * With this option the arguments aren't copied. Don't modify them after the call, because the wrapped method may run
+   * later.
    */
   readonly key?: (...args: Args) => string | number;
-  /** The result's tags, or a function that returns them for a call's arguments. */
+  /** The result's tags, or a function that returns them for a call's arguments. `wrap` uses 2 of a value's 16 tags. */
   readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
 }
 
@@ -42,7 +47,8 @@ export interface WritingMethod<Store, Args extends unknown[]> {
    * The cached methods whose results this method changes. Pass an object keyed by method name, or an array of names.
    *
    * - In an object, map a name to a function to invalidate one result. The function takes this call's arguments, and
-   *   returns the arguments of the cached call.
+   *   returns the arguments of the cached call. The order of properties doesn't matter here, nor do undefined
+   *   properties and undefined last arguments.
    * - Map a name to `'all'` to invalidate all of that method's results.
    * - An array means `'all'` for each name in it.
    */
@@ -67,12 +73,25 @@ export type WrappedMethods<Store> = {
 
 /** The options of `cache.wrap`, which apply to the namespace that holds the results. */
 export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema' | 'prefetch'> {
-  /** The namespace for the results. Default `wrapped`. Objects that share a method name need different namespaces. */
-  readonly name?: string;
+  /**
+   * The namespace for the results. All processes that use a name share its results, so objects that may return
+   * different results for one call need different names.
+   */
+  readonly name: string;
 }
 
 type Method = (...args: unknown[]) => Promise<unknown>;
 type Target = readonly [name: string, argumentsOf: 'all' | ((...args: unknown[]) => unknown[])];
+
+/** One call of a cached method. */
+interface Call {
+  readonly name: string;
+  readonly args: unknown[];
+  readonly key: string;
+  /** The key of the same call in its usual form. */
+  readonly usualKey: string;
+  readonly isKeyedByArguments: boolean;
+}
 
 const CACHED_OPTIONS = [...LOAD_OPTIONS.filter((name) => name !== 'signal'), 'key'];
 
@@ -83,7 +102,7 @@ export class Wrappers {
   constructor(private readonly namespaces: Namespaces) {}
 
   /** Throws INVALID_ARGUMENT. */
-  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store {
+  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options: WrapOptions): Store {
     if (typeof store !== 'object' || store === null) throw invalidArgument('store', store, 'an object');
     if (!isPlainObject(methods))
       throw invalidArgument('methods', methods, 'an object with options for each method');
@@ -91,7 +110,13 @@ export class Wrappers {
       ...NAMESPACE_OPTIONS.filter((name) => name !== 'schema' && name !== 'prefetch'),
       'name',
     ]);
-    const { name = 'wrapped', ...rest } = options ?? {};
+    if (options?.name === undefined)
+      throw invalidArgument(
+        'name',
+        undefined,
+        "a name for this object's results, as in wrap(store, methods, { name })",
+      );
+    const { name, ...rest } = options;
     const namespace = this.namespaces.get(name, Object.keys(rest).length === 0 ? undefined : rest);
     const wrapper = new Wrapper(this.namespaces, namespace, store, methods);
 
@@ -159,12 +184,10 @@ class Wrapper {
       const own = typeof tags === 'function' ? tags(...args) : tags;
       // Always add the method's tag, because a writer in another process may invalidate all of the method's results.
       const all = [...own, this.tagOf(name)];
-      const cacheKey = this.keyOf(name, args);
-      // Copy the arguments, because the wrapped method runs later. If the caller changed one in the meantime, the
-      // result would be cached under the wrong key.
-      const loadArgs = key === undefined ? args.map(copyOf) : args;
+      const call = this.callOf(name, args);
+      if (call.key !== call.usualKey) all.push(this.variantsTagOf(call));
       const loadOptions = { ...rest, tags: all, [METHOD_COUNTS]: counts };
-      return this.namespace.getOrLoad(cacheKey, () => this.call(name, loadArgs), loadOptions);
+      return this.namespace.getOrLoad(call.key, () => this.call(name, call.args), loadOptions);
     };
     const counts = this.namespace.countsOf(name);
     this.methods.set(name, (...args) => read(args, counts));
@@ -180,15 +203,16 @@ class Wrapper {
     this.methods.set(name, async (...args) => {
       // Run these functions before the write, so that nothing has changed if they throw.
       const calls = targets.flatMap(([target, of]) =>
-        of === 'all' ? [] : [this.callOf(target, of(...args))],
+        of === 'all' ? [] : [this.callOf(target, readArguments(target, of(...args)))],
       );
       const tags = [
         ...targets.flatMap(([target, of]) => (of === 'all' ? [this.tagOf(target)] : [])),
+        ...calls.flatMap((call) => (call.isKeyedByArguments ? [this.variantsTagOf(call)] : [])),
         ...invalidatesTags(...args),
       ];
       const invalidate = (): Promise<unknown> =>
         Promise.all([
-          ...calls.map(({ key }) => this.namespace.delete(key)),
+          ...calls.map(({ usualKey }) => this.namespace.delete(usualKey)),
           ...tags.map((tag) => this.namespaces.invalidateTag(tag)),
         ]);
       const result = await this.call(name, args).catch(async (error: unknown) => {
@@ -202,8 +226,7 @@ class Wrapper {
       });
       // Reload instead of caching the written value. Two writers could otherwise update the object in one order, and
       // the cache in the opposite order.
-      if (isThrough)
-        await Promise.allSettled(calls.map(({ target, args }) => this.reloads.get(target)?.(args)));
+      if (isThrough) await Promise.allSettled(calls.map((call) => this.reloads.get(call.name)?.(call.args)));
       return result;
     });
   }
@@ -227,21 +250,31 @@ class Wrapper {
     return targets;
   }
 
-  private callOf(target: string, args: unknown): { target: string; args: unknown[]; key: string } {
-    if (!Array.isArray(args))
-      throw invalidArgument(`invalidates.${target}`, args, 'a function that returns an array of arguments');
-    return { target, args, key: this.keyOf(target, args) };
-  }
-
   private async call(name: string, args: unknown[]): Promise<unknown> {
     return (Reflect.get(this.store, name) as Method).apply(this.store, args);
   }
 
-  private keyOf(name: string, args: unknown[]): string {
-    const key = this.cached.get(name)?.key;
-    if (key !== undefined) return `${name}:${readKey(key(...args))}`;
-    const given = args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1);
-    return `${name}:${given.map(textOf).join()}`;
+  /**
+   * Calls that differ only in what `looseTextOf` ignores have their own results, but a write invalidates them together.
+   * The call without such peculiarities is deleted by its key, and the others share a tag.
+   */
+  private callOf(name: string, given: unknown[]): Call {
+    const keyOf = this.cached.get(name)?.key;
+    const method = name.replace(/[%:(]/g, (character) => `%${character.charCodeAt(0).toString(16)}`);
+    if (keyOf !== undefined) {
+      const key = `${method}:${readKey(keyOf(...given))}`;
+      return { name, args: given, key, usualKey: key, isKeyedByArguments: false };
+    }
+    // Copy the arguments, because the wrapped method runs later. If the caller changed one in the meantime, the result
+    // would be cached under the wrong key.
+    const args = copyArguments(given);
+    const [key, usualKey] = [`${method}(${exactTextOf(args)})`, `${method}(${looseTextOf(args)})`];
+    return { name, args, key, usualKey, isKeyedByArguments: true };
+  }
+
+  /** If two hashes collide, a write only invalidates more than it has to. */
+  private variantsTagOf({ name, usualKey }: Call): string {
+    return `${this.tagOf(name)}:${(hashBytes(encodeUtf8(usualKey)) >>> 0).toString(36)}`;
   }
 
   private tagOf(name: string): string {
@@ -249,36 +282,7 @@ class Wrapper {
   }
 }
 
-/**
- * Equal arguments produce the same text, regardless of property order. The text has no braces, which would form a hash
- * tag.
- */
-function textOf(value: unknown): string {
-  if (typeof value === 'string') return JSON.stringify(value).replace(/[%{}]/g, encodeURIComponent);
-  if (typeof value === 'bigint') return `${value}n`;
-  if (value === null || ['number', 'boolean', 'undefined'].includes(typeof value)) return String(value);
-  if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
-  if (isDate(value)) return `@${Number(value)}`;
-  if (!isPlainObject(value))
-    throw invalidArgument('argument', value, "plain data, or the option 'key' for this method");
-  const names = Object.keys(value).filter((name) => value[name] !== undefined);
-  return `(${names
-    .sort()
-    .map((name) => `${textOf(name)}:${textOf(value[name])}`)
-    .join()})`;
-}
-
-/** Copies a value that `textOf` has accepted. */
-function copyOf(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(copyOf);
-  if (isDate(value)) return structuredClone(value);
-  if (!isPlainObject(value)) return value;
-  return {
-    ...value,
-    ...Object.fromEntries(Object.entries(value).map(([name, part]) => [name, copyOf(part)])),
-  };
-}
-
-function isDate(value: unknown): boolean {
-  return Object.prototype.toString.call(value) === '[object Date]';
+function readArguments(target: string, args: unknown): unknown[] {
+  if (Array.isArray(args)) return args;
+  throw invalidArgument(`invalidates.${target}`, args, 'a function that returns an array of arguments');
 }

@@ -264,6 +264,8 @@ describe('a stale value', () => {
 });
 
 describe('wrap', () => {
+  const NAMED = { name: 'users' };
+
   class Users {
     reads = 0;
     readonly #names = new Map([[1, 'Ada']]);
@@ -289,14 +291,18 @@ describe('wrap', () => {
     playing(async (cache, world) => {
       const store = new Users();
       const [a, b] = [cache, await world.connect()].map((client) =>
-        client.wrap(store, {
-          getUser: { ttl: '1h' },
-          listUsers: { ttl: '1h' },
-          setUser: { invalidates: { getUser: (id) => [id], listUsers: 'all' }, writeThrough: true },
-        }),
+        client.wrap(
+          store,
+          {
+            getUser: { ttl: '1h' },
+            listUsers: { ttl: '1h' },
+            setUser: { invalidates: { getUser: (id) => [id], listUsers: 'all' }, writeThrough: true },
+          },
+          NAMED,
+        ),
       ) as [Users, Users];
       expect([await a.getUser(1), await b.getUser(1)]).toEqual(['Ada', 'Ada']);
-      expect([await a.listUsers({ from: 1, to: 9 }), await b.listUsers({ to: 9, from: 1 })]).toEqual([
+      expect([await a.listUsers({ from: 1, to: 9 }), await b.listUsers({ from: 1, to: 9 })]).toEqual([
         ['Ada'],
         ['Ada'],
       ]);
@@ -314,7 +320,7 @@ describe('wrap', () => {
   test(
     'loads with the arguments as they were at the call',
     playing(async (cache) => {
-      const users = cache.wrap(new Users(), { listUsers: {} });
+      const users = cache.wrap(new Users(), { listUsers: {} }, NAMED);
       const filter = { from: 1, to: 9 };
       const first = users.listUsers(filter);
       filter.from = 5;
@@ -325,7 +331,7 @@ describe('wrap', () => {
   test(
     'does not report a write as rejected when only its invalidation failed',
     playing(async (cache) => {
-      const users = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
+      const users = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } }, NAMED);
       await cache.close();
       await expect(users.setUser(2, 'Grace')).rejects.toMatchObject({ code: 'INCOMPLETE' });
       expect(users.count()).toBe(2);
@@ -336,8 +342,8 @@ describe('wrap', () => {
     'a read-only process is notified of writes by another process',
     playing(async (cache, world) => {
       const [store, filter] = [new Users(), { from: 1, to: 9 }];
-      const reader = (await world.connect()).wrap(store, { listUsers: {} });
-      const writer = cache.wrap(store, { listUsers: {}, setUser: { invalidates: ['listUsers'] } });
+      const reader = (await world.connect()).wrap(store, { listUsers: {} }, NAMED);
+      const writer = cache.wrap(store, { listUsers: {}, setUser: { invalidates: ['listUsers'] } }, NAMED);
       await reader.listUsers(filter);
       await writer.setUser(2, 'Grace');
       expect(await reader.listUsers(filter)).toEqual(['Ada', 'Grace']);
@@ -347,13 +353,13 @@ describe('wrap', () => {
   test(
     'rejects usage that would give wrong results',
     playing(async (cache) => {
-      const wrapped = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
-      expect(() => cache.wrap(new Users(), { getUser: {} })).toThrow("another object's getUser()");
-      expect(() => cache.wrap(new Users(), { setUser: { invalidates: ['listUsers'] } })).toThrow(
+      const wrapped = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } }, NAMED);
+      expect(() => cache.wrap(new Users(), { getUser: {} }, NAMED)).toThrow("another object's getUser()");
+      expect(() => cache.wrap(new Users(), { setUser: { invalidates: ['listUsers'] } }, NAMED)).toThrow(
         'cached methods',
       );
-      expect(() => cache.wrap(new Users(), { getUsers: {} } as never)).toThrow('store.getUsers');
-      expect(() => cache.wrap(new Users(), { listUsers: { ttl: 'long' } } as never)).toThrow('ttl');
+      expect(() => cache.wrap(new Users(), { getUsers: {} } as never, NAMED)).toThrow('store.getUsers');
+      expect(() => cache.wrap(new Users(), { listUsers: { ttl: 'long' } } as never, NAMED)).toThrow('ttl');
       await expect(wrapped.getUser(new Map() as never)).rejects.toThrow("the option 'key'");
     }),
   );

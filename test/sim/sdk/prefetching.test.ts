@@ -243,7 +243,7 @@ test(
     const users = cache.wrap(
       { get: echo, list: echo, put: echo },
       { get: {}, list: {}, put: { invalidates: { get: (id): [number] => [id] }, writeThrough: true } },
-      { near: true },
+      { name: 'wrapped', near: true },
     );
     const wrapped = cache.namespace('wrapped');
     await users.put(2);
