@@ -293,7 +293,7 @@ export function markAsUncounted(request: Uint8Array): void {
 
 export function isUncounted(bytes: Uint8Array, commandStart: number): boolean {
   return (
-    ((bytes[commandStart + 1] as number) & HeaderFlag.uncounted) !== 0 && bytes[commandStart] === Op.read
+    ((bytes[commandStart + 1] as number) & HeaderFlag.uncounted) !== 0 && bytes[commandStart] === Op.callRead
   );
 }
 
