@@ -11,6 +11,7 @@ import {
   SLOT_COUNT,
   type AddressBook,
   type AddressPorts,
+  type EvictedPrefix,
   type GroupId,
   type MapVersion,
   type NodeId,
@@ -48,6 +49,8 @@ export class RouteTable {
   /** In slot order. Empty until the first map arrives. */
   shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
   placements = NO_PLACEMENTS;
+  /** Sorted by prefix. Empty if the cluster doesn't say which keys it may evict. */
+  evictedPrefixes: readonly EvictedPrefix[] = [];
   /** Increases whenever a map assigns keys to other slots or slots to other shards, or comes from a new cluster. */
   changeCount = 0;
   /** Called when a shard's term shows that the shard may have lost acknowledged writes. */
@@ -82,6 +85,7 @@ export class RouteTable {
       for (const { id, grpc } of nodes) this.addresses.set(id, grpc);
       this.book?.advertise(nodes.map(({ grpc, zone }) => ({ address: grpc, zone })));
       this.shards = map.shards;
+      this.evictedPrefixes = map.evictedPrefixes ?? [];
       this.replicas.clear();
       this.locals.clear();
       for (const { id, nodes } of map.shards) this.replicas.set(id, nodes);

@@ -7,7 +7,14 @@
  * ignored. This node counts as the leader only once its replica is serving, so that clients aren't sent to a node that
  * would reject them.
  */
-import { zoneOf, type GroupId, type NodeId, type Term } from '../../foundation/base/index.js';
+import {
+  zoneOf,
+  type EvictedPrefix,
+  type GroupId,
+  type NodeId,
+  type Term,
+} from '../../foundation/base/index.js';
+import { evictedPrefixesOf } from '../../foundation/settings/index.js';
 import type { ClusterDirectory, ShardMap } from '../../foundation/topology/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Timers } from '../../foundation/ports/index.js';
@@ -41,6 +48,10 @@ export class Directory implements ClusterDirectory {
 
   map(): ShardMap {
     return this.deps.view.map;
+  }
+
+  evictedPrefixes(): readonly EvictedPrefix[] {
+    return evictedPrefixesOf(this.deps.view.state);
   }
 
   leaderOf(shard: GroupId): NodeId {

@@ -11,6 +11,7 @@ export {
 export * from './names.js';
 export * from './cluster-settings.js';
 export * from './declared.js';
+export * from './evicted-prefixes.js';
 export * from './leader-zones.js';
 export { applyOverrides, copySettings, isOverrideName, overrideConflict } from './overrides.js';
 export { RESTART_REASONS } from './restart-reasons.js';

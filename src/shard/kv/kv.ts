@@ -625,9 +625,11 @@ class ShardKv implements Kv, LocalState {
   }
 
   get evictor(): Evictor | null {
-    const { evictor, rules, budget } = this.state;
+    const { evictor, rules, budget, databases } = this.state;
     if (budget.bytesMax === 0 && budget.itemsMax === 0) return null;
-    return evictor !== null && (this.policy !== 'none' || rules.hasItemsToEvict) ? evictor : null;
+    if (this.policy !== 'none' || rules.hasItemsToEvict) return evictor;
+    // Tags may be all that is left of a rule's keys.
+    return databases.toRead(0).charges.evictableTag > 0 ? evictor : null;
   }
 
   evictableBytes(policy = this.policy): number {

@@ -603,9 +603,11 @@ export interface WatchRequest {
   readonly hotKeysLimit: number;
   /** Keys that the client has recently served from its own cache, without the first prefix. They count as reads for eviction, and toward other watches' `hot_keys`. Only the first 1,024 are used. */
   readonly hitKeys: readonly Uint8Array[];
+  /** Whole keys under any watched prefix that the `hit_keys` depend on, such as the markers of their tags. They count as reads for eviction. Only the first 4,096 are used. */
+  readonly hitDependencies: readonly Uint8Array[];
 }
 export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): WatchRequest => ({ prefixes: [], keys: [], withValues: false, from: [], fromOldest: false, probe: 0, probeShards: [], allDatabases: false, clusterId: '', hotKeysLimit: 0, hitKeys: [] }),
+  create: (): WatchRequest => ({ prefixes: [], keys: [], withValues: false, from: [], fromOldest: false, probe: 0, probeShards: [], allDatabases: false, clusterId: '', hotKeysLimit: 0, hitKeys: [], hitDependencies: [] }),
   readField(m: pb.Draft<WatchRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefixes = pb.append(m.prefixes, r.expect(tag, 2).view()); return;
@@ -619,6 +621,7 @@ export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.me
       case 9: m.clusterId = r.expect(tag, 2).text(); return;
       case 10: m.hotKeysLimit = r.expect(tag, 0).uint32(); return;
       case 11: m.hitKeys = pb.append(m.hitKeys, r.expect(tag, 2).view()); return;
+      case 12: m.hitDependencies = pb.append(m.hitDependencies, r.expect(tag, 2).view()); return;
       default: r.skip(tag);
     }
   },
@@ -634,6 +637,7 @@ export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.me
     pb.writeString(w, 9, m.clusterId);
     pb.writeUint32(w, 10, m.hotKeysLimit);
     pb.writeBytesList(w, 11, m.hitKeys);
+    pb.writeBytesList(w, 12, m.hitDependencies);
   },
 });
 
@@ -1231,9 +1235,11 @@ export interface MapMessage {
   readonly shards: readonly MapShardMessage[];
   /** A key belongs to the slot of the first placement that matches it, or else to its hash slot. See docs/guides/placement.md. Automatic placements of keys that the user may not use are left out. */
   readonly placements: readonly MapPlacement[];
+  /** Which keys may be evicted, sorted by prefix. The longest matching prefix decides. Empty before cluster version 8. */
+  readonly evictedPrefixes?: readonly MapEvictedPrefix[] | undefined;
 }
 export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): MapMessage => ({ clusterId: '', version: 0, nodes: [], shards: [], placements: [] }),
+  create: (): MapMessage => ({ clusterId: '', version: 0, nodes: [], shards: [], placements: [], evictedPrefixes: undefined }),
   readField(m: pb.Draft<MapMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
@@ -1241,6 +1247,7 @@ export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messag
       case 3: m.nodes = pb.append(m.nodes, pb.readMessage(r, tag, MAP_NODE)); return;
       case 4: m.shards = pb.append(m.shards, pb.readMessage(r, tag, MAP_SHARD_MESSAGE)); return;
       case 5: m.placements = pb.append(m.placements, pb.readMessage(r, tag, MAP_PLACEMENT)); return;
+      case 6: m.evictedPrefixes = pb.append(m.evictedPrefixes, pb.readMessage(r, tag, MAP_EVICTED_PREFIX)); return;
       default: r.skip(tag);
     }
   },
@@ -1250,6 +1257,31 @@ export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messag
     pb.writeMessages(w, 3, MAP_NODE, m.nodes);
     pb.writeMessages(w, 4, MAP_SHARD_MESSAGE, m.shards);
     pb.writeMessages(w, 5, MAP_PLACEMENT, m.placements);
+    pb.writeMessages(w, 6, MAP_EVICTED_PREFIX, m.evictedPrefixes);
+  },
+});
+
+export interface MapEvictedPrefix {
+  readonly prefix: string;
+  /** Whether keys that have a TTL may be evicted. */
+  readonly withTtl: boolean;
+  /** The same for keys that are written without one. */
+  readonly withoutTtl: boolean;
+}
+export const MAP_EVICTED_PREFIX: pb.MessageType<MapEvictedPrefix> = /* @__PURE__ */ pb.messageType({
+  create: (): MapEvictedPrefix => ({ prefix: '', withTtl: false, withoutTtl: false }),
+  readField(m: pb.Draft<MapEvictedPrefix>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.prefix = r.expect(tag, 2).text(); return;
+      case 2: m.withTtl = r.expect(tag, 0).bool(); return;
+      case 3: m.withoutTtl = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<MapEvictedPrefix>) {
+    pb.writeString(w, 1, m.prefix);
+    pb.writeBool(w, 2, m.withTtl);
+    pb.writeBool(w, 3, m.withoutTtl);
   },
 });
 

@@ -25,6 +25,7 @@ function encodeDirectory(directory: ClusterDirectory, placements: KeyPlacements)
     clusterId: directory.clusterId(),
     version: map.version,
     placements: placements.list,
+    evictedPrefixes: directory.evictedPrefixes(),
     nodes: map.nodes
       .filter((node) => node.state !== 'removed')
       .map(({ id, addresses: { grpc, resp, respMoved } }) => ({

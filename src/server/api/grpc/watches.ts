@@ -7,6 +7,7 @@ import {
   ByteWriter,
   copyBytes,
   equalBytes,
+  EMPTY_BYTES,
   ShortBytesError,
   SLOT_COUNT,
   type GroupId,
@@ -58,6 +59,8 @@ const HASHED_BYTES_MAX = 64;
 const HOT_KEY_QUERIES_MAX = 64;
 const HOT_KEY_PAUSE_MS = 20;
 const HIT_KEYS_MAX = 1024;
+/** How many `hit_dependencies` of one report are used. */
+const HIT_DEPENDENCIES_MAX = 4 * HIT_KEYS_MAX;
 /** A watch's reports of hits are ignored if they are more frequent than this. */
 const HIT_REPORT_MS_MIN = 100;
 /** All reported hits count for eviction. Only this many of a watch in each period count for the lists of hot keys. */
@@ -390,6 +393,14 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     const keys = request.hitKeys.slice(0, HIT_KEYS_MAX);
     this.owner.onNearHits(prefix, keys, this.hotHitsLeft);
     this.hotHitsLeft = Math.max(0, this.hotHitsLeft - keys.length);
+    // The user has been allowed to read the watched keys, and no others.
+    const isWatched = (key: Uint8Array): boolean =>
+      this.filter?.prefixes.some(
+        (each) => each.length <= key.length && each.every((byte, i) => byte === key[i]),
+      ) === true;
+    const dependencies = request.hitDependencies.slice(0, HIT_DEPENDENCIES_MAX).filter(isWatched);
+    for (let at = 0; at < dependencies.length; at += HIT_KEYS_MAX)
+      this.owner.onNearHits(EMPTY_BYTES, dependencies.slice(at, at + HIT_KEYS_MAX), 0);
   }
 
   onDrain(): void {

@@ -165,7 +165,7 @@ export function encodeRuleCommand(
     const database = databases.sweptDatabase;
     const mayDelete = !state.placements.isQueue(database) && state.mayChange(database, item);
     return (
-      (mayDelete && rules.mayEvict(item, 'none', state.keepsResults)) ||
+      (mayDelete && rules.mayEvictForLimit(item, state.keepsResults)) ||
       (rule.diskBytesMax > 0 && rules.mayDemote(item))
     );
   };

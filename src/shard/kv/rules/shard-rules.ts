@@ -58,6 +58,9 @@ export class ShardRules {
   readonly hasLimits: boolean;
   /** Whether any rule allows keys to move to disk. */
   readonly hasTier: boolean;
+  private readonly evictsAny: boolean;
+  /** Whether any rule keeps keys that the cluster's policy would evict. */
+  private readonly protectsAny: boolean;
   /** Whether reads have to be reported (`onRead`). */
   readonly hasEvictors: boolean;
   /** Whether any rule has `redeliver`, which requeues popped elements if the node that was delivering them dies. */
@@ -89,6 +92,8 @@ export class ShardRules {
     this.isEmpty = this.list.length === 0;
     this.hasLimits = list.rules.some(({ bytesMax }) => bytesMax > 0);
     this.hasTier = this.list.some(({ hasTier }) => hasTier);
+    this.evictsAny = this.list.some(({ evicts }) => evicts);
+    this.protectsAny = this.hasTier || this.list.some(({ scope }) => scope !== null && scope !== 'all');
     this.hasEvictors = this.list.some(({ evictor }) => evictor !== null);
     this.redelivers = this.list.some(({ redelivers }) => redelivers);
     const w = new ByteWriter(64);
@@ -250,7 +255,28 @@ export class ShardRules {
 
   /** Whether the item may be evicted. `byDefault` applies if no rule decides. */
   mayEvict(item: StoredItem, byDefault: EvictionScope, keepsResults: boolean): boolean {
-    return isInScope(item, this.ruleOf(item)?.scope ?? byDefault, keepsResults);
+    const rule = this.ruleOf(item);
+    const lifetime = lifetimeOf(item);
+    if (keepsResults && (lifetime === 'evictableTag' || lifetime === 'protectedTag'))
+      return this.mayEvictTag(lifetime, rule, byDefault);
+    return isInScope(item, rule?.scope ?? byDefault, keepsResults);
+  }
+
+  /** A tag's marker is as evictable as the values that have the tag, unless its own rule is `never`. */
+  mayEvictTag(
+    lifetime: 'evictableTag' | 'protectedTag',
+    rule: Rule | null,
+    byDefault: EvictionScope,
+  ): boolean {
+    if (rule?.scope === 'none') return false;
+    if (lifetime === 'evictableTag') return byDefault !== 'none' || this.evictsAny;
+    // The values were protected when they were written, but the cluster may since have become a cache for all keys.
+    return byDefault === 'all' && !this.protectsAny;
+  }
+
+  /** Whether the item's rules allow it to be evicted, to keep a prefix within its limit. */
+  mayEvictForLimit(item: StoredItem, keepsResults: boolean): boolean {
+    return isInScope(item, this.ruleOf(item)?.scope ?? 'none', keepsResults);
   }
 
   /** Whether the item may be evicted, and one of its rules needs to evict items from the item's tier. */
@@ -424,11 +450,13 @@ function noteCandidate(longest: Rule, item: StoredItem): void {
   if (longest.hasTier || isInScope(item, longest.scope ?? 'none', false)) longest.searchAgain();
 }
 
-/** Every decision to evict an item passes through here, at the leader and again when the command is applied. */
+/** Whether a scope covers the item. The leader asks this, and so does each replica when it applies an eviction. */
 function isInScope(item: StoredItem, scope: EvictionScope, keepsResults: boolean): boolean {
   if (scope === 'none') return false;
   const lifetime = lifetimeOf(item);
   if (lifetime === 'result') return !keepsResults;
+  if (lifetime === 'evictableTag' || lifetime === 'protectedTag')
+    return keepsResults ? lifetime === 'evictableTag' : scope === 'all' || item.expiryMs !== 0;
   return lifetime === 'expiring' || (lifetime === 'lasting' && scope === 'all');
 }
 

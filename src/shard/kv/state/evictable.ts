@@ -7,6 +7,8 @@ import type { EvictionCandidates, EvictionScope, Item, LifetimeCharges } from '.
 import type { Rule } from '../rules/rule.js';
 import type { ShardState } from './shard-state.js';
 
+const TAG_LIFETIMES = ['evictableTag', 'protectedTag'] as const;
+
 export class EvictableItems implements EvictionCandidates {
   constructor(
     private readonly state: ShardState,
@@ -55,9 +57,15 @@ export class EvictableItems implements EvictionCandidates {
 
   private partOf(charges: LifetimeCharges, database: number, rule: Rule | null): number {
     if (rule?.hasDiskRoom === true) return charges.total;
-    const scope = this.state.placements.isQueue(database) ? 'none' : (rule?.scope ?? this.scope);
-    if (scope === 'none') return 0;
-    const expiring = charges.expiring + (this.state.keepsResults ? 0 : charges.result);
+    const { placements, rules, keepsResults } = this.state;
+    if (placements.isQueue(database)) return 0;
+    const scope = rule?.scope ?? this.scope;
+    let tags = 0;
+    for (const lifetime of TAG_LIFETIMES)
+      if (keepsResults ? rules.mayEvictTag(lifetime, rule, this.scope) : scope !== 'none')
+        tags += charges[lifetime];
+    if (scope === 'none') return tags;
+    const expiring = tags + charges.expiring + (keepsResults ? 0 : charges.result);
     return scope === 'all' ? charges.lasting + expiring : expiring;
   }
 }

@@ -246,6 +246,7 @@ const MESSAGES: readonly [
       probeShards: fc.array(uint32, FEW),
       hotKeysLimit: uint32,
       hitKeys: fc.array(bytes, FEW),
+      hitDependencies: fc.array(bytes, FEW),
     }),
     {},
   ),

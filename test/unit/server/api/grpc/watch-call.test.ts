@@ -135,3 +135,14 @@ it('limits the size and frequency of the reports of hits', () => {
   expect(harness.nearReads).toBe(20 * 1024);
   expect(harness.nearHits).toBe(2 * 256);
 });
+
+it('counts a limited number of the watched keys that hits depend on', () => {
+  const harness = new GrpcHarness();
+  const other = Uint8Array.of(1, 2);
+  const { send } = open(harness, { prefixes: [KEY, other] });
+  send({ hitKeys: [KEY], hitDependencies: [Uint8Array.of(1, 2, 3), Uint8Array.of(1), Uint8Array.of(2, 2)] });
+  expect([harness.nearReads, harness.nearHits]).toEqual([2, 1]);
+  harness.time.advance(1000);
+  send({ hitKeys: [KEY], hitDependencies: Array.from({ length: 5000 }, () => other) });
+  expect([harness.nearReads, harness.nearHits]).toEqual([3 + 4096, 2]);
+});

@@ -1,0 +1,45 @@
+/**
+ * The keys and values by which the server recognizes the markers of the SDK's tags
+ * (docs/decisions/0183-what-is-evictable.md). This affects what is evicted, so changing it needs a new cluster version.
+ */
+import { encodeUtf8 } from './bytes.js';
+
+export const MARKER_PREFIX = 'quorate:tag:';
+/**
+ * A marker holds a decimal number. If it has 19 digits, the first can say whether all values with the tag may be
+ * evicted, or some are protected. Numbers below 2^62 say nothing, and their markers are ordinary keys.
+ */
+export const MARKER_DIGITS = 19;
+export const EVICTABLE_MARKER_DIGIT = 5;
+export const PROTECTED_MARKER_DIGIT = 6;
+
+const PREFIX_BYTES = encodeUtf8(MARKER_PREFIX);
+const ZERO = 0x30;
+
+export function isMarkerKey(bytes: Uint8Array, start: number, end: number): boolean {
+  if (end - start <= PREFIX_BYTES.length) return false;
+  for (let i = 0; i < PREFIX_BYTES.length; i++) if (bytes[start + i] !== PREFIX_BYTES[i]) return false;
+  return true;
+}
+
+/** What a marker's value says about the values with its tag, or null if it says nothing. */
+export function markerKindOf(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): 'evictableTag' | 'protectedTag' | null {
+  if (end - start !== MARKER_DIGITS) return null;
+  const digit = (bytes[start] as number) - ZERO;
+  return digit === EVICTABLE_MARKER_DIGIT
+    ? 'evictableTag'
+    : digit === PROTECTED_MARKER_DIGIT
+      ? 'protectedTag'
+      : null;
+}
+
+/** Whether the cluster may evict the keys with this prefix that have a TTL, and those that don't. */
+export interface EvictedPrefix {
+  readonly prefix: string;
+  readonly withTtl: boolean;
+  readonly withoutTtl: boolean;
+}
