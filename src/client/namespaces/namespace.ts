@@ -97,7 +97,10 @@ export interface LoaderOptions {
    * and its successor.
    */
   readonly wait?: Duration;
-  /** During this period before the `ttl` ends, `getOrLoad` also reloads the value in the background. */
+  /**
+   * During this period before the `ttl` ends, `getOrLoad` also reloads the value in the background. If `negativeTtl`,
+   * the loader or a rule gives a value too short a lifetime for that, it is reloaded after half of its lifetime.
+   */
   readonly refreshAhead?: Duration;
   /**
    * How long to cache a loader's undefined or null result. By default, undefined isn't cached, and null is cached like
@@ -179,7 +182,7 @@ export interface ManyLoaderContext {
   readonly keys: string[];
   /** Fires at the `loadTimeout`, and when the client is closed. */
   readonly signal: PlatformSignal;
-  /** Overrides the call's options for one key's value. See `LoaderContext`. */
+  /** Overrides the call's options for one key's value. Invalid options fail that key. See `LoaderContext`. */
   readonly setOptions: (key: NamespaceKey, options: LifetimeOptions) => void;
   /** Returns one key's result without caching it. */
   readonly skip: (key: NamespaceKey) => void;
@@ -274,7 +277,7 @@ export interface NamespaceStats {
   readonly misses: number;
   /** The number of loader calls, including failed ones. */
   readonly loads: number;
-  /** The number of loader calls that failed. */
+  /** The number of loader calls that failed for all of their keys. */
   readonly loadErrors: number;
   /** The number of entries in the near cache now. */
   readonly nearEntries: number;
@@ -368,8 +371,12 @@ export interface Namespace<T> {
   ): Promise<T | Extract<Result, undefined>>;
   /**
    * Like `getOrLoad` for many keys. It returns the values in the order of the keys, and calls the loader once with the
-   * missing keys that no other caller is loading. Keys that it has to take over later go into another call. Rejects with
-   * the loader's error, or with a `BatchError` that has every result.
+   * missing keys that no other caller is loading. The loader doesn't wait for the other keys. It is called again for
+   * keys that this call has to take over, for keys with new tags, for keys whose shard took more than a second to
+   * respond, and for each further 5,000 keys.
+   *
+   * If the loader throws, the call rejects with that error. Any other failure affects only its key, and the call
+   * rejects with a `BatchError` that has every result.
    */
   getOrLoadMany(
     keys: Iterable<NamespaceKey>,

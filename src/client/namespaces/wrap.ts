@@ -102,7 +102,7 @@ export class Wrappers {
   constructor(private readonly namespaces: Namespaces) {}
 
   /** Throws INVALID_ARGUMENT. */
-  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options: WrapOptions): Store {
+  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store {
     if (typeof store !== 'object' || store === null) throw invalidArgument('store', store, 'an object');
     if (!isPlainObject(methods))
       throw invalidArgument('methods', methods, 'an object with options for each method');
