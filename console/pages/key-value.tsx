@@ -74,6 +74,11 @@ export function ValueView({ value: { bytes, isCut, decoded, problem } }: { value
         <Facts
           rows={{
             'SDK encoding': decoded.codec + (decoded.isCompressed ? ', compressed' : ''),
+            ...(decoded.versions.length > 0 && {
+              'Namespace versions': decoded.versions
+                .map((version, i) => (version || 'none') + (i === 0 ? ' (shown)' : ''))
+                .join(', '),
+            }),
             ...(decoded.tags.length > 0 && { Tags: decoded.tags.join(', ') }),
             ...(decoded.staleMs > 0 && { Stale: `in the final ${duration(decoded.staleMs)} of the TTL` }),
           }}

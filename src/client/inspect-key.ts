@@ -9,7 +9,7 @@ import type { ClientDeps } from './client-deps.js';
 import { isWrongType } from './connections/operation.js';
 import { keyInfoCall, type ValueWithMeta } from './keys/operations.js';
 import type { Key } from './keys-and-values.js';
-import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
+import { decodeLatestEntry, EntryKind } from '../foundation/cache-codec/index.js';
 import { payloadOf } from './value-forms.js';
 import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
@@ -47,6 +47,8 @@ export interface InspectedEntry {
   /** Milliseconds until the entry is stale. It is negative after that, and null if the entry has no TTL. */
   readonly freshMs: number | null;
   readonly tags: readonly InspectedTag[];
+  /** The namespace versions that have an entry, or empty if none is involved. This is the entry of the first. */
+  readonly versions: readonly string[];
   /** Returns the codec's output, decompressed. Throws if it is corrupt. */
   payload(): Uint8Array;
   /**
@@ -186,8 +188,9 @@ async function inspectEntry(
   { value, ttlMs }: StoredKey,
   withHistory: boolean,
 ): Promise<InspectedEntry | null> {
-  const entry = value && entryIn(value);
-  if (entry === null) return null;
+  const latest = value && entryIn(value);
+  if (latest === null) return null;
+  const { entry, versions } = latest;
   const { codec, isCompressed } = entry;
   const { formats } = deps;
   const tags = entry.tags.map(async (tag): Promise<InspectedTag> => {
@@ -203,6 +206,7 @@ async function inspectEntry(
     isCompressed,
     freshMs: ttlMs === null ? null : ttlMs - entry.staleMs,
     tags: await Promise.all(tags),
+    versions,
     payload,
     decode: () =>
       codec === 'msgpack' || codec === 'structured' ? { value: formats[codec].decode(payload()) } : null,
@@ -216,11 +220,12 @@ async function removalOfMarker(cache: CacheClient, marker: string): Promise<Remo
 }
 
 /** Returns null for bytes that this SDK version didn't write, even if they start like an envelope. */
-function entryIn(value: Uint8Array): StoredEntry | null {
+function entryIn(value: Uint8Array): ReturnType<typeof decodeLatestEntry> | null {
   try {
-    const entry = decodeEntry(value);
+    const latest = decodeLatestEntry(value);
+    const { entry } = latest;
     const isKnown = entry.kind === EntryKind.value ? entry.codec !== '' : entry.kind <= EntryKind.loading;
-    return isKnown ? entry : null;
+    return isKnown ? latest : null;
   } catch (error) {
     if (error instanceof MalformedMessage) return null;
     throw error;

@@ -47,6 +47,8 @@ export interface Placement {
 
 export interface ExplainedEntry extends Pick<InspectedEntry, 'kind' | 'codec' | 'freshMs'> {
   readonly compressed: boolean;
+  /** The namespace versions that have an entry, if any is involved. This is the entry of the first. */
+  readonly versions?: readonly string[];
   /**
    * The tags that the value was written with. The SDK stores each tag as a key, called its marker, and invalidates the
    * tag by deleting or changing that key. `soft` means that the value is out of date but can still be served. `hard`
@@ -138,6 +140,7 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
       codec: entry.codec,
       compressed: entry.isCompressed,
       freshMs: entry.freshMs,
+      ...(entry.versions.length > 0 && { versions: entry.versions }),
       tags,
     },
     gone,

@@ -2,7 +2,7 @@
 import { concatBytes } from '../../foundation/base/index.js';
 import {
   decodeBareValue,
-  decodeEntry,
+  decodeLatestEntry,
   EntryKind,
   INFLATED_BYTES_MAX,
 } from '../../foundation/cache-codec/index.js';
@@ -22,6 +22,8 @@ export interface DecodedSdkValue {
   /** The value counts as stale during the last `staleMs` of the key's TTL. */
   readonly staleMs: number;
   readonly tags: readonly string[];
+  /** The namespace versions that have a value, or empty if none is involved. This is the value of the first. */
+  readonly versions: readonly string[];
   /** For a custom codec, this is the encoded bytes. Undefined unless `kind` is `value`. */
   readonly value: unknown;
 }
@@ -34,7 +36,8 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Decodes the complete stored bytes of a string key. Rejects if they are corrupt or truncated. */
 export async function decodeSdkValue(bytes: Uint8Array): Promise<DecodedSdkValue> {
-  const { kind, codec, isCompressed, staleMs, tags, payload } = decodeEntry(bytes);
+  const { entry, versions } = decodeLatestEntry(bytes);
+  const { kind, codec, isCompressed, staleMs, tags, payload } = entry;
   const isValue = kind === EntryKind.value;
   return {
     kind: isValue ? 'value' : kind === EntryKind.loading ? 'lease' : 'nothing',
@@ -42,6 +45,7 @@ export async function decodeSdkValue(bytes: Uint8Array): Promise<DecodedSdkValue
     codec,
     isCompressed,
     staleMs,
+    versions,
     tags: tags.map(({ name }) => name),
     value: isValue ? decodePayload(codec, isCompressed ? await inflate(payload) : payload) : undefined,
   };

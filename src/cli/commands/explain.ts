@@ -113,7 +113,7 @@ function requestText({ user, address, protocol, command, ageMs, node }: Deletion
   return `user ${user} from ${address}, ${durationText(ageMs)} ago (${command} over ${protocol} on node ${node})`;
 }
 
-function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): Row[] {
+function entryRows({ kind, codec, compressed, freshMs, tags, versions = [] }: ExplainedEntry): Row[] {
   if (kind === 'lease') return [];
   const tagLines = tags.flatMap(({ name, state, gone }) =>
     gone === null
@@ -125,9 +125,15 @@ function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): 
   );
   return [
     ['codec', ...(kind === 'value' ? [`${lineOf(codec)}${compressed ? ', compressed' : ''}`] : [])],
+    ['shapes', ...versions.map((name, i) => shapeText(name, i === 0))],
     ['fresh', freshText(freshMs)],
     ['tags', ...tagLines],
   ];
+}
+
+function shapeText(version: string, isShown: boolean): string {
+  const name = version === '' ? 'no version' : `version ${lineOf(version)}`;
+  return isShown ? `${name} (shown here)` : name;
 }
 
 function freshText(freshMs: number | null): string {

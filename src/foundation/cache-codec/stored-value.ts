@@ -5,7 +5,7 @@ import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js'
 
 /** The first bytes of an envelope. No UTF-8 text starts with them. */
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
-/** The field number of `StoredEntry.payload`, which is written last. */
+/** The field number of `StoredEntry.payload`, which ends the envelope's header. */
 const PAYLOAD_FIELD = 6;
 /** The limit on an envelope without its payload. The SDK's limits on tags and codec names keep it below this size. */
 export const ENVELOPE_BYTES_MAX = 16 * 1024;

@@ -1419,7 +1419,7 @@ export const ERROR_MESSAGE: pb.MessageType<ErrorMessage> = /* @__PURE__ */ pb.me
   },
 });
 
-export const EntryKind = { value: 0, nothing: 1, loading: 2 } as const;
+export const EntryKind = { value: 0, nothing: 1, loading: 2, versioned: 3 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
 
 export interface StoredEntry {
@@ -1472,6 +1472,50 @@ export const STORED_TAG: pb.MessageType<StoredTag> = /* @__PURE__ */ pb.messageT
   writeFields(w: pb.WireWriter, m: Partial<StoredTag>) {
     pb.writeString(w, 1, m.name);
     pb.writeSint64(w, 2, m.generation);
+  },
+});
+
+/** Follows a `StoredEntry` in the same bytes if a namespace with a `version` has written to the key. Readers that don't know this message skip it as an unknown field. */
+export interface StoredShapes {
+  /** At most two, the latest first. */
+  readonly shapes: readonly StoredShape[];
+}
+export const STORED_SHAPES: pb.MessageType<StoredShapes> = /* @__PURE__ */ pb.messageType({
+  create: (): StoredShapes => ({ shapes: [] }),
+  readField(m: pb.Draft<StoredShapes>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 15: m.shapes = pb.append(m.shapes, pb.readMessage(r, tag, STORED_SHAPE)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<StoredShapes>) {
+    pb.writeMessages(w, 15, STORED_SHAPE, m.shapes);
+  },
+});
+
+/** What one version of a namespace has stored under a key. */
+export interface StoredShape {
+  /** Empty for a namespace without a version. Its entry is the `StoredEntry` at the start of the bytes. */
+  readonly version: string;
+  /** An encoded `StoredEntry` without tags. The tags of all shapes are in the `StoredEntry` at the start of the bytes. */
+  readonly entry: Uint8Array;
+  /** Bit N is set if the shape was written with tag N of that list. */
+  readonly ownTags: number;
+}
+export const STORED_SHAPE: pb.MessageType<StoredShape> = /* @__PURE__ */ pb.messageType({
+  create: (): StoredShape => ({ version: '', entry: pb.EMPTY_BYTES, ownTags: 0 }),
+  readField(m: pb.Draft<StoredShape>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.version = r.expect(tag, 2).text(); return;
+      case 2: m.entry = r.expect(tag, 2).view(); return;
+      case 3: m.ownTags = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<StoredShape>) {
+    pb.writeString(w, 1, m.version);
+    pb.writeBytes(w, 2, m.entry);
+    pb.writeUint32(w, 3, m.ownTags);
   },
 });
 

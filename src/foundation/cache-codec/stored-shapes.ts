@@ -1,0 +1,85 @@
+/**
+ * The bytes of a key whose namespace has a `version`. Each version's entry is a shape, and a key has at most two
+ * (docs/decisions/0049-namespaces.md). To a reader that knows nothing of shapes, the bytes are an ordinary envelope with
+ * the entry that has no version, or with no value at all.
+ */
+import { concatBytes, EMPTY_BYTES } from '../base/index.js';
+import {
+  EntryKind,
+  STORED_ENTRY,
+  STORED_SHAPES,
+  type StoredEntry,
+  type StoredTag,
+} from './generated/cache.js';
+import { decodeEntry, encodeEnvelope } from './stored-value.js';
+
+/** Fields with their zero value, which protobuf would omit. */
+const VALUE_KIND_FIELD = Uint8Array.of(0x08, 0);
+const EMPTY_PAYLOAD_FIELD = Uint8Array.of(0x32, 0);
+const NO_SHAPES: readonly Shape[] = [];
+
+/** `StoredShape.own_tags` has one bit for each tag. */
+export const SHARED_TAGS_MAX = 32;
+
+export interface Shape {
+  /** The `version` of the namespace that wrote it, or empty if it has none. */
+  readonly version: string;
+  /** Has the tags that it was written with. */
+  readonly entry: StoredEntry;
+}
+
+/** The tags of all shapes. Invalidating any of them invalidates the whole key. */
+export function sharedTagsOf(shapes: readonly Shape[]): StoredTag[] {
+  return [...new Map(shapes.flatMap(({ entry }) => entry.tags.map((tag) => [tag.name, tag]))).values()];
+}
+
+/** The latest shape comes first. A tag must have the same generation in all shapes. */
+export function encodeShapes(shapes: readonly Shape[]): Uint8Array {
+  const tags = sharedTagsOf(shapes);
+  const outer = shapes.find(({ version }) => version === '')?.entry ?? {
+    ...STORED_ENTRY.create(),
+    kind: EntryKind.versioned,
+  };
+  const listed = shapes.map(({ version, entry }) => ({
+    version,
+    entry: version === '' ? EMPTY_BYTES : STORED_ENTRY.encode({ ...entry, tags: [] }),
+    ownTags: entry.tags.reduce((bits, own) => bits + 2 ** tags.findIndex(({ name }) => name === own.name), 0),
+  }));
+  return concatBytes([
+    encodeEnvelope({}),
+    // An envelope must start with its kind or its codec, and a value that was stored bare has no codec.
+    outer.kind === EntryKind.value && outer.codec === '' ? VALUE_KIND_FIELD : EMPTY_BYTES,
+    STORED_ENTRY.encode({ ...outer, tags }),
+    // Nodes cut an envelope off at its payload, so there must be one in front of the shapes.
+    outer.payload.length === 0 ? EMPTY_PAYLOAD_FIELD : EMPTY_BYTES,
+    STORED_SHAPES.encode({ shapes: listed }),
+  ]);
+}
+
+/**
+ * Returns the shapes in `bytes`, or none if they are just `outer`, which is what `decodeEntry` made of them. Payloads are
+ * views of `bytes`. Throws `MalformedMessage`.
+ */
+export function decodeShapes(bytes: Uint8Array, outer: StoredEntry): readonly Shape[] {
+  const { payload } = outer;
+  const end = payload.byteOffset - bytes.byteOffset + payload.length;
+  if (payload === EMPTY_BYTES || end === bytes.length) return NO_SHAPES;
+  return STORED_SHAPES.decode(bytes.subarray(end)).shapes.map(({ version, entry, ownTags }) => ({
+    version,
+    entry: {
+      ...(version === '' ? outer : STORED_ENTRY.decode(entry)),
+      tags: outer.tags.filter((_tag, i) => ((ownTags >>> i) & 1) === 1),
+    },
+  }));
+}
+
+/**
+ * For tools that show a key: the entry that was stored last, with the tags of all shapes, and the versions that have a
+ * shape, the latest first. There are none if no namespace with a version wrote the key. Throws `MalformedMessage`.
+ */
+export function decodeLatestEntry(bytes: Uint8Array): { entry: StoredEntry; versions: string[] } {
+  const outer = decodeEntry(bytes);
+  const shapes = decodeShapes(bytes, outer);
+  const entry = { ...(shapes[0]?.entry ?? outer), tags: outer.tags };
+  return { entry, versions: shapes.map(({ version }) => version) };
+}
