@@ -34,7 +34,7 @@ import {
   type LockOptions,
   type TryLockOptions,
 } from './coordination/lock.js';
-import { rateLimit, type RateLimitOptions, type RateLimitResult } from './coordination/rate-limit.js';
+import { RateLimits, type RateLimitOptions, type RateLimitResult } from './coordination/rate-limit.js';
 import { createSemaphore, type Semaphore, type SemaphoreOptions } from './coordination/semaphore.js';
 import {
   transaction,
@@ -245,6 +245,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   private readonly wrappers: Wrappers;
   private readonly blocking: BlockingCalls;
   private readonly commands: CommandCalls;
+  private readonly rateLimits: RateLimits;
   private readonly updates = new KeyedQueue();
   private closed: Promise<void> | null = null;
   private readonly onCommand: WriteListener = (keys, isDone) => this.namespaces.onCommand(keys, isDone);
@@ -253,6 +254,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     super(deps);
     this.namespaces = new Namespaces(deps);
     this.wrappers = new Wrappers(this.namespaces);
+    this.rateLimits = new RateLimits(deps);
     this.blocking = new BlockingCalls(deps);
     this.commands = new CommandCalls(deps, this.blocking, this.onCommand);
   }
@@ -381,7 +383,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult> {
-    return rateLimit(this.deps, key, options);
+    return this.rateLimits.request(key, options);
   }
 
   idempotent<T>(

@@ -243,15 +243,23 @@ export interface Counted {
 
 /** Increments a counter atomically. A missing counter starts at `initial`, and gets the TTL. */
 export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'): Call<Counted> {
+  return transactionCall([], countSteps(key, delta, ttl, initial)).map(({ results }) => countedOf(results));
+}
+
+/** The steps of `countCall`, for a transaction that goes on with others. */
+export function countSteps(key: Key, delta: unknown, ttl: Duration, initial = '0'): Call<unknown>[] {
   const create = setCall(key, initial, { ttl }, readApplied, CacheSetCondition.ifAbsent);
-  return transactionCall([], [create, incrementCall(key, delta), ttlCall(key)]).map(({ results }) => {
-    if (results === null)
-      throw new QuorateError(
-        'INCOMPLETE',
-        'the counter was incremented, but the response with its value was lost',
-      );
-    return { count: results[1], ttlMs: results[2] ?? 0 };
-  });
+  return [create, incrementCall(key, delta), ttlCall(key)];
+}
+
+/** Reads the results of an applied transaction that starts with `countSteps`. Throws INCOMPLETE. */
+export function countedOf(results: readonly unknown[] | null): Counted {
+  if (results === null)
+    throw new QuorateError(
+      'INCOMPLETE',
+      'the counter was incremented, but the response with its value was lost',
+    );
+  return { count: results[1] as Counted['count'], ttlMs: (results[2] as number | null) ?? 0 };
 }
 
 /**
