@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import type { CacheClient, Lock } from '../../../src/client/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { NodeClock, NodeTimers } from '../world/ports.js';
-import { CacheWorld, playing } from '../worlds/cache-world.js';
+import { playing, type CacheWorld } from '../worlds/cache-world.js';
 
 /** A client on a machine whose clocks the test controls. */
 async function connectSleeper(world: CacheWorld) {
