@@ -5,7 +5,8 @@
  * that it read. Neither operation brings the session back, because a session that came from the store is written only
  * if its key still exists.
  */
-import type { CacheClient, Duration } from '../sdk.js';
+import { isLackOfMemory } from '../../foundation/base/index.js';
+import { QuorateError, type CacheClient, type Duration } from '../sdk.js';
 import { checkClient, checkPrefix, entriesOf, keysOf } from './prefixed-keys.js';
 
 export interface SessionStoreOptions {
@@ -44,15 +45,43 @@ export function createSessionStore<Store extends BaseStore>(
   /** The id under which a session object was read or written. */
   const storedIds = new WeakMap<object, string>();
 
-  /** A session whose cookie has already expired gets the shortest possible TTL. */
-  function ttlOf({ cookie }: SessionWithCookie): Duration {
-    return cookie?.expires ? Math.max(1, new Date(cookie.expires).getTime() - Date.now()) : ttl;
+  /** Returns null if the session's cookie has expired. */
+  function ttlOf({ cookie }: SessionWithCookie): Duration | null {
+    if (!cookie?.expires) return ttl;
+    const leftMs = new Date(cookie.expires).getTime() - Date.now();
+    return leftMs <= 0 ? null : leftMs;
   }
 
-  function parse(id: string, text: string): object {
-    const session = JSON.parse(text) as object;
+  function parse(id: string, text: string): SessionWithCookie {
+    const session = JSON.parse(text) as SessionWithCookie;
     storedIds.set(session, id);
     return session;
+  }
+
+  async function read(id: string): Promise<object | null> {
+    const entry = await cache.getEntry(prefix + id, { as: 'string' });
+    if (entry === undefined) return null;
+    const session = parse(id, entry.value);
+    // Some stores renew only the key's TTL. Saving the session with its outdated cookie would end it.
+    if (entry.ttlMs !== null && ttlOf(session) === null)
+      Object.assign(session.cookie, { expires: new Date(Date.now() + entry.ttlMs).toISOString() });
+    return session;
+  }
+
+  /** Replaces only the cookie, whose expiry a later `set` of this session will use. */
+  async function renew(key: string, cookie: string, lifetime: Duration): Promise<void> {
+    const entry = await cache.getEntry(key, { as: 'string' });
+    if (entry === undefined) return;
+    const text = JSON.stringify({ ...JSON.parse(entry.value), ...JSON.parse(cookie) });
+    try {
+      // If another request has written the session since the read, its write simply counts as the later one.
+      if (text !== entry.value)
+        return void (await cache.compareAndSet(key, entry.version, text, { ttl: lifetime }));
+    } catch (error) {
+      // A full cluster rejects an overwrite, but never a new TTL.
+      if (!QuorateError.is(error) || !isLackOfMemory(error.code)) throw error;
+    }
+    await cache.touch(key, lifetime);
   }
 
   class QuorateStore extends (expressSession.Store as abstract new () => BaseStore) {
@@ -68,22 +97,25 @@ export function createSessionStore<Store extends BaseStore>(
     }
 
     get(id: string, callback: Callback<object | null>): void {
-      reply(callback, async () => {
-        const text = await cache.get(prefix + id, { as: 'string' });
-        return text === undefined ? null : parse(id, text);
-      });
+      reply(callback, () => read(id));
     }
 
     set(id: string, session: SessionWithCookie, callback?: Callback): void {
       reply(callback, async () => {
         const write = storedIds.get(session) === id ? 'setIfPresent' : 'set';
-        await cache[write](prefix + id, JSON.stringify(session), { ttl: ttlOf(session) });
+        const lifetime = ttlOf(session);
+        if (lifetime === null) return void (await cache.delete(prefix + id));
+        await cache[write](prefix + id, JSON.stringify(session), { ttl: lifetime });
         storedIds.set(session, id);
       });
     }
 
     touch(id: string, session: SessionWithCookie, callback?: Callback): void {
-      reply(callback, async () => void (await cache.touch(prefix + id, ttlOf(session))));
+      reply(callback, async () => {
+        const lifetime = ttlOf(session);
+        if (lifetime === null) await cache.delete(prefix + id);
+        else await renew(prefix + id, JSON.stringify({ cookie: session.cookie }), lifetime);
+      });
     }
 
     destroy(id: string, callback?: Callback): void {
@@ -93,7 +125,8 @@ export function createSessionStore<Store extends BaseStore>(
     all(callback: Callback<Record<string, object>>): void {
       reply(callback, async () => {
         const sessions = new Map<string, object>();
-        for await (const [id, text] of entriesOf(cache, prefix)) sessions.set(id, parse(id, text));
+        for await (const [id, text] of entriesOf(cache, prefix, { as: 'string' }))
+          sessions.set(id, parse(id, text));
         return Object.fromEntries(sessions);
       });
     }

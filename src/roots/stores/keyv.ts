@@ -1,12 +1,13 @@
-/** `quorate/keyv`: a store for Keyv 5, and therefore for cache-manager. See docs/guides/adapters.md for examples. */
+/** `quorate/keyv`: a store for Keyv, and therefore for cache-manager. See docs/guides/adapters.md for examples. */
 import type { CacheClient } from '../sdk.js';
-import { checkClient, entriesOf, expiryOf } from './prefixed-keys.js';
+import { checkClient, entriesOf, store } from './prefixed-keys.js';
 
 /**
  * Stores the values of one `Keyv` under `NAMESPACE:KEY`. Calls reject with the client's errors. `keyv.disconnect()`
  * leaves the client open.
  *
- * There is no `setMany`. Keyv then calls `set` for all entries at once, and the client batches them.
+ * There is no `setMany` or `deleteMany`, whose results differ between Keyv's versions. Keyv 5 then calls `set` or
+ * `delete` for all keys at once, and the client batches them.
  */
 export class KeyvQuorate {
   /** The store claims to be Redis, because Keyv offers `iterator()` only for dialects on its built-in list. */
@@ -19,17 +20,17 @@ export class KeyvQuorate {
     checkClient(cache);
   }
 
-  /** Returns the value as Keyv serialized it. That is always a string, although Keyv's types call it `Value`. */
+  /** Returns what Keyv stored. That is a string, unless its serialization is turned off. */
   async get<Value = string>(key: string): Promise<Value | undefined> {
-    return (await this.cache.get(this.prefix + key, { as: 'string' })) as Value | undefined;
+    return (await this.cache.get(this.prefix + key)) as Value | undefined;
   }
 
   async getMany<Value = string>(keys: string[]): Promise<(Value | undefined)[]> {
-    return (await this.cache.getMany(this.prefixed(keys), { as: 'string' })) as (Value | undefined)[];
+    return (await this.cache.getMany(this.prefixed(keys))) as (Value | undefined)[];
   }
 
   async set(key: string, value: string, ttlMs?: number): Promise<void> {
-    await this.cache.set(this.prefix + key, value, expiryOf(ttlMs));
+    await store(this.cache, this.prefix + key, value, ttlMs);
   }
 
   has(key: string): Promise<boolean> {
@@ -42,11 +43,6 @@ export class KeyvQuorate {
 
   delete(key: string): Promise<boolean> {
     return this.cache.delete(this.prefix + key);
-  }
-
-  /** Returns whether all keys existed, as Keyv does for a store without this method. */
-  async deleteMany(keys: string[]): Promise<boolean> {
-    return (await this.cache.deleteMany(this.prefixed(keys))).every(Boolean);
   }
 
   /** Deletes only this namespace's keys. */

@@ -4,9 +4,11 @@
  */
 import { isUtf8 } from 'node:buffer';
 
-import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../sdk.js';
+import { BatchError, QuorateError, type CacheClient, type FormOptions, type Value } from '../sdk.js';
 
 const PAGE_KEYS = 500;
+/** Programs use TTLs such as `Number.MAX_SAFE_INTEGER` to mean forever. This is about 30,000 years. */
+const FOREVER_MS = 1e15;
 
 /** Throws INVALID_ARGUMENT if `cache` isn't a client. The usual mistake is calling `connect` without `await`. */
 export function checkClient(cache: CacheClient): void {
@@ -29,11 +31,19 @@ export function checkPrefix(name: string, given: string): void {
 }
 
 /**
- * Converts a TTL from Keyv or unstorage, which use 0 for "never expires" and allow fractions. A negative TTL becomes
- * the shortest possible one.
+ * Stores a value with a TTL from Keyv or unstorage, which use 0 for "never expires" and allow fractions. With a negative
+ * TTL, the value has already expired.
  */
-export function expiryOf(ttlMs: number | undefined): ExpiryOptions {
-  return !ttlMs || ttlMs === Infinity ? {} : { ttl: Math.max(1, Math.ceil(ttlMs)) };
+export async function store(
+  cache: CacheClient,
+  key: string,
+  value: Value,
+  ttlMs: number | undefined,
+  form?: FormOptions,
+): Promise<void> {
+  if (!ttlMs || ttlMs >= FOREVER_MS) await cache.set(key, value, form);
+  else if (ttlMs < 0) await cache.delete(key);
+  else await cache.set(key, value, { ...form, ttl: Math.ceil(ttlMs) });
 }
 
 /** Yields the keys with this prefix in no particular order, with the prefix removed. */
@@ -44,19 +54,23 @@ export async function* keysOf(cache: CacheClient, prefix: string): AsyncGenerato
 }
 
 /**
- * Like `keysOf`, but with values. Skips keys whose values aren't strings, and keys that are deleted during the scan.
+ * Like `keysOf`, but with values. Skips collections, and keys that are deleted during the scan.
  */
-export async function* entriesOf(cache: CacheClient, prefix: string): AsyncGenerator<[string, string], void> {
+export async function* entriesOf(
+  cache: CacheClient,
+  prefix: string,
+  form?: FormOptions,
+): AsyncGenerator<[string, string], void> {
   const page: string[] = [];
   async function readPage(): Promise<[string, string][]> {
     const keys = page.splice(0);
     const values = await cache
       .getMany(
         keys.map((key) => prefix + key),
-        { as: 'string' },
+        form,
       )
       .catch(skipCollections);
-    return keys.flatMap((key, i) => (typeof values[i] === 'string' ? [[key, values[i]]] : []));
+    return keys.flatMap((key, i) => (values[i] === undefined ? [] : [[key, values[i] as string]]));
   }
   for await (const key of keysOf(cache, prefix)) if (page.push(key) === PAGE_KEYS) yield* await readPage();
   yield* await readPage();
@@ -66,6 +80,6 @@ function skipCollections(error: unknown): unknown[] {
   if (!(error instanceof BatchError)) throw error;
   return error.results.map((result) => {
     if (!result.ok && result.error.code !== 'WRONG_TYPE') throw error;
-    return result.ok ? result.value : null;
+    return result.ok ? result.value : undefined;
   });
 }

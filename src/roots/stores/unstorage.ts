@@ -1,6 +1,8 @@
 /** `quorate/unstorage`: a driver for unstorage 1. See docs/guides/adapters.md for examples. */
+import { isUtf8 } from 'node:buffer';
+
 import type { CacheClient, Value, Watch } from '../sdk.js';
-import { checkClient, checkPrefix, expiryOf, keysOf } from './prefixed-keys.js';
+import { checkClient, checkPrefix, keysOf, store } from './prefixed-keys.js';
 
 export interface ItemOptions {
   /**
@@ -19,6 +21,7 @@ export interface DriverOptions extends ItemOptions {
   readonly onWatchGap?: (error?: unknown) => void;
 }
 
+type Item = string | Uint8Array | null;
 type WatchCallback = (event: 'update' | 'remove', key: string) => unknown;
 
 /** An unstorage `Driver`. Calls reject with the client's errors. */
@@ -28,8 +31,9 @@ export interface QuorateDriver {
   readonly options: DriverOptions;
   getInstance(): CacheClient;
   hasItem(key: string): Promise<boolean>;
-  getItem(key: string): Promise<string | null>;
-  getItems(items: readonly { readonly key: string }[]): Promise<{ key: string; value: string | null }[]>;
+  /** A raw item that isn't text is returned as bytes. */
+  getItem(key: string): Promise<Item>;
+  getItems(items: readonly { readonly key: string }[]): Promise<{ key: string; value: Item }[]>;
   getItemRaw(key: string): Promise<Uint8Array | null>;
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
   setItemRaw(key: string, value: Value, options?: ItemOptions): Promise<void>;
@@ -56,7 +60,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     const ttlSeconds = itemOptions?.ttl ?? options.ttl ?? 0;
     const stored = value instanceof ArrayBuffer ? new Uint8Array(value) : value;
     const as = typeof stored === 'string' ? 'string' : ArrayBuffer.isView(stored) ? 'bytes' : 'json';
-    await cache.set(prefix + key, stored, { ...expiryOf(ttlSeconds * 1000), as });
+    await store(cache, prefix + key, stored, ttlSeconds * 1000, { as });
   }
 
   function endWatch(watch: Watch): void {
@@ -82,19 +86,25 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     options,
     getInstance: () => cache,
     hasItem: (key) => cache.has(prefix + key),
-    getItem: async (key) => (await cache.get(prefix + key, { as: 'string' })) ?? null,
+    getItem: async (key) => itemOf(await cache.get(prefix + key, { as: 'bytes' })),
     async getItems(items) {
       const values = await cache.getMany(
         items.map(({ key }) => prefix + key),
-        { as: 'string' },
+        { as: 'bytes' },
       );
-      return items.map(({ key }, i) => ({ key, value: values[i] ?? null }));
+      return items.map(({ key }, i) => ({ key, value: itemOf(values[i]) }));
     },
     async getItemRaw(key) {
       const bytes = await cache.get(prefix + key, { as: 'bytes' });
-      return bytes === undefined ? null : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+      return bytes === undefined ? null : bufferOf(bytes);
     },
-    setItem,
+    // UTF-8 can't represent half of a surrogate pair. JSON can, and unstorage parses every item that it reads.
+    setItem: (key, text, itemOptions) =>
+      setItem(
+        key,
+        typeof text === 'string' && !text.isWellFormed() ? JSON.stringify(text) : text,
+        itemOptions,
+      ),
     setItemRaw: setItem,
     async removeItem(key) {
       await cache.delete(prefix + key);
@@ -124,4 +134,13 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     },
     dispose: () => watches.forEach(endWatch),
   };
+}
+
+function itemOf(bytes: Uint8Array | undefined): Item {
+  if (bytes === undefined) return null;
+  return isUtf8(bytes) ? bufferOf(bytes).toString() : bufferOf(bytes);
+}
+
+function bufferOf({ buffer, byteOffset, length }: Uint8Array): Buffer {
+  return Buffer.from(buffer, byteOffset, length);
 }
