@@ -114,11 +114,11 @@ it('express-session', () =>
     },
   ));
 
-function keyvCalls(prng) {
+function keyvCalls(prng, others = BYTES) {
   const key = () => prng.pick(KEYS);
   const entry = () => ({
     key: key(),
-    value: prng.pick([...VALUES, ...BYTES]),
+    value: prng.pick([...VALUES, ...others]),
     ttl: prng.pick([...TTLS_MS, undefined, 0, 150.5, 2 ** 53]),
   });
   const keys = () => [some(prng, key)];
@@ -158,8 +158,15 @@ const keyvsOf = (cache, options) =>
 it.each([
   ['its defaults', {}],
   ['a namespace and a TTL', { namespace: 'people', useKeyPrefix: false, ttl: 950 }],
-  ['no serialization', { serialize: undefined, deserialize: undefined }],
-])('Keyv with %s', (name, options) => compare(name, (cache) => keyvsOf(cache, options), keyvCalls));
+  // The SDK's own encoding returns a `Buffer` as a `Uint8Array`.
+  ['no serialization', { serialize: undefined, deserialize: undefined }, [Uint8Array.of(255), new Date(0)]],
+])('Keyv with %s', (name, options, others) =>
+  compare(
+    name,
+    (cache) => keyvsOf(cache, options),
+    (prng) => keyvCalls(prng, others),
+  ),
+);
 
 it('Keyv 6', () =>
   compare(

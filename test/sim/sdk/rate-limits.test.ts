@@ -1,6 +1,6 @@
 /** Rate limits with several windows on one key, compared with a model that has one counter for each window length. */
 import { expect, test } from 'vitest';
-import type { CacheClient } from '../../../src/client/index.js';
+import type { CacheClient, Duration } from '../../../src/client/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { playing } from '../worlds/cache-world.js';
 
@@ -11,7 +11,7 @@ const WINDOWS_MS = [100, 700, 3100, 9100];
 const LIMIT = 12;
 
 /** What the SDK of 0.1.0 sends for a rate limit. */
-const countInKey = (cache: CacheClient, key: string, ttl: number | string, cost = 1) =>
+const countInKey = (cache: CacheClient, key: string, ttl: Duration, cost = 1) =>
   cache.increment(key, cost, { ttl });
 
 test.for(SEEDS)('each window length counts by itself, with seed %i', (seed) =>
