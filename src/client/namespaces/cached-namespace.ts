@@ -59,6 +59,7 @@ import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { noPrefetches, Prefetching } from './prefetching.js';
 import { RefreshAhead } from './refresh-ahead.js';
+import { ownShapeOf } from './shapes.js';
 import type { SharedValue } from './value-coder.js';
 import { warm } from './warm.js';
 
@@ -254,8 +255,9 @@ export class CachedNamespace<T> implements Namespace<T> {
   ): Promise<number | bigint> {
     readDelta(delta);
     const policy = this.policyOf(options, UPDATE_OPTIONS);
-    const { codec, schema } = this.settings;
-    const hasEnvelope = policy.tags.length > 0 || policy.revalidateMs > 0 || policy.ifErrorMs > 0;
+    const { codec, schema, version } = this.settings;
+    const hasEnvelope =
+      version !== '' || policy.tags.length > 0 || policy.revalidateMs > 0 || policy.ifErrorMs > 0;
     if (!hasEnvelope && schema === null && (codec === 'structured' || codec === 'json')) {
       try {
         return await this.store.increment(readKey(key), delta, policy, callOptionsOf(options));
@@ -314,7 +316,11 @@ export class CachedNamespace<T> implements Namespace<T> {
     return new KeyWatch<T>(
       this.deps,
       { ...options, ...filters },
-      { prefix, decode: async (entry) => (await coder.decode(entry)).value },
+      {
+        prefix,
+        entryOf: (stored) => ownShapeOf(stored, this.settings.version).entry,
+        decode: async (entry) => (await coder.decode(entry)).value,
+      },
     );
   }
 

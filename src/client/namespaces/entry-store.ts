@@ -2,7 +2,7 @@
  * Reads and writes one namespace's entries in the cluster, and keeps the namespace's near cache (its in-process copies)
  * in sync. loading.ts builds on this.
  */
-import { EMPTY_BYTES, equalBytes } from '../../foundation/base/index.js';
+import { equalBytes, QuorateError } from '../../foundation/base/index.js';
 import type { Comparison } from '../../foundation/cache-codec/index.js';
 import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
@@ -10,7 +10,7 @@ import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from 
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { CallOptions, ExpiryOptions } from '../client-options.js';
+import type { CallOptions } from '../client-options.js';
 import { encodeKey } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
@@ -36,8 +36,16 @@ import { unreadable } from '../value-forms.js';
 import { NearCache, type Copy, type Prefetch } from './near-cache.js';
 import type { FreshVersion } from './refresh-ahead.js';
 import {
-  decodeEntry,
-  encodeEntry,
+  bytesOf,
+  expiryOf,
+  keyTtlOf,
+  ownShapeOf,
+  readOtherShape,
+  shortened,
+  type Draft,
+  type OwnShape,
+} from './shapes.js';
+import {
   EntryKind,
   NO_VALUE,
   ValueCoder,
@@ -49,7 +57,6 @@ import {
 import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
-const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
 /** If a TTL that is read after its write is too short by more than this, a cluster rule has capped it. */
 const CUT_MS_MIN = 1000;
 
@@ -72,18 +79,14 @@ export interface Lookup {
   readonly live: StoredEntry | null;
   /** The stored entry's tags, even if one of them was invalidated. */
   readonly tags: readonly StoredTag[];
-}
-
-/** An entry to store. `coded` is null if the loader found nothing. */
-export interface Draft {
-  readonly coded: CodedValue | null;
-  readonly freshMs: number;
-  readonly staleMs: number;
-  readonly tags: readonly StoredTag[];
+  /** The key also holds an entry of another version of the namespace, which a load must keep (shapes.ts). */
+  readonly hasOtherShape: boolean;
 }
 
 export class EntryStore {
   readonly prefix: string;
+  /** The namespace's `version`, or empty. */
+  readonly version: string;
   readonly coder: ValueCoder;
   readonly near: NearCache | null;
   /** Keeps each key's calls in order, even though a write may take several steps. */
@@ -98,6 +101,7 @@ export class EntryStore {
   ) {
     const prefix = (this.prefix = namespace === '' ? '' : `${namespace}:`);
     const { nearBytesMax: bytesMax, policy } = settings;
+    this.version = settings.version;
     this.coder = new ValueCoder(deps.formats, settings, bytesMax > 0);
     this.near =
       bytesMax === 0
@@ -170,7 +174,7 @@ export class EntryStore {
     const encoding = this.encode(value, options);
     return this.change(key, options, async (fullKey) => {
       const draft = await this.draftOf(await encoding, policy, options);
-      return this.write(fullKey, draft, options, () => setCallOf(fullKey, draft));
+      return this.write(fullKey, draft, options, () => this.setCallOf(fullKey, draft));
     });
   }
 
@@ -208,7 +212,8 @@ export class EntryStore {
   async setTtl(key: string, ttlMs: number, given: CallOptions): Promise<boolean> {
     const { deps } = this;
     const options = sharedDeadline(deps, given);
-    const { applied } = await this.changeIf(key, options, async (fullKey, { live, version, freshMs }) => {
+    const { applied } = await this.changeIf(key, options, async (fullKey, seen) => {
+      const { live, version, freshMs } = seen;
       if (live === null || (ttlMs === Infinity && freshMs === Infinity)) return 'skipped';
       const totalMs = ttlMs + live.staleMs;
       await takeGenerations(
@@ -217,6 +222,12 @@ export class EntryStore {
         totalMs,
         options,
       );
+      if (seen.hasOtherShape) {
+        // The other shape must not get the new TTL too, and this one no longer has to outlast it.
+        const staleMs = Math.min(live.staleMs, this.lifetimeOf(this.settings.policy).staleMs);
+        const coded = { ...live, mayOmitEnvelope: live.codec === '' };
+        return this.replace(fullKey, seen, { coded, freshMs: ttlMs, staleMs, tags: live.tags }, options);
+      }
       const step = ttlMs === Infinity ? persistCall(fullKey) : touchCall(fullKey, totalMs);
       const { applied } = await deps.runner.run('touch', options, () =>
         transactionCall([{ key: fullKey, version }], [step]),
@@ -238,7 +249,10 @@ export class EntryStore {
     const { live } = seen;
     return this.change(key, options, async (fullKey) => {
       if (live !== null && keepsTtl) {
-        const stored = encodeEntry({ ...live, ...coded });
+        const stored = bytesOf(
+          { coded, freshMs: seen.freshMs, staleMs: live.staleMs, tags: live.tags },
+          this.version,
+        );
         return this.deps.runner.run('update', options, () =>
           compareAndSetCall(fullKey, seen.version, stored, { keepTtl: true }),
         );
@@ -278,18 +292,27 @@ export class EntryStore {
 
   /**
    * Stores a loaded value if all comparisons hold, and returns null otherwise. If the loader's lease has a separate
-   * key (`lease`), that key is deleted in the same step.
+   * key (`lease`), that key is deleted in the same step. `seen` is what the load found.
    */
   commit(
     key: string,
+    seen: Lookup,
     draft: Draft,
     comparisons: readonly Comparison[],
     lease: Uint8Array | null,
     options: CallOptions,
   ): Promise<FreshVersion | null> {
-    return this.store(this.fullKey(key), draft, comparisons, lease, options).finally(() =>
-      this.near?.drop(key),
-    );
+    const fullKey = this.fullKey(key);
+    const store = (each: Draft): Promise<FreshVersion | null> =>
+      this.store(fullKey, each, comparisons, lease, options);
+    const storeBoth = async (): Promise<FreshVersion | null> => {
+      const other = await readOtherShape(this.deps, fullKey, this.version, draft, options);
+      return store({ ...draft, other }).catch((error: unknown) => {
+        if (other !== null && QuorateError.is(error) && error.code === 'TOO_LARGE') return store(draft);
+        throw error;
+      });
+    };
+    return (seen.hasOtherShape ? storeBoth() : store(draft)).finally(() => this.near?.drop(key));
   }
 
   /** Deletes the old value after a loader found nothing, unless the key has changed since. */
@@ -332,8 +355,12 @@ export class EntryStore {
 
   private replace(fullKey: Uint8Array, seen: Lookup, draft: Draft, options: CallOptions): Promise<Applied> {
     return this.write(fullKey, draft, options, () =>
-      compareAndSetCall(fullKey, seen.version, bytesOf(draft), expiryOf(draft)),
+      compareAndSetCall(fullKey, seen.version, bytesOf(draft, this.version), expiryOf(draft)),
     );
+  }
+
+  private setCallOf(fullKey: Uint8Array, draft: Draft): Call<Written> {
+    return setCall(fullKey, bytesOf(draft, this.version), expiryOf(draft), readWritten);
   }
 
   private async write<T>(
@@ -417,7 +444,7 @@ export class EntryStore {
   ): Promise<FreshVersion | null> {
     const { results } = await this.deps.runner.run('set', options, () => {
       const steps = [
-        setCallOf(fullKey, draft),
+        this.setCallOf(fullKey, draft),
         ttlCall(fullKey),
         ...(lease === null ? [] : [deleteCall(lease)]),
       ] as const;
@@ -438,7 +465,8 @@ export class EntryStore {
     passedMsMax: number,
     options: CallOptions,
   ): Promise<void> {
-    const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - passedMsMax;
+    const hasStalePeriod = draft.staleMs > 0 || Boolean(draft.other);
+    const isCut = hasStalePeriod && grantedMs < keyTtlOf(draft) - passedMsMax;
     // The value is already stored, so the write counts as successful even if this step fails. The value then just
     // becomes stale too early.
     if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
@@ -459,10 +487,11 @@ export class EntryStore {
     const found = await runner.run('getEntry', options, () =>
       readWithMetaCall(fullKey, undefined, readBytes),
     );
-    if (found === null || !equalBytes(found.value, bytesOf(draft))) return;
-    const shortened = { ...draft, staleMs: Math.max(0, grantedMs - draft.freshMs) };
+    if (found === null || !equalBytes(found.value, bytesOf(draft, this.version))) return;
     const comparisons = [{ key: fullKey, version: found.version }];
-    await runner.run('set', options, () => transactionCall(comparisons, [setCallOf(fullKey, shortened)]));
+    await runner.run('set', options, () =>
+      transactionCall(comparisons, [this.setCallOf(fullKey, shortened(draft, grantedMs))]),
+    );
   }
 
   private async lookUp(
@@ -481,27 +510,30 @@ export class EntryStore {
       bytes: 0,
       live: null,
       tags: [],
+      hasOtherShape: false,
     } as const;
     if (found === null) return missing;
-    let entry: StoredEntry;
+    let own: OwnShape | undefined;
     let decoded = { value: NO_VALUE, bytes: 0 };
     try {
-      entry = decodeEntry(found.value);
+      own = ownShapeOf(found.value, this.version);
+      const { entry } = own;
       if (entry.kind === EntryKind.value) {
         const { value, bytes } = await this.coder.decode(entry);
         decoded = { value: this.coder.share(value, entry), bytes };
       }
     } catch (error) {
       deps.events.emit('unreadable', { namespace, key, error });
-      if (this.settings.onUnreadable === 'miss') return missing;
+      if (this.settings.onUnreadable === 'miss') return { ...missing, hasOtherShape: own?.hasOther ?? false };
       throw unreadable(error);
     }
+    const { entry, sharedTags, hasOther: hasOtherShape } = own;
     // Ignore a lease whose TTL was removed, because it would never expire.
     if (entry.kind === EntryKind.loading && found.ttlMs !== null) return { ...missing, state: 'loading' };
-    if (entry.kind > EntryKind.nothing) return missing;
+    if (entry.kind > EntryKind.nothing) return { ...missing, hasOtherShape };
 
     const tags = await Promise.all(
-      entry.tags.map((tag) => {
+      sharedTags.map((tag) => {
         const marker = markerKey(tag.name);
         if (copy !== null) this.near?.addMarker(copy, marker);
         return checkTag(deps, marker, tag, options);
@@ -518,22 +550,9 @@ export class EntryStore {
       freshMs,
       live,
       tags: entry.tags,
+      hasOtherShape,
     };
   }
-}
-
-function setCallOf(fullKey: Uint8Array, draft: Draft): Call<Written> {
-  return setCall(fullKey, bytesOf(draft), expiryOf(draft), readWritten);
-}
-
-function bytesOf({ coded, staleMs, tags }: Draft): Uint8Array {
-  const kind = coded === null ? EntryKind.nothing : EntryKind.value;
-  const { codec, isCompressed, payload, mayOmitEnvelope = false }: CodedValue = coded ?? NOTHING;
-  return encodeEntry({ codec, isCompressed, payload, mayOmitEnvelope, kind, staleMs, tags });
-}
-
-function expiryOf({ freshMs, staleMs }: Draft): ExpiryOptions {
-  return freshMs === Infinity ? {} : { ttl: freshMs + staleMs };
 }
 
 function liveVersionOf({ live, version }: Lookup): number {

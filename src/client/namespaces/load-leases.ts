@@ -82,9 +82,10 @@ export function leaseKeyOf(prefix: string, id: number | string, slot: Slot): str
   return LEASE_PREFIX + prefix.replace(/[%{}]/g, encodeURIComponent) + id + hashTagOf(slot);
 }
 
-/** Two keys may get the same name, so an outcome also contains its key. */
-export function outcomeKeyOf(prefix: string, fullKey: Uint8Array, slot: Slot): string {
-  return leaseKeyOf(prefix, `outcome-${hashBytes(fullKey) >>> 0}`, slot);
+/** Two keys may get the same name, so an outcome also contains its key. Each `version` has its own outcomes. */
+export function outcomeKeyOf(prefix: string, fullKey: Uint8Array, slot: Slot, version = ''): string {
+  const suffix = version === '' ? '' : `-${encodeURIComponent(version)}`;
+  return leaseKeyOf(prefix, `outcome-${hashBytes(fullKey) >>> 0}${suffix}`, slot);
 }
 
 export function encodeOutcome(key: string, { token, kind, message }: Outcome): string {
@@ -125,7 +126,7 @@ export class LoadLeases {
     if (seen.state === 'loading') return seen.version;
     const { deps, store } = this;
     const entry = { key: store.fullKey(key), version: seen.version };
-    const beside = seen.state === 'missing' ? null : entry;
+    const beside = seen.state === 'missing' && !seen.hasOtherShape ? null : entry;
     const { clusterId } = deps.dispatcher.routes;
     const slot = this.slotOf(entry.key);
     const leaseKey = beside === null ? entry.key : encodeKey(leaseKeyOf(store.prefix, seen.version, slot));
@@ -209,7 +210,7 @@ export class LoadLeases {
 
   private outcomeKey(key: string): Uint8Array {
     const fullKey = this.store.fullKey(key);
-    return encodeKey(outcomeKeyOf(this.store.prefix, fullKey, this.slotOf(fullKey)));
+    return encodeKey(outcomeKeyOf(this.store.prefix, fullKey, this.slotOf(fullKey), this.store.version));
   }
 
   private slotOf(fullKey: Uint8Array): Slot {

@@ -411,7 +411,7 @@ export class Loading {
         try {
           if (deps.dispatcher.routes.clusterId !== lease.clusterId) throw clusterWasReplaced();
           if (coded === null && !isNegative) {
-            if (lease.beside !== null) await store.discard(key, seen.version, policy.call);
+            if (seen.state !== 'missing') await store.discard(key, seen.version, policy.call);
             return loaded;
           }
           const tags = loaded.policy === policy ? given : await this.tagsOf(loaded, given, policy);
@@ -431,6 +431,7 @@ export class Loading {
           const ownKey = lease.beside && lease.key;
           const stored = await store.commit(
             key,
+            seen,
             { coded, tags, ...lifetime },
             comparisonsOf(lease),
             ownKey,

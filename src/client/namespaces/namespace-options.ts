@@ -24,7 +24,7 @@ export const SET_OPTIONS = [...CALL_OPTIONS, ...LIFETIME];
 export const LOAD_OPTIONS = [...GET_OPTIONS, ...LIFETIME, ...LOADER];
 export const NAMESPACE_OPTIONS = [
   ...[...LIFETIME, ...STALENESS, ...LOADER],
-  ...['codec', 'schema', 'onUnreadable', 'compressOver', 'near', 'prefetch', 'loaderBreaker'],
+  ...['version', 'codec', 'schema', 'onUnreadable', 'compressOver', 'near', 'prefetch', 'loaderBreaker'],
 ];
 
 /**
@@ -85,6 +85,8 @@ export const DEFAULT_POLICY: Policy = {
 
 export interface NamespaceSettings extends ValueCoderOptions {
   readonly policy: Policy;
+  /** Empty if there is none. */
+  readonly version: string;
   readonly onUnreadable: 'throw' | 'miss';
   /** 0 if there is no near cache. */
   readonly nearBytesMax: number;
@@ -107,6 +109,7 @@ export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): N
   return {
     policy: readPolicy(DEFAULT_POLICY, options),
     onUnreadable: readChoice('onUnreadable', options.onUnreadable, ['throw', 'miss']),
+    version: readNamespaceVersion(options.version),
     codec: readCodec(codec),
     schema: schema ?? null,
     compressOverBytes: compressOver === undefined ? Infinity : parseSize('compressOver', compressOver),
@@ -162,6 +165,11 @@ function readTags(base: readonly string[], given: unknown): string[] {
   const tags = [...new Set([...base, ...given.map((tag) => readName('tags', tag))])];
   if (tags.length > TAGS_MAX) throw invalidArgument('tags', tags.length, `at most ${TAGS_MAX} tags`);
   return tags;
+}
+
+function readNamespaceVersion(given: unknown): string {
+  if (given === undefined) return '';
+  return typeof given === 'number' ? String(readInteger('version', given, 0)) : readName('version', given);
 }
 
 function readCodec(codec: NamespaceOptions<unknown>['codec']): ValueCoderOptions['codec'] {

@@ -16,7 +16,8 @@ export type Size = number | `${number}${'kb' | 'mb' | 'gb'}`;
 /**
  * `structured` is the client's default encoding, and supports dates, maps, sets, bigints, bytes and cycles. `json` is
  * readable by any client. `msgpack` is compact, and supports dates and bytes. `bytes` stores a `Uint8Array` unchanged.
- * Each codec rejects values that wouldn't read back unchanged.
+ * Each codec rejects values that wouldn't read back unchanged, except that `json` and `msgpack` drop undefined properties
+ * and turn -0 into 0.
  */
 export type CodecName = 'structured' | 'json' | 'msgpack' | 'bytes';
 
@@ -111,16 +112,25 @@ export interface LoaderOptions {
 
 /** The options of `cache.namespace`. */
 export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, LoaderOptions {
-  /** Default `structured`. */
+  /**
+   * Names the form of the values. Change it whenever their shape, schema or codec changes. A namespace reads only values
+   * of its own version, and two versions can be cached under a key at once. Other clients, and the client's own methods,
+   * see such values as missing. A string or a whole number. Default: none.
+   */
+  readonly version?: string | number;
+  /** Default `structured`. Change the `version` with it, because plain text doesn't show which codec wrote it. */
   readonly codec?: CodecName | Codec<T>;
-  /** Validates values on every write and read. The schema must accept its own output. */
+  /**
+   * Validates values on every write and read. A write is rejected unless the schema accepts its own output and leaves it
+   * unchanged, so convert units in the loader.
+   */
   readonly schema?: StandardSchema<T>;
   /**
    * What a read does with a stored value that the codec or schema rejects. `throw` (default) rejects with WRONG_TYPE.
    * `miss` treats the key as missing, so `getOrLoad` overwrites the value. Both emit the `unreadable` event.
    */
   readonly onUnreadable?: 'throw' | 'miss';
-  /** Compresses values whose encoded size exceeds this. Default: no compression. */
+  /** Compresses values whose encoded size exceeds this, and rejects those above 256 MiB. Default: no compression. */
   readonly compressOver?: Size;
   /**
    * Caches values in this process, up to `bytesMax` (default 32 MiB). All reads and loads then return plain objects
@@ -342,7 +352,7 @@ export interface Namespace<T> {
    * TTL. Rejects with NOT_A_NUMBER or OVERFLOW.
    *
    * This normally takes a single write. It also needs a read if the namespace has tags, `staleWhileRevalidate`,
-   * `staleIfError`, a schema, or a codec other than `structured` and `json`.
+   * `staleIfError`, a `version`, a schema, or a codec other than `structured` and `json`.
    */
   increment(key: NamespaceKey, delta?: number | bigint, options?: IncrementOptions): Promise<number | bigint>;
   /** Keeps the value fresh for `ttl` from now, and returns whether there was a value. */
@@ -351,7 +361,8 @@ export interface Namespace<T> {
   persist(key: NamespaceKey, options?: CallOptions): Promise<boolean>;
   /**
    * Changes a value atomically, and returns the new value. `change` runs again after each conflict, until the deadline.
-   * An existing value keeps its tags, and also its TTL unless you pass `ttl`.
+   * An existing value keeps its tags, and also its TTL unless you pass `ttl`. It keeps the properties that the schema
+   * drops and the exact text of JSON numbers too, or the call rejects with WRONG_TYPE.
    */
   update(
     key: NamespaceKey,

@@ -124,6 +124,8 @@ export interface Watch<T = unknown> extends AsyncIterable<WatchEvent<T>> {
 export interface WatchScope {
   /** Removed from the start of each key. */
   readonly prefix: string;
+  /** Returns the entry that the namespace's version reads. */
+  entryOf(stored: Uint8Array): StoredEntry;
   decode(entry: StoredEntry): Promise<unknown>;
 }
 
@@ -390,7 +392,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     if (!hasValue) return event;
     if (this.form === 'raw') return Object.assign(event, { value: value.slice() });
     try {
-      const entry = decodeEntry(value);
+      const entry = scope === null ? decodeEntry(value) : scope.entryOf(value);
       // A cached "not found" result replaces the old value, so the key now reads as missing.
       if (entry.kind !== EntryKind.value)
         return type === 'set' ? Object.assign(event, { type: 'deleted' }) : event;

@@ -13,8 +13,7 @@ import {
 } from './generated/cache.js';
 import { decodeEntry, encodeEnvelope } from './stored-value.js';
 
-/** Fields with their zero value, which protobuf would omit. */
-const VALUE_KIND_FIELD = Uint8Array.of(0x08, 0);
+/** Protobuf would omit it. */
 const EMPTY_PAYLOAD_FIELD = Uint8Array.of(0x32, 0);
 const NO_SHAPES: readonly Shape[] = [];
 
@@ -46,10 +45,7 @@ export function encodeShapes(shapes: readonly Shape[]): Uint8Array {
     ownTags: entry.tags.reduce((bits, own) => bits + 2 ** tags.findIndex(({ name }) => name === own.name), 0),
   }));
   return concatBytes([
-    encodeEnvelope({}),
-    // An envelope must start with its kind or its codec, and a value that was stored bare has no codec.
-    outer.kind === EntryKind.value && outer.codec === '' ? VALUE_KIND_FIELD : EMPTY_BYTES,
-    STORED_ENTRY.encode({ ...outer, tags }),
+    encodeEnvelope({ ...outer, tags }),
     // Nodes cut an envelope off at its payload, so there must be one in front of the shapes.
     outer.payload.length === 0 ? EMPTY_PAYLOAD_FIELD : EMPTY_BYTES,
     STORED_SHAPES.encode({ shapes: listed }),

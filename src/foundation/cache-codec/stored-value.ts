@@ -26,7 +26,9 @@ export function hasEnvelope(bytes: Uint8Array): boolean {
 }
 
 export function encodeEnvelope(entry: Partial<StoredEntry>): Uint8Array {
-  return concatBytes([ENVELOPE_MARK, STORED_ENTRY.encode(entry)]);
+  // A value that was once stored bare has no codec, and protobuf would omit its kind too.
+  const start = entry.kind || entry.codec ? ENVELOPE_MARK : Uint8Array.of(...ENVELOPE_MARK, KIND_TAG, 0);
+  return concatBytes([start, STORED_ENTRY.encode(entry)]);
 }
 
 /**

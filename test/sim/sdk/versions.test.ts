@@ -1,0 +1,181 @@
+/** Releases with different values of the namespace option `version` share a namespace. */
+import * as fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { decodeSdkValue } from '../../../src/adapters/sdk/browser.js';
+import type { NamespaceOptions } from '../../../src/client/index.js';
+import { gate, playing } from '../worlds/cache-world.js';
+
+const VERSIONS = [undefined, 2, 'three'] as const;
+
+const releaseOptions = fc.record(
+  {
+    codec: fc.constantFrom('structured', 'json', 'msgpack'),
+    ttl: fc.constantFrom(3_600_000, 7_200_000),
+    tags: fc.subarray(['a', 'b']),
+    near: fc.constant(true),
+    compressOver: fc.constant(0),
+    staleWhileRevalidate: fc.constant(60_000),
+    refreshAhead: fc.constant(60_000),
+  },
+  { requiredKeys: [] },
+);
+const steps = fc.array(
+  fc.record({
+    by: fc.nat(2),
+    does: fc.oneof(
+      { weight: 3, arbitrary: fc.constant('load') },
+      fc.constantFrom('get', 'set', 'update', 'touch', 'delete', 'a', 'b'),
+    ),
+  }),
+  { minLength: 8, maxLength: 20 },
+);
+
+test(
+  'a key holds the two latest shapes, until a write drops the other or an invalidation drops both',
+  playing(async (cache, world) => {
+    const clients = [await world.connect(), await world.connect(), await world.connect()] as const;
+    let count = 0;
+    const releases = fc.tuple(releaseOptions, releaseOptions, releaseOptions);
+    const property = fc.asyncProperty(releases, steps, async (options, list) => {
+      const name = `n${count++}`;
+      const spaces = clients.map((client, i) =>
+        client.namespace<string>(name, {
+          ...options[i],
+          ...(i > 0 && { version: VERSIONS[i] }),
+          maxStale: 0,
+        } as NamespaceOptions<string>),
+      );
+      let model: { by: number; value: string }[] = [];
+      for (const [step, { by, does }] of list.entries()) {
+        const rows = spaces[by]!;
+        const own = model.find((shape) => shape.by === by);
+        const next = { by, value: `${by} ${step} `.repeat(20) };
+        if (does === 'load') {
+          expect(await rows.getOrLoad(1, () => next.value)).toBe((own ?? next).value);
+          if (own === undefined) model = [next, ...model.slice(0, 1)];
+        } else if (does === 'get') expect(await rows.get(1)).toBe(own?.value);
+        else if (does === 'set') {
+          await rows.set(1, next.value);
+          model = [next];
+        } else if (does === 'update') {
+          await rows.update(1, (value) => (expect(value).toBe(own?.value), next.value));
+          model = [next];
+        } else if (does === 'touch') {
+          expect(await rows.touch(1, '1h')).toBe(own !== undefined);
+          if (own !== undefined) model = [own];
+        } else if (does === 'delete') {
+          await cache.call('DEL', `${name}:1`);
+          model = [];
+        } else {
+          await cache.invalidateTag(does);
+          if (model.some((shape) => options[shape.by]?.tags?.includes(does as 'a'))) model = [];
+        }
+        // The client's own methods know nothing of shapes, like older SDKs.
+        const plain = model.find((shape) => shape.by === 0)?.value;
+        const as = options[0].codec === 'json' ? ({ as: 'json' } as const) : {};
+        expect([await cache.get(`${name}:1`, as), await cache.has(`${name}:1`)]).toEqual([
+          plain,
+          plain !== undefined,
+        ]);
+      }
+      for (const rows of spaces) rows.close();
+    });
+    await fc.assert(property, { numRuns: 120 });
+  }),
+);
+
+test.for([
+  [10_000, 60_000],
+  [60_000, 10_000],
+  [10_000, undefined],
+  [undefined, 10_000],
+] as const)('each shape keeps its own TTL, with %s and then %s ms', (ttls) =>
+  playing(async (cache, world) => {
+    const clients = [cache, await world.connect()];
+    const spaces = clients.map((client, i) =>
+      client.namespace('rows', { version: i, ...(ttls[i] && { ttl: ttls[i] }) }),
+    );
+    for (const [i, rows] of spaces.entries()) await rows.getOrLoad(1, () => i);
+    for (const [sleepMs, atMs] of [
+      [9000, 9000],
+      [2000, 11_000],
+      [50_000, 61_000],
+    ] as const) {
+      await world.sleep(sleepMs);
+      expect(await Promise.all(spaces.map((rows) => rows.get(1)))).toEqual(
+        ttls.map((ttl, i) => ((ttl ?? Infinity) > atMs ? i : undefined)),
+      );
+    }
+  })(),
+);
+
+test(
+  'concurrent callers load once per release, and keep their misses and failures apart',
+  playing(async (_cache, world) => {
+    const open = async (version: number) =>
+      (await world.connect()).namespace('rows', { version, ttl: '1m', negativeTtl: '1m' });
+    const spaces = [await open(1), await open(2), await open(1), await open(2)] as const;
+    const load = (key: string, values: unknown[]) =>
+      Promise.all(
+        spaces.map((rows, i) => rows.getOrLoad(key, () => world.sleep(50).then(() => values[i % 2]))),
+      );
+    for (let round = 0; round < 3; round++) {
+      expect(await load('both', ['old', 'new'])).toEqual(['old', 'new', 'old', 'new']);
+      expect(await load('one', ['old', undefined])).toEqual(['old', undefined, 'old', undefined]);
+    }
+    expect(spaces.reduce((sum, rows) => sum + rows.stats().loads, 0)).toBe(4);
+
+    const started = gate();
+    const failing = spaces[1].getOrLoad('broken', async () => {
+      started.open();
+      await world.sleep(200);
+      throw new Error('a bug in the new release');
+    });
+    failing.catch(() => undefined);
+    await started.promise;
+    expect(await spaces[0].getOrLoad('broken', () => 'old')).toBe('old');
+  }),
+);
+
+test(
+  'a load that finds nothing leaves the other shape, and a delete during a load removes both',
+  playing(async (cache, world) => {
+    const [old, next] = [cache.namespace('rows'), (await world.connect()).namespace('rows', { version: 2 })];
+    await old.set(1, 'old');
+    expect([await next.getOrLoad(1, () => undefined), await old.get(1)]).toEqual([undefined, 'old']);
+    await next.getOrLoad(1, () => old.delete(1).then(() => 'outdated'));
+    expect([await old.get(1), await next.get(1)]).toEqual([undefined, undefined]);
+  }),
+);
+
+test(
+  'a shape that does not fit beside the other replaces it',
+  playing(async (cache, world) => {
+    const [old, next] = [cache.namespace('rows'), (await world.connect()).namespace('rows', { version: 2 })];
+    const large = 'x'.repeat(7 * 2 ** 20);
+    await old.set(1, large);
+    await next.getOrLoad(1, () => large);
+    expect([await old.has(1), await next.has(1)]).toEqual([false, true]);
+  }),
+);
+
+test(
+  'a change of codec, a counter, a watch and the console all follow the version',
+  playing(async (cache, world) => {
+    const old = cache.namespace('rows', { codec: 'json' });
+    const next = (await world.connect()).namespace('rows', { version: 2 });
+    await old.set(1, false);
+    await using watch = next.watch();
+    await watch.ready();
+    expect([await next.getOrLoad(1, () => false), await old.get(1)]).toEqual([false, false]);
+    for await (const event of watch) {
+      expect(event).toMatchObject({ type: 'set', key: '1', value: false });
+      break;
+    }
+    const stored = (await cache.get('rows:1', { as: 'raw' })) as Uint8Array;
+    expect(await decodeSdkValue(stored)).toMatchObject({ value: false, versions: ['2', ''] });
+    expect([await next.increment(2), await next.increment(2), await next.get(2)]).toEqual([1, 2, 2]);
+    for (const version of ['', 1.5, null])
+      expect(() => cache.namespace('n', { version } as never)).toThrow('version: ');
+  }),
+);
