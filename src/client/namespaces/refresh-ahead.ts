@@ -40,6 +40,8 @@ interface Schedule {
 export class RefreshAhead {
   /** A value with at most this much time left may be brief. */
   private briefMs = 0;
+  /** Spares the near cache's hits a lookup in namespaces that have no brief values. */
+  private hasRested = false;
   private readonly known = new Map<string, KnownValue>();
 
   constructor(private readonly clock: Clock) {}
@@ -57,6 +59,7 @@ export class RefreshAhead {
     if (known?.isOwn === true) this.noteLifetime(nowMs - known.since + freshMs, schedule);
     const aheadMs = Math.min(schedule.aheadMs, freshMs <= this.briefMs ? lifetimeMs / 2 : Infinity);
     if (freshMs <= aheadMs) return true;
+    this.hasRested = true;
     this.remember(key, { version, since, isOwn, restsUntil: nowMs + freshMs - aheadMs });
     return false;
   }
@@ -70,7 +73,7 @@ export class RefreshAhead {
 
   /** Returns how much time a copy in the near cache must have left, so that it certainly isn't due. */
   marginMsOf(key: unknown, { refreshAheadMs }: Policy): number {
-    if (refreshAheadMs === 0 || this.known.size === 0) return refreshAheadMs;
+    if (!this.hasRested) return refreshAheadMs;
     const restsUntil = this.known.get(String(key))?.restsUntil ?? -Infinity;
     return restsUntil !== -Infinity && this.clock.monoMs() < restsUntil ? 0 : refreshAheadMs;
   }

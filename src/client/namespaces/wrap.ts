@@ -6,7 +6,7 @@ import { encodeUtf8, hashBytes, QuorateError } from '../../foundation/base/index
 import { messageOf } from '../client-events.js';
 import { checkFunction, checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import { isPlainObject } from '../keys-and-values.js';
-import { copyArguments, exactTextOf, looseTextOf } from './call-arguments.js';
+import { readCallArguments } from './call-arguments.js';
 import {
   DEFAULT_POLICY,
   LOAD_OPTIONS,
@@ -83,6 +83,13 @@ export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema' | 
 type Method = (...args: unknown[]) => Promise<unknown>;
 type Target = readonly [name: string, argumentsOf: 'all' | ((...args: unknown[]) => unknown[])];
 
+/** How a cached method's keys are built. */
+interface Keying {
+  /** The method's name, without the characters that could make its keys equal to another method's. */
+  readonly prefix: string;
+  readonly keyOf: CachedMethod<unknown[]>['key'];
+}
+
 /** One call of a cached method. */
 interface Call {
   readonly name: string;
@@ -135,7 +142,7 @@ export class Wrappers {
 }
 
 class Wrapper {
-  readonly cached = new Map<string, CachedMethod<unknown[]>>();
+  readonly cached = new Map<string, Keying>();
   private readonly methods = new Map<string | symbol, Method>();
   /** The cached methods again, for `writeThrough`. These calls don't count as the method's hits or misses. */
   private readonly reloads = new Map<string, (args: unknown[]) => Promise<unknown>>();
@@ -179,7 +186,8 @@ class Wrapper {
     const { key, tags = [], ...rest } = options;
     if (key !== undefined) checkFunction(`${name}.key`, key);
     readPolicy(DEFAULT_POLICY, typeof tags === 'function' ? rest : { ...rest, tags });
-    this.cached.set(name, options);
+    const prefix = name.replace(/[%:(]/g, (character) => `%${character.charCodeAt(0).toString(16)}`);
+    this.cached.set(name, { prefix, keyOf: key });
     const read = async (args: unknown[], counts: MethodCounts | null = null): Promise<unknown> => {
       const own = typeof tags === 'function' ? tags(...args) : tags;
       // Always add the method's tag, because a writer in another process may invalidate all of the method's results.
@@ -255,20 +263,20 @@ class Wrapper {
   }
 
   /**
-   * Calls that differ only in what `looseTextOf` ignores have their own results, but a write invalidates them together.
+   * Calls that differ only in what `usualText` leaves out have their own results, but a write invalidates them together.
    * The call without such peculiarities is deleted by its key, and the others share a tag.
    */
   private callOf(name: string, given: unknown[]): Call {
-    const keyOf = this.cached.get(name)?.key;
-    const method = name.replace(/[%:(]/g, (character) => `%${character.charCodeAt(0).toString(16)}`);
+    const { keyOf, prefix: method } = this.cached.get(name) as Keying;
     if (keyOf !== undefined) {
       const key = `${method}:${readKey(keyOf(...given))}`;
       return { name, args: given, key, usualKey: key, isKeyedByArguments: false };
     }
     // Copy the arguments, because the wrapped method runs later. If the caller changed one in the meantime, the result
     // would be cached under the wrong key.
-    const args = copyArguments(given);
-    const [key, usualKey] = [`${method}(${exactTextOf(args)})`, `${method}(${looseTextOf(args)})`];
+    const { copies: args, exactText, usualText } = readCallArguments(given);
+    const key = `${method}(${exactText})`;
+    const usualKey = usualText === exactText ? key : `${method}(${usualText})`;
     return { name, args, key, usualKey, isKeyedByArguments: true };
   }
 

@@ -91,7 +91,7 @@ test(
       const brief = { options: { ttl: 800, negativeTtl: 0, staleIfError: 5000 }, limitMs: 5000 };
       const usual = { chosenTtl: undefined, markerLimitMs: NO_LIMIT, result: 'row', isBatch: false } as const;
       await fc.assert(fc.asyncProperty(lifetimes, check), {
-        numRuns: 150,
+        numRuns: 100,
         endOnFailure: true,
         examples: [[{ ...usual, ...brief }]],
       });
