@@ -66,6 +66,7 @@ import type {
   WarmOptions,
   WarmResult,
 } from './namespaces/namespace.js';
+import { KnownTags } from './keys/known-tags.js';
 import type { InvalidateOptions } from './keys/tags.js';
 import { Wrappers, type WrapOptions, type WrappedMethods } from './namespaces/wrap.js';
 import { KeyWatch, type Watch, type WatchOptions } from './watch/key-watch.js';
@@ -482,7 +483,8 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
   };
   const runner = new CallRunner({ ...shared, breakers, signals });
   waits.onClose(() => runner.close());
-  return { ...shared, ageClock: new AgeClock(ports.clock), mapIsKnown, waits, runner };
+  const knownTags = new KnownTags(() => dispatcher.pendingCount < settings.pendingCountMax / 2);
+  return { ...shared, knownTags, ageClock: new AgeClock(ports.clock), mapIsKnown, waits, runner };
 }
 
 function noCluster({ endpoints, deadlineMs }: ClientSettings, lastFailure: string): QuorateError {

@@ -5,6 +5,7 @@ import type { CallRunner } from './calls/call-runner.js';
 import type { Waits } from './calls/waits.js';
 import type { ClientEvents } from './client-events.js';
 import type { RequestDispatcher, RequestDispatcherPorts } from './dispatch/request-dispatcher.js';
+import type { KnownTags } from './keys/known-tags.js';
 
 export interface ClientPorts extends RequestDispatcherPorts {
   readonly formats: ValueFormats;
@@ -19,5 +20,6 @@ export interface ClientDeps extends ClientPorts {
   readonly mapIsKnown: Promise<void>;
   readonly runner: CallRunner;
   readonly waits: Waits;
+  readonly knownTags: KnownTags;
   readonly events: ClientEvents;
 }

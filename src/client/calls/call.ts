@@ -11,7 +11,7 @@ import type { AbortSignals, AbortSource } from './waits.js';
 import { NO_KEYS, type ClientOperation, type OperationReply } from '../connections/operation.js';
 
 /** Converts a response to the caller's result. If it throws, the call rejects. */
-export type ReplyReader<T> = (reply: OperationReply) => T;
+export type ReplyReader<T> = (reply: OperationReply, key?: Uint8Array) => T;
 
 export interface CallWatcher {
   /** The call has a response, or its shard is known to be working on a long request. */
@@ -64,7 +64,7 @@ export class Call<T> implements ClientOperation {
   map<Mapped>(change: (result: T) => Mapped): Call<Mapped> {
     const { read } = this;
     const mapped = this as unknown as Call<Mapped>;
-    mapped.read = (reply) => change(read(reply));
+    mapped.read = (reply, key) => change(read(reply, key));
     return mapped;
   }
 
@@ -99,7 +99,7 @@ export class Call<T> implements ClientOperation {
     this.watcher?.onReply(this);
     let result: T;
     try {
-      result = this.read(reply);
+      result = this.read(reply, this.key);
     } catch (error) {
       this.rejectNamed(error);
       return;

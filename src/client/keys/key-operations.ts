@@ -19,6 +19,7 @@ import { checkKey, type Key, type Value } from '../keys-and-values.js';
 import {
   Deferred,
   deferredCall,
+  hasKnownTags,
   liveCall,
   liveCallWith,
   sharedReplyReader,
@@ -68,9 +69,10 @@ export class KeyOperations implements KeyClient {
   get<T>(key: Key, options?: GetOptions): Promise<T | undefined> {
     try {
       checkOptions(options, READ_OPTIONS);
-      const call = affectsTagChecks(options)
-        ? liveCall(this.deps, key, options, this.readerOf<T>(options))
-        : liveCallWith(key, options, this.sharedReaderOf<T>(options));
+      const call =
+        affectsTagChecks(options) || hasKnownTags(this.deps, key)
+          ? liveCall(this.deps, key, options, this.readerOf<T>(options))
+          : liveCallWith(key, options, this.sharedReaderOf<T>(options));
       return this.runner.start('get', options, call);
     } catch (error) {
       return this.runner.reject('get', error);

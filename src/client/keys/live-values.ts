@@ -3,15 +3,16 @@
  * loaded, a cached miss, a stale value, and a value with an invalidated tag. The client's own methods and its
  * namespaces share this rule, so they agree on which keys are missing.
  */
-import { copyBytes } from '../../foundation/base/index.js';
+import { copyBytes, EMPTY_BYTES } from '../../foundation/base/index.js';
 import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import type { Call, ReplyReader } from '../calls/call.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { ReadOptions } from '../client-options.js';
-import type { Key } from '../keys-and-values.js';
+import type { CallOptions, ReadOptions } from '../client-options.js';
+import { checkKey, lossyTextOf, type Key } from '../keys-and-values.js';
 import { readCall } from './operations.js';
-import { checkTag, markerKey, type TagState } from './tags.js';
+import { TagCheck } from './tag-check.js';
+import type { TagState } from './tags.js';
 import { unreadable, type ValueForm } from '../value-forms.js';
 
 export interface EntryState {
@@ -49,7 +50,7 @@ export interface LiveReader<T> {
   enveloped(entry: StoredEntry, version: number, freshMs: number): T;
 }
 
-/** A result that needs a second round trip, to check the value's tags. */
+/** A result that has to wait for the check of the value's tags. */
 export class Deferred<T> {
   constructor(readonly finish: () => Promise<T>) {}
 }
@@ -80,7 +81,26 @@ export function deferredCall<T, Later>(
   reader: LiveReader<T>,
   defer: (finish: () => Promise<T>) => Later,
 ): Call<T | Later> {
-  return liveCallWith(key, options, replyReaderOf(deps, options, reader, defer));
+  if (options?.as === 'raw' || !hasKnownTags(deps, key))
+    return liveCallWith(key, options, replyReaderOf(deps, options, reader, defer, null));
+  const check = new TagCheck(deps, textOf(key), { ...options, ...remainingOf(deps, options) });
+  const call = liveCallWith(key, options, replyReaderOf(deps, options, reader, defer, check));
+  // A batch builds its calls while it submits them, and no other call may start meanwhile.
+  void Promise.resolve().then(() => call.isSettled || check.start());
+  return call;
+}
+
+/** Whether this client has seen tags on the key's value. Its read then can't use a `sharedReplyReader`. */
+export function hasKnownTags({ knownTags }: ClientDeps, key: Key): boolean {
+  return !knownTags.isEmpty && knownTags.of(textOf(checkKey(key, 'key'))) !== undefined;
+}
+
+function textOf(key: Key): string {
+  return typeof key === 'string' ? key : lossyTextOf(key);
+}
+
+function remainingOf(deps: ClientDeps, options: LiveOptions | undefined): CallOptions | null {
+  return options?.deadline === undefined ? null : sharedDeadlineIfGiven(deps, options);
 }
 
 /** Returns a reader for `liveCallWith`. Calls whose only option is `as` can share it. */
@@ -89,7 +109,7 @@ export function sharedReplyReader<T>(
   as: ValueForm | undefined,
   reader: LiveReader<T>,
 ): ReplyReader<T> {
-  return replyReaderOf(deps, { as }, reader, startSoon) as ReplyReader<T>;
+  return replyReaderOf(deps, { as }, reader, startSoon, null) as ReplyReader<T>;
 }
 
 export function liveCallWith<T>(key: Key, options: ReadOptions | undefined, read: ReplyReader<T>): Call<T> {
@@ -103,9 +123,12 @@ function replyReaderOf<T, Later>(
   options: LiveOptions | undefined,
   reader: LiveReader<T>,
   defer: (finish: () => Promise<T>) => Later,
+  started: TagCheck | null,
 ): ReplyReader<T | Later> {
-  const remaining = options?.deadline === undefined ? null : sharedDeadlineIfGiven(deps, options);
-  return ({ found, bytes, valueStart, valueEnd, version, ttlMs }) => {
+  const remaining = remainingOf(deps, options);
+  return ({ found, bytes, valueStart, valueEnd, version, ttlMs }, key = EMPTY_BYTES) => {
+    // If the value still has tags, they are noted again below.
+    if (started !== null) deps.knownTags.forget(lossyTextOf(key));
     if (!found) return reader.missing(0);
     const stored = bytes.subarray(valueStart, valueEnd);
     if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
@@ -117,10 +140,8 @@ function replyReaderOf<T, Later>(
     };
     if (entry.tags.length === 0) return resultOf([]);
     return defer(async () => {
-      const rest = { ...options, ...remaining };
-      return resultOf(
-        await Promise.all(entry.tags.map((tag) => checkTag(deps, markerKey(tag.name), tag, rest))),
-      );
+      const check = started ?? new TagCheck(deps, lossyTextOf(key), { ...options, ...remaining });
+      return resultOf(await check.statesOf(entry.tags, version));
     });
   };
 }

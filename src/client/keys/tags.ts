@@ -5,9 +5,16 @@
  * name depends only on the tag, so splits and merges don't affect it.
  *
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
- * holds anything but a number also invalidates its entries, which is always safe.
+ * holds anything but a number also invalidates its entries, which is always safe. So the generation's first digit tells
+ * the cluster whether it may evict the marker, which it may only if it may evict all of the tag's values.
  */
-import { encodeUtf8 } from '../../foundation/base/index.js';
+import {
+  encodeUtf8,
+  EVICTABLE_MARKER_DIGIT,
+  MARKER_DIGITS,
+  MARKER_PREFIX,
+  PROTECTED_MARKER_DIGIT,
+} from '../../foundation/base/index.js';
 import type { StoredTag } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions, type ReadOptions } from '../client-options.js';
@@ -21,15 +28,21 @@ import {
   readString,
   readWithMetaCall,
   touchCall,
+  transactionCall,
 } from './operations.js';
 
-export const MARKER_PREFIX = 'quorate:tag:';
+const FIRST_DIGIT = 10n ** BigInt(MARKER_DIGITS - 1);
+const EVICTABLE_FROM = BigInt(EVICTABLE_MARKER_DIGIT) * FIRST_DIGIT;
+const PROTECTED_FROM = BigInt(PROTECTED_MARKER_DIGIT) * FIRST_DIGIT;
+/** If a rule caps a marker's TTL, all writers extend it. They would otherwise keep failing each other's comparisons. */
+const COMPARED_EXTENSIONS_MAX = 4;
 /**
  * Each soft invalidation adds 1 to the marker. So a marker that is ahead of an entry's generation by less than this
  * counts as soft-invalidated. Any other difference means that the marker was recreated with a new random generation.
  */
 const SOFT_STEPS_MAX = 2n ** 20n;
-/** The TTL of a marker that a soft invalidation has to create. */
+/** A soft invalidation can't increment a missing marker, so it briefly creates one that holds no generation. */
+const UNUSED_MARKER = String(-(2 ** 40));
 const UNUSED_MARKER_MS = 1000;
 
 /** The options of `cache.invalidateTag`. */
@@ -44,6 +57,12 @@ export interface InvalidateOptions extends CallOptions {
 export interface TagState {
   readonly state: 'valid' | 'soft' | 'hard';
   /** The marker's TTL, or Infinity if it has none. */
+  readonly ttlMs: number;
+}
+
+export interface Marker {
+  readonly generation: bigint;
+  /** Infinity if the marker doesn't expire. */
   readonly ttlMs: number;
 }
 
@@ -66,14 +85,22 @@ export function markerScopeOf(marker: string, namespacePrefix: string): string {
   return marker.slice(0, marker.indexOf(':', MARKER_PREFIX.length) + 1) || MARKER_PREFIX;
 }
 
+/** The value that is about to be stored with some tags. */
+export interface TaggedValue {
+  /** The whole key. */
+  readonly key: string;
+  /** How long the markers must live. */
+  readonly ttlMs: number;
+}
+
 /**
- * Returns the tags' current generations, and makes sure that their markers live for at least `ttlMs`. For `isOptional`, see
- * `Call.asOptional`.
+ * Returns the tags' current generations, and makes sure that their markers last as long as the value. For `isOptional`,
+ * see `Call.asOptional`.
  */
 export async function takeGenerations(
   deps: ClientDeps,
   tags: readonly string[],
-  ttlMs: number,
+  value: TaggedValue,
   options: CallOptions,
   isOptional = false,
 ): Promise<StoredTag[]> {
@@ -81,41 +108,61 @@ export async function takeGenerations(
   const run = <T>(call: Call<T>): Promise<T> =>
     deps.runner.run('tag', options, () => (isOptional ? call.asOptional() : call));
   // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
-  const expiry = ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * ttlMs) };
+  const expiry = value.ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * value.ttlMs) };
   const take = async (name: string): Promise<StoredTag> => {
-    const marker = encodeUtf8(markerKey(name));
-    for (;;) {
-      const found = await run(readWithMetaCall(marker, undefined, readString));
+    const key = encodeUtf8(markerKey(name));
+    for (let attempt = 0; ; attempt++) {
+      const found = await run(readWithMetaCall(key, undefined, readString));
+      const version = found?.version ?? 0;
       const present = found && generationOf(found.value);
-      if (found !== null && present !== null) {
-        const isShort = (found.ttlMs ?? Infinity) < ttlMs;
-        if (isShort)
-          await run(expiry.ttl === undefined ? persistCall(marker) : touchCall(marker, expiry.ttl));
-        return { name, generation: present };
+      const isShort = present === null || (found?.ttlMs ?? Infinity) < value.ttlMs;
+      const generation = generationFor(deps, value, present);
+      if (generation !== present) {
+        const write = compareAndSetCall(
+          key,
+          version,
+          String(generation),
+          isShort ? expiry : { keepTtl: true },
+        );
+        if (!(await run(write)).applied) continue;
+      } else if (isShort) {
+        const extend = expiry.ttl === undefined ? persistCall(key) : touchCall(key, expiry.ttl);
+        // The comparison keeps this from shortening a TTL that another writer has just extended.
+        const unchanged = attempt < COMPARED_EXTENSIONS_MAX ? [{ key, version }] : [];
+        if (!(await run(transactionCall(unchanged, [extend]))).applied) continue;
       }
-      const generation = drawGeneration(deps);
-      const { applied } = await run(
-        compareAndSetCall(marker, found?.version ?? 0, String(generation), expiry),
-      );
-      if (applied) return { name, generation };
+      return { name, generation };
     }
   };
   return Promise.all(tags.map(take));
 }
 
-/** Compares an entry's generation with its marker's. */
-export async function checkTag(
+/** Returns null if the marker is missing, or holds no generation. */
+export async function readMarker(
   { runner }: ClientDeps,
   marker: string,
-  { generation }: StoredTag,
+  options: ReadOptions,
+): Promise<Marker | null> {
+  const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
+  const generation = found && generationOf(found.value);
+  return generation === null ? null : { generation, ttlMs: found?.ttlMs ?? Infinity };
+}
+
+export async function checkTag(
+  deps: ClientDeps,
+  marker: string,
+  tag: StoredTag,
   options: ReadOptions,
 ): Promise<TagState> {
-  const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
-  const present = found && generationOf(found.value);
-  if (found === null || present === null) return { state: 'hard', ttlMs: 0 };
-  const steps = present - BigInt(generation);
+  return tagStateOf(await readMarker(deps, marker, options), tag);
+}
+
+/** Compares an entry's generation with its marker's. */
+export function tagStateOf(marker: Marker | null, { generation }: StoredTag): TagState {
+  if (marker === null) return { state: 'hard', ttlMs: 0 };
+  const steps = asProtected(marker.generation) - asProtected(BigInt(generation));
   const state = steps === 0n ? 'valid' : steps > 0n && steps < SOFT_STEPS_MAX ? 'soft' : 'hard';
-  return { state, ttlMs: found.ttlMs ?? Infinity };
+  return { state, ttlMs: marker.ttlMs };
 }
 
 /**
@@ -132,13 +179,29 @@ export async function invalidateTag(
   checkOptions(options, [...CALL_OPTIONS, 'soft']);
   const isSoft = readFlag('soft', options?.soft, false);
   const write = (): Call<unknown> =>
-    isSoft ? countCall(marker, 1, UNUSED_MARKER_MS, String(drawGeneration(deps))) : deleteCall(marker);
+    isSoft ? countCall(marker, 1, UNUSED_MARKER_MS, UNUSED_MARKER) : deleteCall(marker);
   await deps.runner.run('invalidateTag', options, write).finally(() => onEnded(marker));
 }
 
-/** Returns a new generation, which consists of 62 random bits. */
-function drawGeneration({ entropy }: ClientDeps): bigint {
-  return (BigInt(entropy.u32() >>> 2) << 32n) + BigInt(entropy.u32());
+/** Returns the number that a marker has to hold for this value, given the one that it holds. */
+function generationFor(
+  { dispatcher, entropy }: ClientDeps,
+  value: TaggedValue,
+  present: bigint | null,
+): bigint {
+  const keys = dispatcher.routes.evictedPrefixes.findLast(({ prefix }) => value.key.startsWith(prefix));
+  const isProtected = keys !== undefined && !(value.ttlMs === Infinity ? keys.withoutTtl : keys.withTtl);
+  if (present !== null) return isProtected ? asProtected(present) : present;
+  const random = (BigInt(entropy.u32() >>> 2) << 32n) + BigInt(entropy.u32());
+  if (keys === undefined) return random;
+  // 59 bits leave room for any number of soft invalidations below the next first digit.
+  return (isProtected ? PROTECTED_FROM : EVICTABLE_FROM) + (random >> 3n);
+}
+
+/** Changes the first digit of an evictable marker's number. Both numbers are the same generation. */
+function asProtected(generation: bigint): bigint {
+  const isEvictable = generation >= EVICTABLE_FROM && generation < EVICTABLE_FROM + FIRST_DIGIT;
+  return isEvictable ? generation - EVICTABLE_FROM + PROTECTED_FROM : generation;
 }
 
 function generationOf(text: string): bigint | null {

@@ -55,6 +55,7 @@ import type {
   WarmOptions,
   WarmResult,
 } from './namespace.js';
+import { hasTags } from './named-tags.js';
 import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { noPrefetches, Prefetching } from './prefetching.js';
@@ -545,11 +546,11 @@ export class CachedNamespace<T> implements Namespace<T> {
 
   private findNear(
     key: NamespaceKey,
-    { maxStaleMs, methodCounts }: Policy,
+    { maxStaleMs, methodCounts, tags }: Policy,
     freshMs: number,
   ): Copy | undefined {
     const copy = this.store.near?.find(typeof key === 'number' ? String(key) : key, maxStaleMs, freshMs);
-    if (copy === undefined) return undefined;
+    if (copy === undefined || !hasTags(copy.tags, tags)) return undefined;
     if (copy.prefetch !== null) this.prefetching?.onFirstUse(copy, copy.prefetch);
     this.count('near', methodCounts);
     return copy;
@@ -567,7 +568,7 @@ export class CachedNamespace<T> implements Namespace<T> {
         : undefined;
     } catch (error) {
       if (policy.onUnavailable === 'throw' || !isUnavailable(error) || this.isClosed) throw error;
-      const entry = whole === null ? undefined : await this.store.readAnyCopy(key, whole);
+      const entry = whole === null ? undefined : await this.store.readAnyCopy(key, whole, policy.tags);
       this.count(entry === undefined ? 'miss' : 'stale');
       return entry;
     }

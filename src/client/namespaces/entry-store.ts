@@ -11,7 +11,7 @@ import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
-import { encodeKey } from '../keys-and-values.js';
+import { encodeKey, lossyTextOf } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
@@ -54,7 +54,9 @@ import {
   type StoredEntry,
   type StoredTag,
 } from './value-coder.js';
-import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
+import { TagCheck } from '../keys/tag-check.js';
+import { takeGenerations } from '../keys/tags.js';
+import { hasTags, naming, withKeptTags } from './named-tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 /** If a TTL that is read after its write is too short by more than this, a cluster rule has capped it. */
@@ -81,6 +83,8 @@ export interface Lookup {
   readonly tags: readonly StoredTag[];
   /** The key also holds an entry of another version of the namespace, which a load must keep (shapes.ts). */
   readonly hasOtherShape: boolean;
+  /** The value is `missing` only because it was stored without a tag that the read names (named-tags.ts). */
+  readonly lacksTag?: boolean;
 }
 
 export class EntryStore {
@@ -113,13 +117,16 @@ export class EntryStore {
     return encodeKey(this.prefix + key);
   }
 
-  /** Reads the key linearizably, after this process's earlier writes to it and before its later ones. */
-  async read(key: string, given: CallOptions): Promise<Lookup> {
+  /**
+   * Reads the key linearizably, after this process's earlier writes to it and before its later ones. `expected` are tags
+   * that the value probably has. It only has to have those of the namespace.
+   */
+  async read(key: string, given: CallOptions, expected?: readonly string[]): Promise<Lookup> {
     const options = sharedDeadline(this.deps, given);
-    if (!this.calls.has(key)) return this.readNow(key, options, true);
+    if (!this.calls.has(key)) return this.readNow(key, options, true, expected);
     // The next call may start as soon as the read is sent. That call may be a write, so the value goes into the near
     // cache only if no other call is queued.
-    const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast) });
+    const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast, expected) });
     return (await this.inTurn(key, options, send)).lookup;
   }
 
@@ -139,10 +146,17 @@ export class EntryStore {
   }
 
   /** For `onUnavailable: 'stale'`. Returns whatever a replica or the near cache still has. */
-  async readAnyCopy(key: string, options: CallOptions): Promise<Entry<unknown> | undefined> {
+  async readAnyCopy(
+    key: string,
+    options: CallOptions,
+    named: readonly string[],
+  ): Promise<Entry<unknown> | undefined> {
     try {
       const anyAge = Object.assign(sharedDeadline(this.deps, options), ANY_AGE);
-      const { state, value, version, freshMs } = await this.lookUp(key, this.fullKey(key), anyAge, null);
+      const { state, value, version, freshMs } = naming(
+        await this.lookUp(key, this.fullKey(key), anyAge, null, named),
+        named,
+      );
       if (state === 'missing' || state === 'loading') return undefined;
       return {
         value: await value.take(),
@@ -154,7 +168,7 @@ export class EntryStore {
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       const copy = this.near?.find(key, Infinity, 0);
-      return copy && this.entryOf(copy);
+      return copy !== undefined && hasTags(copy.tags, named) ? this.entryOf(copy) : undefined;
     }
   }
 
@@ -173,7 +187,7 @@ export class EntryStore {
     const options = sharedDeadline(this.deps, given);
     const encoding = this.encode(value, options);
     return this.change(key, options, async (fullKey) => {
-      const draft = await this.draftOf(await encoding, policy, options);
+      const draft = await this.draftOf(key, await encoding, policy, options);
       return this.write(fullKey, draft, options, () => this.setCallOf(fullKey, draft));
     });
   }
@@ -191,7 +205,7 @@ export class EntryStore {
     return this.changeIf(key, options, async (fullKey, seen) => {
       const coded = await encoding;
       if (!holds(liveVersionOf(seen))) return 'skipped';
-      return this.replace(fullKey, seen, await this.draftOf(coded, policy, options), options);
+      return this.replace(fullKey, seen, await this.draftOf(key, coded, policy, options), options);
     });
   }
 
@@ -219,7 +233,7 @@ export class EntryStore {
       await takeGenerations(
         deps,
         live.tags.map(({ name }) => name),
-        totalMs,
+        { key: this.prefix + key, ttlMs: totalMs },
         options,
       );
       if (seen.hasOtherShape) {
@@ -257,8 +271,8 @@ export class EntryStore {
           compareAndSetCall(fullKey, seen.version, stored, { keepTtl: true }),
         );
       }
-      const names = live?.tags.map(({ name }) => name) ?? policy.tags;
-      const draft = await this.draftOf(coded, { ...policy, tags: names }, options);
+      const names = live?.tags.map(({ name }) => name) ?? withKeptTags(policy.tags, seen);
+      const draft = await this.draftOf(key, coded, { ...policy, tags: names }, options);
       // Invalidating a tag changes its generation number. Keep the old numbers, so that an invalidation since the read
       // also applies to the new value.
       return this.replace(fullKey, seen, { ...draft, tags: live?.tags ?? draft.tags }, options);
@@ -343,13 +357,23 @@ export class EntryStore {
     return encoding;
   }
 
-  private async draftOf(coded: CodedValue, policy: Policy, options: CallOptions): Promise<Draft> {
+  private async draftOf(
+    key: string,
+    coded: CodedValue,
+    policy: Policy,
+    options: CallOptions,
+  ): Promise<Draft> {
     const { freshMs, staleMs } = this.lifetimeOf(policy);
     return {
       coded,
       freshMs,
       staleMs,
-      tags: await takeGenerations(this.deps, policy.tags, freshMs + staleMs, options),
+      tags: await takeGenerations(
+        this.deps,
+        policy.tags,
+        { key: this.prefix + key, ttlMs: freshMs + staleMs },
+        options,
+      ),
     };
   }
 
@@ -371,6 +395,7 @@ export class EntryStore {
   ): Promise<T> {
     const { runner } = this.deps;
     const written = runner.run('set', options, make);
+    this.noteTags(fullKey, draft);
     if (draft.staleMs === 0) return written;
     const granted = runner.run('ttl', options, () => ttlCall(fullKey)).catch(() => null);
     const result = await written;
@@ -394,10 +419,15 @@ export class EntryStore {
     );
   }
 
-  private readNow(key: string, options: CallOptions, mayKeep: boolean): Promise<Lookup> {
+  private readNow(
+    key: string,
+    options: CallOptions,
+    mayKeep: boolean,
+    expected?: readonly string[],
+  ): Promise<Lookup> {
     const fullKey = this.fullKey(key);
     const copy = mayKeep ? (this.near?.beginRead(key, fullKey) ?? null) : null;
-    return this.readInto(copy, key, fullKey, options);
+    return this.readInto(copy, key, fullKey, options, expected);
   }
 
   private async readInto(
@@ -405,11 +435,12 @@ export class EntryStore {
     key: string,
     fullKey: Uint8Array,
     options: OwnReadOptions,
+    expected?: readonly string[],
   ): Promise<Lookup> {
     const { near } = this;
     let lookup: Lookup | null = null;
     try {
-      return (lookup = await this.lookUp(key, fullKey, options, copy));
+      return (lookup = await this.lookUp(key, fullKey, options, copy, expected));
     } finally {
       if (copy !== null)
         near?.endRead(copy, lookup === null ? 'unknown' : lookup.state === 'fresh' ? lookup : 'missing');
@@ -452,10 +483,16 @@ export class EntryStore {
       return call.asOptional();
     });
     if (results === null) return null;
+    this.noteTags(fullKey, draft, results[0].version);
     const grantedMs = results[1] ?? Infinity;
     // The TTL was read in the same step as the write, so no time has passed.
     await this.fitStalePeriod(fullKey, draft, grantedMs, 0, options);
     return { version: results[0].version, freshMs: Math.min(draft.freshMs, grantedMs) };
+  }
+
+  private noteTags(fullKey: Uint8Array, { tags }: Draft, version?: number): void {
+    const { knownTags } = this.deps;
+    if (tags.length > 0 || !knownTags.isEmpty) knownTags.note(lossyTextOf(fullKey), tags, version);
   }
 
   private async fitStalePeriod(
@@ -499,9 +536,14 @@ export class EntryStore {
     fullKey: Uint8Array,
     options: OwnReadOptions,
     copy: Copy | null,
+    expected = this.settings.policy.tags,
   ): Promise<Lookup> {
     const { deps, namespace } = this;
-    const found = await deps.runner.run('get', options, () => readWithMetaCall(fullKey, options, readBytes));
+    const onRead = copy && ((marker: string) => this.near?.addMarker(copy, marker));
+    const check = new TagCheck(deps, this.prefix + key, options, onRead);
+    const reading = deps.runner.run('get', options, () => readWithMetaCall(fullKey, options, readBytes));
+    check.start(expected);
+    const found = await reading;
     const missing = {
       state: 'missing',
       version: found?.version ?? 0,
@@ -532,17 +574,11 @@ export class EntryStore {
     if (entry.kind === EntryKind.loading && found.ttlMs !== null) return { ...missing, state: 'loading' };
     if (entry.kind > EntryKind.nothing) return { ...missing, hasOtherShape };
 
-    const tags = await Promise.all(
-      sharedTags.map((tag) => {
-        const marker = markerKey(tag.name);
-        if (copy !== null) this.near?.addMarker(copy, marker);
-        return checkTag(deps, marker, tag, options);
-      }),
-    );
+    const tags = await check.statesOf(sharedTags, found.version);
     const { state, freshMs } = entryStateOf(entry, found.ttlMs, tags);
     if (state === 'missing') return { ...missing, tags: entry.tags };
     const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
-    return {
+    const seen = {
       value: decoded.value,
       bytes: decoded.bytes,
       state,
@@ -552,6 +588,7 @@ export class EntryStore {
       tags: entry.tags,
       hasOtherShape,
     };
+    return naming(seen, this.settings.policy.tags);
   }
 }
 

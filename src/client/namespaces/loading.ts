@@ -32,6 +32,7 @@ import {
   type Outcome,
 } from './load-leases.js';
 import type { Load, LoaderCalls, Source } from './loader-calls.js';
+import { hasTags, naming, withKeptTags } from './named-tags.js';
 import { TAGS_MAX, type Policy } from './namespace-options.js';
 import type { RefreshAhead } from './refresh-ahead.js';
 import { NO_VALUE, type CodedValue, type SharedValue, type StoredTag } from './value-coder.js';
@@ -67,7 +68,12 @@ interface Request {
 /**
  * A flight's value, and the logical time at which its read or loader started. Null if the flight didn't get a lease.
  */
-type FlightResult = { readonly value: SharedValue; readonly beganAt: number } | null;
+type FlightResult = {
+  readonly value: SharedValue;
+  readonly beganAt: number;
+  /** Set if the value comes from a read instead of a loader. */
+  readonly storedTags?: readonly StoredTag[];
+} | null;
 
 /** What a loader returned. `coded` is null for undefined, and `isNothing` is true for undefined and null. */
 interface Loaded extends NonNullable<FlightResult>, Readonly<Pick<Load, 'policy' | 'isSkipped'>> {
@@ -166,9 +172,9 @@ export class Loading {
    * Makes a call's first read. All calls made before the next microtask can share one read. That read isn't sent until
    * the end of the event loop's turn, so it still starts after each of those calls.
    */
-  private readFirst({ key, policy: { call }, callers }: Request): Promise<Lookup> {
+  private readFirst({ key, policy: { call, tags }, callers }: Request): Promise<Lookup> {
     if (callers.unsent === null || callers.unsent.deadline !== call.deadline) {
-      callers.unsent = { deadline: call.deadline, seen: this.store.read(key, call) };
+      callers.unsent = { deadline: call.deadline, seen: this.store.read(key, call, tags) };
       void Promise.resolve().then(() => (callers.unsent = null));
     }
     return callers.unsent.seen;
@@ -184,7 +190,7 @@ export class Loading {
     for (let read = this.readFirst(request); ;) {
       let seen: Lookup;
       try {
-        seen = await read;
+        seen = naming(await read, policy.tags);
       } catch (error) {
         return this.withoutCluster(request, calledAt, error);
       }
@@ -209,15 +215,14 @@ export class Loading {
       }
       try {
         const result = await this.joinFlight(request, () => this.loadOrWait(request, seen));
-        if (result !== null && result.beganAt > calledAt)
-          return { value: await result.value.take(), outcome: 'miss' };
+        if (isFor(result, calledAt, policy)) return { value: await result.value.take(), outcome: 'miss' };
       } catch (error) {
         if (isFallback) return { value: await value.take(), outcome: 'stale' };
         throw error;
       }
       if (callers.isOvertaken) continue;
       readAt = ++this.moments;
-      read = this.store.read(key, policy.call);
+      read = this.store.read(key, policy.call, policy.tags);
     }
   }
 
@@ -300,8 +305,8 @@ export class Loading {
           if (!(await polling.next())) break;
           if (callers.isOvertaken) continue;
           const beganAt = ++this.moments;
-          seen = await this.store.read(key, policy.call);
-          if (seen.state === 'fresh') return { value: seen.value, beganAt };
+          seen = naming(await this.store.read(key, policy.call), policy.tags);
+          if (seen.state === 'fresh') return { value: seen.value, beganAt, storedTags: seen.tags };
           if (seen.state === 'loading') noteSighting(callers, seen.version, beganAt);
           const mayHaveEnded = awaited !== Infinity && seen.version !== awaited;
           if (mayHaveEnded) latest = await this.leases.readOutcome(key, policy.call);
@@ -338,12 +343,13 @@ export class Loading {
     const { key, policy } = request;
     if (!this.maySkipCluster(policy, error)) throw error;
     const copy =
-      policy.onUnavailable === 'stale' ? await this.store.readAnyCopy(key, policy.call) : undefined;
+      policy.onUnavailable === 'stale'
+        ? await this.store.readAnyCopy(key, policy.call, policy.tags)
+        : undefined;
     if (copy !== undefined) return { value: copy.value, outcome: 'stale' };
     for (;;) {
       const result = await this.joinFlight(request, () => this.loadOnly(request, NO_VALUE, error));
-      if (result !== null && result.beganAt > calledAt)
-        return { value: await result.value.take(), outcome: 'miss' };
+      if (isFor(result, calledAt, policy)) return { value: await result.value.take(), outcome: 'miss' };
     }
   }
 
@@ -382,8 +388,14 @@ export class Loading {
         // The loader is likely to choose the old value's tags again. If they can't be read, it just runs twice.
         const likely = seen.tags.map(({ name }) => name).filter((name) => !policy.tags.includes(name));
         [given] = await Promise.all([
-          takeGenerations(deps, policy.tags, markerMsOf(policy), policy.call, true),
-          this.learnTags(likely, lease.ttlMs, policy).catch(() => undefined),
+          takeGenerations(
+            deps,
+            policy.tags,
+            { key: store.prefix + key, ttlMs: markerMsOf(policy) },
+            policy.call,
+            true,
+          ),
+          this.learnTags(likely, lease.ttlMs, request).catch(() => undefined),
         ]);
       } catch (error) {
         if (!cannotStore(error) && !this.maySkipCluster(policy, error)) throw error;
@@ -414,7 +426,9 @@ export class Loading {
             if (seen.state !== 'missing') await store.discard(key, seen.version, policy.call);
             return loaded;
           }
-          const tags = loaded.policy === policy ? given : await this.tagsOf(loaded, given, policy);
+          const names = withKeptTags(loaded.policy.tags, seen);
+          const isGiven = loaded.policy === policy && names.length === given.length;
+          const tags = isGiven ? given : await this.tagsOf(loaded, names, given, request);
           if (tags === null) {
             if (isRepeated)
               throw new QuorateError('UNAVAILABLE', "the loader's tags changed during both of its calls");
@@ -453,15 +467,17 @@ export class Loading {
   }
 
   /**
-   * Returns the generations for a value whose loader has chosen options, and makes their markers outlive the value.
-   * Returns null unless each generation was known before the loader started.
+   * Returns the generations for a value that has other options or more tags than the call gave, and makes their markers
+   * outlive the value. Returns null unless each generation was known before the loader started.
    */
   private async tagsOf(
     loaded: Loaded,
+    names: readonly string[],
     given: readonly StoredTag[],
-    policy: Policy,
+    request: Request,
   ): Promise<StoredTag[] | null> {
-    const tags = await this.learnTags(loaded.policy.tags, markerMsOf(loaded.policy), policy);
+    const { policy } = request;
+    const tags = await this.learnTags(names, markerMsOf(loaded.policy), request);
     const chosen = tags.filter(({ name }) => !policy.tags.includes(name));
     const wasKnown = ({ name, generation }: StoredTag): boolean => {
       const known = this.knownTags.get(name);
@@ -470,9 +486,19 @@ export class Loading {
     return chosen.every(wasKnown) ? [...given, ...chosen] : null;
   }
 
-  private async learnTags(names: readonly string[], ttlMs: number, { call }: Policy): Promise<StoredTag[]> {
+  private async learnTags(
+    names: readonly string[],
+    ttlMs: number,
+    { key, policy }: Request,
+  ): Promise<StoredTag[]> {
     const { knownTags } = this;
-    const tags = await takeGenerations(this.deps, names, ttlMs, call, true);
+    const tags = await takeGenerations(
+      this.deps,
+      names,
+      { key: this.store.prefix + key, ttlMs },
+      policy.call,
+      true,
+    );
     for (const { name, generation } of tags) {
       const known = knownTags.get(name);
       knownTags.delete(name);
@@ -516,6 +542,16 @@ export class Loading {
 
 function isNothing(value: unknown): boolean {
   return value === undefined || value === null;
+}
+
+/** Whether a flight's value is new enough for a caller, who may name other tags than the flight's owner. */
+function isFor(
+  result: FlightResult,
+  calledAt: number,
+  { tags }: Policy,
+): result is NonNullable<FlightResult> {
+  if (result === null || result.beganAt <= calledAt) return false;
+  return result.storedTags === undefined || hasTags(result.storedTags, tags);
 }
 
 function noteSighting(callers: Callers, token: number, askedAt: number): void {

@@ -71,6 +71,12 @@ export interface LifetimeOptions {
   /**
    * Up to 16 tags. Calling `invalidateTag` with any of them invalidates the value. If your user is limited to a key
    * prefix, start each tag with that prefix.
+   *
+   * A read names the tags of its call and of its namespace, and treats a value that was stored without one of them as
+   * missing. The value that `getOrLoad` or `update` then stores keeps the old tags too.
+   *
+   * A read takes a second round trip only for a tag that it doesn't name, and that this client hasn't recently seen on
+   * the key, or to confirm an invalidation.
    */
   readonly tags?: readonly string[];
 }

@@ -13,7 +13,13 @@
  * When keys move to or from a shard (a slot migration), the shard's copies are removed. New copies don't rely on probes
  * until the client's shard map includes that slot migration.
  */
-import { encodeUtf8, type GroupId, type MapVersion, type QuorateError } from '../../foundation/base/index.js';
+import {
+  encodeUtf8,
+  MARKER_PREFIX,
+  type GroupId,
+  type MapVersion,
+  type QuorateError,
+} from '../../foundation/base/index.js';
 import { EventType, type ShardChangesMessage } from '../../foundation/cache-codec/index.js';
 import type { CancelTimer } from '../../foundation/ports/index.js';
 import type { AgeMs } from '../age-clock.js';
@@ -22,8 +28,8 @@ import { lossyTextOf } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
 import { HeapSizes, sizeOfString } from './heap-sizes.js';
 import type { PrefetchStats } from './namespace.js';
-import { NO_VALUE, type SharedValue } from './value-coder.js';
-import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
+import { NO_VALUE, type SharedValue, type StoredTag } from './value-coder.js';
+import { markerScopeOf } from '../keys/tags.js';
 
 /** The memory that keeps track of a copy, and of each of its tag markers. */
 const COPY_BYTES = 640;
@@ -46,8 +52,12 @@ const WATCH_START_MS = 1000;
  */
 const REPORT_MS = 250;
 const REPORTED_KEYS_MAX = 1024;
+/** A value is lost with any of its tags' markers, so a hit is a use of them too. */
+const REPORTED_MARKERS_MAX = 4096;
 const FIRST_KEYS = 256;
 const REPORTED_KEY_LENGTH_MAX = 512;
+
+const NO_TAGS: readonly StoredTag[] = [];
 
 export type PrefetchCounts = Record<keyof PrefetchStats, number>;
 
@@ -84,6 +94,8 @@ export class Copy {
   prefetch: Prefetch | null = null;
   /** The number of the last report of hits that includes this copy. */
   report = 0;
+  tags: readonly StoredTag[] = NO_TAGS;
+  /** The markers that were read with the value. They include those of its tags. */
   readonly markers: string[] = [];
   /** The shards that hold the key and its tag markers, each with the `run` that it had just before the read. */
   readonly sources: { readonly shard: WatchedShard; readonly run: number }[] = [];
@@ -212,7 +224,7 @@ export class NearCache implements WatchStreamOwner {
 
   /** Call this before reading one of the value's tag markers. */
   addMarker(copy: Copy, marker: string): void {
-    if (this.reads.get(copy.key) !== copy) return;
+    if (this.reads.get(copy.key) !== copy || copy.markers.includes(marker)) return;
     copy.markers.push(marker);
     this.addSource(copy, this.shardOf(this.deps.dispatcher.routes.shardOfKey(encodeUtf8(marker))));
     this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
@@ -227,7 +239,10 @@ export class NearCache implements WatchStreamOwner {
   /** `found` is a fresh value, `missing` if the key has none, or `unknown` if the read failed. */
   endRead(
     copy: Copy,
-    found: { value: SharedValue; version: number; freshMs: number; bytes: number } | 'missing' | 'unknown',
+    found:
+      | { value: SharedValue; version: number; freshMs: number; bytes: number; tags: readonly StoredTag[] }
+      | 'missing'
+      | 'unknown',
   ): void {
     const { key } = copy;
     if (this.reads.get(key) !== copy) return;
@@ -250,6 +265,7 @@ export class NearCache implements WatchStreamOwner {
     this.reads.delete(key);
     copy.value = kept.value;
     copy.version = found.version;
+    if (found.tags.length > 0) copy.tags = found.tags;
     copy.freshUntil = copy.readAt + found.freshMs;
     this.bytes += copy.bytes;
     this.evict();
@@ -325,7 +341,11 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private reportHits(): void {
-    this.stream?.reportHits(this.hitKeys.map(encodeUtf8));
+    const markers = new Set(this.hitKeys.flatMap((key) => this.copies.get(key)?.markers ?? []));
+    this.stream?.reportHits(
+      this.hitKeys.map(encodeUtf8),
+      [...markers].slice(0, REPORTED_MARKERS_MAX).map(encodeUtf8),
+    );
     this.hitKeys = [];
     this.hitKeyCount = 0;
     this.report++;

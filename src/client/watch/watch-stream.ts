@@ -124,8 +124,8 @@ export class WatchStream extends RoamingStream<WatchResponse, ClientStream> {
   }
 
   /** Reports keys that were served from a near cache, without the first prefix. */
-  reportHits(hitKeys: readonly Uint8Array[]): void {
-    this.stream?.write(WATCH_REQUEST.encode({ hitKeys }));
+  reportHits(hitKeys: readonly Uint8Array[], hitDependencies: readonly Uint8Array[]): void {
+    this.stream?.write(WATCH_REQUEST.encode({ hitKeys, hitDependencies }));
   }
 
   protected connect(address: string, handler: ClientStreamHandler): ClientStream {

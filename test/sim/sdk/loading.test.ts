@@ -79,7 +79,7 @@ describe('a missing value', () => {
       });
       const first = slow.getOrLoad('k', never, options);
       await world.sleep(5500);
-      const second = cache.getOrLoad('k', () => other.promise);
+      const second = cache.getOrLoad('k', () => other.promise, { tags: ['t'] });
       await world.sleep(100);
       world.network.showClient(world.ownerOf(slow));
       void world.sleep(5000).then(() => other.open('value'));
