@@ -139,8 +139,8 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
   /** Compresses values whose encoded size exceeds this, and rejects those above 256 MiB. Default: no compression. */
   readonly compressOver?: Size;
   /**
-   * Caches values in this process, up to `bytesMax` (default 32 MiB). All reads and loads then return plain objects
-   * and arrays frozen. Off by default.
+   * Caches values in this process, up to `bytesMax` (default 32 MiB) of estimated memory. The real memory stays below
+   * twice that. All reads and loads then return plain objects and arrays frozen. Off by default.
    */
   readonly near?: boolean | { readonly bytesMax: Size };
   /**
@@ -297,7 +297,7 @@ export interface NamespaceStats {
   readonly loadErrors: number;
   /** The number of entries in the near cache now. */
   readonly nearEntries: number;
-  /** The size of the near cache now, in bytes. */
+  /** The estimated memory of the near cache now, in bytes. */
   readonly nearBytes: number;
   /** For the `prefetch` option. */
   readonly prefetched: PrefetchStats;
