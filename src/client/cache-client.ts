@@ -154,7 +154,7 @@ export interface CacheClient extends KeyClient {
    * invalidate those results. A write method rejects with INCOMPLETE if it ran but the invalidation failed. `wrap`
    * itself throws INVALID_ARGUMENT.
    */
-  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
+  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options: WrapOptions): Store;
   /**
    * Invalidates all values with this tag, in all namespaces and processes, with a single write. Other processes may
    * still serve a local copy from their near cache for up to its `maxStale`. If the call rejects, the values may not
@@ -339,7 +339,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return (this.namespaces.withoutPrefix as Namespace<T>).warm(keys, loader, options);
   }
 
-  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store {
+  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options: WrapOptions): Store {
     return this.wrappers.wrap(store, methods, options);
   }
 
