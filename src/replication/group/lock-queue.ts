@@ -11,6 +11,8 @@
  *   declare. Such a command is answered before the connection's next command leaves.
  * - A `prepare` counts as a lock as soon as it leaves the queue. Reads that left before the `prepare` are answered
  *   before the `prepare` is applied.
+ * - A `prepare` that may not wait follows a `finish` into the log, as if that had already released its locks. If it hasn't, the
+ *   shard rejects the `prepare`.
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
  *   transaction (see `STUCK_AFTER_MS` and `SEAL_WAITS_FOR_MS`).
  * - A `prepare` that waited for a stuck transaction from the same coordinator is returned to the coordinator to be
@@ -29,6 +31,7 @@ import {
 } from '../../foundation/base/index.js';
 import {
   coordinatorOf,
+  finishedIdOf,
   isBatch,
   isFinishOf,
   isLockedResult,
@@ -42,6 +45,7 @@ import {
   Footprint,
   LOCKED_KEY_NAME_BYTES_MAX,
   LockTable,
+  transactionKeyOf,
   type KeyHasher,
   type LockSet,
   type ShardTransactions,
@@ -188,6 +192,9 @@ export class LockQueue {
   private readonly claimed = new LockTable();
   private readonly wanted = new LockTable();
   private readonly stuck = new LockTable();
+  /** The prepared writes whose `finish` is on its way into the log, and their locks. */
+  private readonly finishing = new Map<string, LockSet>();
+  private readonly releasing = new LockTable();
   /** Whether a transaction has held its locks for `SEAL_WAITS_FOR_MS`. */
   private isStuckForLong = false;
   /**
@@ -265,9 +272,7 @@ export class LockQueue {
     const { replica } = this;
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
-    if (op === Op.finish)
-      for (const queued of this.waiting)
-        queued.isSuspect ||= queued.isPrepare && isFinishOf(queued.command, bytes, start);
+    if (op === Op.finish) this.onFinish(bytes, start, end);
     // Requests of cross-shard transactions get no connection queue, so that they never wait behind other commands that
     // happen to have the same queue id.
     const queueId = isTransactionOp(op) ? NO_QUEUE : givenQueueId;
@@ -294,6 +299,35 @@ export class LockQueue {
     return true;
   }
 
+  private onFinish(bytes: Uint8Array, start: number, end: number): void {
+    for (const queued of this.waiting)
+      queued.isSuspect ||= queued.isPrepare && isFinishOf(queued.command, bytes, start);
+    const id = finishedIdOf(bytes, start, end);
+    const key = id === null ? '' : transactionKeyOf(id);
+    const part = this.transactions.prepared.get(key);
+    if (part === undefined || part.isRead || part.isWholeShard || this.finishing.has(key)) return;
+    this.finishing.set(key, part);
+    this.releasing.add(part);
+  }
+
+  private forgetFinished(): void {
+    for (const [key, part] of this.finishing) {
+      if (this.transactions.prepared.has(key)) continue;
+      this.finishing.delete(key);
+      this.releasing.remove(part);
+    }
+  }
+
+  /** A writer shares no lock, so a key in `releasing` has no other holder. */
+  private followsFinish({ needs, mayWait }: QueuedCommand): boolean {
+    if (mayWait || needs.isWholeShard || this.releasing.isEmpty || !this.isSettled) return false;
+    if (this.claimed.blocks(needs) || this.wanted.blocks(needs)) return false;
+    const { locks } = this.transactions;
+    return needs.locks.every(
+      (lock) => !locks.blocksKey(lock, needs.isRead) || this.releasing.blocksKey(lock, true),
+    );
+  }
+
   private get mayHaveLocks(): boolean {
     return this.transactions.hasLocks || !this.claimed.isEmpty || !this.isSettled;
   }
@@ -318,7 +352,7 @@ export class LockQueue {
       if (backlog === BACKLOG_MAX && queued.isUncertain) this.want(WHOLE_SHARD);
       return true;
     }
-    const isBlocked = this.isBlocked(queued);
+    const isBlocked = this.isBlocked(queued) && !this.followsFinish(queued);
     if ((!isBlocked && !queued.isSuspect) || queued.has(PartFlag.holdsLocks)) {
       this.send(queued);
       return true;
@@ -428,6 +462,7 @@ export class LockQueue {
 
   /** Called after entries are applied. Sends the commands that are no longer blocked. */
   poll(): void {
+    if (this.finishing.size > 0) this.forgetFinished();
     if (this.rejected.length > 0)
       for (const queued of this.rejected.splice(0)) reply(queued, queued.isSuspect ? SEND_AGAIN : LOCKED);
     const isShortCheckDue = this.shortCheck === 'due';
@@ -490,7 +525,15 @@ export class LockQueue {
     const rejected = [...this.rejected, ...this.waiting];
     this.rejected = [];
     this.waiting = [];
-    for (const each of [this.inFlight, this.backlogs, this.claimed, this.wanted]) each.clear();
+    for (const each of [
+      this.inFlight,
+      this.backlogs,
+      this.claimed,
+      this.wanted,
+      this.finishing,
+      this.releasing,
+    ])
+      each.clear();
     for (const { sink, token, command } of rejected)
       sink.onRejected(token, reason, this.replica.leaderNode, command, 0, command.length);
   }

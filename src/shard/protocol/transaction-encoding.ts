@@ -234,6 +234,13 @@ export function isFinishOf(prepare: Uint8Array, bytes: Uint8Array, start: number
   return true;
 }
 
+/** Returns null if the `finish` is malformed. */
+export function finishedIdOf(bytes: Uint8Array, start: number, end: number): TransactionId | null {
+  const at = operandsAt(bytes, start);
+  const u64At = (from: number): number => readU32(bytes, from) * 2 ** 32 + readU32(bytes, from + 4);
+  return at + ID_BYTES > end ? null : { coordinator: u64At(at), sequence: u64At(at + 8) };
+}
+
 /** Whether the request is a `prepare` or `decide` of a transaction that only reads. */
 export function isStepOfRead(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start];

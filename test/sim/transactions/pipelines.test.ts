@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
-import { encodeRequest } from '../clients/resp-replies.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { CLOSED, Connection } from '../resumable/program-run.js';
 import type { Machine } from '../world/cluster.js';
 import { ProxyWorld } from '../worlds/proxy-world.js';
@@ -57,6 +57,39 @@ test('one shard, a client that waits for each reply, and the waiver need no tran
     sendRedis(world, via, [['CLIENT', 'NO-ORDER', 'ON'], end, ...sets(30)])();
     expect(batchedBy(via) - before).toBe(29);
   }
+});
+
+test('callers that share a connection share each batch, which takes one log entry in each shard', () => {
+  const world = new TransactionWorld(1);
+  const [callers, rounds] = [30, 40];
+  let [entries, calls, replies] = [0, 0, 0];
+  const parser = new RespReplies();
+  const call = (count: number): boolean =>
+    stream.write(
+      Buffer.concat(
+        times(Math.min(count, callers * rounds - calls), () =>
+          encodeRequest(['INCR', keyAt(calls++ % callers)]),
+        ),
+      ),
+    );
+  const stream = world.network.connectStream(
+    world.loop.owner(),
+    world.bystander.settings.resp[0]?.address ?? '',
+    {
+      onData(bytes) {
+        const arrived = parser.push(bytes);
+        for (const reply of arrived)
+          expect(reply).toEqual({ kind: 'int', value: Math.floor(replies++ / callers) + 1 });
+        if (calls < callers * rounds) call(arrived.length);
+      },
+      onDrain: () => undefined,
+      onClose: () => undefined,
+    },
+  );
+  world.checkers.onEntry = (group) => void (entries += Number(group > 0));
+  call(callers);
+  world.until('all replies', 20_000, () => (replies === callers * rounds ? null : `${replies} replies`));
+  expect(entries / rounds).toBeLessThan(TAGS.length + 1);
 });
 
 test('pipelined reads write nothing to any log', () => {

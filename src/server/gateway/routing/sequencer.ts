@@ -53,8 +53,9 @@ import type { ShardViews } from './shard-views.js';
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 /** This is the meta group's ID, which no shard has. */
 const NO_SHARD: GroupId = 0;
-/** See `gather`. It waits only if that is short compared with a transaction. */
-const GATHER_MS = 1;
+/** `gather` waits for this share of the time that the transaction took, in whole milliseconds. */
+const GATHER_RATIO = 0.5;
+const GATHER_MS_MAX = 3;
 const GATHER_COUNT_MIN = 3;
 /** Enough for what a transaction's pieces and steps usually add to its request. */
 const HEADERS_BYTES = 256 * 1024;
@@ -491,7 +492,7 @@ export class Sequencer {
     transactions.run(queue, pipeline, (batch, results) => {
       assert(queue.held[0] === batch[0], 'a request overtook a running transaction');
       queue.waitingFor = 'responses';
-      if (results !== null && now() - startMs >= 2 * GATHER_MS) this.gather(queue, pipeline);
+      if (results !== null) this.gather(queue, pipeline, now() - startMs);
       if (results !== null) this.finishTransaction(queue, batch, results);
       if (queue.held.length > 0) this.stepSoon(queue);
     });
@@ -501,12 +502,13 @@ export class Sequencer {
    * Call this when a transaction has its results. Callers that share a connection answer replies with new requests. If the few
    * that have waited started at once, the callers would stay in two groups that take turns, at half the rate.
    */
-  private gather(queue: ClientQueue, { requests, isRead }: Pipeline): void {
+  private gather(queue: ClientQueue, { requests, isRead }: Pipeline, tookMs: number): void {
+    const waitMs = Math.min(Math.floor(GATHER_RATIO * tookMs), GATHER_MS_MAX);
     const count = queue.held.length;
-    const isWorthIt = !isRead && requests.length >= GATHER_COUNT_MIN && count < 2 * requests.length;
-    if (!isWorthIt || requests[0]?.isInOrder !== true) return;
+    const isWorthIt = !isRead && requests.length >= GATHER_COUNT_MIN && count <= 2 * requests.length;
+    if (!isWorthIt || waitMs === 0 || requests[0]?.isInOrder !== true) return;
     const gathering = (queue.gathering = { count: Math.min(count, BATCH_REQUESTS_MAX.write) });
-    this.deps.timers.after(GATHER_MS, () => {
+    this.deps.timers.after(waitMs, () => {
       if (queue.gathering !== gathering) return;
       queue.gathering = null;
       this.stepSoon(queue);

@@ -131,6 +131,8 @@ export class TransactionRunner {
   private readonly writes = new Batcher<ClientMember>(WRITE_LOAD_MAX);
   /** The running batches of writes. */
   private readonly running = new Map<Attempt, readonly ClientMember[]>();
+  /** Committed pipelines whose `finish` waits until a connection's next requests have gathered, and shares their log entries. */
+  private readonly lingering = new Map<Batch<ClientMember>, Wave>();
   private isStartDue = false;
 
   constructor(private readonly deps: TransactionRunnerDeps) {}
@@ -185,6 +187,7 @@ export class TransactionRunner {
   readonly startBatches = (): void => {
     this.isStartDue = false;
     const { timers, now } = this.deps;
+    if (this.lingering.size > 0) this.endLingering();
     if (this.reads.hasWaiting) for (const batch of this.reads.take(now())) this.start(batch);
     if (!this.writes.hasWaiting) return;
     const batches = this.writes.take(now());
@@ -192,6 +195,16 @@ export class TransactionRunner {
     const wave = load >= WRITE_LOAD_MAX ? new Wave(timers, now()) : undefined;
     for (const batch of batches) this.start(batch, wave);
   };
+
+  /** The next `prepare` follows the `finish` into the log, so it needn't wait for the reply. */
+  private endLingering(): void {
+    for (const [batch, wave] of this.lingering) {
+      if (batch.members.every(({ queue }) => queue.gathering !== null)) continue;
+      this.lingering.delete(batch);
+      wave.onOutcome();
+      this.writes.release(batch);
+    }
+  }
 
   private start(batch: Batch<ClientMember>, wave?: Wave): void {
     const { table, views } = this.deps;
@@ -251,6 +264,9 @@ export class TransactionRunner {
       for (const { queue } of members) for (const shard of views.keys()) queue.plannedShards?.add(shard);
     const sameKeysIn = isBatch && !isRead ? shardsWithSameKeys(requests) : [];
     const allowsSlices = !isBatch && isSliced(first.request, 0);
+    const mayLinger = isBatch && !isRead && first.isInOrder && batch !== null && wave === undefined;
+    const ownWave = mayLinger ? new Wave(this.deps.timers, this.deps.now()) : undefined;
+    ownWave?.onStart();
     let extendedMs = 0;
     const attempt: Attempt = {
       plan: isBatch ? combine(requests.map(planInBatchOf), map) : (first.division as Round),
@@ -272,7 +288,7 @@ export class TransactionRunner {
       deadlineMax: isBatch ? -Infinity : table.deadlineMaxOf(firstIndex),
       renewalMs: isBatch ? 0 : table.renewalMsOf(firstIndex),
       flags: isBatch && !isRead ? AWAITS_OUTCOME : member.flags,
-      wave,
+      wave: wave ?? ownWave,
       memory: first.origin.memory,
       onUnlocked: () => this.release(batch),
       onProgress: isBatch ? undefined : () => void (extendedMs += this.onProgress(first)),
@@ -289,6 +305,9 @@ export class TransactionRunner {
         if (slowShards.size > 0) for (const shard of views.keys()) slowShards.delete(shard);
         let at = 0;
         for (const each of members) this.finish(each, outcome.results.slice(at, (at += each.requestCount)));
+        if (mayLinger && members.every(({ queue }) => queue.gathering !== null))
+          this.lingering.set(batch, ownWave as Wave);
+        else ownWave?.onOutcome();
       } else if (outcome.kind === 'failed' && !isBatch && isNotStored(outcome.result)) {
         member.queue.session?.in(outcome.shard as GroupId).onNoRoom();
         this.finish(member, null);
