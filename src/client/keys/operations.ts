@@ -55,6 +55,7 @@ export function readCall<T>(key: Key, options: OwnReadOptions | undefined, read:
   return call;
 }
 
+/** The cluster leaves this read out of its hit rate. It is the SDK's own, or its namespace reports how it ended. */
 export function readWithMetaCall<T>(
   key: Key,
   options: OwnReadOptions | undefined,
@@ -64,7 +65,7 @@ export function readWithMetaCall<T>(
     const { found, version, ttlMs } = reply;
     return found ? { value: readValue(reply) as T, version, ttlMs: ttlMs === 0 ? null : ttlMs } : null;
   });
-  call.withMeta = true;
+  call.withMeta = call.isUncounted = true;
   return call;
 }
 

@@ -553,6 +553,7 @@ export class CachedNamespace<T> implements Namespace<T> {
     if (copy === undefined || !hasTags(copy.tags, tags)) return undefined;
     if (copy.prefetch !== null) this.prefetching?.onFirstUse(copy, copy.prefetch);
     this.count('near', methodCounts);
+    this.store.counter.count(copy.key, true);
     return copy;
   }
 
@@ -561,15 +562,19 @@ export class CachedNamespace<T> implements Namespace<T> {
     try {
       // Reserve half of the time for reading from a replica, in case the leader doesn't respond.
       const first = whole === null ? options : { ...options, deadline: Math.ceil(whole.deadline / 2) };
-      const { state, value, version, freshMs } = await this.store.read(key, first);
+      const seen = await this.store.read(key, first);
+      const { state, value, version, freshMs } = seen;
+      this.store.counter.count(key, state === 'fresh', seen);
       this.count(state === 'fresh' ? 'hit' : 'miss');
       return state === 'fresh'
         ? { value: await value.take(), version, ttlMs: ttlOf(freshMs), source: 'cluster', stalenessMs: 0 }
         : undefined;
     } catch (error) {
+      this.store.counter.onError(key, error);
       if (policy.onUnavailable === 'throw' || !isUnavailable(error) || this.isClosed) throw error;
       const entry = whole === null ? undefined : await this.store.readAnyCopy(key, whole, policy.tags);
       this.count(entry === undefined ? 'miss' : 'stale');
+      this.store.counter.count(key, entry !== undefined);
       return entry;
     }
   }

@@ -34,6 +34,7 @@ import { untilApplied } from '../coordination/transaction.js';
 import { entryStateOf, ttlOf } from '../keys/live-values.js';
 import { unreadable } from '../value-forms.js';
 import { NearCache, type Copy, type Prefetch } from './near-cache.js';
+import { invalidTagOf, ReadCounter } from './read-counter.js';
 import type { FreshVersion } from './refresh-ahead.js';
 import {
   bytesOf,
@@ -85,6 +86,10 @@ export interface Lookup {
   readonly hasOtherShape: boolean;
   /** The value is `missing` only because it was stored without a tag that the read names (named-tags.ts). */
   readonly lacksTag?: boolean;
+  /** A tag that makes the stored entry `missing` or `soft`. */
+  readonly invalidTag?: string | undefined;
+  /** The stored entry is `missing` because it can't be decoded. */
+  readonly isUnreadable?: true;
 }
 
 export class EntryStore {
@@ -93,6 +98,7 @@ export class EntryStore {
   readonly version: string;
   readonly coder: ValueCoder;
   readonly near: NearCache | null;
+  readonly counter: ReadCounter;
   /** Keeps each key's calls in order, even though a write may take several steps. */
   private readonly calls = new KeyedQueue();
 
@@ -107,6 +113,7 @@ export class EntryStore {
     const { nearBytesMax: bytesMax, policy } = settings;
     this.version = settings.version;
     this.coder = new ValueCoder(deps.formats, settings, bytesMax > 0);
+    this.counter = new ReadCounter(deps.dispatcher.reads, prefix);
     this.near =
       bytesMax === 0
         ? null
@@ -566,7 +573,8 @@ export class EntryStore {
       }
     } catch (error) {
       deps.events.emit('unreadable', { namespace, key, error });
-      if (this.settings.onUnreadable === 'miss') return { ...missing, hasOtherShape: own?.hasOther ?? false };
+      if (this.settings.onUnreadable === 'miss')
+        return { ...missing, hasOtherShape: own?.hasOther ?? false, isUnreadable: true };
       throw unreadable(error);
     }
     const { entry, sharedTags, hasOther: hasOtherShape } = own;
@@ -576,7 +584,8 @@ export class EntryStore {
 
     const tags = await check.statesOf(sharedTags, found.version);
     const { state, freshMs } = entryStateOf(entry, found.ttlMs, tags);
-    if (state === 'missing') return { ...missing, tags: entry.tags };
+    const invalidTag = state === 'fresh' ? undefined : invalidTagOf(sharedTags, tags);
+    if (state === 'missing') return { ...missing, tags: entry.tags, invalidTag };
     const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
     const seen = {
       value: decoded.value,
@@ -587,6 +596,7 @@ export class EntryStore {
       live,
       tags: entry.tags,
       hasOtherShape,
+      invalidTag,
     };
     return naming(seen, this.settings.policy.tags);
   }

@@ -34,6 +34,7 @@ import {
 import type { Load, LoaderCalls, Source } from './loader-calls.js';
 import { hasTags, naming, withKeptTags } from './named-tags.js';
 import { TAGS_MAX, type Policy } from './namespace-options.js';
+import type { ReadCounter } from './read-counter.js';
 import type { RefreshAhead } from './refresh-ahead.js';
 import { NO_VALUE, type CodedValue, type SharedValue, type StoredTag } from './value-coder.js';
 
@@ -187,12 +188,14 @@ export class Loading {
     const { key, policy, callers } = request;
     const calledAt = ++this.moments;
     let readAt = ++this.moments;
+    // The first read decides between a hit and a miss. A later one only fetches what a load has stored.
+    let hasMissed = false;
     for (let read = this.readFirst(request); ;) {
       let seen: Lookup;
       try {
         seen = naming(await read, policy.tags);
       } catch (error) {
-        return this.withoutCluster(request, calledAt, error);
+        return this.withoutCluster(request, calledAt, error, hasMissed ? null : this.store.counter);
       }
       const { state, value, freshMs } = seen;
       if (state === 'loading') noteSighting(callers, seen.version, readAt);
@@ -203,6 +206,8 @@ export class Loading {
         state === 'soft' ||
         (state === 'stale' && -freshMs < policy.revalidateMs) ||
         (isFallback && !policy.waitsForRefresh && (await this.isFailing(request, seen)));
+      const isHit = isUsable && (state === 'fresh' || !policy.waitsForRefresh);
+      if (!hasMissed) this.store.counter.count(key, isHit, seen, callers.flight !== null);
       if (isUsable) {
         const taken = await value.take();
         const isOld = state !== 'fresh' || this.refreshAhead.isDue(key, seen, isNothing(taken), policy);
@@ -211,8 +216,9 @@ export class Loading {
         if (policy.waitsForRefresh) await refresh;
         // If a background load fails, the `load` event reports it.
         else refresh?.catch(() => undefined);
-        return { value: taken, outcome: state === 'fresh' ? 'hit' : 'stale' };
+        return { value: taken, outcome: state !== 'fresh' ? 'stale' : hasMissed ? 'miss' : 'hit' };
       }
+      hasMissed = true;
       try {
         const result = await this.joinFlight(request, () => this.loadOrWait(request, seen));
         if (isFor(result, calledAt, policy)) return { value: await result.value.take(), outcome: 'miss' };
@@ -337,15 +343,22 @@ export class Loading {
 
   /**
    * Handles a failed read of the key. Depending on `onUnavailable`, it returns an old copy, calls the loader, or
-   * throws.
+   * throws. `counter` is null if the call has been counted.
    */
-  private async withoutCluster(request: Request, calledAt: number, error: unknown): Promise<Obtained> {
+  private async withoutCluster(
+    request: Request,
+    calledAt: number,
+    error: unknown,
+    counter: ReadCounter | null,
+  ): Promise<Obtained> {
     const { key, policy } = request;
+    counter?.onError(key, error);
     if (!this.maySkipCluster(policy, error)) throw error;
     const copy =
       policy.onUnavailable === 'stale'
         ? await this.store.readAnyCopy(key, policy.call, policy.tags)
         : undefined;
+    counter?.count(key, copy !== undefined);
     if (copy !== undefined) return { value: copy.value, outcome: 'stale' };
     for (;;) {
       const result = await this.joinFlight(request, () => this.loadOnly(request, NO_VALUE, error));

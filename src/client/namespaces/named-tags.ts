@@ -26,7 +26,17 @@ export function hasTags(stored: readonly StoredTag[], named: readonly string[]):
 /** Returns what a read that names these tags sees. */
 export function naming(seen: Lookup, named: readonly string[]): Lookup {
   if (seen.state === 'missing' || seen.state === 'loading' || hasTags(seen.tags, named)) return seen;
-  return { ...seen, state: 'missing', value: NO_VALUE, freshMs: 0, bytes: 0, live: null, lacksTag: true };
+  const invalidTag = named.find((name) => !hasTags(seen.tags, [name]));
+  return {
+    ...seen,
+    invalidTag,
+    state: 'missing',
+    value: NO_VALUE,
+    freshMs: 0,
+    bytes: 0,
+    live: null,
+    lacksTag: true,
+  };
 }
 
 /** Returns the tags for the value that replaces `seen`: its own, and as many of the old ones as it must and can keep. */
