@@ -179,3 +179,29 @@ test(
       expect(() => cache.namespace('n', { version } as never)).toThrow('version: ');
   }),
 );
+
+test.for([
+  ['no other option', { ttl: '10s' }, false],
+  ['a stale period', { ttl: '10s', staleWhileRevalidate: '5s' }, false],
+  ['refreshes', { ttl: '12s', refreshAhead: '2s' }, false],
+  ['a rule that limits the TTL', { ttl: '1h', staleIfError: '1h' }, true],
+] as const)(
+  'each release loads about once per TTL, and the shape of a release that has ended disappears, with %s',
+  ([, options, hasRule]) =>
+    playing(async (cache, world) => {
+      if (hasRule) world.set('rule:rows:*', 'ttl=10s');
+      await world.sleep(3000);
+      const old = cache.namespace('rows', { ...options, version: 1 });
+      const next = (await world.connect()).namespace('rows', { ...options, version: 2 });
+      for (let second = 0; second < 60; second++) {
+        if (second < 30) expect(await old.getOrLoad(1, () => 'old')).toBe('old');
+        if (second > 3) expect(await next.getOrLoad(1, () => 'new')).toBe('new');
+        await world.sleep(1000);
+      }
+      expect(old.stats().loads).toBeLessThanOrEqual(4);
+      expect(next.stats().loads).toBeLessThanOrEqual(7);
+      await next.getOrLoad(1, () => 'new');
+      const stored = (await cache.get('rows:1', { as: 'raw' })) as Uint8Array;
+      expect((await decodeSdkValue(stored)).versions).toEqual(['2']);
+    })(),
+);
