@@ -41,6 +41,7 @@ import {
   touchCall,
   ttlCall,
 } from './operations.js';
+import { changeTtl } from './ttl-changes.js';
 
 const TTL_OPTIONS = [...CALL_OPTIONS, 'consistency', 'maxStaleness'];
 const READ_OPTIONS = [...TTL_OPTIONS, 'as'];
@@ -164,11 +165,11 @@ export class KeyOperations implements KeyClient {
   }
 
   touch(key: Key, ttl: Duration, options?: CallOptions): Promise<boolean> {
-    return this.run('touch', options, CALL_OPTIONS, () => touchCall(key, ttl));
+    return this.changeTtl('touch', options, () => touchCall(key, ttl));
   }
 
   persist(key: Key, options?: CallOptions): Promise<boolean> {
-    return this.run('persist', options, CALL_OPTIONS, () => persistCall(key));
+    return this.changeTtl('persist', options, () => persistCall(key));
   }
 
   async getMany<T>(keys: Iterable<Key>, options?: GetOptions & ManyOptions): Promise<(T | undefined)[]> {
@@ -231,6 +232,19 @@ export class KeyOperations implements KeyClient {
       const items = itemsOf(keys);
       return { ...items, callOf: (index) => deleteCall(items.keys[index] as Key) };
     });
+  }
+
+  private changeTtl(
+    name: string,
+    options: CallOptions | undefined,
+    make: () => Call<boolean>,
+  ): Promise<boolean> {
+    try {
+      checkOptions(options, CALL_OPTIONS);
+      return changeTtl(this.deps, name, make(), options);
+    } catch (error) {
+      return this.runner.reject(name, error);
+    }
   }
 
   private encode(value: unknown, options: FormOptions | undefined, name?: string): string | Uint8Array {

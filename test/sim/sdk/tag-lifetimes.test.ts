@@ -128,3 +128,19 @@ test(
     expect(await long.getMany(range(20))).toEqual(range(20));
   }),
 );
+
+test(
+  "the client's touch and persist extend a value's tags, and don't undo an invalidation",
+  playing(async (cache, world) => {
+    const keys = ['touched', 'persisted', 'invalidated'];
+    for (const key of keys) await cache.namespace('n').set(key, 1, { ttl: '2s', tags: [key] });
+    await cache.invalidateTag('invalidated');
+    await Promise.all([
+      cache.touch('n:touched', '1m'),
+      cache.persist('n:persisted'),
+      cache.touch('n:invalidated', '1m'),
+    ]);
+    await world.sleep(10_000);
+    expect(await cache.namespace('n').getMany(keys)).toEqual([1, 1, undefined]);
+  }),
+);

@@ -99,7 +99,8 @@ describe('TTLs', () => {
     const { world, client } = await oneShard();
     await after(world, client.set('k', 'v', { ttl }));
     await after(world, client.touch('k', ttl));
-    expect(world.cluster.node(1).seen.map(({ expiryMs }) => expiryMs)).toEqual([ms, ms]);
+    // The operation in between reads the value's tags.
+    expect(world.cluster.node(1).seen.map(({ expiryMs }) => expiryMs)).toEqual([ms, 0, ms]);
   });
 
   it.each([0, -1, 1.5, NaN, Infinity, '', '5', '5 s', '-5s', '1w', 's', '1.5s', null, {}, '0s'])(
