@@ -74,6 +74,12 @@ export class Call<T> implements ClientOperation {
     return this;
   }
 
+  /** Leaves this get out of the cluster's hit rate. */
+  asUncounted(): this {
+    this.isUncounted = true;
+    return this;
+  }
+
   /** Returns a promise that the call settles. */
   promise(operation = ''): Promise<T> {
     this.operation = operation;

@@ -132,7 +132,7 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
     const mayDelete = await deps.runner
       .runMany('clear', call, () => ({
         keys,
-        callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
+        callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock).asUncounted(),
       }))
       .catch(allowUnreadable);
     await deleteKeys(

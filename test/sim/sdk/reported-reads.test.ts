@@ -203,6 +203,20 @@ test(
 );
 
 test(
+  "the reads behind clearing, counting and locking aren't the application's",
+  playing(async (cache, world) => {
+    const rows = cache.namespace('rows', { ttl: '1h' });
+    await rows.set(1, 'value');
+    await rows.increment(2);
+    await rows.clear();
+    await cache.tryLock('lock:1');
+    await cache.tryLock('lock:1');
+    expect(await prefixesOf(world)).toEqual({});
+    expect(metricsOf(world)).toEqual([0, 0, 0]);
+  }),
+);
+
+test(
   'a client reports when it closes, and reports any number of prefixes',
   playing(async (cache, world) => {
     await Promise.all(range(600).map((id) => cache.getOrLoad(`user${id}:name`, () => 'x')));
