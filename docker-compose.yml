@@ -21,8 +21,8 @@ x-node: &node
     QUORATE_INSECURE: 'true'
     QUORATE_HTTP_API: 'on'
     QUORATE_MEMORY_MAX: 512mb
-    # For a cache that evicts these prefixes when it is full, add this before the first start:
-    # QUORATE_RULE: rows:*,evict=lfu quorate:tag:*,evict=lfu
+    # For a cache that evicts this prefix when it is full, add this before the first start:
+    # QUORATE_RULE: rows:*,evict=lfu
   depends_on:
     token: { condition: service_completed_successfully }
   # Longer than shutdown.timeoutMs, so that a node has time to shut down gracefully.

@@ -22,7 +22,6 @@ bootstrap:
   # Without eviction, a full cluster rejects writes. To change this later, run `quorate rules set`.
   rules: []
   #  - rows:*,evict=lfu
-  #  - quorate:tag:*,evict=lfu
   # A policy such as lfu evicts keys of any prefix, including Redis clients' locks and jobs. Empty means none.
   # To change this later, run `quorate config set eviction.policy POLICY`.
   evictionPolicy: ''

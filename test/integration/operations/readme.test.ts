@@ -21,7 +21,7 @@ import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../script
 import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const NODES = 3;
-const AS_CACHE = ['--rule', 'rows:*,evict=lfu', '--rule', 'quorate:tag:*,evict=lfu'];
+const AS_CACHE = ['--rule', 'rows:*,evict=lfu'];
 /** The first port of each kind that README.md names, and the flag that moves it. */
 const BASES = {
   '--base-grpc': 7600,

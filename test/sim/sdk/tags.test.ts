@@ -131,25 +131,23 @@ test.for([1, 16])('two releases that each name %i other tags load a value once e
 );
 
 test(
-  'a value that is replaced by one with a new tag is never seen as missing',
+  "a value isn't missed because its tag's marker was read before the write created it",
   playing(async (cache, world) => {
-    const [writer, reader] = [cache, await world.connect()].map((client) => client.namespace<number>('n'));
-    await writer?.set('k', 0);
-    for (const i of range(200)) {
-      const tags = [`t${i}`];
-      const written = writer?.set('k', i, { tags });
-      await world.sleep(world.prng.below(40) / 4);
-      // The reader expects the tag, because it has seen it on an earlier value of the key.
-      expect(await reader?.get('k')).toBeDefined();
-      await written;
-      await reader?.get('k');
-      await writer?.set('k', i);
-      await cache.invalidateTag(`t${i}`);
-      const again = writer?.set('k', i, { tags });
-      await world.sleep(world.prng.below(40) / 4);
-      expect(await reader?.get('k')).toBeDefined();
-      await again;
-    }
+    const writer = (await world.connect()).namespace('n');
+    await writer.set('k', 1, { tags: ['t'] });
+    await cache.namespace('n').get('k');
+    await writer.set('k', 2);
+    await cache.invalidateTag('t');
+    // The client still expects the tag. Hold back its read of the value, as a slow shard would.
+    const { runner } = ConnectedClient.depsOf(cache);
+    const [run, written] = [runner.run.bind(runner), gate()];
+    runner.run = (name, ...rest) =>
+      name === 'get' ? written.promise.then(() => run(name, ...rest)) : run(name, ...rest);
+    const read = cache.namespace('n').get('k');
+    await world.sleep(100);
+    await writer.set('k', 3, { tags: ['t'] });
+    written.open();
+    expect(await read).toBe(3);
   }),
 );
 
