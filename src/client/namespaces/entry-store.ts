@@ -46,51 +46,15 @@ import {
   type Draft,
   type OwnShape,
 } from './shapes.js';
-import {
-  EntryKind,
-  NO_VALUE,
-  ValueCoder,
-  type CodedValue,
-  type SharedValue,
-  type StoredEntry,
-  type StoredTag,
-} from './value-coder.js';
+import { EntryKind, NO_VALUE, ValueCoder, type CodedValue } from './value-coder.js';
 import { TagCheck } from '../keys/tag-check.js';
 import { takeGenerations } from '../keys/tags.js';
+import type { Lookup } from './lookup.js';
 import { hasTags, naming, withKeptTags } from './named-tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 /** If a TTL that is read after its write is too short by more than this, a cluster rule has capped it. */
 const CUT_MS_MIN = 1000;
-
-/** What a read found. */
-export interface Lookup {
-  /**
-   * `stale` means past its TTL. `soft` means that one of its tags was soft-invalidated (see ../keys/tags.ts). `missing`
-   * means that nothing usable is stored. `loading` means that the key holds a lease, which tells other callers that the
-   * value is already being loaded.
-   */
-  readonly state: 'fresh' | 'stale' | 'soft' | 'missing' | 'loading';
-  /** The key's version, or 0 if the key doesn't exist. */
-  readonly version: number;
-  readonly value: SharedValue;
-  /** Time until the value becomes stale. It is negative after that. */
-  readonly freshMs: number;
-  /** Length of the encoded value. */
-  readonly bytes: number;
-  /** The stored entry if the key has a fresh value, and otherwise null. A cached miss doesn't count as a value. */
-  readonly live: StoredEntry | null;
-  /** The stored entry's tags, even if one of them was invalidated. */
-  readonly tags: readonly StoredTag[];
-  /** The key also holds an entry of another version of the namespace, which a load must keep (shapes.ts). */
-  readonly hasOtherShape: boolean;
-  /** The value is `missing` only because it was stored without a tag that the read names (named-tags.ts). */
-  readonly lacksTag?: boolean;
-  /** A tag that makes the stored entry `missing` or `soft`. */
-  readonly invalidTag?: string | undefined;
-  /** The stored entry is `missing` because it can't be decoded. */
-  readonly isUnreadable?: true;
-}
 
 export class EntryStore {
   readonly prefix: string;

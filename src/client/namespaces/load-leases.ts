@@ -17,7 +17,8 @@ import {
   setCall,
   transactionCall,
 } from '../keys/operations.js';
-import type { EntryStore, Lookup } from './entry-store.js';
+import type { EntryStore } from './entry-store.js';
+import type { Lookup } from './lookup.js';
 import { encodeEntry, LOADING } from './value-coder.js';
 
 const LEASE_PREFIX = 'quorate:lease:';

@@ -22,7 +22,8 @@ import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { clusterWasReplaced } from '../connections/operation.js';
 import { takeGenerations } from '../keys/tags.js';
-import type { EntryStore, Lookup } from './entry-store.js';
+import type { EntryStore } from './entry-store.js';
+import type { Lookup } from './lookup.js';
 import {
   comparisonsOf,
   LoadLeases,

@@ -3,7 +3,7 @@
  * invalidated since. The value that replaces it keeps its tags too. Otherwise two releases that name different tags
  * would replace each other's values forever.
  */
-import type { Lookup } from './entry-store.js';
+import type { Lookup } from './lookup.js';
 import { TAGS_MAX } from './namespace-options.js';
 import { NO_VALUE, type StoredTag } from './value-coder.js';
 
