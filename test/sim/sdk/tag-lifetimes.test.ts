@@ -65,7 +65,11 @@ test.for(Object.entries(CACHES))(
           // Protecting a tag doesn't invalidate the values that have it.
           if (draw === 0 || draw === 2) expect(await pages.get(-id)).toBe(-id);
         }
-        for (const round of range(40)) await Promise.all(range(50).map((i) => writePage(1 + 50 * round + i)));
+        for (const round of range(40)) {
+          await Promise.all(range(50).map((i) => writePage(1 + 50 * round + i)));
+          // Memory takes time to move between shards. A single burst would leave much of it unused.
+          await world.sleep(300);
+        }
 
         expect(await orders.getMany(range(60))).toEqual(range(60));
         expect(await countOf(cache, 'page:')).toBeGreaterThan(ITEMS_MAX / 4);
