@@ -5,12 +5,12 @@
  * name depends only on the tag, so splits and merges don't affect it.
  *
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
- * holds anything but a number also invalidates its entries, which is always safe. So the generation's first digit tells
- * the cluster whether it may evict the marker, which it may only if it may evict all of the tag's values.
+ * holds anything but a number also invalidates its entries, which is always safe. So the number also tells the
+ * cluster whether it may evict the marker, which it may only if it may evict all of the tag's values
+ * (docs/decisions/0183-what-is-evictable.md).
  */
 import {
   encodeUtf8,
-  EVICTABLE_MARKER_DIGIT,
   MARKER_DIGITS,
   MARKER_PREFIX,
   PROTECTED_MARKER_DIGIT,
@@ -31,9 +31,12 @@ import {
   transactionCall,
 } from './operations.js';
 
-const FIRST_DIGIT = 10n ** BigInt(MARKER_DIGITS - 1);
-const EVICTABLE_FROM = BigInt(EVICTABLE_MARKER_DIGIT) * FIRST_DIGIT;
-const PROTECTED_FROM = BigInt(PROTECTED_MARKER_DIGIT) * FIRST_DIGIT;
+const PROTECTED_FROM = BigInt(PROTECTED_MARKER_DIGIT) * 10n ** BigInt(MARKER_DIGITS - 1);
+/**
+ * An evictable marker holds its generation minus this, which is a negative number with as many digits. The SDK of 0.1.0
+ * can increment it, but replaces it before it stores a value, which might be a protected one.
+ */
+const EVICTABLE_OFFSET = 2n * PROTECTED_FROM;
 /** If a rule caps a marker's TTL, all writers extend it. They would otherwise keep failing each other's comparisons. */
 const COMPARED_EXTENSIONS_MAX = 4;
 /**
@@ -114,16 +117,11 @@ export async function takeGenerations(
     for (let attempt = 0; ; attempt++) {
       const found = await run(readWithMetaCall(key, undefined, readString));
       const version = found?.version ?? 0;
-      const present = found && generationOf(found.value);
+      const present = found && numberOf(found.value);
       const isShort = present === null || (found?.ttlMs ?? Infinity) < value.ttlMs;
-      const generation = generationFor(deps, value, present);
-      if (generation !== present) {
-        const write = compareAndSetCall(
-          key,
-          version,
-          String(generation),
-          isShort ? expiry : { keepTtl: true },
-        );
+      const number = numberFor(deps, value, present);
+      if (number !== present) {
+        const write = compareAndSetCall(key, version, String(number), isShort ? expiry : { keepTtl: true });
         if (!(await run(write)).applied) continue;
       } else if (isShort) {
         const extend = expiry.ttl === undefined ? persistCall(key) : touchCall(key, expiry.ttl);
@@ -131,7 +129,7 @@ export async function takeGenerations(
         const unchanged = attempt < COMPARED_EXTENSIONS_MAX ? [{ key, version }] : [];
         if (!(await run(transactionCall(unchanged, [extend]))).applied) continue;
       }
-      return { name, generation };
+      return { name, generation: generationOf(number) };
     }
   };
   return Promise.all(tags.map(take));
@@ -144,8 +142,8 @@ export async function readMarker(
   options: ReadOptions,
 ): Promise<Marker | null> {
   const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
-  const generation = found && generationOf(found.value);
-  return generation === null ? null : { generation, ttlMs: found?.ttlMs ?? Infinity };
+  const number = found && numberOf(found.value);
+  return number === null ? null : { generation: generationOf(number), ttlMs: found?.ttlMs ?? Infinity };
 }
 
 export async function checkTag(
@@ -160,7 +158,7 @@ export async function checkTag(
 /** Compares an entry's generation with its marker's. */
 export function tagStateOf(marker: Marker | null, { generation }: StoredTag): TagState {
   if (marker === null) return { state: 'hard', ttlMs: 0 };
-  const steps = asProtected(marker.generation) - asProtected(BigInt(generation));
+  const steps = marker.generation - BigInt(generation);
   const state = steps === 0n ? 'valid' : steps > 0n && steps < SOFT_STEPS_MAX ? 'soft' : 'hard';
   return { state, ttlMs: marker.ttlMs };
 }
@@ -183,27 +181,29 @@ export async function invalidateTag(
   await deps.runner.run('invalidateTag', options, write).finally(() => onEnded(marker));
 }
 
-/** Returns the number that a marker has to hold for this value, given the one that it holds. */
-function generationFor(
-  { dispatcher, entropy }: ClientDeps,
-  value: TaggedValue,
-  present: bigint | null,
-): bigint {
+/**
+ * Returns the number that a marker has to hold for this value, given the one that it holds. Only a negative number is
+ * ever changed, because the SDK of 0.1.0 may have stored values under any other.
+ */
+function numberFor({ dispatcher, entropy }: ClientDeps, value: TaggedValue, present: bigint | null): bigint {
   const keys = dispatcher.routes.evictedPrefixes.findLast(({ prefix }) => value.key.startsWith(prefix));
   const isProtected = keys !== undefined && !(value.ttlMs === Infinity ? keys.withoutTtl : keys.withTtl);
-  if (present !== null) return isProtected ? asProtected(present) : present;
+  if (present !== null) return isProtected ? generationOf(present) : present;
   const random = (BigInt(entropy.u32() >>> 2) << 32n) + BigInt(entropy.u32());
   if (keys === undefined) return random;
   // 59 bits leave room for any number of soft invalidations below the next first digit.
-  return (isProtected ? PROTECTED_FROM : EVICTABLE_FROM) + (random >> 3n);
+  const generation = PROTECTED_FROM + (random >> 3n);
+  return isProtected ? generation : generation - EVICTABLE_OFFSET;
 }
 
-/** Changes the first digit of an evictable marker's number. Both numbers are the same generation. */
-function asProtected(generation: bigint): bigint {
-  const isEvictable = generation >= EVICTABLE_FROM && generation < EVICTABLE_FROM + FIRST_DIGIT;
-  return isEvictable ? generation - EVICTABLE_FROM + PROTECTED_FROM : generation;
+/** Entries store this, so protecting a marker keeps its values valid. */
+function generationOf(number: bigint): bigint {
+  return number < 0n ? number + EVICTABLE_OFFSET : number;
 }
 
-function generationOf(text: string): bigint | null {
-  return /^[0-9]{1,19}$/.test(text) && BigInt(text) < 2n ** 63n ? BigInt(text) : null;
+/** Returns null if a marker with this text holds no generation. */
+function numberOf(text: string): bigint | null {
+  if (!/^(?:[0-9]{1,19}|-[56][0-9]{18})$/.test(text)) return null;
+  const number = BigInt(text);
+  return number < 2n ** 63n ? number : null;
 }

@@ -6,15 +6,15 @@ import { encodeUtf8 } from './bytes.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /**
- * A marker holds a decimal number. If it has 19 digits, the first can say whether all values with the tag may be
- * evicted, or some are protected. Numbers below 2^62 say nothing, and their markers are ordinary keys.
+ * A marker holds a decimal number. If it has 19 digits, a minus sign says that all values with the tag may be evicted,
+ * and a first digit of 6 that some are protected. Any other marker is an ordinary key.
  */
 export const MARKER_DIGITS = 19;
-export const EVICTABLE_MARKER_DIGIT = 5;
 export const PROTECTED_MARKER_DIGIT = 6;
 
 const PREFIX_BYTES = encodeUtf8(MARKER_PREFIX);
 const ZERO = 0x30;
+const MINUS = 0x2d;
 
 export function isMarkerKey(bytes: Uint8Array, start: number, end: number): boolean {
   if (end - start <= PREFIX_BYTES.length) return false;
@@ -28,13 +28,10 @@ export function markerKindOf(
   start: number,
   end: number,
 ): 'evictableTag' | 'protectedTag' | null {
-  if (end - start !== MARKER_DIGITS) return null;
-  const digit = (bytes[start] as number) - ZERO;
-  return digit === EVICTABLE_MARKER_DIGIT
-    ? 'evictableTag'
-    : digit === PROTECTED_MARKER_DIGIT
-      ? 'protectedTag'
-      : null;
+  if (end - start === MARKER_DIGITS + 1) return bytes[start] === MINUS ? 'evictableTag' : null;
+  return end - start === MARKER_DIGITS && bytes[start] === ZERO + PROTECTED_MARKER_DIGIT
+    ? 'protectedTag'
+    : null;
 }
 
 /** Whether the cluster may evict the keys with this prefix that have a TTL, and those that don't. */

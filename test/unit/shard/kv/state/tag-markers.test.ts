@@ -1,4 +1,4 @@
-/** A tag's marker is as evictable as its first digit says (docs/decisions/0183-what-is-evictable.md). */
+/** A tag's marker is as evictable as its number says (docs/decisions/0183-what-is-evictable.md). */
 import { expect, it } from 'vitest';
 import type { EvictionPolicy, ItemRef } from '../../../../../src/shard/store/index.js';
 import { chunksOf, loadedFrom } from '../kv-driver.js';
@@ -7,10 +7,11 @@ import { TypesDriver } from '../types/types-driver.js';
 
 /** These are stored bytes, so they must never change. */
 const KEYS = {
-  'quorate:tag:evictable': '5000000000000000001',
+  'quorate:tag:evictable': '-5000000000000000002',
   'quorate:tag:protected': '6000000000000000001',
   'quorate:tag:plain': '4000000000000000001',
-  'other:5': '5000000000000000001',
+  'quorate:tag:unused': '-1099511627776',
+  'other:5': '-5000000000000000002',
   'other:6': '6000000000000000001',
 };
 const ALL = Object.keys(KEYS);
