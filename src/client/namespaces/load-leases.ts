@@ -25,7 +25,7 @@ const LEASE_PREFIX = 'quorate:lease:';
 /** Long enough for the waiters to read an outcome after a failover. */
 const OUTCOME_MS = 5000;
 const MESSAGE_LENGTH_MAX = 200;
-/** After the user was denied access to an outcome, the namespace does without outcomes for this long. */
+/** After the user was denied access to a separate key, the namespace does without optional ones for this long. */
 const DENIED_MS = 60_000;
 const OUTCOME_KINDS = ['nothing', 'failed', 'skipped'] as const;
 
@@ -127,7 +127,9 @@ export class LoadLeases {
     if (seen.state === 'loading') return seen.version;
     const { deps, store } = this;
     const entry = { key: store.fullKey(key), version: seen.version };
-    const beside = seen.state === 'missing' && !seen.hasOtherShape ? null : entry;
+    // What is missing for this read may be valid for others, and must survive a load that stores nothing.
+    const sparesValue = seen.lacksTag === true && this.isAllowed;
+    const beside = seen.state === 'missing' && !seen.hasOtherShape && !sparesValue ? null : entry;
     const { clusterId } = deps.dispatcher.routes;
     const slot = this.slotOf(entry.key);
     const leaseKey = beside === null ? entry.key : encodeKey(leaseKeyOf(store.prefix, seen.version, slot));
@@ -140,6 +142,8 @@ export class LoadLeases {
       // A new placement rule, which keeps a prefix's keys in one shard, has moved the entry away from the lease's shard.
       const isApart = QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
       if (isApart && this.slotOf(entry.key) !== slot) return { results: null };
+      // A user without access to separate keys can still replace the value, with a lease under the key itself.
+      if (sparesValue && this.noteIfDenied(error)) return { results: null };
       throw error;
     });
     if (results === null) return 0;

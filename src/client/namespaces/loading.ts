@@ -41,6 +41,11 @@ import { NO_VALUE, type CodedValue, type SharedValue, type StoredTag } from './v
 
 /** A lease lasts this much longer than the loader's timeout, to cover the requests before and after the loader. */
 const LEASE_MARGIN_MS = 2000;
+/**
+ * After this many leases have ended without a value or an outcome for a flight, it loads without a lease. Their holder
+ * probably has another `version`, and takes each next lease before a waiter can. A single one may just have crashed.
+ */
+const FRUITLESS_LEASES_MAX = 2;
 const SIGHTINGS_MAX = 8;
 const KNOWN_TAGS_MAX = 4096;
 const NOTHING: Ending = { kind: 'nothing', message: '' };
@@ -296,6 +301,7 @@ export class Loading {
     // The token of the first lease that this flight waits for. Older outcomes don't concern it.
     let awaited = Infinity;
     let latest = NO_OUTCOME;
+    const tokens = new Set<number>();
     for (;;) {
       if (callers.isOvertaken) return this.callLoader(request, 0, seen.value);
       if (latest.outcome !== null && latest.outcome.token >= awaited)
@@ -308,6 +314,10 @@ export class Loading {
         if (typeof lease === 'number') {
           if (lease > 0) awaited = Math.min(awaited, lease);
           if (lease > 0 && seen.state !== 'loading') noteSighting(callers, lease, askedAt);
+          if (lease > 0) tokens.add(lease);
+          // Not awaited, because the `catch` below is for the cluster's errors.
+          if (tokens.size > FRUITLESS_LEASES_MAX && latest !== NO_OUTCOME)
+            return this.callLoader(request, 0, seen.value);
           request.source.onWaiting?.();
           if (!(await polling.next())) break;
           if (callers.isOvertaken) continue;
