@@ -55,7 +55,7 @@ import type {
   WarmOptions,
   WarmResult,
 } from './namespace.js';
-import { hasTags } from './named-tags.js';
+import { hasTags, valueLacksTag } from './named-tags.js';
 import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { noPrefetches, Prefetching } from './prefetching.js';
@@ -205,7 +205,11 @@ export class CachedNamespace<T> implements Namespace<T> {
     options?: SetOptions,
   ): Promise<Applied> {
     readVersion(expectedVersion);
-    return this.setIf('compareAndSet', key, value, options, (version) => version === expectedVersion);
+    return this.setIf('compareAndSet', key, value, options, (version, isHidden) => {
+      // A caller that takes the version from a read would retry forever.
+      if (isHidden && expectedVersion === 0) throw valueLacksTag();
+      return version === expectedVersion;
+    });
   }
 
   async compareAndDelete(
@@ -435,7 +439,7 @@ export class CachedNamespace<T> implements Namespace<T> {
     key: NamespaceKey,
     value: T,
     options: SetOptions | undefined,
-    holds: (version: number) => boolean,
+    holds: (version: number, isHidden: boolean) => boolean,
   ): Promise<Applied> {
     try {
       return await this.store.setIf(
@@ -461,6 +465,7 @@ export class CachedNamespace<T> implements Namespace<T> {
     const call = sharedDeadline(deps, options);
     return retryInTurn<T | undefined>(deps, this.updates, key, call, async () => {
       const seen = await store.read(key, call);
+      if (seen.hidesValue === true) throw valueLacksTag();
       const { clusterId } = deps.dispatcher.routes;
       // Decode a private copy, because `change` may modify its argument. `seen.value` is shared, and the near cache may
       // have frozen it.

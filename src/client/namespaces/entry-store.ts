@@ -163,11 +163,14 @@ export class EntryStore {
     });
   }
 
-  /** Stores the value if `holds(version)` returns true. The version is 0 for a key without a fresh value. */
+  /**
+   * Stores the value if `holds` returns true. The version is 0 for a key without a fresh value. `isHidden` means that
+   * reads miss the fresh value, because it lacks one of the namespace's tags.
+   */
   setIf(
     key: string,
     value: unknown,
-    holds: (version: number) => boolean,
+    holds: (version: number, isHidden: boolean) => boolean,
     policy: Policy,
     given: CallOptions,
   ): Promise<Applied> {
@@ -175,7 +178,8 @@ export class EntryStore {
     const encoding = this.encode(value, options);
     return this.changeIf(key, options, async (fullKey, seen) => {
       const coded = await encoding;
-      if (!holds(liveVersionOf(seen))) return 'skipped';
+      const isHidden = seen.live !== null && !hasTags(seen.tags, this.settings.policy.tags);
+      if (!holds(liveVersionOf(seen), isHidden)) return 'skipped';
       return this.replace(fullKey, seen, await this.draftOf(key, coded, policy, options), options);
     });
   }
@@ -374,7 +378,10 @@ export class EntryStore {
     return result;
   }
 
-  /** Reads the key and attempts a version-checked write, and repeats both if another client wrote in between. */
+  /**
+   * Reads the key and attempts a version-checked write, and repeats both if another client wrote in between. The
+   * caller never gets the value, so it needn't have the namespace's tags.
+   */
   private changeIf(
     key: string,
     options: SharedDeadline,
@@ -411,7 +418,8 @@ export class EntryStore {
     const { near } = this;
     let lookup: Lookup | null = null;
     try {
-      return (lookup = await this.lookUp(key, fullKey, options, copy, expected));
+      const stored = await this.lookUp(key, fullKey, options, copy, expected);
+      return (lookup = naming(stored, this.settings.policy.tags));
     } finally {
       if (copy !== null)
         near?.endRead(copy, lookup === null ? 'unknown' : lookup.state === 'fresh' ? lookup : 'missing');
@@ -551,7 +559,7 @@ export class EntryStore {
     const invalidTag = state === 'fresh' ? undefined : invalidTagOf(sharedTags, tags);
     if (state === 'missing') return { ...missing, tags: entry.tags, invalidTag };
     const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
-    const seen = {
+    return {
       value: decoded.value,
       bytes: decoded.bytes,
       state,
@@ -562,7 +570,6 @@ export class EntryStore {
       hasOtherShape,
       invalidTag,
     };
-    return naming(seen, this.settings.policy.tags);
   }
 }
 

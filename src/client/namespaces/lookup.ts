@@ -23,6 +23,8 @@ export interface Lookup {
   readonly hasOtherShape: boolean;
   /** The value is `missing` only because it was stored without a tag that the read names (named-tags.ts). */
   readonly lacksTag?: boolean;
+  /** The value that lacks a tag is `live` for reads that don't name it. */
+  readonly hidesValue?: boolean;
   /** A tag that makes the stored entry `missing` or `soft`. */
   readonly invalidTag?: string | undefined;
   /** The stored entry is `missing` because it can't be decoded. */

@@ -2,7 +2,10 @@
  * A read that names a tag can't use a value that was stored without it, because nothing shows whether the tag has been
  * invalidated since. The value that replaces it keeps its tags too. Otherwise two releases that name different tags
  * would replace each other's values forever.
+ *
+ * Such a value is still present, so a write that depends on the present value never takes it for absent.
  */
+import { QuorateError } from '../../foundation/base/index.js';
 import type { Lookup } from './lookup.js';
 import { TAGS_MAX } from './namespace-options.js';
 import { NO_VALUE, type StoredTag } from './value-coder.js';
@@ -26,17 +29,25 @@ export function hasTags(stored: readonly StoredTag[], named: readonly string[]):
 /** Returns what a read that names these tags sees. */
 export function naming(seen: Lookup, named: readonly string[]): Lookup {
   if (seen.state === 'missing' || seen.state === 'loading' || hasTags(seen.tags, named)) return seen;
-  const invalidTag = named.find((name) => !hasTags(seen.tags, [name]));
   return {
     ...seen,
-    invalidTag,
     state: 'missing',
     value: NO_VALUE,
     freshMs: 0,
     bytes: 0,
     live: null,
     lacksTag: true,
+    hidesValue: seen.live !== null,
   };
+}
+
+/** For a write that is based on a read which couldn't return the key's value. */
+export function valueLacksTag(): QuorateError {
+  return new QuorateError(
+    'WRONG_TYPE',
+    "the key has a value that was stored without one of the namespace's tags, so it may be outdated; nothing was written. " +
+      'Replace the value with set() or getOrLoad(), delete it, or use a namespace without that tag',
+  );
 }
 
 /** Returns the tags for the value that replaces `seen`: its own, and as many of the old ones as it must and can keep. */

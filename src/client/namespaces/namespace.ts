@@ -73,7 +73,8 @@ export interface LifetimeOptions {
    * prefix, start each tag with that prefix.
    *
    * A read names the tags of its call and of its namespace, and treats a value that was stored without one of them as
-   * missing. The value that `getOrLoad` or `update` then stores keeps the old tags too.
+   * missing. The value that `getOrLoad` then stores keeps the old tags too. For conditional writes, `touch` and
+   * `persist`, such a value is present. `update`, `increment`, and `compareAndSet` with version 0 fail with `WRONG_TYPE`.
    *
    * A read takes a second round trip only for a tag that it doesn't name, and that this client hasn't recently seen on
    * the key, or to confirm an invalidation.

@@ -182,7 +182,7 @@ test(
     ];
     for (const _ of range(3)) for (const shapes of releases) await shapes.getOrLoad(1, () => 'value');
     expect(await prefixesOf(world)).toMatchObject({
-      'rows:': { reads: 3, misses: 1, invalidatedMisses: 1, tag: 'all' },
+      'rows:': { reads: 3, misses: 1, invalidatedMisses: 0, tag: '' },
       'shapes:': { reads: 6, misses: 2, unreadableMisses: 0 },
     });
   }),

@@ -8,6 +8,10 @@ import { gate, playing, type CacheWorld } from '../worlds/cache-world.js';
 const TAGS = ['a', 'b', 'c', 'd'];
 const KEYS = ['x', 'y'];
 const MAX_STALE_MS = 200;
+const LACKS_TAG = {
+  code: 'WRONG_TYPE',
+  message: expect.stringContaining("without one of the namespace's tags"),
+};
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
 const someOf = (prng: Prng, odds: number): string[] => TAGS.filter(() => prng.below(odds) === 0);
@@ -66,7 +70,10 @@ test.for([1, 2, 3])(
               async () => check((await space.getMany([key]))[0], own, calledAt),
               async () => check(await cache.get(`${name}:${key}`), [], calledAt),
               async () => check((await cache.getMany([`${name}:${key}`]))[0], [], calledAt),
-              () => space.update(key, (value) => void check(value, own, calledAt)),
+              () =>
+                space
+                  .update(key, (value) => void check(value, own, calledAt))
+                  .catch((error: unknown) => expect(error).toMatchObject(LACKS_TAG)),
               async () => check(await space.getOrLoad(key, () => make(named), { tags }), named, calledAt),
               async () => {
                 const loaded = space.getOrLoad(
@@ -128,6 +135,33 @@ test.for([1, 16])('two releases that each name %i other tags load a value once e
     await cache.invalidateTag('0:0');
     expect(await readAll()).toBe(4);
   })(),
+);
+
+test.for([[[]], [['a']]])(
+  "a value with the tags %j isn't absent for the writes of a namespace with another tag",
+  ([tags]) =>
+    playing(async (cache, world) => {
+      const old = cache.namespace<number>('n', { ttl: '1m', staleIfError: '1h', tags: tags ?? [] });
+      const next = (await world.connect()).namespace<number>('n', { tags: ['b'], near: true });
+      const { version } = await old.set('k', 10);
+      expect(await next.setIfAbsent('k', 1)).toEqual({ applied: false, version });
+      await expect(next.compareAndSet('k', 0, 1)).rejects.toMatchObject(LACKS_TAG);
+      await expect(next.increment('k')).rejects.toMatchObject(LACKS_TAG);
+      await expect(next.update('k', () => expect.unreachable())).rejects.toMatchObject(LACKS_TAG);
+      expect(await next.touch('k', '2m')).toBe(true);
+      expect([await old.get('k'), await next.get('k')]).toEqual([10, undefined]);
+
+      for (const write of [
+        () => next.setIfPresent('k', 1),
+        (seen: number) => next.compareAndSet('k', seen, 1),
+        (seen: number) => next.compareAndDelete('k', seen),
+      ])
+        expect(await write((await old.set('k', 10)).version)).toMatchObject({ applied: true });
+
+      await Promise.all([old.set('k', 10), old.set('l', 10)]);
+      await world.sleep(61_000);
+      expect([await next.increment('k'), (await next.setIfAbsent('l', 1)).applied]).toEqual([1, true]);
+    })(),
 );
 
 test(
