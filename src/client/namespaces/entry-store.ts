@@ -3,7 +3,7 @@
  * in sync. loading.ts builds on this.
  */
 import { equalBytes, QuorateError } from '../../foundation/base/index.js';
-import type { Comparison } from '../../foundation/cache-codec/index.js';
+import type { Comparison, StoredEntry } from '../../foundation/cache-codec/index.js';
 import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from '../calls/multi-step.js';
@@ -39,6 +39,7 @@ import type { FreshVersion } from './refresh-ahead.js';
 import {
   bytesOf,
   expiryOf,
+  extendSharedTags,
   keyTtlOf,
   ownShapeOf,
   readOtherShape,
@@ -204,7 +205,8 @@ export class EntryStore {
     const { applied } = await this.changeIf(key, options, async (fullKey, seen) => {
       const { live, version, freshMs } = seen;
       if (live === null || (ttlMs === Infinity && freshMs === Infinity)) return 'skipped';
-      const totalMs = ttlMs + live.staleMs;
+      const staleMs = this.ownStaleMsOf(live, seen);
+      const totalMs = ttlMs + staleMs;
       await takeGenerations(
         deps,
         live.tags.map(({ name }) => name),
@@ -212,8 +214,7 @@ export class EntryStore {
         options,
       );
       if (seen.hasOtherShape) {
-        // The other shape must not get the new TTL too, and this one no longer has to outlast it.
-        const staleMs = Math.min(live.staleMs, this.lifetimeOf(this.settings.policy).staleMs);
+        // The other shape must not get the new TTL too.
         const coded = { ...live, mayOmitEnvelope: live.codec === '' };
         return this.replace(fullKey, seen, { coded, freshMs: ttlMs, staleMs, tags: live.tags }, options);
       }
@@ -237,6 +238,14 @@ export class EntryStore {
   ): Promise<Applied> {
     const { live } = seen;
     return this.change(key, options, async (fullKey) => {
+      if (live !== null && keepsTtl && seen.hasOtherShape) {
+        // The key's TTL may be the other shape's, so work out what remains of this one's.
+        const ttlMs = await this.deps.runner.run('ttl', options, () => ttlCall(fullKey));
+        const freshMs = (ttlMs ?? 0) - live.staleMs;
+        if (freshMs <= 0) return { applied: false, version: 0 };
+        const staleMs = this.ownStaleMsOf(live, seen);
+        return this.replace(fullKey, seen, { coded, freshMs, staleMs, tags: live.tags }, options);
+      }
       if (live !== null && keepsTtl) {
         const stored = bytesOf(
           { coded, freshMs: seen.freshMs, staleMs: live.staleMs, tags: live.tags },
@@ -296,8 +305,11 @@ export class EntryStore {
       this.store(fullKey, each, comparisons, lease, options);
     const storeBoth = async (): Promise<FreshVersion | null> => {
       const other = await readOtherShape(this.deps, fullKey, this.version, draft, options);
-      return store({ ...draft, other }).catch((error: unknown) => {
-        if (other !== null && QuorateError.is(error) && error.code === 'TOO_LARGE') return store(draft);
+      const both = { ...draft, other };
+      if (other === null || !(await extendSharedTags(this.deps, this.prefix + key, both, options)))
+        return store(draft);
+      return store(both).catch((error: unknown) => {
+        if (QuorateError.is(error) && error.code === 'TOO_LARGE') return store(draft);
         throw error;
       });
     };
@@ -316,6 +328,11 @@ export class EntryStore {
     if (ttlMs === Infinity) return { freshMs: Infinity, staleMs: 0 };
     const cutMs = jitter === 0 ? 0 : (ttlMs * jitter * this.deps.entropy.u32()) / 2 ** 32;
     return { freshMs: Math.ceil(ttlMs - cutMs), staleMs: Math.max(revalidateMs, ifErrorMs) };
+  }
+
+  /** The value's stale period, without what it was lengthened by to last as long as another shape. */
+  private ownStaleMsOf({ staleMs }: StoredEntry, { hasOtherShape }: Lookup): number {
+    return hasOtherShape ? Math.min(staleMs, this.lifetimeOf(this.settings.policy).staleMs) : staleMs;
   }
 
   /** Without a schema, the value is encoded synchronously, so the caller may modify it afterward. */

@@ -2,7 +2,7 @@
  * Lets two versions of a namespace share a key (docs/decisions/0049-namespaces.md). Each reads only its own entry, its
  * shape. A load keeps the other shape beside its own, and every other write drops it.
  */
-import { EMPTY_BYTES } from '../../foundation/base/index.js';
+import { EMPTY_BYTES, QuorateError } from '../../foundation/base/index.js';
 import {
   decodeEntry,
   decodeShapes,
@@ -19,7 +19,7 @@ import {
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ExpiryOptions } from '../client-options.js';
 import { readBytes, readWithMetaCall } from '../keys/operations.js';
-import { checkTag, markerKey } from '../keys/tags.js';
+import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
 import { encodeEntry, type CodedValue } from '../value-forms.js';
 
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
@@ -97,6 +97,26 @@ export async function readOtherShape(
   return ttlMs > 0 && freshMs > -draft.staleMs ? { ...other, freshMs, ttlMs } : null;
 }
 
+/**
+ * Each shape needs the tags of both, so all markers must last as long as the key. Returns false if they can't be
+ * extended, for example because the user may not write the other release's tags.
+ */
+export async function extendSharedTags(
+  deps: ClientDeps,
+  key: string,
+  draft: Draft,
+  options: CallOptions,
+): Promise<boolean> {
+  const names = new Set([...draft.tags, ...(draft.other?.entry.tags ?? [])].map(({ name }) => name));
+  try {
+    await takeGenerations(deps, [...names], { key, ttlMs: keyTtlOf(draft) }, options, true);
+    return true;
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    return false;
+  }
+}
+
 function canShare(a: readonly StoredTag[], b: readonly StoredTag[]): boolean {
   const tags = sharedTagsOf([a, b].map((list) => ({ version: '', entry: { ...ABSENT, tags: list } })));
   const agree = a.every(({ name, generation }) =>
@@ -110,7 +130,8 @@ export function bytesOf(draft: Draft, version: string): Uint8Array {
   const kind = coded === null ? EntryKind.nothing : EntryKind.value;
   const { codec, isCompressed, payload, mayOmitEnvelope = false }: CodedValue = coded ?? NOTHING;
   const ttlMs = keyTtlOf(draft);
-  const staleMsOf = (freshMs: number): number => (freshMs >= ttlMs ? 0 : ttlMs - freshMs);
+  // It is never 0, so the envelope alone shows that the key may hold another shape (../keys/ttl-changes.ts).
+  const staleMsOf = (freshMs: number): number => (freshMs >= ttlMs ? 1 : ttlMs - freshMs);
   const staleMs = other === null ? draft.staleMs : staleMsOf(draft.freshMs);
   const entry = { codec, isCompressed, payload, mayOmitEnvelope, kind, staleMs, tags };
   if (other === null) return version === '' ? encodeEntry(entry) : encodeShapes([{ version, entry }]);

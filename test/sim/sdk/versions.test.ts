@@ -109,6 +109,65 @@ test.for([
   })(),
 );
 
+test.for([0, 1])('a shape outlives the tags of a shorter one (release %i loads first)', (first) =>
+  playing(async (cache, world) => {
+    const spaces = [
+      cache.namespace('rows', { ttl: '1h', tags: ['long'] }),
+      (await world.connect()).namespace('rows', { ttl: 300, loadTimeout: 500, version: 2, tags: ['short'] }),
+    ];
+    for (const i of [first, 1 - first]) await spaces[i]!.getOrLoad(1, () => i);
+    await world.sleep(10_000);
+    expect(await Promise.all(spaces.map((rows) => rows.get(1)))).toEqual([0, undefined]);
+  })(),
+);
+
+test(
+  "an update or a touch leaves nothing of the other shape's lifetime",
+  playing(async (cache, world) => {
+    const old = cache.namespace<number>('rows', { version: 1 });
+    const next = (await world.connect()).namespace<number>('rows', { version: 2, ttl: '10s', tags: ['t'] });
+    for (const key of [1, 2, 3]) for (const rows of [old, next]) await rows.getOrLoad(key, () => 1);
+    await next.update(1, (value) => world.sleep(3000).then(() => value! + 1));
+    await next.increment(2);
+    for (const key of [2, 3]) expect(await next.touch(key, '5s')).toBe(true);
+    expect(await next.getMany([1, 2, 3])).toEqual([2, 2, 1]);
+    await world.sleep(8000);
+    expect(await cache.call('EXISTS', 'rows:1', 'rows:2', 'rows:3')).toBe(0);
+  }),
+);
+
+test.for([
+  ['1m', '1h'],
+  ['1h', '1m'],
+  ['1m', undefined],
+  [undefined, '1m'],
+] as const)(
+  "the client's touch and persist change only the shape without a version, with %s beside %s",
+  (ttls) =>
+    playing(async (cache, world) => {
+      const spaces = [cache, await world.connect()].map((client, i) =>
+        client.namespace('rows', {
+          tags: [`t${i}`],
+          ...(i > 0 && { version: i }),
+          ...(ttls[i] && { ttl: ttls[i] }),
+        }),
+      );
+      const read = (key: number) => Promise.all([cache.get(`rows:${key}`), spaces[1]!.get(key)]);
+      for (const key of [1, 2, 3, 4])
+        for (const [i, rows] of spaces.entries()) await rows.getOrLoad(key, () => i);
+      expect([await cache.touch('rows:1', '90s'), await cache.persist('rows:2')]).toEqual([true, true]);
+      await Promise.all([cache.touch('rows:4', '90s'), cache.touch('rows:4', '90s')]);
+      await world.sleep(80_000);
+      for (const key of [1, 2, 4]) expect(await read(key)).toEqual([0, undefined]);
+      // Neither shape returns after it has expired.
+      const isAlive = ttls[0] !== '1m';
+      expect(await cache.touch('rows:3', '1000d')).toBe(isAlive);
+      expect(await read(3)).toEqual(isAlive ? [0, undefined] : [undefined, 1]);
+      await world.sleep(20_000);
+      expect(await cache.getMany(['rows:1', 'rows:2'])).toEqual([undefined, 0]);
+    })(),
+);
+
 test(
   'concurrent callers load once per release, and keep their misses and failures apart',
   playing(async (_cache, world) => {
