@@ -30,7 +30,7 @@ test(
       () => cache.set('k', HALF, { as: 'string' }),
       () =>
         cache.setMany([
-          ['k', 'v'],
+          ['valid', 'v'],
           [HALF, 'v'],
         ]),
       () => cache.getMany([HALF]),
@@ -50,7 +50,8 @@ test(
       () => cache.sortedSet('k').add([{ member: HALF, score: 1 }]),
       () => cache.stream('k').createGroup(HALF),
     ]);
-    expect(await all(cache.scan())).toEqual([]);
+    // An invalid item of a batch fails only its own key.
+    expect(await all(cache.scan())).toEqual(['valid']);
     const list = cache.list('k', { as: 'json' });
     await list.pushRight([HALF, { [HALF]: '😀\ufffd' }]);
     expect(await list.range()).toEqual([HALF, { [HALF]: '😀\ufffd' }]);
