@@ -14,6 +14,7 @@ import {
   MARKER_DIGITS,
   MARKER_PREFIX,
   PROTECTED_MARKER_DIGIT,
+  type MonoMs,
 } from '../../foundation/base/index.js';
 import type { StoredTag } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -96,6 +97,12 @@ export interface TaggedValue {
   readonly ttlMs: number;
 }
 
+export interface TakenMarkers {
+  readonly tags: StoredTag[];
+  /** None of the markers expires before this time, unless a rule caps its TTL. */
+  readonly lastUntil: MonoMs;
+}
+
 /**
  * Returns the tags' current generations, and makes sure that their markers last as long as the value. For `isOptional`,
  * see `Call.asOptional`.
@@ -108,18 +115,37 @@ export async function takeGenerations(
   isOptional = false,
 ): Promise<StoredTag[]> {
   if (tags.length === 0) return [];
+  return (await takeMarkers(deps, tags, value, value.ttlMs, options, isOptional)).tags;
+}
+
+/**
+ * Like `takeGenerations`, for a value that may never be stored: the markers only have to last for `forMs`. An evictable
+ * marker gets the value's lifetime anyway. It can't fill the cluster, and extending it later would count as a use, so
+ * LFU would keep it longer than its value.
+ */
+export async function takeMarkers(
+  deps: ClientDeps,
+  tags: readonly string[],
+  value: TaggedValue,
+  forMs: number,
+  options: CallOptions,
+  isOptional: boolean,
+): Promise<TakenMarkers> {
+  const askedAt = deps.clock.monoMs();
+  let shortestMs = Infinity;
   const run = <T>(call: Call<T>): Promise<T> =>
     deps.runner.run('tag', options, () => (isOptional ? call.asOptional() : call));
-  // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
-  const expiry = value.ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * value.ttlMs) };
   const take = async (name: string): Promise<StoredTag> => {
     const key = encodeUtf8(markerKey(name));
     for (let attempt = 0; ; attempt++) {
       const found = await run(readWithMetaCall(key, undefined, readString));
       const version = found?.version ?? 0;
       const present = found && numberOf(found.value);
-      const isShort = present === null || (found?.ttlMs ?? Infinity) < value.ttlMs;
       const number = numberFor(deps, value, present);
+      const neededMs = number < 0n ? Math.max(value.ttlMs, forMs) : forMs;
+      const isShort = present === null || (found?.ttlMs ?? Infinity) < neededMs;
+      // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
+      const expiry = neededMs === Infinity ? {} : { ttl: Math.ceil(2 * neededMs) };
       if (number !== present) {
         const write = compareAndSetCall(key, version, String(number), isShort ? expiry : { keepTtl: true });
         if (!(await run(write)).applied) continue;
@@ -129,10 +155,12 @@ export async function takeGenerations(
         const unchanged = attempt < COMPARED_EXTENSIONS_MAX ? [{ key, version }] : [];
         if (!(await run(transactionCall(unchanged, [extend]))).applied) continue;
       }
+      shortestMs = Math.min(shortestMs, (isShort ? expiry.ttl : found?.ttlMs) ?? Infinity);
       return { name, generation: generationOf(number) };
     }
   };
-  return Promise.all(tags.map(take));
+  const taken = await Promise.all(tags.map(take));
+  return { tags: taken, lastUntil: askedAt + shortestMs };
 }
 
 /** Returns null if the marker is missing, or holds no generation. */

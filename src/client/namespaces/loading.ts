@@ -21,7 +21,7 @@ import { isFull, isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { clusterWasReplaced } from '../connections/operation.js';
-import { takeGenerations } from '../keys/tags.js';
+import { takeGenerations, takeMarkers, type TakenMarkers } from '../keys/tags.js';
 import type { EntryStore } from './entry-store.js';
 import type { Lookup } from './lookup.js';
 import {
@@ -406,20 +406,22 @@ export class Loading {
     let ending: Ending | null = null;
     try {
       // Read the tags' generations (see keys/tags.ts) before the loader runs, so that an invalidation during the load
-      // also applies to the loaded value.
-      let given: StoredTag[];
+      // also applies to the loaded value. For now their markers only have to outlast the lease, because the loader may
+      // find nothing.
+      let given: TakenMarkers;
       try {
         // The loader is likely to choose the old value's tags again. If they can't be read, it just runs twice.
         const likely = seen.tags.map(({ name }) => name).filter((name) => !policy.tags.includes(name));
         [given] = await Promise.all([
-          takeGenerations(
+          takeMarkers(
             deps,
             policy.tags,
             { key: store.prefix + key, ttlMs: markerMsOf(policy) },
+            lease.ttlMs,
             policy.call,
             true,
           ),
-          this.learnTags(likely, lease.ttlMs, request).catch(() => undefined),
+          this.learnTags(likely, lease.ttlMs, lease, request).catch(() => undefined),
         ]);
       } catch (error) {
         if (!cannotStore(error) && !this.maySkipCluster(policy, error)) throw error;
@@ -451,9 +453,9 @@ export class Loading {
             return loaded;
           }
           const names = withKeptTags(loaded.policy.tags, seen);
-          const isGiven = loaded.policy === policy && names.length === given.length;
-          const tags = isGiven ? given : await this.tagsOf(loaded, names, given, request);
-          if (tags === null) {
+          const isGiven = loaded.policy === policy && names.length === given.tags.length;
+          const markers = isGiven ? given : await this.tagsOf(loaded, names, given.tags, lease, request);
+          if (markers === null) {
             if (isRepeated)
               throw new QuorateError('UNAVAILABLE', "the loader's tags changed during both of its calls");
             // A new tag may have been invalidated during the load. Its generation is known now, so load again.
@@ -466,11 +468,12 @@ export class Loading {
           const lifetime = isNegative
             ? { freshMs: policy.negativeTtlMs, staleMs: 0 }
             : store.lifetimeOf(loaded.policy);
+          await this.extendMarkers(markers, lifetime.freshMs + lifetime.staleMs, request);
           const ownKey = lease.beside && lease.key;
           const stored = await store.commit(
             key,
             seen,
-            { coded, tags, ...lifetime },
+            { coded, tags: markers.tags, ...lifetime },
             comparisonsOf(lease),
             ownKey,
             policy.call,
@@ -490,40 +493,55 @@ export class Loading {
     }
   }
 
+  /** Makes the markers outlive what is about to be stored. It keeps the generations from before the load. */
+  private async extendMarkers(
+    { tags, lastUntil }: TakenMarkers,
+    lifetimeMs: number,
+    { key, policy }: Request,
+  ): Promise<void> {
+    const ttlMs = lifetimeMs + LEASE_MARGIN_MS;
+    if (lastUntil >= this.deps.clock.monoMs() + ttlMs) return;
+    const names = tags.map(({ name }) => name);
+    await takeGenerations(this.deps, names, { key: this.store.prefix + key, ttlMs }, policy.call, true);
+  }
+
   /**
-   * Returns the generations for a value that has other options or more tags than the call gave, and makes their markers
-   * outlive the value. Returns null unless each generation was known before the loader started.
+   * Returns the generations for a value that has other options or more tags than the call gave.
+   * Returns null unless each generation was known before the loader started.
    */
   private async tagsOf(
     loaded: Loaded,
     names: readonly string[],
     given: readonly StoredTag[],
+    lease: LoadLease,
     request: Request,
-  ): Promise<StoredTag[] | null> {
+  ): Promise<TakenMarkers | null> {
     const { policy } = request;
-    const tags = await this.learnTags(names, markerMsOf(loaded.policy), request);
+    const { tags, lastUntil } = await this.learnTags(names, markerMsOf(loaded.policy), lease, request);
     const chosen = tags.filter(({ name }) => !policy.tags.includes(name));
     const wasKnown = ({ name, generation }: StoredTag): boolean => {
       const known = this.knownTags.get(name);
       return known?.generation === generation && known.since < loaded.beganAt;
     };
-    return chosen.every(wasKnown) ? [...given, ...chosen] : null;
+    return chosen.every(wasKnown) ? { tags: [...given, ...chosen], lastUntil } : null;
   }
 
   private async learnTags(
     names: readonly string[],
     ttlMs: number,
+    lease: LoadLease,
     { key, policy }: Request,
-  ): Promise<StoredTag[]> {
+  ): Promise<TakenMarkers> {
     const { knownTags } = this;
-    const tags = await takeGenerations(
+    const markers = await takeMarkers(
       this.deps,
       names,
       { key: this.store.prefix + key, ttlMs },
+      lease.ttlMs,
       policy.call,
       true,
     );
-    for (const { name, generation } of tags) {
+    for (const { name, generation } of markers.tags) {
       const known = knownTags.get(name);
       knownTags.delete(name);
       knownTags.set(name, known?.generation === generation ? known : { generation, since: ++this.moments });
@@ -533,7 +551,7 @@ export class Loading {
       if (knownTags.size <= KNOWN_TAGS_MAX + TAGS_MAX * this.callers.size) break;
       knownTags.delete(name);
     }
-    return tags;
+    return markers;
   }
 
   private async callLoader(request: Request, token: number, stale: SharedValue): Promise<Loaded> {
@@ -589,7 +607,7 @@ function takenAfter({ sightings }: Callers, token: number): number {
   return Math.max(0, ...[...(sightings ?? [])].map(([seen, askedAt]) => (seen < token ? askedAt : 0)));
 }
 
-/** How long the markers of a value's tags must live, from the start of its load. */
+/** The longest that the markers of a value's tags may have to live, from the start of its load. */
 function markerMsOf({ ttlMs, revalidateMs, ifErrorMs, negativeTtlMs, loadTimeoutMs }: Policy): number {
   return Math.max(ttlMs + Math.max(revalidateMs, ifErrorMs), negativeTtlMs) + loadTimeoutMs;
 }

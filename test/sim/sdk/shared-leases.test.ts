@@ -64,3 +64,40 @@ test(
     ]);
   }),
 );
+
+test.for([{}, { ttl: '30d' }, { negativeTtl: '1m' }] as const)(
+  'the tags of a load last about as long as what it stores, with %o',
+  (options) =>
+    playing(async (cache, world) => {
+      const rows = cache.namespace('rows', options);
+      let count = 0;
+      const loaders: Parameters<typeof rows.getOrLoad>[1][] = [
+        ...Object.values(ENDINGS),
+        ({ skip }) => (skip(), 'declined'),
+        ({ setOptions }) => (setOptions({ tags: [`changing:${count++}`] }), 'not stored'),
+        ({ setOptions }) => (setOptions({ ttl: '1m', tags: ['brief'] }), 'brief'),
+        ({ setOptions }) => (setOptions({ tags: ['chosen'] }), 'chosen'),
+        () => 'given',
+      ];
+      for (const [id, loader] of loaders.entries())
+        await rows.getOrLoad(id, loader, { tags: [`row:${id}`] }).catch(() => undefined);
+
+      await world.sleep(50_000);
+      expect(await rows.get(4)).toBe('brief');
+      expect(await rows.getOrLoad(0, () => -1, { tags: ['row:0'], ttl: 1000 })).toBe(
+        'negativeTtl' in options ? undefined : -1,
+      );
+      await world.sleep(80_000);
+      const markers = await Array.fromAsync(cache.scan({ prefix: 'quorate:tag:' }));
+      expect(markers.toSorted()).toEqual(['chosen', 'row:5', 'row:6'].map((tag) => `quorate:tag:${tag}`));
+      expect(await rows.getMany([5, 6])).toEqual(['chosen', 'given']);
+    })(),
+);
+
+test.for([false, true])('extending a tag keeps an invalidation during the load (soft: %s)', (soft) =>
+  playing(async (cache) => {
+    const rows = cache.namespace('rows', { tags: ['t'] });
+    await rows.getOrLoad(1, () => cache.invalidateTag('t', { soft }).then(() => 'outdated'));
+    expect(await rows.get(1)).toBeUndefined();
+  })(),
+);
