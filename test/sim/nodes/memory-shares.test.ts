@@ -1,4 +1,5 @@
 /** In a full cache, memory moves to the shards whose keys are worth most (docs/decisions/0181-memory-shares.md). */
+import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/foundation/base/index.js';
 import type { Kv } from '../../../src/shard/kv/index.js';
@@ -87,7 +88,9 @@ test('E442 memory keeps moving after the coordinator fails, on nodes with differ
   const world = fullWorld('lru', 'memory.maxItems', 5);
   watchItemShares(world);
   const before = world.state.shares;
-  useKeys(world, '{a}', 700, 5);
+  // The coordinator fails just after the first step, which comes a second or two after the shift has counted.
+  for (let second = 0; second < 7 && isDeepStrictEqual(world.state.shares, before); second++)
+    useKeys(world, '{a}', 700, 1);
   expect(world.state.shares).not.toEqual(before);
   const coordinator = world.leaderOf(0);
   world.cluster.crash(coordinator, 'kill');
