@@ -11,9 +11,12 @@
  */
 import {
   encodeUtf8,
+  FLAG_WAIT_MS,
+  isFlagTtl,
   MARKER_DIGITS,
   MARKER_PREFIX,
   PROTECTED_MARKER_DIGIT,
+  QuorateError,
   type MonoMs,
 } from '../../foundation/base/index.js';
 import type { StoredTag } from '../../foundation/cache-codec/index.js';
@@ -101,6 +104,8 @@ export interface TakenMarkers {
   readonly tags: StoredTag[];
   /** None of the markers expires before this time, unless a rule caps its TTL. */
   readonly lastUntil: MonoMs;
+  /** When they were asked for, on the client's `ageClock`. */
+  readonly takenAt: number;
 }
 
 /**
@@ -132,6 +137,7 @@ export async function takeMarkers(
   isOptional: boolean,
 ): Promise<TakenMarkers> {
   const askedAt = deps.clock.monoMs();
+  const takenAt = deps.ageClock.nowMs();
   let shortestMs = Infinity;
   const run = <T>(call: Call<T>): Promise<T> =>
     deps.runner.run('tag', options, () => (isOptional ? call.asOptional() : call));
@@ -142,7 +148,9 @@ export async function takeMarkers(
       const version = found?.version ?? 0;
       const present = found && numberOf(found.value);
       const number = numberFor(deps, value, present);
-      const neededMs = number < 0n ? Math.max(value.ttlMs, forMs) : forMs;
+      // Removing a sweep's flag tells it that the tag is in use.
+      const isFlagged = present !== null && isFlagTtl(found?.ttlMs ?? 0);
+      const neededMs = isFlagged ? Infinity : number < 0n ? Math.max(value.ttlMs, forMs) : forMs;
       const isShort = present === null || (found?.ttlMs ?? Infinity) < neededMs;
       // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
       const expiry = neededMs === Infinity ? {} : { ttl: Math.ceil(2 * neededMs) };
@@ -160,7 +168,35 @@ export async function takeMarkers(
     }
   };
   const taken = await Promise.all(tags.map(take));
-  return { tags: taken, lastUntil: askedAt + shortestMs };
+  return { tags: taken, lastUntil: askedAt + shortestMs, takenAt };
+}
+
+/** Whether a sweep could overlook a value that is stored with these markers now. */
+export function isTooLateFor({ ageClock }: ClientDeps, { tags, takenAt }: TakenMarkers): boolean {
+  return tags.length > 0 && ageClock.nowMs() - takenAt > FLAG_WAIT_MS / 2;
+}
+
+/** Takes the markers of a value again after its write was slow. Rejects with INCOMPLETE if the value may be lost. */
+export async function confirmMarkers(
+  deps: ClientDeps,
+  { tags }: TakenMarkers,
+  value: TaggedValue,
+): Promise<void> {
+  const lost = (cause?: unknown): QuorateError =>
+    new QuorateError(
+      'INCOMPLETE',
+      'the value was stored, but that took so long that one of its tags may have been removed meanwhile',
+      {},
+      { cause },
+    );
+  const names = tags.map(({ name }) => name);
+  const current = await takeGenerations(deps, names, value, {}).catch((error: unknown) => {
+    throw lost(error);
+  });
+  for (const [i, { generation }] of current.entries()) {
+    const marker = { generation: BigInt(generation), ttlMs: value.ttlMs };
+    if (tagStateOf(marker, tags[i] as StoredTag).state === 'hard') throw lost();
+  }
 }
 
 /** Returns null if the marker is missing, or holds no generation. */
@@ -171,7 +207,10 @@ export async function readMarker(
 ): Promise<Marker | null> {
   const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
   const number = found && numberOf(found.value);
-  return number === null ? null : { generation: generationOf(number), ttlMs: found?.ttlMs ?? Infinity };
+  const ttlMs = found?.ttlMs ?? Infinity;
+  return number === null
+    ? null
+    : { generation: generationOf(number), ttlMs: isFlagTtl(ttlMs) ? Infinity : ttlMs };
 }
 
 export async function checkTag(

@@ -49,7 +49,7 @@ import {
 } from './shapes.js';
 import { EntryKind, NO_VALUE, ValueCoder, type CodedValue } from './value-coder.js';
 import { TagCheck } from '../keys/tag-check.js';
-import { takeGenerations } from '../keys/tags.js';
+import { confirmMarkers, isTooLateFor, takeGenerations, takeMarkers } from '../keys/tags.js';
 import type { Lookup } from './lookup.js';
 import { hasTags, naming, withKeptTags } from './named-tags.js';
 
@@ -356,17 +356,10 @@ export class EntryStore {
     options: CallOptions,
   ): Promise<Draft> {
     const { freshMs, staleMs } = this.lifetimeOf(policy);
-    return {
-      coded,
-      freshMs,
-      staleMs,
-      tags: await takeGenerations(
-        this.deps,
-        policy.tags,
-        { key: this.prefix + key, ttlMs: freshMs + staleMs },
-        options,
-      ),
-    };
+    if (policy.tags.length === 0) return { coded, freshMs, staleMs, tags: [] };
+    const value = { key: this.prefix + key, ttlMs: freshMs + staleMs };
+    const markers = await takeMarkers(this.deps, policy.tags, value, value.ttlMs, options, false);
+    return { coded, freshMs, staleMs, tags: markers.tags, markers };
   }
 
   private replace(fullKey: Uint8Array, seen: Lookup, draft: Draft, options: CallOptions): Promise<Applied> {
@@ -379,19 +372,24 @@ export class EntryStore {
     return setCall(fullKey, bytesOf(draft, this.version), expiryOf(draft), readWritten);
   }
 
-  private async write<T>(
+  private async write<T extends Written | Applied>(
     fullKey: Uint8Array,
     draft: Draft,
     options: CallOptions,
     make: () => Call<T>,
   ): Promise<T> {
-    const { runner } = this.deps;
-    const written = runner.run('set', options, make);
+    const { deps } = this;
+    const { staleMs, markers } = draft;
+    const written = deps.runner.run('set', options, make);
     this.noteTags(fullKey, draft);
-    if (draft.staleMs === 0) return written;
-    const granted = runner.run('ttl', options, () => ttlCall(fullKey)).catch(() => null);
+    if (staleMs === 0 && markers === undefined) return written;
+    const granted =
+      staleMs === 0 ? null : deps.runner.run('ttl', options, () => ttlCall(fullKey)).catch(() => null);
     const result = await written;
     await this.fitStalePeriod(fullKey, draft, (await granted) ?? Infinity, CUT_MS_MIN, options);
+    const isStored = !('applied' in result) || result.applied;
+    if (isStored && markers !== undefined && isTooLateFor(deps, markers))
+      await confirmMarkers(deps, markers, { key: lossyTextOf(fullKey), ttlMs: keyTtlOf(draft) });
     return result;
   }
 

@@ -21,7 +21,7 @@ import { isFull, isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { clusterWasReplaced } from '../connections/operation.js';
-import { takeGenerations, takeMarkers, type TakenMarkers } from '../keys/tags.js';
+import { isTooLateFor, takeGenerations, takeMarkers, type TakenMarkers } from '../keys/tags.js';
 import type { EntryStore } from './entry-store.js';
 import type { Lookup } from './lookup.js';
 import {
@@ -495,13 +495,13 @@ export class Loading {
 
   /** Makes the markers outlive what is about to be stored. It keeps the generations from before the load. */
   private async extendMarkers(
-    { tags, lastUntil }: TakenMarkers,
+    markers: TakenMarkers,
     lifetimeMs: number,
     { key, policy }: Request,
   ): Promise<void> {
     const ttlMs = lifetimeMs + LEASE_MARGIN_MS;
-    if (lastUntil >= this.deps.clock.monoMs() + ttlMs) return;
-    const names = tags.map(({ name }) => name);
+    if (markers.lastUntil >= this.deps.clock.monoMs() + ttlMs && !isTooLateFor(this.deps, markers)) return;
+    const names = markers.tags.map(({ name }) => name);
     await takeGenerations(this.deps, names, { key: this.store.prefix + key, ttlMs }, policy.call, true);
   }
 
@@ -517,13 +517,13 @@ export class Loading {
     request: Request,
   ): Promise<TakenMarkers | null> {
     const { policy } = request;
-    const { tags, lastUntil } = await this.learnTags(names, markerMsOf(loaded.policy), lease, request);
-    const chosen = tags.filter(({ name }) => !policy.tags.includes(name));
+    const markers = await this.learnTags(names, markerMsOf(loaded.policy), lease, request);
+    const chosen = markers.tags.filter(({ name }) => !policy.tags.includes(name));
     const wasKnown = ({ name, generation }: StoredTag): boolean => {
       const known = this.knownTags.get(name);
       return known?.generation === generation && known.since < loaded.beganAt;
     };
-    return chosen.every(wasKnown) ? { tags: [...given, ...chosen], lastUntil } : null;
+    return chosen.every(wasKnown) ? { ...markers, tags: [...given, ...chosen] } : null;
   }
 
   private async learnTags(

@@ -19,7 +19,7 @@ import {
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ExpiryOptions } from '../client-options.js';
 import { readBytes, readWithMetaCall } from '../keys/operations.js';
-import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
+import { checkTag, markerKey, takeGenerations, type TakenMarkers } from '../keys/tags.js';
 import { encodeEntry, type CodedValue } from '../value-forms.js';
 
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
@@ -45,6 +45,8 @@ export interface Draft {
   readonly staleMs: number;
   readonly tags: readonly StoredTag[];
   readonly other?: OtherShape | null;
+  /** Set if the markers were taken for this value, so that no stored value may be keeping them yet. */
+  readonly markers?: TakenMarkers;
 }
 
 export interface OtherShape extends Shape {

@@ -12,6 +12,18 @@ export const MARKER_PREFIX = 'quorate:tag:';
 export const MARKER_DIGITS = 19;
 export const PROTECTED_MARKER_DIGIT = 6;
 
+/**
+ * The TTL with which a sweep flags a marker whose values seem to be gone (client/tag-sweep.ts). What is missing
+ * from it tells how long ago that was.
+ */
+export const FLAG_TTL_MS = 1000 * 365 * 86_400_000;
+/** A sweep waits this long for the values whose writers read a marker just before it was flagged. */
+export const FLAG_WAIT_MS = 30_000;
+
+export function isFlagTtl(ttlMs: number): boolean {
+  return ttlMs > FLAG_TTL_MS / 2 && ttlMs !== Infinity;
+}
+
 const PREFIX_BYTES = encodeUtf8(MARKER_PREFIX);
 const ZERO = 0x30;
 const MINUS = 0x2d;

@@ -2,6 +2,10 @@
 import {
   ALL_SLOTS,
   equalBytes,
+  FLAG_TTL_MS,
+  isFlagTtl,
+  isMarkerKey,
+  markerKindOf,
   QuorateError,
   shiftPiece,
   slotOfKey,
@@ -16,6 +20,9 @@ import { skippedLibrariesText, type SourceLibraries } from './libraries.js';
 import { FUNCTION_TABLE_BYTES_MAX } from '../../cluster/meta/index.js';
 
 export const DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
+
+/** A merged marker is flagged as of this much later, so that sweeps leave it alone until then. */
+const SWEEP_DELAY_MS = 86_400_000;
 
 export interface KeyPage {
   readonly database: number;
@@ -169,7 +176,7 @@ export class Target {
   private stateOf(entry: SourceEntry, nowMs: number): KeyState | null {
     const { key, value, type, piece, problem } = entry;
     // Redis accepts later expiry times than a cluster does.
-    const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRY_MS_MAX);
+    const expiresAtMs = Math.min(this.expiryOf(entry, nowMs), EXPIRY_MS_MAX);
     const database = this.options.choice?.to ?? entry.database;
     if (!this.wants(entry.database)) return null;
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
@@ -188,6 +195,14 @@ export class Target {
     else this.counts.skip(entry, problem ?? `type ${type}`, problem !== undefined);
     if (mismatch !== null) return null;
     return isExpired || value === null ? { database, key, value: null, expiresAtMs } : state;
+  }
+
+  /** A writable cluster sweeps its tags, and must not remove one whose values have yet to arrive. */
+  private expiryOf({ key, value, expiresAtMs }: SourceEntry, nowMs: number): number {
+    if (this.isExclusive || value === null || !isMarkerKey(key, 0, key.length)) return expiresAtMs;
+    const isEndless = expiresAtMs === 0 || isFlagTtl(expiresAtMs - nowMs);
+    const isSwept = isEndless && markerKindOf(value, 0, value.length) === 'protectedTag';
+    return isSwept ? Math.ceil(nowMs) + SWEEP_DELAY_MS + FLAG_TTL_MS : expiresAtMs;
   }
 
   private async send(states: readonly KeyState[]): Promise<RejectedKey[]> {

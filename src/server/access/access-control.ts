@@ -190,6 +190,14 @@ export class AccessControl {
     }
   }
 
+  /** A login for the node's own background work. It has all permissions, and no client can get it. */
+  ownLogin(): Login {
+    const principal = new Principal('(node)');
+    principal.update(OPEN_DEFAULT_USER, permissionsOf(NO_USERS, OPEN_DEFAULT_USER), false);
+    const client = { protocol: 'grpc', address: 'internal', subject: '' } as const;
+    return { principal, client, proof: { kind: 'none', value: '' } };
+  }
+
   /**
    * Revokes logins whose tokens have expired, and does other periodic cleanup. Must be called a few times per second.
    */

@@ -10,6 +10,7 @@ export { DIGEST_LENGTH, ScriptCache } from './script-cache.js';
 export { ScriptStore } from './script-store.js';
 export { OUTPUT_SOFT_MS } from './stream-flow-control.js';
 export { SUPPORT } from './support.js';
+export { TagSweeper, type LoadSdk } from './tag-sweeper.js';
 export * from './grpc/index.js';
 export * from './http/index.js';
 export * from './resp/index.js';

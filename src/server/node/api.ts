@@ -4,6 +4,7 @@ import type { ChangeSubscriptions } from '../../replication/group/index.js';
 import type { createKv } from '../../shard/kv/index.js';
 import type { createRaft } from '../../replication/raft/index.js';
 import type { Privacy } from '../admin/index.js';
+import type { LoadSdk } from '../api/index.js';
 import type { NodeStatus } from '../../cluster/membership/index.js';
 
 export interface Node {
@@ -39,5 +40,6 @@ export interface CreateNodeOptions {
   /** For tests: these fields replace parts of the node, or make it support the cluster versions of another build. */
   readonly createRaft?: typeof createRaft;
   readonly createKv?: typeof createKv;
+  readonly loadSdk?: LoadSdk;
   readonly versions?: VersionRange;
 }

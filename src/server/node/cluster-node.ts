@@ -18,8 +18,11 @@ import {
   createRespServer,
   FunctionStore,
   LimitHits,
+  OperationGuard,
   ScriptStore,
+  TagSweeper,
   type CacheServer,
+  type LoadSdk,
 } from '../api/index.js';
 import { createGateway, ResultSources, type Dispatcher, type ForwardServer } from '../gateway/index.js';
 import { createBus, type ShardMessages } from '../../cluster/bus/index.js';
@@ -102,6 +105,7 @@ export interface ClusterNodeOptions extends ReplicaOptions {
   /** See `CreateNodeOptions`. */
   readonly onClusterLost: (why: string) => void;
   readonly isLeaving: boolean;
+  readonly loadSdk: LoadSdk | undefined;
 }
 
 export class ClusterNode {
@@ -339,6 +343,19 @@ export class ClusterNode {
       onReportedReads: (reads) => this.monitoring.monitor.onReportedReads(reads),
       countReads: (prefix, keys) => replicas.uses.onNearHits(prefix, keys),
     }));
+    const tagSweeper = new TagSweeper({
+      ...context,
+      loadSdk: options.loadSdk,
+      grpcAddress: self.addresses.grpc,
+      cache: () => cache.handlerFor(new OperationGuard(access.control, access.control.ownLogin())),
+      shards: () =>
+        admin.isRestoring() || clusterSettingsOf(view.state).readOnly !== null
+          ? []
+          : gateway.shards().filter(({ shard }) => {
+              const replica = host.replica(shard);
+              return replica?.serves === true && replica.machine.memory?.hasProtectedTags === true;
+            }),
+    });
     const respListeners = settings.resp.map(({ address, routing: mode, auth }) => ({
       address,
       accept: (stream: ByteStream) => resp.accept(stream, mode, auth),
@@ -409,6 +426,7 @@ export class ClusterNode {
       ...messaging.services,
       ...membership.publishers,
       functions.lease,
+      tagSweeper,
       this.keyChange,
       loadingNodes,
       this.catchUp,

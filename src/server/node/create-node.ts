@@ -599,6 +599,7 @@ class QuorateNode implements Node {
       cold: (this.cold = openColdTier(ports, settings.data, store.keyring, this.fatal)),
       createRaft: this.options.createRaft ?? createRaft,
       createKv: this.options.createKv ?? createKv,
+      loadSdk: this.options.loadSdk,
       scripts: new ScriptRunner(this.compiledScripts),
       compiledScripts: this.compiledScripts,
       versions: this.versions,

@@ -243,6 +243,8 @@ export interface Kv extends StateMachine, ValueLengths {
    * is counted with every change, and includes items that a transaction or a slot migration holds for the moment.
    */
   evictableBytes(policy?: EvictionPolicy): number;
+  /** Whether the shard has a marker of a tag that protected values have had. */
+  readonly hasProtectedTags: boolean;
   /** The tables in which uses are counted for eviction, by numbers that are the same at every replica. */
   useTables(): ReadonlyMap<number, UseTable>;
   /** Counts a read of the key that a client served itself. It may be called at any time. */

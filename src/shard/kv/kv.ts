@@ -636,6 +636,10 @@ class ShardKv implements Kv, LocalState {
     return new EvictableItems(this.state, POLICY_PARTS[policy].scope).bytes;
   }
 
+  get hasProtectedTags(): boolean {
+    return this.state.databases.toRead(0).charges.protectedTag > 0;
+  }
+
   useTables(): ReadonlyMap<number, UseTable> {
     return useTablesOf(this.state);
   }

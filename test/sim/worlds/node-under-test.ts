@@ -1,4 +1,5 @@
 /** Builds the real node as the server does, optionally with a planted bug in its consensus core or state machine. */
+import { connectWith, TagSweep } from '../../../src/client/index.js';
 import { createKv } from '../../../src/shard/kv/index.js';
 import { createNode, type CreateNodeOptions } from '../../../src/server/node/index.js';
 import { createRaft } from '../../../src/replication/raft/index.js';
@@ -11,6 +12,8 @@ export function nodeUnderTest(rule: BreakRule | KvBug | null, more: CreateNodeOp
   const createMachine = rule !== null && isKvBug(rule) ? brokenKv.bind(null, rule) : createKv;
   return (ports, settings, onRaft, onKv, kvOptions) =>
     createNode(ports, settings, {
+      // A real import would take real time, so the run wouldn't depend only on its seed.
+      loadSdk: () => Promise.resolve({ connectWith, TagSweep }),
       ...more,
       createRaft: (options, initial) => {
         const raft = create(options, initial);

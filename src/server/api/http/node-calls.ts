@@ -13,15 +13,13 @@ import {
   type MapMessage,
 } from '../../../foundation/cache-codec/index.js';
 import type {
-  CacheFailure,
   ControlHandler,
   ControlMethod,
   ControlMethods,
-  MessageStream,
-  MessageStreamHandler,
   Timers,
   WriteListener,
 } from '../../../foundation/ports/index.js';
+import { CacheStream } from '../cache-stream.js';
 import type { ApiSession } from './deps.js';
 import type { RouteCall } from './route.js';
 
@@ -59,87 +57,6 @@ export function shardMap({ deps, session }: Caller): Promise<MapMessage> {
       }),
     ),
   );
-}
-
-export interface StreamListener {
-  /** Returns false to pause messages until `resume` is called. Only the result of a pop has `onWritten`. */
-  onMessage(bytes: Uint8Array, onWritten?: WriteListener): boolean;
-  /** Called when the node ends the stream. */
-  onEnd(failure: CacheFailure | null): void;
-}
-
-export type StreamMethod = 'pipeline' | 'watch' | 'watchShardMap';
-
-/** An in-process client of one of the Cache service's streams. `message` is its first request. */
-export class CacheStream {
-  private handler: MessageStreamHandler | null = null;
-  private isClosed = false;
-  /** The size of the message after which the listener paused the stream, or 0. */
-  private unreadBytes = 0;
-  /** The pops that are on their way to the client. The handler stays open for them, so that a shutdown waits. */
-  private deliveryCount = 0;
-  private readonly timers: Timers;
-
-  constructor(
-    { deps, session, span = null }: Caller,
-    method: StreamMethod,
-    message: Uint8Array | null,
-    listener: StreamListener,
-  ) {
-    this.timers = deps.timers;
-    this.timers.soon(() => {
-      const stream: MessageStream = {
-        span,
-        correlationId: session.correlationId,
-        write: (bytes, onWritten) => {
-          if (this.isClosed) onWritten?.(false);
-          const hasRoom = !this.isClosed && listener.onMessage(bytes, onWritten && this.track(onWritten));
-          if (!hasRoom && method === 'pipeline') this.unreadBytes = bytes.length;
-          return hasRoom;
-        },
-        bufferedBytes: () => this.unreadBytes,
-        pause: () => undefined,
-        resume: () => undefined,
-        end: (failure) => {
-          if (!this.isClosed) listener.onEnd(failure);
-          this.close();
-        },
-      };
-      if (method === 'watchShardMap') this.handler = session.cache[method](message ?? EMPTY_BYTES, stream);
-      else {
-        this.handler = session.cache[method](stream);
-        if (message !== null) this.handler.onMessage(message);
-      }
-    });
-  }
-
-  send(message: Uint8Array): void {
-    this.timers.soon(() => void (this.isClosed || this.handler?.onMessage(message)));
-  }
-
-  resume(): void {
-    this.unreadBytes = 0;
-    this.timers.soon(() => void (this.isClosed || this.handler?.onDrain()));
-  }
-
-  close(): void {
-    if (this.isClosed) return;
-    this.isClosed = true;
-    this.closeHandlerIfDone();
-  }
-
-  private track(onWritten: WriteListener): WriteListener {
-    this.deliveryCount++;
-    return (isWritten) => {
-      onWritten(isWritten);
-      this.deliveryCount--;
-      this.closeHandlerIfDone();
-    };
-  }
-
-  private closeHandlerIfDone(): void {
-    if (this.isClosed && this.deliveryCount === 0) this.timers.soon(() => this.handler?.onClose());
-  }
 }
 
 /** One operation's result, with the fields of `OperationResult` in cache.proto. */

@@ -2,19 +2,18 @@
  * Runs operations of the CLI, such as `promote`, for an HTTP client (docs/decisions/0089-operations.md). This file, the
  * operations and the SDK are loaded on first use.
  */
-import { EMPTY_BYTES, QuorateError } from '../../../foundation/base/index.js';
+import { QuorateError } from '../../../foundation/base/index.js';
 import { connectWith, type CacheClient, type ConnectOptions } from '../../../client/index.js';
 import { AdminClient, type AdminPorts } from '../../../operations/cluster.js';
 import type {
-  ClientStream,
-  ClientStreamHandler,
   ClientTransport,
   ControlClient,
   ControlFailure,
   ControlHandler,
   Entropy,
 } from '../../../foundation/ports/index.js';
-import { CacheStream, type Caller, type StreamMethod } from './node-calls.js';
+import { localTransport, NO_FORMATS } from '../local-client.js';
+import type { Caller } from './node-calls.js';
 
 export { explainKey } from '../../../operations/explain.js';
 export { promote } from '../../../operations/follow.js';
@@ -23,19 +22,6 @@ export { collectSupportBundle } from '../../../operations/support-bundle.js';
 
 const ABANDONED_SLEEP_MS = 10;
 const ABANDONED: ControlFailure = { code: 'REJECTED', message: 'the client disconnected' };
-
-/** A stub for the SDK's value formats. Operations work with raw bytes, so they never encode or decode values. */
-const unused = (): never => {
-  throw new QuorateError('INTERNAL', 'operations do not support value formats');
-};
-const NO_FORMAT = { encode: unused, decode: unused };
-const NO_FORMATS = {
-  structured: NO_FORMAT,
-  msgpack: NO_FORMAT,
-  deflate: unused,
-  inflate: unused,
-  areEqual: unused,
-};
 
 /**
  * Runs `operation` with the caller's login. `timeoutMs` applies to each of its calls. Rejects with NOT_INITIALIZED if
@@ -149,45 +135,4 @@ class RequestPorts implements AdminPorts {
 
 function rejecting(failure: ControlFailure): ControlHandler {
   return (_method, _request, reply) => reply(failure, null);
-}
-
-/**
- * The SDK's transport for an operation. Requests for any address go to this node, which serves any key and uses the caller's
- * login. No flow control is needed, because an operation waits for the response to each batch.
- */
-function localTransport(caller: Caller): ClientTransport {
-  const streams = new Set<CacheStream>();
-  const open = (method: StreamMethod, handler: ClientStreamHandler): ClientStream => {
-    caller.deps.timers.soon(() => void (streams.has(stream) && handler.onOpen()));
-    const stream = new CacheStream(caller, method, method === 'watchShardMap' ? EMPTY_BYTES : null, {
-      onMessage(bytes) {
-        handler.onMessage(bytes);
-        return true;
-      },
-      onEnd(failure) {
-        streams.delete(stream);
-        handler.onEnd(failure ?? { code: 'UNAVAILABLE', message: 'the node closed the stream' });
-      },
-    });
-    streams.add(stream);
-    return {
-      write(bytes) {
-        stream.send(bytes);
-        return true;
-      },
-      close() {
-        streams.delete(stream);
-        stream.close();
-      },
-    };
-  };
-  return {
-    openPipeline: (_address, handler) => open('pipeline', handler),
-    openWatch: (_address, handler) => open('watch', handler),
-    watchShardMap: (_address, handler) => open('watchShardMap', handler),
-    close() {
-      for (const stream of streams) stream.close();
-      streams.clear();
-    },
-  };
 }

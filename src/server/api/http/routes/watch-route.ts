@@ -14,7 +14,8 @@ import {
 } from '../../../../foundation/cache-codec/index.js';
 import { bytesField } from '../bytes-text.js';
 import { errorOf, EventStream } from '../responses.js';
-import { CacheStream, shardMap } from '../node-calls.js';
+import { CacheStream } from '../../cache-stream.js';
+import { shardMap } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import { binary, flag, list, object, text, type Route, type RouteCall } from '../route.js';
 
