@@ -13,44 +13,37 @@
 import {
   ALL_SLOTS,
   concatBytes,
-  copyBytes,
   EMPTY_BYTES,
   encodeUtf8,
   FLAG_TTL_MS,
   FLAG_WAIT_MS,
   isFlagTtl,
   isMarkerKey,
-  MARKER_PREFIX,
-  markerKindOf,
+  markersOfValue,
+  QuorateError,
   type MonoMs,
   type SlotRange,
 } from '../foundation/base/index.js';
-import { decodeEntry, hasEnvelope, type StoredTag } from '../foundation/cache-codec/index.js';
+import { TagListing } from '../foundation/cache-codec/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
-import { BatchError } from './calls/batch-call.js';
 import type { Call, ReplyReader } from './calls/call.js';
 import type { ClientDeps } from './client-deps.js';
 import { hashOfKey } from './dispatch/key-index.js';
-import { persistCall, readWithMetaCall, touchCall, transactionCall } from './keys/operations.js';
+import { compareAndSetCall, persistCall, readBytes, readWithMetaCall, touchCall } from './keys/operations.js';
 import { scanPages } from './keys/scan-pages.js';
-import { markerKey } from './keys/tags.js';
 
-/** Keeps each step short, and the envelopes in flight at a few megabytes. */
-const PAGE_KEYS = 250;
-/** The pause after a round, as a multiple of its duration. It is shorter while markers are on their way out. */
+/** A page takes a shard about a millisecond. */
+const PAGE_KEYS = 2000;
+/** The SDK uses only database 0, but a Redis client can move a value to another one and back. */
+const DATABASES = Array.from({ length: 16 }, (_, database) => database);
+/** The pause after a round, as a multiple of the time that its search took. It is shorter while markers are leaving. */
 const REST_RATIO = 100;
 const BUSY_REST_RATIO = 20;
 const REST_MS_MIN = 60_000;
-/** A released marker lasts for this many pauses, so that the next round ends before it does. */
-const RELEASE_RESTS = 3;
+/** A released marker lasts for this many pauses and rounds, so that the next round ends before it does. */
+const RELEASE_RESTS = 2.5;
 /** A filter takes 4 MiB. With a million tags in use, it mistakes 3% of the others for them. */
 const FILTER_BITS = 2 ** 25;
-
-interface FoundMarker {
-  readonly key: Uint8Array;
-  readonly version: number;
-  readonly ttlMs: number;
-}
 
 /** A set of markers that may also claim to have others. Which ones depends on the seed, so none is kept forever. */
 class MarkerFilter {
@@ -76,21 +69,10 @@ class MarkerFilter {
   }
 }
 
-const readIsProtected: ReplyReader<boolean> = ({ bytes, valueStart, valueEnd }) =>
-  markerKindOf(bytes, valueStart, valueEnd) === 'protectedTag';
-
-const readTags: ReplyReader<readonly StoredTag[]> = ({ bytes, valueStart, valueEnd }) => {
-  if (!hasEnvelope(bytes.subarray(valueStart, valueEnd))) return [];
-  try {
-    return decodeEntry(copyBytes(bytes, valueStart, valueEnd)).tags;
-  } catch {
-    return []; // No reader can use a damaged value.
-  }
-};
-
 export class TagSweep {
   /** The markers that the last complete round, and any failed one since, has released. */
   private released: MarkerFilter | null = null;
+  private lastRoundMs = 0;
 
   /**
    * Runs a round for the markers in these slots, and returns how long to pause. If it rejects, call it again after
@@ -98,97 +80,106 @@ export class TagSweep {
    */
   async round(client: CacheClient, shards: readonly SlotRange[]): Promise<number> {
     const deps = ConnectedClient.depsOf(client);
-    const beganAt = deps.clock.monoMs();
-    const restMs = (minMs: number, ratio: number): number =>
-      Math.max(minMs, Math.ceil(ratio * (deps.clock.monoMs() - beganAt)));
-    const earlier = this.released;
-    const isCandidate = ({ key, ttlMs }: FoundMarker): boolean =>
-      ttlMs === Infinity || isFlagTtl(ttlMs) || earlier?.mayHave(key) === true;
-    let used: MarkerFilter | null = null;
-    let released: MarkerFilter | null = null;
+    const { clock } = deps;
+    const beganAt = clock.monoMs();
+    const flagged = (): Pages => pagesOf(deps, shards, TagListing.flagged);
+    const endless = (): Pages => pagesOf(deps, shards, TagListing.endless);
+    const hasWork = this.released !== null || !(await isEmpty(endless())) || !(await isEmpty(flagged()));
+    const used = hasWork ? await usedMarkers(deps, this.released) : null;
+    const searchMs = Math.ceil(clock.monoMs() - beganAt);
+    const restMs = Math.max(REST_MS_MIN, REST_RATIO * searchMs);
+    if (used === null) return restMs;
+
+    this.released = null;
+    const busyRestMs = Math.max(FLAG_WAIT_MS, BUSY_REST_RATIO * searchMs);
+    const ttl = Math.ceil(RELEASE_RESTS * (busyRestMs + this.lastRoundMs));
     let isBusy = false;
-    for await (const page of markersIn(deps, shards)) {
-      const markers = page.filter(isCandidate);
-      if (markers.length === 0) continue;
-      used ??= await usedMarkers(deps);
-      const steps: Promise<unknown>[] = [];
-      for (const { key, version, ttlMs } of markers) {
-        const change = (step: Call<boolean>): void => {
-          steps.push(deps.runner.run('tag', {}, () => transactionCall([{ key, version }], [step])));
-        };
-        if (used.mayHave(key)) {
-          if (ttlMs !== Infinity) change(persistCall(key));
-        } else if (ttlMs === Infinity) {
-          change(touchCall(key, FLAG_TTL_MS));
-          isBusy = true;
-        } else if (isFlagTtl(ttlMs) && hasWaited(deps, ttlMs, beganAt)) {
-          (released ??= new MarkerFilter(deps.entropy.u32())).add(key);
-          (this.released ??= released).add(key);
-          change(touchCall(key, RELEASE_RESTS * restMs(FLAG_WAIT_MS, BUSY_REST_RATIO)));
-          isBusy = true;
-        }
-      }
-      await Promise.all(steps);
+    for await (const page of flagged()) {
+      await forEach(
+        deps,
+        page.filter((key) => used.mayHave(key)),
+        persistCall,
+      );
+      const unused = page.filter((key) => !used.mayHave(key));
+      const found = await forEach(deps, unused, (key) => readWithMetaCall(key, undefined, readBytes));
+      const due = unused.flatMap((key, i) => {
+        const marker = found[i];
+        return marker && hasWaited(deps, marker.ttlMs ?? Infinity, beganAt) ? [{ key, ...marker }] : [];
+      });
+      for (const { key } of due) (this.released ??= new MarkerFilter(deps.entropy.u32())).add(key);
+      const keys = due.map(({ key }) => key);
+      await forEach(deps, keys, (key, i) => {
+        const { version, value } = due[i] as (typeof due)[number];
+        return compareAndSetCall(key, version, value, { ttl });
+      });
+      isBusy ||= due.length > 0;
     }
-    this.released = released;
-    return isBusy ? restMs(FLAG_WAIT_MS, BUSY_REST_RATIO) : restMs(REST_MS_MIN, REST_RATIO);
+    for await (const page of endless()) {
+      const unused = page.filter((key) => !used.mayHave(key));
+      // A flag harms no marker, so it needs no comparison.
+      await forEach(deps, unused, (key) => touchCall(key, FLAG_TTL_MS));
+      isBusy ||= unused.length > 0;
+    }
+    this.lastRoundMs = clock.monoMs() - beganAt;
+    return isBusy ? busyRestMs : restMs;
   }
 }
 
 /** Whether a marker that has just been read with this TTL was flagged long enough before the round began. */
 function hasWaited({ clock }: ClientDeps, ttlMs: number, beganAt: MonoMs): boolean {
-  return clock.monoMs() - (FLAG_TTL_MS - ttlMs) + FLAG_WAIT_MS <= beganAt;
+  return isFlagTtl(ttlMs) && clock.monoMs() - (FLAG_TTL_MS - ttlMs) + FLAG_WAIT_MS <= beganAt;
 }
 
-async function* markersIn(deps: ClientDeps, shards: readonly SlotRange[]): AsyncGenerator<FoundMarker[]> {
-  for (const slots of shards) {
-    for await (const keys of keysIn(deps, slots, encodeUtf8(MARKER_PREFIX))) {
-      const found = await readEach(deps, keys, (key) => readWithMetaCall(key, undefined, readIsProtected));
-      yield keys.flatMap((key, i) => {
-        const marker = found[i];
-        return marker?.value === true
-          ? [{ key, version: marker.version, ttlMs: marker.ttlMs ?? Infinity }]
-          : [];
-      });
+/** Returns the markers of all tags that any value has, and keeps those among them that were released. */
+async function usedMarkers(deps: ClientDeps, released: MarkerFilter | null): Promise<MarkerFilter> {
+  const { routes } = deps.dispatcher;
+  const { placements } = routes;
+  const used = new MarkerFilter(deps.entropy.u32());
+  for (const database of DATABASES) {
+    for await (const page of pagesOf(deps, [ALL_SLOTS], TagListing.used, database)) {
+      const onDisk = database === 0 ? page.filter((key) => !isMarkerKey(key, 0, key.length)) : [];
+      const read = await forEach(deps, onDisk, (key) =>
+        Object.assign(readWithMetaCall(key, undefined, readMarkers), { envelopeOnly: true }),
+      );
+      const markers = [...page, ...read.flatMap((entry) => entry?.value ?? [])].filter((key) =>
+        isMarkerKey(key, 0, key.length),
+      );
+      const rescued: Uint8Array[] = [];
+      for (const key of markers) {
+        if (released?.mayHave(key) === true && !used.mayHave(key)) rescued.push(key);
+        used.add(key);
+      }
+      await forEach(deps, rescued, persistCall);
     }
   }
-}
-
-/** Returns the markers of all tags that any value has. */
-async function usedMarkers(deps: ClientDeps): Promise<MarkerFilter> {
-  const used = new MarkerFilter(deps.entropy.u32());
-  for await (const page of keysIn(deps, ALL_SLOTS, EMPTY_BYTES)) {
-    const keys = page.filter((key) => !isMarkerKey(key, 0, key.length));
-    const entries = await readEach(deps, keys, (key) =>
-      Object.assign(readWithMetaCall(key, undefined, readTags), { envelopeOnly: true }),
-    );
-    for (const entry of entries)
-      for (const { name } of entry?.value ?? []) used.add(encodeUtf8(markerKey(name)));
-  }
+  if (routes.placements.digest !== placements.digest)
+    throw new QuorateError('UNAVAILABLE', 'the key placements changed during the search');
   return used;
 }
 
-function keysIn(
+const readMarkers: ReplyReader<Uint8Array[]> = ({ bytes, valueStart, valueEnd }) =>
+  markersOfValue(bytes, valueStart, valueEnd);
+
+type Pages = AsyncGenerator<readonly Uint8Array[]>;
+
+async function* pagesOf(
   deps: ClientDeps,
-  slots: SlotRange,
-  prefix: Uint8Array,
-): AsyncIterable<readonly Uint8Array[]> {
-  return scanPages(deps, { name: 'scan', slots, database: 0, prefix, count: PAGE_KEYS, pagesAtOnce: 1 }, {});
+  shards: readonly SlotRange[],
+  tagListing: TagListing,
+  database = 0,
+): Pages {
+  const query = { name: 'scan', database, prefix: EMPTY_BYTES, count: PAGE_KEYS, pagesAtOnce: 1, tagListing };
+  for (const slots of shards) yield* scanPages(deps, { ...query, slots }, {});
 }
 
-/** A collection reads as null. Any other failure ends the round, because the key may have tags. */
-function readEach<T>(
+async function isEmpty(pages: Pages): Promise<boolean> {
+  return (await pages.next()).done === true;
+}
+
+function forEach<T>(
   { runner }: ClientDeps,
   keys: readonly Uint8Array[],
-  callOf: (key: Uint8Array) => Call<T | null>,
-): Promise<(T | null)[]> {
-  return runner
-    .runMany('tag', {}, () => ({ keys, callOf: (index) => callOf(keys[index] as Uint8Array) }))
-    .catch((error: unknown) => {
-      if (!(error instanceof BatchError)) throw error;
-      return error.results.map((result) => {
-        if (!result.ok && result.error.code !== 'WRONG_TYPE') throw result.error;
-        return result.ok ? (result.value as T | null) : null;
-      });
-    });
+  callOf: (key: Uint8Array, index: number) => Call<T>,
+): Promise<T[]> {
+  return runner.runMany('tag', {}, () => ({ keys, callOf: (i) => callOf(keys[i] as Uint8Array, i) }));
 }

@@ -272,7 +272,10 @@ export function scanCall(
   {
     endHash = 0,
     ...fields
-  }: { prefix?: Uint8Array; count: number; database?: number; endHash?: number; listsPops?: boolean },
+  }: Partial<Pick<ScanOperation, 'prefix' | 'database' | 'listsPops' | 'tagListing'>> & {
+    count: number;
+    endHash?: number;
+  },
 ): Call<ScanPage> {
   return pageCall({ ...fields, firstSlot, endSlot: lastSlot + 1, cursor: hash, endCursor: endHash });
 }

@@ -16,6 +16,7 @@ import {
   type ScanRange,
   type SlotRange,
 } from '../../foundation/base/index.js';
+import type { TagListing } from '../../foundation/cache-codec/index.js';
 import { Polling } from '../calls/multi-step.js';
 import { readSignal } from '../client-options.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -33,6 +34,8 @@ export interface PageQuery {
   /** The number of keys that one page examines. */
   readonly count: number;
   readonly pagesAtOnce: number;
+  /** With this, the result is whole only if the placements don't change. */
+  readonly tagListing?: TagListing;
 }
 
 /** A pass that was interrupted by a change of placements. */
@@ -45,7 +48,7 @@ interface Pass {
 /** Yields non-empty lists of keys. The client must already have the shard map. */
 export async function* scanPages(
   deps: ClientDeps,
-  { name, slots, database, prefix, count, pagesAtOnce }: PageQuery,
+  { name, slots, pagesAtOnce, ...fields }: PageQuery,
   options: CallOptions | undefined,
 ): AsyncGenerator<readonly Uint8Array[]> {
   const { runner } = deps;
@@ -65,7 +68,7 @@ export async function* scanPages(
   /** Reads one page. Returns null if the shard uses different placements than the current pass. */
   const read = async (range: ScanRange): Promise<readonly Uint8Array[] | null> => {
     const endHash = stops.find((stop) => stop > range.hash) ?? 0;
-    const page = await runner.run(name, options, () => scanCall(range, { prefix, count, database, endHash }));
+    const page = await runner.run(name, options, () => scanCall(range, { ...fields, endHash }));
     if (page.placementsDigest !== placements.digest) {
       open.unshift(range);
       return null;
@@ -74,7 +77,7 @@ export async function* scanPages(
     if (!page.isLast) open.unshift({ ...range, lastSlot: page.endSlot - 1, hash: page.cursor });
     const isNew = (key: Uint8Array): boolean =>
       earlier.every(
-        (pass) => range.hash >= (pass.coveredBelow[pass.placements.slotOf(database, key)] as number),
+        (pass) => range.hash >= (pass.coveredBelow[pass.placements.slotOf(fields.database, key)] as number),
       );
     return earlier.length === 0 ? page.keys : page.keys.filter(isNew);
   };

@@ -2,7 +2,8 @@
  * The keys and values by which the server recognizes the markers of the SDK's tags
  * (docs/decisions/0183-what-is-evictable.md). This affects what is evicted, so changing it needs a new cluster version.
  */
-import { encodeUtf8 } from './bytes.js';
+import { concatBytes, encodeUtf8 } from './bytes.js';
+import { MalformedMessage, WireReader } from './protobuf/wire-reader.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /**
@@ -24,6 +25,9 @@ export function isFlagTtl(ttlMs: number): boolean {
   return ttlMs > FLAG_TTL_MS / 2 && ttlMs !== Infinity;
 }
 
+/** The limit on an envelope without its payload. The SDK's limits on tags and codec names keep it below this size. */
+export const ENVELOPE_BYTES_MAX = 16 * 1024;
+
 const PREFIX_BYTES = encodeUtf8(MARKER_PREFIX);
 const ZERO = 0x30;
 const MINUS = 0x2d;
@@ -44,6 +48,31 @@ export function markerKindOf(
   return end - start === MARKER_DIGITS && bytes[start] === ZERO + PROTECTED_MARKER_DIGIT
     ? 'protectedTag'
     : null;
+}
+
+/** The protobuf tags of `StoredEntry.tags` and `StoredTag.name` (proto/quorate/v1/cache.proto). */
+const ENTRY_TAGS = 0x2a;
+const TAG_NAME = 0x0a;
+
+/** The keys of the markers of a stored value's tags. If its envelope is damaged, these are the tags before the damage. */
+export function markersOfValue(bytes: Uint8Array, start: number, end: number): Uint8Array[] {
+  const markers: Uint8Array[] = [];
+  if (end - start < 2 || bytes[start] !== 0xff || bytes[start + 1] !== 0x51) return markers;
+  const r = new WireReader().reset(bytes, start + 2, Math.min(end, start + ENVELOPE_BYTES_MAX));
+  try {
+    while (!r.atEnd) {
+      const field = r.tag();
+      if (field >>> 3 > ENTRY_TAGS >>> 3) break;
+      if (field !== ENTRY_TAGS) r.skip(field);
+      else {
+        const tag = new WireReader().reset(r.view());
+        if (tag.tag() === TAG_NAME) markers.push(concatBytes([PREFIX_BYTES, tag.view()]));
+      }
+    }
+  } catch (error) {
+    if (!(error instanceof MalformedMessage)) throw error;
+  }
+  return markers;
 }
 
 /** Whether the cluster may evict the keys with this prefix that have a TTL, and those that don't. */

@@ -2,7 +2,7 @@
  * The public protocol (proto/quorate/v1/cache.proto). The server shares it with the SDK, which must not load
  * server code, so it imports only `base`.
  */
-export { Consistency } from '../base/index.js';
+export { Consistency, ENVELOPE_BYTES_MAX } from '../base/index.js';
 export { MalformedMessage } from '../base/protobuf/index.js';
 export { CacheExpiryKind, NO_EXPIRY, type Expiry } from './expiry.js';
 export * from './generated/cache.js';

@@ -7,8 +7,6 @@ import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js'
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
 /** The field number of `StoredEntry.payload`, which ends the envelope's header. */
 const PAYLOAD_FIELD = 6;
-/** The limit on an envelope without its payload. The SDK's limits on tags and codec names keep it below this size. */
-export const ENVELOPE_BYTES_MAX = 16 * 1024;
 /** The protobuf tags of `StoredEntry.kind` and `StoredEntry.codec`. An envelope starts with one of these fields. */
 const KIND_TAG = 0x08;
 const CODEC_TAG = 0x12;

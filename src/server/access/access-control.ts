@@ -194,7 +194,7 @@ export class AccessControl {
   ownLogin(): Login {
     const principal = new Principal('(node)');
     principal.update(OPEN_DEFAULT_USER, permissionsOf(NO_USERS, OPEN_DEFAULT_USER), false);
-    const client = { protocol: 'grpc', address: 'internal', subject: '' } as const;
+    const client = { protocol: 'grpc', address: 'internal', subject: '', isOwn: true } as const;
     return { principal, client, proof: { kind: 'none', value: '' } };
   }
 

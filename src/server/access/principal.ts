@@ -15,6 +15,8 @@ export interface Client {
   readonly subject: string;
   /** When the client logged in. Not set for Redis clients, whose connections track this themselves. */
   readonly sinceMs?: MonoMs;
+  /** Set if the client is the node itself. */
+  readonly isOwn?: true;
   /** Called when the user's permissions have changed. */
   onPermissionsChanged?(): void;
   /** Called when the login is revoked. No more requests may be served under it. */

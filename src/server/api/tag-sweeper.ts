@@ -7,6 +7,9 @@ import { localTransport, NO_FORMATS } from './local-client.js';
 /** A round starts a little after it is due, so that the flags of the last one have waited long enough on any clock. */
 const MARGIN_MS = 1000;
 
+/** Any outage fails a few rounds. */
+const FAILURES_PER_WARNING = 10;
+
 export type LoadSdk = () => Promise<{ connectWith: typeof connectWith; TagSweep: typeof TagSweep }>;
 
 /** Most nodes never need the SDK's code. */
@@ -30,6 +33,7 @@ export class TagSweeper {
   private dueMs: MonoMs;
   private sweep: TagSweep | null = null;
   private client: CacheClient | null = null;
+  private failureCount = 0;
   private isStopped = false;
 
   constructor(private readonly deps: TagSweeperDeps) {
@@ -43,8 +47,10 @@ export class TagSweeper {
     this.dueMs = shards.length === 0 ? nowMs + FLAG_WAIT_MS : Infinity;
     if (shards.length === 0) return;
     void this.runRound(shards)
+      .then((restMs) => ((this.failureCount = 0), restMs))
       .catch((error: unknown) => {
-        logger.debug('tag sweep failed', { error: String(error) });
+        if (++this.failureCount % FAILURES_PER_WARNING === 0)
+          logger.warn('the tags of deleted values cannot be removed', { error: String(error) });
         return FLAG_WAIT_MS;
       })
       .then((restMs) => (this.dueMs = clock.monoMs() + restMs + MARGIN_MS));

@@ -173,3 +173,4 @@ export { firstScriptAt, isLikeScript } from './transactions/transaction.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
 export { visitChangedKeys } from './requests/changed-keys.js';
 export type { FollowerReads } from './state/follower-reads.js';
+export { typeOfTagListing } from './commands/tag-listings.js';

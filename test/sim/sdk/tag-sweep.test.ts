@@ -199,3 +199,33 @@ test(
     { shards: 1 },
   ),
 );
+
+test(
+  'a value in another database keeps its tag',
+  playing(
+    async (cache, world) => {
+      await cache.namespace('n').set('parked', 1, { tags: ['t'] });
+      world.ask(['MOVE', 'n:parked', '1']);
+      await world.sleep(SWEPT_MS);
+      world.ask(['SELECT', '1'], ['MOVE', 'n:parked', '0']);
+      expect(await cache.namespace('n').get('parked')).toBe(1);
+    },
+    { shards: 1 },
+  ),
+);
+
+test(
+  "a round isn't a use of the keys that stay",
+  playing(
+    async (cache, world) => {
+      world.set('rule:page:*', 'evict=lru');
+      await world.sleep(3000);
+      await cache.namespace('page').set('a', 1, { tags: ['evictable'] });
+      await cache.namespace('n').set('a', 1, { tags: ['protected'] });
+      await world.sleep(SWEPT_MS);
+      for (const key of ['page:a', 'n:a', 'quorate:tag:evictable', 'quorate:tag:protected'])
+        expect(world.number('OBJECT', 'IDLETIME', key), key).toBeGreaterThan((0.75 * SWEPT_MS) / 1000);
+    },
+    { shards: 1 },
+  ),
+);

@@ -427,9 +427,11 @@ export interface ScanOperation {
   readonly sortedCount: number;
   /** The direction of a sorted page. */
   readonly isDescending: boolean;
+  /** Nodes use this to sweep the SDK's tags. It needs cluster version 8. */
+  readonly tagListing: number;
 }
 export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0, listsPops: false, start: pb.EMPTY_BYTES, end: pb.EMPTY_BYTES, sortedCount: 0, isDescending: false }),
+  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0, listsPops: false, start: pb.EMPTY_BYTES, end: pb.EMPTY_BYTES, sortedCount: 0, isDescending: false, tagListing: 0 }),
   readField(m: pb.Draft<ScanOperation>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefix = r.expect(tag, 2).view(); return;
@@ -444,6 +446,7 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
       case 10: m.end = r.expect(tag, 2).view(); return;
       case 11: m.sortedCount = r.expect(tag, 0).uint32(); return;
       case 12: m.isDescending = r.expect(tag, 0).bool(); return;
+      case 13: m.tagListing = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -460,8 +463,13 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
     pb.writeBytes(w, 10, m.end);
     pb.writeUint32(w, 11, m.sortedCount);
     pb.writeBool(w, 12, m.isDescending);
+    pb.writeUint32(w, 13, m.tagListing);
   },
 });
+
+/** What a page lists instead of all keys. */
+export const TagListing = { none: 0, used: 1, endless: 2, flagged: 3 } as const;
+export type TagListing = (typeof TagListing)[keyof typeof TagListing];
 
 export interface ScanPage {
   readonly keys: readonly Uint8Array[];

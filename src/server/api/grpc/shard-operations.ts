@@ -6,6 +6,7 @@ import { ACTIONS, KeyUse, type AuditEvent, visiblePlacements } from '../../acces
 import {
   ByteReader,
   ByteWriter,
+  CLUSTER_VERSION_8,
   PieceKind,
   PlacementHint,
   SLOT_COUNT,
@@ -59,6 +60,7 @@ import {
   readPageHead,
   readPopRanges,
   SCAN_COUNT_MAX,
+  typeOfTagListing,
   withinPrefix,
 } from '../../../shard/kv/index.js';
 import { ACROSS_SHARDS } from '../../gateway/port.js';
@@ -98,6 +100,7 @@ const STEP_MARGIN_BYTES = 256;
 /** Rejects a transaction without keys, which would bypass permissions and quotas because they are checked per key. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const EMPTY_SCAN = invalid(`a scan needs first_slot < end_slot <= ${SLOT_COUNT}, and cursor < end_cursor`);
+const NO_TAG_LISTINGS = invalid('tag_listing needs cluster version 8');
 const NO_READ = invalid('a transaction with is_read can contain only gets, and cannot have a writer');
 const VERSIONS_ACROSS_SHARDS = invalid(
   'a cross-shard transaction cannot contain compare_and_set or compare_and_delete: use its comparisons instead',
@@ -231,12 +234,23 @@ export class ShardOperation {
   }
 
   private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Rejection | null {
-    const { prefix, cursor, count, database, firstSlot, endSlot, endCursor, listsPops, ...range } =
-      SCAN_OPERATION.decode(body);
+    const {
+      prefix,
+      cursor,
+      count,
+      database,
+      firstSlot,
+      endSlot,
+      endCursor,
+      listsPops,
+      tagListing,
+      ...range
+    } = SCAN_OPERATION.decode(body);
     this.listsPops = listsPops;
     const lastSlot = (endSlot || SLOT_COUNT) - 1;
     const endHash = endCursor || END_OF_HASHES;
     if (firstSlot > lastSlot || lastSlot >= SLOT_COUNT || cursor >= endHash) return EMPTY_SCAN;
+    if (tagListing && this.deps.clusterVersion() < CLUSTER_VERSION_8) return NO_TAG_LISTINGS;
     this.slot = firstSlot;
     const rejection = this.guard.checkDatabase(this.request, database);
     if (rejection !== null) return rejection;
@@ -252,14 +266,21 @@ export class ShardOperation {
     const start = w.length;
     if (listsPops) encodePopRanges(w, prefix);
     else
-      encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern, undefined, {
-        firstSlot,
-        lastSlot,
-        endHash,
-        hashStep: 1,
-        // Permissions are checked for the prefix, so the range must not extend beyond it.
-        range: hasRange ? { ...range, ...withinPrefix(range, prefix) } : undefined,
-      });
+      encodeScan(
+        w,
+        cursor,
+        Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX),
+        pattern,
+        typeOfTagListing(tagListing),
+        {
+          firstSlot,
+          lastSlot,
+          endHash,
+          hashStep: 1,
+          // Permissions are checked for the prefix, so the range must not extend beyond it.
+          range: hasRange ? { ...range, ...withinPrefix(range, prefix) } : undefined,
+        },
+      );
     putDatabase(w.buffer, start, database);
     this.audit(this.guard.samplePrefix(this.request, SCAN, prefix));
     return this.guard.admitPrefix(this.request, SCAN, KeyUse.read, prefix, nowMs);

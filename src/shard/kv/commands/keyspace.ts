@@ -54,6 +54,7 @@ import { KeysApartError, WrongShardError, type CommandContext } from './command-
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
 import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
+import { tagListingOf } from './tag-listings.js';
 
 /**
  * A scan reads keys one page at a time. The count requested for a page is capped at this. A page can visit more
@@ -111,7 +112,8 @@ const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep
 
 /**
  * Encodes a read of one page of keys. `fromHash` is 0, or the next hash returned by the previous page. `pattern` is a
- * glob, or null for all keys. If `type` is given, only keys with that type code are returned.
+ * glob, or null for all keys. If `type` is given, only keys with that type code are returned. It may also
+ * come from `typeOfTagListing`.
  *
  * The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`. With `bounds` it is `array(4) [int next
  * hash; int last slot of the page; int digest of the placements; array of keys]`. A placement is a rule that keeps the
@@ -199,6 +201,7 @@ function* scanPage(
   const glob = pattern === null ? null : new Glob(pattern);
   // Any other page can be read again with fewer keys.
   const streams = hashStep === END_OF_HASHES ? c.streams : null;
+  const listTags = tagListingOf(type);
   const mark = out.length;
   let nextHash = END_OF_HASHES;
   let lastHash = fromHash;
@@ -219,8 +222,12 @@ function* scanPage(
     }
     visited++;
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
-    const isWanted = matches && (type === ANY_TYPE || type === baseTypeOf(found.type));
-    if (isWanted && !state.isOrphaned(database, found) && isInBounds() && state.isLive(c.nowMs)) {
+    const isWanted =
+      matches && (type === ANY_TYPE || listTags !== undefined || type === baseTypeOf(found.type));
+    if (!isWanted || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.nowMs))
+      return true;
+    if (listTags !== undefined) c.count += listTags(found, c.nowMs, out);
+    else {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
       c.count++;
     }

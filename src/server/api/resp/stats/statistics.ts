@@ -85,6 +85,7 @@ export class ServerStatistics {
   }
 
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void {
+    if (login.client.isOwn) return;
     const { slowLog } = this;
     const nowMs = this.clock.monoMs();
     if (!slowLog.onSlow(durationMs, nowMs) || (key === null && slowLog.needsArguments(nowMs))) return;

@@ -1,0 +1,66 @@
+/**
+ * What a scan lists for the sweep of tags, instead of keys (docs/decisions/0183-what-is-evictable.md#sweeping-markers).
+ * Unlike reads of the values, it doesn't count as a use of them.
+ */
+import {
+  isFlagTtl,
+  isMarkerKey,
+  markerKindOf,
+  markersOfValue,
+  type ByteWriter,
+} from '../../../foundation/base/index.js';
+import { putBytes } from '../../protocol/index.js';
+import { STRING_TYPE, type StoredItem } from '../../store/index.js';
+
+/** Appends what the page lists for this item, and returns how many keys that is. */
+type Listing = (item: StoredItem, nowMs: number, out: ByteWriter) => number;
+
+/** The values of `TagListing` in proto/quorate/v1/cache.proto. */
+const TagListing = { used: 1, endless: 2, flagged: 3 } as const;
+
+/** A scan's type code for a listing is this minus the listing's number. */
+const LISTING_TYPES_FROM = -16;
+
+function listUsed(item: StoredItem, _nowMs: number, out: ByteWriter): number {
+  if (item.type !== STRING_TYPE || isMarkerKey(item.keyBytes, item.keyStart, item.keyEnd)) return 0;
+  if (item.isCold) return listKey(item, out);
+  const markers = markersOfValue(item.valueBytes, item.valueStart, item.valueEnd);
+  for (const marker of markers) putBytes(out, marker);
+  return markers.length;
+}
+
+function isProtectedMarker(item: StoredItem): boolean {
+  return (
+    item.type === STRING_TYPE &&
+    !item.isCold &&
+    isMarkerKey(item.keyBytes, item.keyStart, item.keyEnd) &&
+    markerKindOf(item.valueBytes, item.valueStart, item.valueEnd) === 'protectedTag'
+  );
+}
+
+function listKey({ keyBytes, keyStart, keyEnd }: StoredItem, out: ByteWriter): number {
+  putBytes(out, keyBytes, keyStart, keyEnd);
+  return 1;
+}
+
+const LISTINGS = new Map<number, Listing>([
+  [TagListing.used, listUsed],
+  [
+    TagListing.endless,
+    (item, _, out) => (item.expiryMs === 0 && isProtectedMarker(item) ? listKey(item, out) : 0),
+  ],
+  [
+    TagListing.flagged,
+    (item, nowMs, out) =>
+      isFlagTtl(item.expiryMs - nowMs) && isProtectedMarker(item) ? listKey(item, out) : 0,
+  ],
+]);
+
+/** Returns the `type` for `encodeScan`, or undefined for an ordinary scan. */
+export function typeOfTagListing(listing: number): number | undefined {
+  return listing ? LISTING_TYPES_FROM - listing : undefined;
+}
+
+export function tagListingOf(type: number): Listing | undefined {
+  return LISTINGS.get(LISTING_TYPES_FROM - type);
+}
