@@ -3,25 +3,25 @@
  * everyone else (copies/claim.ts) and copies the keys.
  */
 import { QuorateError } from '../foundation/base/errors/index.js';
-import { NO_PLACEMENTS, SLOT_COUNT } from '../foundation/base/index.js';
+import { NO_PLACEMENTS } from '../foundation/base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
-import { chargeOf, ITEM_CHARGE_BYTES } from '../shard/store/index.js';
+import { ITEM_CHARGE_BYTES } from '../shard/store/index.js';
 import type { AdminClient } from './cluster.js';
 import { Claim, claimOptionsOf, Promoted, REPORT_MS, withBulk, type CopyOptions } from './copies/claim.js';
-import { entriesOf, reportTo } from './copies/file-entries.js';
+import { fileInput, type ImportFile } from './copies/file-import.js';
 import { Mirror, runMirror, type Source } from './copies/mirror.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
-import { CopyCounts, type CopySummary, type SourceEntry } from './copies/copy-counts.js';
+import { CopyCounts, type CopySummary } from './copies/copy-counts.js';
 import { HistoryLost, historyLostWithChoices } from './copies/source-history.js';
 import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
-import { dataBySlot, splitAhead, type ExpectedData } from './split-ahead.js';
-import type { SourceLibraries } from './copies/libraries.js';
+import { splitAhead, type ExpectedData } from './split-ahead.js';
 
 export type { CopyOptions } from './copies/claim.js';
 export type { HostNames } from './copies/redis/redis-connection.js';
 export type { Method, RedisServer } from './copies/redis/redis-source.js';
 export type { CopySummary } from './copies/copy-counts.js';
+export type { ImportFile } from './copies/file-import.js';
 export { DATABASES } from './copies/target.js';
 
 /**
@@ -29,14 +29,6 @@ export { DATABASES } from './copies/target.js';
  */
 export const ASSUMED_RATE = { keys: 50_000, bytes: 20 * 1024 * 1024 } as const;
 const POLL_MS = 50;
-
-/** An RDB file, or an export. */
-export interface ImportFile {
-  readonly name: string;
-  read(): AsyncIterable<Uint8Array>;
-  /** If true, the file is checked in a first pass, so that nothing from a corrupt file is written. */
-  readonly isRereadable: boolean;
-}
 
 export interface ImportOptions extends CopyOptions {
   readonly source: ImportFile | RedisServer;
@@ -176,73 +168,7 @@ function inputOf(
       },
     };
   }
-  return {
-    name: from.name,
-    verify: async (choice, store) =>
-      from.isRereadable
-        ? checkEntries(
-            entriesOf(from.name, from.read(), () => undefined),
-            choice,
-            store,
-          )
-        : [],
-    async copyTo(target, signal) {
-      let libraries: SourceLibraries = [];
-      const entries = entriesOf(
-        from.name,
-        from.read(),
-        reportTo(note, target.counts),
-        (found) => (libraries = found),
-      );
-      await copyEntries(entries, target, signal);
-      await target.writeLibraries(libraries);
-    },
-  };
-}
-
-/** Verifies a file by reading all its entries. Returns how much data each of the cluster's slots will get. */
-export async function checkEntries(
-  file: AsyncIterable<readonly SourceEntry[]>,
-  choice: DatabaseChoice | null,
-  { placements, clusterMs }: Pick<KeyStore, 'placements' | 'clusterMs'>,
-): Promise<ExpectedData[]> {
-  const bytes = new Float64Array(SLOT_COUNT);
-  for await (const entries of file) {
-    for (const { database, key, value, expiresAtMs } of entries) {
-      const isExpired = expiresAtMs !== 0 && expiresAtMs <= clusterMs;
-      if (value === null || isExpired || database !== (choice?.from ?? database)) continue;
-      (bytes[placements.slotOf(choice?.to ?? database, key)] as number) += chargeOf(key.length, value.length);
-    }
-  }
-  return dataBySlot(bytes);
-}
-
-/**
- * Reads the next entries while the previous ones are being written. Unless the import is a merge, the cluster's
- * existing keys are deleted first. The deletion waits until the input has produced a key or ended properly. So if the
- * input is piped from a command that fails before its first key, nothing is deleted.
- */
-async function copyEntries(
-  file: AsyncIterable<readonly SourceEntry[]>,
-  target: Target,
-  signal: AbortSignal,
-): Promise<void> {
-  let isClearDue = target.isExclusive && !target.isEmpty;
-  let writing = Promise.resolve();
-  try {
-    for await (const entries of file) {
-      await writing;
-      signal.throwIfAborted();
-      if (entries.length === 0) continue;
-      if (isClearDue) await target.clear();
-      isClearDue = false;
-      writing = target.write(entries, false);
-      writing.catch(() => undefined);
-    }
-  } finally {
-    await writing;
-  }
-  if (isClearDue) await target.clear();
+  return fileInput(from, note);
 }
 
 function interrupted(): QuorateError {

@@ -1,25 +1,12 @@
-/** `quorate import`, `export`, `follow` and `promote`: their flags, files and output. */
-import {
-  closeSync,
-  createReadStream,
-  existsSync,
-  fstatSync,
-  openSync,
-  readFileSync,
-  ReadStream,
-  statSync,
-  writeSync,
-} from 'node:fs';
-import { open, rename, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+/** `quorate import`, `follow` and `promote`: their flags, files and output. */
+import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { Option, type Command } from 'commander';
 
 import { isAddress } from '../../foundation/base/addresses/index.js';
-import { isError, QuorateError } from '../../foundation/base/errors/index.js';
+import { QuorateError } from '../../foundation/base/errors/index.js';
 import type { CacheClient, ClientTlsOptions } from '../../client/index.js';
 import { TIMEOUTS_MS, usageError } from '../../operations/cluster.js';
-import { exportKeys, type ExportOptions } from '../../operations/export.js';
 import { followCluster, followRedis, promote, type FollowResult } from '../../operations/follow.js';
 import {
   ASSUMED_RATE,
@@ -29,26 +16,26 @@ import {
   type CopyOptions,
   type CopySummary,
   type ImportEstimate,
-  type ImportFile,
   type Method,
   type RedisServer,
 } from '../../operations/import.js';
-import { BACKUP_RATE, type OnProgress } from '../../operations/progress.js';
-import type { RdbExportOptions } from '../../operations/rdb-export.js';
-import { bytesText, count, durationText, keysText, timeText } from '../../operations/text.js';
+import { bytesText, count, durationText, keysText } from '../../operations/text.js';
 import type { LoginOptions } from '../../foundation/ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
 import type { TlsFiles } from '../runtime/cli-deps.js';
-import { writeOut, type CommandRun } from '../runtime/command-run.js';
+import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { addressesOf, contextNamed, readContexts } from '../runtime/contexts.js';
 import { EXIT } from '../runtime/exit-codes.js';
 import { progressPrinter } from '../runtime/progress.js';
 import { readSecret } from '../runtime/secrets.js';
-import { maxPauseOption, rateOption } from './backup.js';
+import { fileOf } from './import-file.js';
 
-const CALL_TIMEOUT = { timeoutMs: TIMEOUTS_MS.copy, timeoutHelp: 'how long to wait for each response' };
+export const CALL_TIMEOUT = {
+  timeoutMs: TIMEOUTS_MS.copy,
+  timeoutHelp: 'how long to wait for each response',
+};
 
 interface ImportFlags extends SourceOptions, CopyOptions {
   readonly follow?: true;
@@ -166,46 +153,6 @@ function isComplete({ skipped, warnings }: CopySummary): boolean {
   return skipped.length + warnings.length === 0;
 }
 
-function fileOf(run: CommandRun, file: string): ImportFile {
-  if (file !== '-') {
-    const name = path
-      .basename(file)
-      .replace(/\p{Cc}/gu, '?')
-      .slice(0, 120);
-    return {
-      name,
-      read: () => createReadStream(file, { highWaterMark: 256 * 1024 }),
-      isRereadable: !isStream(file),
-    };
-  }
-  const piped = run.deps.input();
-  if (piped === null) throw usageError('standard input is a terminal', 'pipe a file into the command');
-  const readAgain = piped instanceof ReadStream ? rereaderOf(piped) : null;
-  return { name: 'standard input', read: readAgain ?? (() => piped), isRereadable: readAgain !== null };
-}
-
-/** Returns null unless the stream reads a regular file. It may not begin at the file's start, but the first pass shows where. */
-function rereaderOf(stream: ReadStream): ImportFile['read'] | null {
-  if (!('fd' in stream) || typeof stream.fd !== 'number') return null;
-  const { fd } = stream;
-  const stats = fstatSync(fd);
-  if (!stats.isFile()) return null;
-  return () =>
-    stream.readableEnded
-      ? createReadStream('', { fd, start: Math.max(0, stats.size - stream.bytesRead), autoClose: false })
-      : stream;
-}
-
-/** Whether the file can be read only once, like a named pipe or /dev/stdin. */
-function isStream(file: string): boolean {
-  try {
-    const stats = statSync(file);
-    return !stats.isFile() && !stats.isDirectory();
-  } catch {
-    return false; // reading the file reports the error
-  }
-}
-
 function writeSkipped(file: number | null, text: string): void {
   try {
     if (file !== null) writeSync(file, text);
@@ -222,129 +169,6 @@ function openSkippedFile(file: string | undefined): number | null {
       `${file} cannot be written: ${String(error)}`,
       'choose a different file with --skipped-file',
     );
-  }
-}
-
-const EXPORT_HELP = `
-With --format jsonl, each line has database, key, value and expiresAtMs.
-Data that isn't valid UTF-8 goes in keyBase64 and valueBase64.
-A header line and a trailer line let \`quorate import\` detect a truncated or corrupt file.
-Keys are read page by page while clients keep writing, so the export is not a point-in-time snapshot.
-
-With --format rdb, the file has one consistent moment of the cluster, including function libraries. It is converted from
-a temporary backup, so --rate, --max-pause and the permissions are those of \`quorate backup create\`. If the format
-can't represent a key, nothing is written. See docs/guides/migration.md.`;
-
-interface ExportFlags extends Pick<RdbExportOptions, 'prefix' | 'database' | 'rate' | 'maxPause'> {
-  readonly format: 'jsonl' | 'rdb';
-  readonly for?: RdbExportOptions['dialect'];
-}
-
-/** `quorate export`: writes keys, values and expiry times as JSON Lines or RDB. `quorate import` reads both. */
-export function defineExport(command: Command, { cluster }: CommandSetup): void {
-  const examples = [
-    'quorate export keys.jsonl',
-    'quorate export dump.rdb --format rdb --for redis',
-    'quorate export --prefix session: | gzip > sessions.jsonl.gz',
-    "quorate export | jq -r 'select(.key) | .key'",
-  ];
-  cluster
-    .define(command, runExport, { examples, asks: true, ...CALL_TIMEOUT })
-    .argument('[FILE]', 'the file to write (default: standard output)')
-    .option('--prefix <PREFIX>', 'only keys with this prefix')
-    .option('--database <N>', 'only this database (default: all)', countBetween(0, DATABASES.length - 1))
-    .addOption(
-      new Option('--format <FORMAT>', "the file's format").choices(['jsonl', 'rdb']).default('jsonl'),
-    )
-    .addOption(
-      new Option('--for <SERVER>', 'the server that will load the RDB file').choices(['redis', 'valkey']),
-    )
-    .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
-    .addOption(maxPauseOption())
-    .hook('preAction', () => {
-      const given = ['for', 'rate', 'maxPause'].some((name) => command.getOptionValueSource(name) === 'cli');
-      if (given && command.getOptionValue('format') !== 'rdb')
-        throw usageError('--for, --rate and --max-pause apply only to RDB files', 'add --format rdb');
-    })
-    .addHelpText('after', EXPORT_HELP);
-}
-
-async function runExport(run: CommandRun, file: string | undefined, flags: ExportFlags): Promise<void> {
-  const isToFile = file !== undefined && file !== '-';
-  if (flags.format === 'rdb' && flags.for === undefined)
-    throw usageError('Redis and Valkey have different RDB formats', 'add --for redis or --for valkey');
-  if (flags.format === 'rdb' && !isToFile && run.deps.tty.width !== 0)
-    throw usageError(
-      "an RDB file can't be written to a terminal",
-      'specify a file, or redirect standard output',
-    );
-  if (isToFile && existsSync(file)) {
-    if (!statSync(file).isFile())
-      throw usageError(`${file} is not a regular file`, 'specify a file, or redirect standard output');
-    await run.confirm(`${file} will be replaced`);
-  }
-  if (!isToFile) {
-    // On a terminal, the progress line would be mixed in with the exported lines.
-    const onProgress = run.deps.tty.width === 0 ? progressPrinter(run.deps) : () => undefined;
-    const scratchPrefix = path.join(tmpdir(), 'quorate-export-');
-    await exportAs(run, { ...flags, scratchPrefix, write: (chunks) => toOutput(run, chunks) }, onProgress);
-    return;
-  }
-  let writing = Promise.resolve();
-  const write: ExportOptions['write'] = (chunks, signal) => (writing = toFile(chunks, file, signal));
-  try {
-    const scratchPrefix = path.resolve(`${file}.partial-`);
-    const { result, details } = await exportAs(
-      run,
-      { ...flags, scratchPrefix, write },
-      progressPrinter(run.deps),
-    );
-    (await run.deps.loadPlatform()).syncFile(file);
-    run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`, ...details]);
-  } finally {
-    // After Ctrl-C the partial file still has to be removed.
-    await writing.catch(() => undefined);
-  }
-}
-
-async function exportAs(
-  run: CommandRun,
-  options: ExportFlags & Pick<RdbExportOptions, 'scratchPrefix' | 'write'>,
-  onProgress: OnProgress,
-): Promise<{ result: { keys: number; bytes: number }; details: string[] }> {
-  if (options.for === undefined) return { result: await exportKeys(run, options, onProgress), details: [] };
-  const { exportRdb } = await import('../../operations/rdb-export.js');
-  const adapters = await run.deps.loadBackupAdapters();
-  const result = await exportRdb(run, { ...options, dialect: options.for, adapters }, onProgress);
-  const details = [
-    `it has the data as of ${timeText(result.cutMs)}, and ${count(result.libraries, 'function library', 'function libraries')}`,
-    `${result.oldestServer} or later can load it (RDB version ${result.rdbVersion})`,
-  ];
-  return { result, details };
-}
-
-async function toOutput(run: CommandRun, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  for await (const chunk of chunks) if (!(await writeOut(run, chunk))) return;
-}
-
-/** Writes to a temporary file that only its owner can read, and renames the file once it is complete. */
-async function toFile(chunks: AsyncIterable<Uint8Array>, file: string, signal: AbortSignal): Promise<void> {
-  const partial = `${file}.partial`;
-  try {
-    const handle = await open(partial, 'w', 0o600);
-    try {
-      for await (const chunk of chunks) await handle.writeFile(chunk, { signal });
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
-    await rename(partial, file);
-  } catch (error) {
-    await rm(partial, { force: true }).catch(() => undefined);
-    if (!isError(error) || !('syscall' in error)) throw error;
-    throw new QuorateError('INTERNAL', `${file} cannot be written: ${error.message}`, {
-      next: 'no file was created; check the directory and the free disk space, then run the command again',
-    });
   }
 }
 
