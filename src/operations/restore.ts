@@ -4,6 +4,7 @@
  */
 import { QuorateError, type ErrorReason } from '../foundation/base/errors/index.js';
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../foundation/base/index.js';
+import type { CacheClient } from '../client/index.js';
 import { chargeOf } from '../shard/store/index.js';
 import type { MetaBackup, RestoreState } from '../foundation/ports/index.js';
 import {
@@ -22,6 +23,7 @@ import {
 } from './backups/cuts.js';
 import type { BackupKey } from './backups/encryption.js';
 import { SlotMigrationHold } from './backups/hold.js';
+import { KeySelection, type RecordSink, type SelectionOptions } from './backups/key-selection.js';
 import {
   cutIdOf,
   filesOf,
@@ -30,7 +32,7 @@ import {
   type Manifest,
   type ShardBackup,
 } from './backups/manifest.js';
-import { BatchWriter, KeySelection, type SelectionOptions } from './backups/restore-keys.js';
+import { BatchWriter, type KeyWriter } from './backups/restore-keys.js';
 import {
   clearShards,
   clusterTimeMs,
@@ -39,6 +41,7 @@ import {
   skipVersions,
 } from './backups/restore-record.js';
 import { readShard } from './backups/shard-content.js';
+import { TaggedWriter } from './backups/tagged-writer.js';
 import {
   checkFile,
   forEachFile,
@@ -48,7 +51,8 @@ import {
   type Catalog,
   type Target,
 } from './backups/target.js';
-import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
+import { unlessInterrupted, usageError, withCache, type AdminClient } from './cluster.js';
+import { CopiedTags } from './copied-tags.js';
 import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
 import { dataBySlot, memoryOf, splitAhead, type ExpectedData } from './split-ahead.js';
@@ -70,10 +74,11 @@ const REMEDIES: Partial<Record<ErrorReason, string>> = {
   SHARD_FULL: 'split the shard with `quorate shard split`; then ',
   TOO_LARGE: 'give the nodes more memory; then ',
   PREFIX_FULL: 'raise the limit that `quorate rules list` shows; then ',
+  PERMISSION_DENIED: 'give this user the permission; then ',
   DISK_FULL: 'free up or add disk space; then ',
 };
 
-export interface RestoreOptions extends SelectionOptions, CutChoice {
+export interface RestoreOptions extends Omit<SelectionOptions, 'database'>, CutChoice {
   readonly replace?: boolean;
   readonly settings: boolean;
   readonly users: boolean;
@@ -131,6 +136,8 @@ interface Job {
   readonly libraries: readonly Uint8Array[];
   /** Each placement keeps a prefix or database in one shard. Placements are restored only if settings are too. */
   readonly placements: MetaBackup['placements'];
+  /** Complete once all keys have been read. */
+  readonly tags: CopiedTags;
 }
 
 export async function restoreBackup(
@@ -150,10 +157,13 @@ async function checkAndRestore(job: Job): Promise<RestoreResult> {
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
     await admin.ports.confirm?.(`keys that start with "${options.into}" will be overwritten`);
-  const expected = await ((options.prefix ?? '') === '' ? checkFiles(job) : measurePrefix(job));
+  const isEverything = (options.prefix ?? '') === '' && options.into === undefined;
+  const expected = await (isEverything ? checkFiles(job) : measureSelection(job));
   // No shard can be split while the restore holds slot migrations.
   await splitAhead(admin, expected, job.onProgress, job.settings.restored);
-  return unlessInterrupted(admin.ports, restore(job), () => {
+  const renewsTags = options.into !== undefined && job.tags.hasTaggedValues;
+  const restoring = renewsTags ? withCache(admin, (cache) => restore(job, cache)) : restore(job, null);
+  return unlessInterrupted(admin.ports, restoring, () => {
     const next = 'run the same command to resume, or `quorate restore --abort` to cancel';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the restore is unfinished', { next });
   });
@@ -198,6 +208,7 @@ async function prepare(
     users,
     libraries: isWhole ? (meta.libraries ?? []) : [],
     placements: isWhole && options.settings ? meta.placements : [],
+    tags: new CopiedTags(),
   };
 }
 
@@ -288,11 +299,11 @@ async function checkFiles(job: Job): Promise<ExpectedData[]> {
   }));
 }
 
-/** Like `checkFiles`, but reads the keys, because a backup doesn't record the sizes of prefixes. */
-async function measurePrefix(job: Job): Promise<ExpectedData[]> {
+/** Like `checkFiles`, but reads the keys, because a backup doesn't record the sizes of prefixes or the values' tags. */
+async function measureSelection(job: Job): Promise<ExpectedData[]> {
   const placements = await job.calls.placements();
   const bytes = new Float64Array(SLOT_COUNT);
-  const selection = new KeySelection(job.options, job.nowMs, (_kind, database, _ms, key, value) => {
+  const selection = selectionOf(job, (_kind, database, _ms, key, value) => {
     const slot = placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
     (bytes[slot] as number) += chargeOf(key.keyEnd - key.keyStart, value.valueEnd - value.valueStart);
   });
@@ -300,8 +311,12 @@ async function measurePrefix(job: Job): Promise<ExpectedData[]> {
   return dataBySlot(bytes);
 }
 
+function selectionOf({ options, nowMs, tags }: Job, sink: RecordSink): KeySelection {
+  return new KeySelection(options, nowMs, sink, tags);
+}
+
 async function dryRun(job: Job): Promise<RestoreResult> {
-  const selection = new KeySelection(job.options, job.nowMs, () => undefined);
+  const selection = selectionOf(job, () => undefined);
   const pace = await readKeys(job, selection);
   return resultOf(job, selection, selection.keys, pace);
 }
@@ -319,15 +334,20 @@ async function readKeys(job: Job, selection: KeySelection): Promise<Pace> {
   return pace;
 }
 
-async function restore(job: Job): Promise<RestoreResult> {
+/** `cache` takes the tags of the restored values. It is null if they don't need that. */
+async function restore(job: Job, cache: CacheClient | null): Promise<RestoreResult> {
   if (job.former === null) await restoreLibraries(job);
   // The restore puts slot migrations on hold. Adding a placement is itself a slot migration,
   // so placements must be restored first.
   if (job.former === null) await restorePlacements(job);
-  return SlotMigrationHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
+  return SlotMigrationHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold, cache));
 }
 
-async function restoreHeld(job: Job, hold: SlotMigrationHold): Promise<RestoreResult> {
+async function restoreHeld(
+  job: Job,
+  hold: SlotMigrationHold,
+  cache: CacheClient | null,
+): Promise<RestoreResult> {
   const { calls, manifest, options, nowMs } = job;
   const record = await begin(job);
   const pace = new Pace(calls.admin.ports, hold.onProgress, options.rate);
@@ -335,14 +355,15 @@ async function restoreHeld(job: Job, hold: SlotMigrationHold): Promise<RestoreRe
   // Now that the restore is recorded, the cluster refuses to add or remove placements, so this list stays valid.
   const placements = await calls.placements();
   const writer = new BatchWriter(calls, placements, record.state.id, keepsExisting ? 'add' : 'put');
-  const selection = new KeySelection(options, nowMs, writer.add);
+  const keys = cache === null ? writer : new TaggedWriter(writer, cache, job.tags, nowMs);
+  const selection = selectionOf(job, keys.add);
   try {
     await writeSettings(calls, tierRules(job.settings.restored));
     if (record.state.closesCluster) {
       const version = await highestVersionIn(job.target, job.catalog, manifest);
       await skipVersions(calls, record.state.id, version);
     }
-    await pace.during(() => writeKeys(job, record, selection, writer, pace));
+    await pace.during(() => writeKeys(job, record, selection, keys, pace));
     if (record.state.closesCluster && !record.state.isFinishing) {
       await hold.confirm();
       await checkCount(job, record, selection);
@@ -424,7 +445,7 @@ async function writeKeys(
   job: Job,
   record: RestoreRecord,
   selection: KeySelection,
-  writer: BatchWriter,
+  writer: KeyWriter,
   pace: Pace,
 ): Promise<void> {
   const { shardsDone: first, persistentKeys: before } = record.state;
@@ -441,7 +462,7 @@ async function writeKeys(
 }
 
 async function select(
-  { target, key }: Job,
+  { target, key, manifest, options }: Job,
   shard: ShardBackup,
   selection: KeySelection,
   pace: Pace,
@@ -457,6 +478,7 @@ async function select(
       selection.offer(shard.timeMs, database, expiryMs, item, toWallMs),
     onPause: pause,
   });
+  if (shard === manifest.shards.at(-1) && options.into === undefined) selection.selectMarkers(shard.timeMs);
   await pause();
 }
 

@@ -206,11 +206,15 @@ export async function readMarker(
   options: ReadOptions,
 ): Promise<Marker | null> {
   const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
-  const number = found && numberOf(found.value);
+  const generation = found && generationIn(found.value);
   const ttlMs = found?.ttlMs ?? Infinity;
-  return number === null
-    ? null
-    : { generation: generationOf(number), ttlMs: isFlagTtl(ttlMs) ? Infinity : ttlMs };
+  return generation === null ? null : { generation, ttlMs: isFlagTtl(ttlMs) ? Infinity : ttlMs };
+}
+
+/** Returns null if a marker with this text holds no generation. */
+export function generationIn(text: string): bigint | null {
+  const number = numberOf(text);
+  return number === null ? null : generationOf(number);
 }
 
 export async function checkTag(

@@ -1,13 +1,11 @@
-/** Selects the keys to restore, determines their names and TTLs, and sends them to the leaders in batches. */
+/** Sends the keys of a restore to the leaders in batches. */
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import {
   ByteWriter,
   copyBytes,
   encodeUtf8,
-  equalBytes,
   shiftPiece,
   SLOT_COUNT,
-  shiftExpiry,
   type GroupId,
   type KeyPlacements,
   type Slot,
@@ -15,106 +13,15 @@ import {
 import { hashTagOf } from '../../client/index.js';
 import {
   KEY_RECORD_HEAD_BYTES,
-  KeyRecordKind,
+  type KeyRecordKind,
   KeyRecordReader,
   putKeyRecord,
   viewOfPiece,
-  type KeyView,
-  type ValueView,
 } from '../../replication/codec/index.js';
-import { endMsOf, Item, keepItem, readPiece, releaseKept, STRING_TYPE } from '../../shard/store/index.js';
-import { KEY_BYTES_MAX } from '../../shard/protocol/index.js';
+import { keepItem, readPiece, releaseKept, type Item } from '../../shard/store/index.js';
 import type { ControlMethods } from '../../foundation/ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
-
-export interface SelectionOptions {
-  readonly prefix?: string;
-  readonly into?: string;
-  readonly ttl: 'keep' | 'rebase';
-}
-
-/** Receives each key to write. The views are valid only during the call. */
-export type RecordSink = (
-  kind: KeyRecordKind,
-  database: number,
-  ms: number,
-  key: KeyView,
-  value: ValueView,
-  /** What to add to the expiries of a hash's fields. */
-  shiftMs?: number,
-) => void;
-
-export class KeySelection {
-  /** The number of selected keys, how many of them have no TTL, and the total size of their keys and values. */
-  keys = 0;
-  persistentKeys = 0;
-  bytes = 0;
-  expiredKeys = 0;
-  /** Element N counts the selected keys whose remaining TTL is at least 2^N ms and less than 2^(N+1) ms. */
-  private readonly lifetimes = new Float64Array(64);
-  private readonly prefix: Uint8Array;
-  /** Null if keys keep their names. */
-  private readonly into: Uint8Array | null;
-  private readonly isRebased: boolean;
-  private readonly name = new ByteWriter();
-  private readonly renamed = { keyBytes: this.name.buffer, keyStart: 0, keyEnd: 0 };
-
-  /** `nowMs` is the cluster's time. */
-  constructor(
-    { prefix = '', into = prefix, ttl }: SelectionOptions,
-    private readonly nowMs: number,
-    private readonly sink: RecordSink,
-  ) {
-    this.prefix = encodeUtf8(prefix);
-    this.into = into === prefix ? null : encodeUtf8(into);
-    this.isRebased = ttl === 'rebase';
-  }
-
-  /**
-   * Considers one key of the backup for the restore. `cutMs` is the point in time that is being restored. For the
-   * other parameters, see `KeyVisitor.onKey`.
-   */
-  offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView, toWallMs = 0): void {
-    const { prefix, isRebased } = this;
-    const prefixEnd = item.keyStart + prefix.length;
-    if (prefixEnd > item.keyEnd || !equalBytes(item.keyBytes, prefix, item.keyStart, prefixEnd)) return;
-    const endMs =
-      item instanceof Item && item.type !== STRING_TYPE ? shiftExpiry(endMsOf(item), toWallMs) : expiryMs;
-    if (endMs !== 0 && endMs <= (isRebased ? cutMs : Math.max(cutMs, this.nowMs))) {
-      this.expiredKeys++;
-      return;
-    }
-    const key = this.nameOf(item, prefixEnd);
-    this.keys++;
-    this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
-    if (endMs === 0) this.persistentKeys++;
-    else (this.lifetimes[Math.floor(Math.log2(endMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
-    const shiftMs = toWallMs + (isRebased ? this.nowMs - cutMs : 0);
-    if (expiryMs !== 0 && isRebased)
-      this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item, shiftMs);
-    else this.sink(KeyRecordKind.put, database, expiryMs, key, item, shiftMs);
-  }
-
-  /** A lower bound on how many of the keys with a TTL are still alive `elapsedMs` after `nowMs`. */
-  keysOutliving(elapsedMs: number): number {
-    return this.lifetimes.reduce((sum, keys, power) => (2 ** power > elapsedMs ? sum + keys : sum), 0);
-  }
-
-  private nameOf(key: KeyView, prefixEnd: number): KeyView {
-    const { into, name, renamed } = this;
-    if (into === null) return key;
-    name.reset();
-    name.bytes(into);
-    name.bytes(key.keyBytes, prefixEnd, key.keyEnd);
-    if (name.length > KEY_BYTES_MAX) {
-      const what = `with the --into prefix, a key would be ${name.length} bytes long, but the maximum is ${KEY_BYTES_MAX}`;
-      throw new QuorateError('INVALID_ARGUMENT', what, { next: 'choose a shorter prefix' });
-    }
-    renamed.keyBytes = name.buffer;
-    renamed.keyEnd = name.length;
-    return renamed;
-  }
-}
+import { isCollection, type RecordSink } from './key-selection.js';
 
 /** A batch is applied without yielding, which takes a millisecond or two. */
 const BATCH_BYTES = 128 * 1024;
@@ -150,6 +57,8 @@ interface Batch {
   keys: number;
 }
 
+export type KeyWriter = Pick<BatchWriter, 'add' | 'send' | 'flush'>;
+
 /** Groups the restored keys by shard and sends them to the leaders in batches, several at a time. */
 export class BatchWriter {
   /** Keys that the cluster has confirmed as written. */
@@ -174,7 +83,7 @@ export class BatchWriter {
 
   readonly add: RecordSink = (kind, database, ms, key, value, shiftMs = 0) => {
     const slot = this.placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
-    if (value instanceof Item && value.type !== STRING_TYPE) {
+    if (isCollection(value)) {
       const first = readPiece(value, 0);
       if (first.nextIndex === 0)
         return this.add(kind, database, ms, key, viewOfPiece(shiftPiece(first.bytes, shiftMs)));
