@@ -271,8 +271,21 @@ export class BulkClient {
   }
 
   /** Returns each key's version. Missing keys are left out. No values are transferred. */
-  async versionsOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
-    const versions = new Map<Uint8Array, number>();
+  versionsOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
+    return this.readNumbers(database, keys, 'version');
+  }
+
+  /** The same for `KeyState.expiresAtMs`. */
+  expiriesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
+    return this.readNumbers(database, keys, 'expiresAtMs');
+  }
+
+  private async readNumbers(
+    database: number,
+    keys: readonly Uint8Array[],
+    field: 'version' | 'expiresAtMs',
+  ): Promise<Map<Uint8Array, number>> {
+    const numbers = new Map<Uint8Array, number>();
     for (const group of groupBy(keys, (key) => this.shardOf(key, database))) {
       for (let at = 0; at < group.length; at += BATCH_KEYS_MAX) {
         const batch = group.slice(at, at + BATCH_KEYS_MAX);
@@ -282,11 +295,11 @@ export class BulkClient {
           elementIndex: BEYOND_ELEMENTS,
         });
         if (ranges === null) throw new QuorateError('UNAVAILABLE', 'the keys could not be read back');
-        for (const [i, { version }] of ranges.entries())
-          if (version !== 0) versions.set(batch[i] as Uint8Array, version);
+        for (const [i, range] of ranges.entries())
+          if (range.version !== 0) numbers.set(batch[i] as Uint8Array, range[field]);
       }
     }
-    return versions;
+    return numbers;
   }
 
   /** Whether `key` is a staging key in which a collection is being assembled with this `writer` token (see `write`). */

@@ -1,12 +1,9 @@
 /**
- * Keeps a cluster in sync as a read-only copy of Redis or of another cluster. Promoting the cluster ends the copying
- * and makes it writable (docs/decisions/0058-import-and-follow.md). Here, "follower" means the process that copies, not
+ * Keeps a cluster in sync as a read-only copy of Redis or of another cluster. Promoting the cluster (promote.ts) ends the
+ * copying and makes it writable (docs/decisions/0058-import-and-follow.md). Here, "follower" means the process that copies, not
  * a Raft follower. It reports its progress to the cluster. After a failure, it resumes from the last position that is
  * known to be applied.
  */
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
-
 import { ERROR_REASONS, QuorateError } from '../foundation/base/errors/index.js';
 import { BulkClient, type CacheClient } from '../client/index.js';
 import { usageError, type AdminClient } from './cluster.js';
@@ -22,31 +19,17 @@ import {
 } from './copies/claim.js';
 import { ClusterSource } from './copies/cluster-source.js';
 import { Mirror, runMirror, type Source } from './copies/mirror.js';
-import {
-  copiedUpToOf,
-  copyNoteOf,
-  randomWriterToken,
-  makeWritable,
-  readOnlyOf,
-  setCopiedUpTo,
-  setCopyNote,
-} from './copies/read-only.js';
+import { PromotionRequests } from './copies/promotion-requests.js';
+import { copyNoteOf, isoTimeOf, setCopiedUpTo, setCopyNote } from './copies/read-only.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary } from './copies/copy-counts.js';
 import { HistoryLost, historyLostWithChoices, LOST_HISTORY } from './copies/source-history.js';
-import type { DatabaseChoice } from './copies/target.js';
+import { StateFile } from './copies/state-file.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 import { splitAhead, type ExpectedData } from './split-ahead.js';
 import { mayRetry } from './retries.js';
 
-/**
- * The `readOnly.check` setting holds one of these words and a number. `promote` sets `requested`, and the follower
- * changes it to `done` once it has caught up.
- */
-const CHECK = { requested: 'requested', done: 'done' } as const;
-
 const POLL_MS = 50;
-const PROMOTION_POLL_MS = 100;
 
 const RETRY_MS = 2000;
 /** A smaller change of the clocks' offset may come from drift, and doesn't justify copying everything again. */
@@ -82,7 +65,7 @@ export async function followRedis(
     { sleep: admin.ports.sleep, note },
   );
   const counts = new CopyCounts(options.onSkipped, note);
-  const expected = await source.verify(claimOptions.choice);
+  const expected = await source.verify(claimOptions);
   return withBulk(admin, (bulk) =>
     follow(
       { admin, bulk, source, counts, onProgress, measure: () => Promise.resolve(expected) },
@@ -131,13 +114,13 @@ async function follow(
     measure(): Promise<readonly ExpectedData[]>;
     readonly onProgress: OnProgress;
   },
-  { choice, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
+  { choice, prefixes, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
 ): Promise<FollowResult> {
   const { admin, bulk, source, counts, onProgress } = deps;
   const note = notesTo(onProgress);
   const stateFile = new StateFile(mode === 'merge' ? null : stateFileOf(bulk.clusterId), note, choice);
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
-  const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
+  const claim = new Claim(admin, bulk, { choice, prefixes, mode, advice, reason, follows: source.name });
   const stop = async (lost: HistoryLost): Promise<HistoryLost> => {
     await storeStop(admin, claim, stopReasonOf(lost), note);
     return historyLostWithChoices(source.name);
@@ -235,10 +218,6 @@ async function storeStopReason(admin: AdminClient, reason: string): Promise<void
     await setCopyNote(admin, 'problems', earlier === null ? reason : `${reason}; ${earlier}`);
 }
 
-function isoTimeOf(wallMs: number): string | null {
-  return wallMs === 0 ? null : new Date(wallMs).toISOString();
-}
-
 export interface FollowingDeps {
   readonly admin: AdminClient;
   readonly source: Source;
@@ -326,48 +305,30 @@ class Following {
     this.deps.stateFile.store(token, this.deps.counts.isComplete ? position : null);
   }
 
-  /**
-   * Reports progress to the cluster periodically, and answers `promote` requests. A request is answered once the copy
-   * includes every write from before this process saw the request. That covers all writes from before `promote`
-   * started, regardless of any clock skew between the two machines.
-   */
+  /** Reports progress to the cluster periodically, and answers `promote` requests. */
   private async report(mirror: Mirror, ended: AbortSignal): Promise<void> {
     const { admin, claim, note, source, counts } = this.deps;
     const { ports } = admin;
     const { token } = claim;
+    const requests = new PromotionRequests(this.deps, mirror);
     let dueMs = 0;
-    let request = null as { readonly text: string; readonly seenAtMs: number } | null;
     for (; !ended.aborted; await ports.sleep(POLL_MS)) {
       const { applied } = mirror;
       const isFirst = applied !== null && this.completeAtMs === 0;
-      const isCaughtUp: boolean =
-        request !== null && applied !== null && applied.completeAtMs > request.seenAtMs;
-      if (isFirst || isCaughtUp) await claim.checkWritten(counts);
+      if (isFirst) await claim.checkWritten(counts);
       this.completeAtMs = applied?.completeAtMs ?? this.completeAtMs;
-      if (token !== 0 && (isFirst || isCaughtUp || ports.monoMs() >= dueMs)) {
+      const report = async (): Promise<void> => {
         dueMs = ports.monoMs() + REPORT_MS;
         if (applied !== null) this.storePosition(token, applied.position);
-        try {
-          await this.reportToCluster(applied?.completeAtMs ?? null);
-          if (isCaughtUp && request !== null)
-            await setCopyNote(
-              admin,
-              'check',
-              request.text.replace(CHECK.requested, CHECK.done),
-              request.text,
-            );
-          const text = (await copyNoteOf(admin, 'check')) ?? '';
-          if (!text.startsWith(CHECK.requested)) request = null;
-          else if (text !== request?.text) {
-            request = { text, seenAtMs: this.deps.wallMs() };
-            source.recheck?.();
-          }
-          mirror.isUrgent = request !== null;
-          if (Math.abs(await this.deps.syncClock()) >= CLOCK_JUMP_MS_MIN) throw new ClockJumped();
-        } catch (error) {
-          // Keep copying while the meta group is unavailable.
-          if (!QuorateError.is(error) || isFinal(error)) throw error;
-        }
+        await this.reportToCluster(applied?.completeAtMs ?? null);
+        if (Math.abs(await this.deps.syncClock()) >= CLOCK_JUMP_MS_MIN) throw new ClockJumped();
+      };
+      try {
+        if (token !== 0 && (isFirst || ports.monoMs() >= dueMs)) await report();
+        if (token !== 0) await requests.advance(applied?.completeAtMs ?? 0, report);
+      } catch (error) {
+        // Keep copying while the meta group is unavailable.
+        if (!QuorateError.is(error) || isFinal(error)) throw error;
       }
       if (isFirst) {
         const state = counts.isComplete
@@ -396,147 +357,4 @@ class Following {
     }
     await setCopiedUpTo(admin, completeAtMs);
   }
-}
-
-const STATE_FILE_VERSION = 1;
-
-/**
- * The file in which a follower saves its position. It is only an optimization: if the file is missing, is corrupt or
- * belongs to another writer or database, the follower copies everything again.
- *
- *   { "version": 1, "writer": token from the target's readOnly setting, "position": defined by the source, or null,
- *     "choice": { "from": database, "to": database }, only if one database is copied }
- */
-export class StateFile {
-  private hasWarned = false;
-
-  /** If `file` is null, nothing is saved. */
-  constructor(
-    readonly file: string | null,
-    private readonly warn: (line: string) => void,
-    private readonly choice: DatabaseChoice | null = null,
-  ) {}
-
-  /** The position that this writer has stored; null if there is none. */
-  positionOf(writer: number): unknown {
-    try {
-      const state = JSON.parse(readFileSync(this.file ?? '', 'utf8')) as Record<string, unknown>;
-      const isSameCopy = JSON.stringify(state['choice'] ?? null) === JSON.stringify(this.choice);
-      return state['version'] === STATE_FILE_VERSION && state['writer'] === writer && isSameCopy
-        ? state['position']
-        : null;
-    } catch {
-      return null;
-    }
-  }
-
-  store(writer: number, position: unknown): void {
-    if (this.file === null) return;
-    try {
-      mkdirSync(path.dirname(this.file), { recursive: true });
-      writeFileSync(
-        `${this.file}.${process.pid}`,
-        `${JSON.stringify({ version: STATE_FILE_VERSION, writer, position, choice: this.choice ?? undefined })}\n`,
-      );
-      renameSync(`${this.file}.${process.pid}`, this.file);
-    } catch (error) {
-      if (!this.hasWarned)
-        this.warn(`the position can't be saved, so a restart will copy everything again: ${String(error)}`);
-      this.hasWarned = true;
-    }
-  }
-
-  remove(): void {
-    if (this.file !== null && existsSync(this.file)) rmSync(this.file);
-  }
-}
-
-export interface PromotionResult {
-  /** `promoted` is false if the cluster was already writable. `problems` describes what the copy is missing. */
-  readonly summary: {
-    readonly promoted: boolean;
-    readonly copiedUpTo: string | null;
-    readonly problems: string | null;
-  };
-  readonly clusterId: string;
-  /** Describes how complete the copy is. Null if nothing was being copied to the cluster. */
-  readonly copy: string | null;
-}
-
-/** Waits up to the client's timeout for the follower to catch up, then makes the cluster writable. */
-export function promote(
-  admin: AdminClient,
-  { force }: { readonly force?: boolean | undefined },
-  onProgress: OnProgress,
-): Promise<PromotionResult> {
-  return withBulk(admin, async (bulk) => {
-    const { clusterId } = bulk;
-    const found = await readOnlyOf(admin);
-    if (found === null)
-      return { summary: { promoted: false, copiedUpTo: null, problems: null }, clusterId, copy: null };
-    const hasWriter = found.writer !== 0;
-    if (hasWriter && force !== true)
-      await untilCaughtUp(admin, onProgress).finally(() => onProgress({ kind: 'idle' }));
-    const copy = hasWriter ? await copyStateOf(admin) : { upToMs: 0, problems: null };
-    if (hasWriter && (force === true || copy.problems !== null))
-      await admin.ports.confirm?.(`Promoting now: ${copyText(copy)}`);
-
-    // Read the setting again, because the follower stores a new token after each failure.
-    const present = await readOnlyOf(admin);
-    await makeWritable(admin, bulk, present?.reason === found.reason ? present : found);
-    await setCopiedUpTo(admin, 0);
-    await refreshAllNodes(admin);
-    const summary = { promoted: true, copiedUpTo: isoTimeOf(copy.upToMs), problems: copy.problems };
-    return { summary, clusterId, copy: hasWriter ? copyText(copy) : null };
-  });
-}
-
-interface CopyState {
-  /** The time up to which the source has been copied. 0 if the initial copy hasn't finished. */
-  readonly upToMs: number;
-  readonly problems: string | null;
-}
-
-async function copyStateOf(admin: AdminClient): Promise<CopyState> {
-  const upToMs = await copiedUpToOf(admin);
-  return { upToMs, problems: upToMs === 0 ? 'any key may be missing' : await copyNoteOf(admin, 'problems') };
-}
-
-async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promise<void> {
-  const { ports } = admin;
-  const endMs = ports.monoMs() + admin.timeoutMs;
-  const id = randomWriterToken();
-  await setCopyNote(admin, 'check', `${CHECK.requested} ${id}`);
-  while ((await copyNoteOf(admin, 'check')) !== `${CHECK.done} ${id}`) {
-    if (ports.monoMs() > endMs) {
-      throw new QuorateError(
-        'REJECTED',
-        `the follower has not caught up: ${copyText(await copyStateOf(admin))}`,
-        {
-          next: 'nothing was changed. Check that the follower is running and can reach its source, or raise --timeout (with --method scan, it copies all keys again). To promote without waiting, run `quorate promote --force`',
-        },
-      );
-    }
-    onProgress({ kind: 'waiting' });
-    await ports.sleep(PROMOTION_POLL_MS);
-  }
-}
-
-/**
- * Makes each node see that the cluster is writable. Reading a setting from a node makes it fetch the latest cluster
- * state. Unreachable nodes get that state from the other nodes later.
- */
-async function refreshAllNodes(admin: AdminClient): Promise<void> {
-  const { nodes } = await admin.call('cluster', { forwarded: false });
-  const request = { action: 'get', name: 'readOnly', value: '' } as const;
-  const alive = nodes.filter(({ isAlive }) => isAlive);
-  await Promise.allSettled(
-    alive.map(({ addresses }) => admin.at(addresses.grpc).call('config', request, 2000)),
-  );
-}
-
-function copyText({ upToMs, problems }: CopyState): string {
-  const upTo = new Date(upToMs).toISOString();
-  if (problems === null) return `it has all writes from its source up to ${upTo}`;
-  return `the copy is not complete: ${problems}${upToMs === 0 ? '' : `; other changes are copied up to ${upTo}`}`;
 }

@@ -7,13 +7,22 @@ import { NO_PLACEMENTS } from '../foundation/base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
 import { ITEM_CHARGE_BYTES } from '../shard/store/index.js';
 import type { AdminClient } from './cluster.js';
-import { Claim, claimOptionsOf, Promoted, REPORT_MS, withBulk, type CopyOptions } from './copies/claim.js';
+import {
+  Claim,
+  claimOptionsOf,
+  Promoted,
+  REPORT_MS,
+  withBulk,
+  type ClaimOptions,
+  type CopyOptions,
+} from './copies/claim.js';
 import { fileInput, type ImportFile } from './copies/file-import.js';
 import { Mirror, runMirror, type Source } from './copies/mirror.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary } from './copies/copy-counts.js';
 import { HistoryLost, historyLostWithChoices } from './copies/source-history.js';
-import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
+import type { PromotionForecast } from './copies/redis/promotion-forecast.js';
+import { Target, type KeyStore } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 import { splitAhead, type ExpectedData } from './split-ahead.js';
 
@@ -28,7 +37,13 @@ export { DATABASES } from './copies/target.js';
  * The assumed per-second write rate of a small cluster. A dry run writes nothing, so it can't measure the real rate.
  */
 export const ASSUMED_RATE = { keys: 50_000, bytes: 20 * 1024 * 1024 } as const;
+/** The same for reading it, which a comparison does. */
+const ASSUMED_READ_RATE = { keys: 50_000, bytes: 100 * 1024 * 1024 } as const;
+/** How long a promotion takes if it has nothing to compare. */
+const PROMOTION_MS = 3000;
 const POLL_MS = 50;
+
+type Selection = Pick<ClaimOptions, 'choice' | 'prefixes'>;
 
 export interface ImportOptions extends CopyOptions {
   readonly source: ImportFile | RedisServer;
@@ -48,6 +63,8 @@ export interface ImportEstimate extends CopySummary {
   readonly memoryBytes: number;
   readonly readMs: number;
   readonly estimatedMs: number;
+  /** For a server. `pauseMs` is how long its writes have to pause, and `comparedPauseMs` the same if all is compared. */
+  readonly promotion?: PromotionForecast & { readonly pauseMs: number; readonly comparedPauseMs: number };
 }
 
 interface Input {
@@ -55,7 +72,7 @@ interface Input {
   /** Absent for a file. */
   readonly source?: Source;
   /** Checks that the input is readable, before the cluster is changed. Returns its size, if that is known. */
-  verify(choice: DatabaseChoice | null, store: KeyStore): Promise<readonly ExpectedData[]>;
+  verify(selection: Selection, store: KeyStore): Promise<readonly ExpectedData[]>;
   copyTo(target: Target, signal: AbortSignal, beforeFirstWrite?: () => Promise<void>): Promise<void>;
 }
 
@@ -80,7 +97,7 @@ export function importKeys(
       });
     const checking = (): Status => ({ kind: 'checking', source: input.name });
     let expected: readonly ExpectedData[] = [];
-    const verify = async (): Promise<void> => void (expected = await input.verify(claimOptions.choice, bulk));
+    const verify = async (): Promise<void> => void (expected = await input.verify(claimOptions, bulk));
     if (!(await reporting(ports, onProgress, checking, verify))) throw interrupted();
     await splitAhead(admin, expected, onProgress);
 
@@ -129,7 +146,7 @@ export async function estimateImport(
   const { ports } = admin;
   const { source } = options;
   const counts = new CopyCounts(options.onSkipped);
-  const target = dryRunTarget(counts, claimOptionsOf(options).choice);
+  const target = dryRunTarget(counts, claimOptionsOf(options));
   // With SCAN, the server doesn't have to create a snapshot.
   const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
   const beganMs = ports.monoMs();
@@ -137,13 +154,24 @@ export async function estimateImport(
   if (!(await reporting(ports, onProgress, status, (signal) => input.copyTo(target, signal))))
     throw interrupted();
   const readMs = ports.monoMs() - beganMs;
-  const writeMs = 1000 * (counts.keys / ASSUMED_RATE.keys + counts.bytes / ASSUMED_RATE.bytes);
+  const msAt = ({ keys, bytes }: { keys: number; bytes: number }): number =>
+    1000 * (counts.keys / keys + counts.bytes / bytes);
+  const forecast =
+    'address' in source
+      ? await new RedisSource(
+          { ...source, follows: true, timeoutMs: admin.timeoutMs },
+          { sleep: ports.sleep, note: notesTo(onProgress) },
+        ).forecast()
+      : null;
+  const comparedPauseMs = Math.ceil(PROMOTION_MS + readMs + msAt(ASSUMED_READ_RATE));
+  const pauseMs = forecast?.compares === null ? PROMOTION_MS : comparedPauseMs;
   return {
     source: input.name,
     dryRun: true,
     memoryBytes: counts.bytes + counts.keys * ITEM_CHARGE_BYTES,
     readMs: Math.round(readMs),
-    estimatedMs: Math.ceil(readMs + writeMs),
+    estimatedMs: Math.ceil(readMs + msAt(ASSUMED_RATE)),
+    ...(forecast && { promotion: { ...forecast, pauseMs, comparedPauseMs } }),
     ...counts.summary(),
   };
 }
@@ -159,7 +187,7 @@ function inputOf(
     return {
       name: source.name,
       source,
-      verify: (choice) => source.verify(choice),
+      verify: (selection) => source.verify(selection),
       copyTo(target, signal, beforeFirstWrite) {
         const mirror = new Mirror(source, target, ports.sleep, beforeFirstWrite);
         return runMirror(source, mirror, null, signal, async (ended) => {
@@ -168,7 +196,8 @@ function inputOf(
       },
     };
   }
-  return fileInput(from, note);
+  const file = fileInput(from, note);
+  return { ...file, verify: ({ choice }, store) => file.verify(choice, store) };
 }
 
 function interrupted(): QuorateError {
@@ -177,7 +206,7 @@ function interrupted(): QuorateError {
 
 const TOO_LARGE = new QuorateError('TOO_LARGE', 'the value is too large');
 
-function dryRunTarget(counts: CopyCounts, choice: DatabaseChoice | null): Target {
+function dryRunTarget(counts: CopyCounts, selection: Selection): Target {
   const isTooLarge = ({ value }: KeyState): boolean => (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX;
   const store: KeyStore = {
     placements: NO_PLACEMENTS,
@@ -185,10 +214,12 @@ function dryRunTarget(counts: CopyCounts, choice: DatabaseChoice | null): Target
       return Date.now();
     },
     keysOf: async function* () {},
+    read: () => Promise.resolve([]),
+    expiriesOf: () => Promise.resolve(new Map()),
     isStaging: () => false,
     dropStaged: () => Promise.resolve(),
     write: (states) =>
       Promise.resolve(states.filter(isTooLarge).map((state) => ({ state, error: TOO_LARGE }))),
   };
-  return new Target(store, counts, { writer: 0, choice, isEmpty: true, sample: null });
+  return new Target(store, counts, { ...selection, writer: 0, isEmpty: true, sample: null });
 }

@@ -7,7 +7,8 @@ import { isAddress } from '../../foundation/base/addresses/index.js';
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import type { CacheClient, ClientTlsOptions } from '../../client/index.js';
 import { TIMEOUTS_MS, usageError } from '../../operations/cluster.js';
-import { followCluster, followRedis, promote, type FollowResult } from '../../operations/follow.js';
+import { followCluster, followRedis, type FollowResult } from '../../operations/follow.js';
+import { promote } from '../../operations/promote.js';
 import {
   ASSUMED_RATE,
   DATABASES,
@@ -22,7 +23,7 @@ import {
 import { bytesText, count, durationText, keysText } from '../../operations/text.js';
 import type { LoginOptions } from '../../foundation/ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
-import { countBetween, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
+import { countBetween, repeated, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
 import type { TlsFiles } from '../runtime/cli-deps.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
@@ -81,6 +82,7 @@ export function defineImport(command: Command, { cluster }: CommandSetup): void 
       'import only this database from the source (default: all)',
       countBetween(0, 2 ** 31),
     )
+    .option('--prefix <PREFIX>', 'import only the keys with this prefix; can be repeated', repeated)
     .option('--to-database <N>', 'import into this database', countBetween(0, DATABASES.length - 1))
     .addOption(new Option('--method <METHOD>', methodHelp).choices(['auto', 'psync', 'scan']).default('auto'))
     .option('--skipped-file <FILE>', 'write the names of all skipped keys to this file as JSON Lines')
@@ -129,7 +131,24 @@ function printEstimate(run: CommandRun, estimate: ImportEstimate): number {
     `${source} has ${keysText(estimate)} to import; nothing was written`,
     `memory: ${bytesText(memoryBytes)} for each replica of the data`,
     `time: about ${durationText(estimatedMs)}; reading took ${durationText(readMs)}, and the estimate assumes that the cluster writes ${assumed}`,
+    ...(estimate.promotion === undefined ? [] : [pauseText(estimate.promotion)]),
   ]);
+}
+
+function pauseText({
+  follows,
+  compares,
+  pauseMs,
+  comparedPauseMs,
+}: NonNullable<ImportEstimate['promotion']>): string {
+  const [pause, compared] = [pauseMs, comparedPauseMs].map(durationText);
+  const texts = {
+    psync: `about ${pause}, because the source allows PSYNC`,
+    notifications: `about ${pause}, as long as keyspace notifications account for all writes; otherwise up to about ${compared}, to compare values`,
+    unknown: `up to about ${compared}, to compare values; a few seconds if all keyspace notifications are enabled, which could not be checked`,
+    comparison: `up to about ${compared}, to compare ${compares}, because keyspace notifications don't account for all writes; with notify-keyspace-events EA and INFO commandstats, it is a few seconds`,
+  };
+  return `write pause for --follow and \`quorate promote\`: ${texts[follows]}`;
 }
 
 /** Prints the lines, followed by what was skipped. Returns the exit code. */
@@ -250,7 +269,8 @@ async function connectToSource(run: CommandRun, name: string, flags: FollowFlags
 }
 
 const PROMOTE_HELP = `
-Stop writing to the source first. The copy will then have all of the source's writes when this command finishes.
+Stop writing to the source first. Exit code 0 means that the source took no write during the final check, and that
+this cluster has all earlier ones. If the source takes a write, nothing is changed.
 If keys were skipped or the copy may be incomplete, the command reports that, asks for confirmation and exits with 1.
 A \`quorate follow\` that is still running can no longer write, and exits. The source is not changed.`;
 

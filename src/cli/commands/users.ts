@@ -8,7 +8,7 @@ import { orFailure } from '../../operations/cluster.js';
 import { count } from '../../operations/text.js';
 import type { UsersRequest, UsersResponse } from '../../foundation/ports/index.js';
 import { alignColumns } from '../output/tables.js';
-import { durationMs } from '../runtime/arguments.js';
+import { durationMs, repeated } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { readSecret } from '../runtime/secrets.js';
@@ -325,11 +325,6 @@ export interface RightOptions {
   readonly write?: readonly string[];
   readonly channel?: readonly string[];
   readonly rules?: readonly string[];
-}
-
-/** Collects the values of an option that may be repeated. */
-function repeated(value: string, earlier: readonly string[] = []): string[] {
-  return [...earlier, value];
 }
 
 function withRightOptions(command: Command): Command {

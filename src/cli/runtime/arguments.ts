@@ -92,3 +92,8 @@ export function withLoginOptions(command: Command): Command {
       ),
     );
 }
+
+/** Collects the values of an option that may be repeated. */
+export function repeated(value: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, value];
+}

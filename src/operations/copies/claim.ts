@@ -11,6 +11,7 @@ import { ALL_SLOTS, QuorateError } from '../../foundation/base/index.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../foundation/settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
+import { KeyPrefixes } from './key-prefixes.js';
 import { KeySample } from './key-sample.js';
 import {
   becomeWriter,
@@ -43,11 +44,12 @@ const REMEDIES: Readonly<Record<string, string>> = {
 
 export interface ClaimOptions {
   /**
-   * Shown to rejected clients and in `quorate status`. A command with the same `reason` and `choice` resumes an earlier
+   * Shown to rejected clients and in `quorate status`. A command with the same `reason`, `choice` and `prefixes` resumes an earlier
    * run.
    */
   readonly reason: string;
   readonly choice: DatabaseChoice | null;
+  readonly prefixes: KeyPrefixes;
   /** What to do if the cluster has keys: refuse to start, delete them, or add to them while clients keep writing. */
   readonly mode: 'reject' | 'replace' | 'merge';
   /** The options to suggest when the copy is rejected. */
@@ -62,12 +64,15 @@ export interface CopyOptions {
   /** If set, only this source database is copied. */
   readonly database?: number | undefined;
   readonly toDatabase?: number;
+  /** If set, only the keys with one of these prefixes are copied. */
+  readonly prefix?: readonly string[] | undefined;
 }
 
 export function claimOptionsOf({
   merge,
   replace,
   toDatabase,
+  prefix,
   database: from,
 }: CopyOptions): Omit<ClaimOptions, 'reason'> {
   if (merge === true && replace === true) throw usageError("--merge and --replace can't be used together");
@@ -78,8 +83,19 @@ export function claimOptionsOf({
       `Quorate has databases 0 to ${DATABASES.length - 1}`,
       'choose one of them with --to-database',
     );
+  for (const text of prefix ?? [])
+    if (text === '' || text.endsWith('*'))
+      throw usageError(
+        text === '' ? '--prefix is empty' : '--prefix takes the start of a key, and not a pattern',
+        'write it as in --prefix session:',
+      );
   const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'reject';
-  return { choice, mode, advice: '--merge adds to its keys, and --replace deletes them' };
+  return {
+    choice,
+    prefixes: new KeyPrefixes(prefix),
+    mode,
+    advice: '--merge adds to its keys, and --replace deletes them',
+  };
 }
 
 export class Claim {
@@ -114,12 +130,13 @@ export class Claim {
   }
 
   /**
-   * The reason that is stored in the `readOnly` setting. It names the databases, so that only a command for the same
-   * databases can resume. A resumed command deletes keys in them without asking again.
+   * The reason that is stored in the `readOnly` setting. It names the databases and prefixes, so that only a command for the
+   * same ones can resume. A resumed command deletes such keys without asking again.
    */
   private get reason(): string {
-    const { reason, choice } = this.options;
-    return choice === null ? reason : `${reason} (database ${choice.from} into ${choice.to})`;
+    const { reason, choice, prefixes } = this.options;
+    const databases = choice === null ? '' : ` (database ${choice.from} into ${choice.to})`;
+    return `${reason}${databases}${prefixes.includesAll ? '' : ` (keys ${prefixes.id})`}`;
   }
 
   /** Whether the cluster's record of an earlier copy says nothing about this one. */
@@ -162,7 +179,7 @@ export class Claim {
         next: `nothing was changed; ${options.advice}`,
       });
     await admin.ports.confirm?.(
-      `Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`,
+      `Cluster ${this.bulk.clusterId} will lose all keys ${options.prefixes.includesAll ? '' : 'with these prefixes '}that the source does not have`,
     );
   }
 
@@ -265,10 +282,14 @@ export class Claim {
     }));
   }
 
-  /** Libraries belong to no database, so only a copy that replaces or follows all databases removes any. */
+  /** Libraries belong to no database, so only a copy that replaces or follows all keys removes any. */
   private async loadLibraries(writer: number, libraries: readonly Uint8Array[]): Promise<void> {
-    const { mode, choice, follows } = this.options;
-    const removesOthers = writer !== 0 && choice === null && (mode === 'replace' || follows !== undefined);
+    const { mode, choice, prefixes, follows } = this.options;
+    const removesOthers =
+      writer !== 0 &&
+      choice === null &&
+      prefixes.includesAll &&
+      (mode === 'replace' || follows !== undefined);
     if (removesOthers || libraries.length > 0)
       await this.admin.call('loadFunctions', { libraries, removesOthers, writer });
   }

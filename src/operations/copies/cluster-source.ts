@@ -22,7 +22,9 @@ const PROBE_MS = 250;
 const MAP_DELAY_MS = 1000;
 /** How many keys of each shard's database are sampled to estimate its size. */
 const SAMPLED_KEYS = 500;
-/** `EVENT_TYPE_CLEARED` of proto/quorate/v1/cache.proto. */
+/** Values of `EventType` in proto/quorate/v1/cache.proto. */
+const EXPIRED = 4;
+const EVICTED = 5;
 const CLEARED = 6;
 
 type Positions = Parameters<BulkClient['changes']>[0];
@@ -116,6 +118,8 @@ export class ClusterSource implements Source {
       onChanges: ({ shard: id, events, resync, migrated, position: reached }) => {
         epoch = Math.max(epoch, reached.epoch);
         for (const { type, database, key } of events) if (type !== CLEARED) mirror.onChanged(database, key);
+        if (resync || events.some(({ type }) => type !== EXPIRED && type !== EVICTED))
+          mirror.onWritten(this.completeAtMs ?? 0);
         // A flush clears only this source shard's slots. The target's shards may have different ranges, so the slots
         // are copied again instead of repeating the flush.
         const isFlushed = events.some(({ type }) => type === CLEARED);

@@ -157,7 +157,7 @@ const NUMBER_POSITIONS = new Map([
 ]);
 
 /** A source may spell a number differently than the cluster does, such as `1.0` for a score or `5` for the ID `5-0`. */
-function canonicalOf(type: CollectionType | 'string', element: Element): Element {
+export function canonicalOf(type: CollectionType | 'string', element: Element): Element {
   if (type === 'zset') return element.map((string, i) => (i === 1 ? printScore(parseScore(string)) : string));
   // Like a key's expiry, a field's isn't compared.
   if (type === 'hash') return element.slice(0, 2);

@@ -5,6 +5,8 @@
  * writes them to the target. Each read and its write finish before the next read starts, so an older value never
  * replaces a newer one, and a key can safely be reported any number of times.
  *
+ * A copy into a target that may already have the keys compares their values, and writes only those that differ.
+ *
  * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, the
  * mirror copies all changed large collections in one round, and then skips them for a while. A round that skips a
  * changed large collection doesn't advance `applied`, the position up to which the target is up to date. Streams
@@ -14,6 +16,7 @@ import type { SlotRange } from '../../foundation/base/index.js';
 import { GroupStreams, nameOf } from './group-streams.js';
 import type { SourceEntry } from './copy-counts.js';
 import type { KeyPage, Target } from './target.js';
+import { isSameExpiry, unchangedKeys } from './same-contents.js';
 import type { SourceLibraries } from './libraries.js';
 
 /** While this many changed keys are waiting to be copied, the source pauses reading its feed of changes. */
@@ -59,24 +62,36 @@ export interface Source {
   libraries(): Promise<SourceLibraries>;
   /** The position up to which all changes have been reported to the mirror. Null while that is unknown. */
   progress(): SourceProgress | null;
-  /**
-   * Called when `quorate promote` is waiting for the target to catch up. A source whose feed can miss changes must then
-   * scan its keys again before it reports more progress. Sources with a reliable feed omit this method.
-   */
-  recheck?(): void;
+  /** Like `read`, but the value of a key that exists may be empty. For a source that can do this faster. */
+  readExpiries?(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]>;
+  /** By how much two reads of a key's expiry may differ. Default 0. */
+  readonly expiryErrorMs?: number;
+}
+
+/** A promotion's check that the source takes no more writes. */
+export interface FinalCheck {
+  /** When the check began, on the clock of `SourceProgress.completeAtMs`. */
+  readonly sinceMs: number;
+  isWritten: boolean;
 }
 
 /** Iterates over keys page by page, and yields the size of each page. */
 type Scan = AsyncGenerator<number>;
 
-/** Why keys are read. `groups` rereads streams that may have changed, and writes only those that have. */
-type Purpose = 'change' | 'groups' | 'copy' | 'prune';
+/**
+ * Why keys are read. `groups` rereads streams that may have changed, and writes only those that have. `prune` deletes the
+ * keys that the source doesn't have, and `expiries` also copies those whose expiry differs.
+ */
+type Purpose = 'change' | 'groups' | 'copy' | 'prune' | 'expiries';
 
 export class Mirror {
   /** The target has everything before this position. Null until the initial copy is complete. */
   applied: SourceProgress | null = null;
-  /** True while `quorate promote` is waiting, so that large collections are copied without pauses. */
-  isUrgent = false;
+  /**
+   * Set while `quorate promote` is waiting. Large collections are then copied without pauses, and a source whose feed can
+   * miss changes must compare what is in doubt before it reports later progress.
+   */
+  check: FinalCheck | null = null;
   /** The large collections, identified by `largeIdOf`. A key is large if its last read returned it in pieces. */
   private readonly large = new Set<string>();
   /** When large collections are next due to be copied, on the target's clock. */
@@ -113,13 +128,25 @@ export class Mirror {
     return this.scans.size > 0;
   }
 
-  onChanged(database: number, key: Uint8Array): void {
-    if (!this.target.wants(database)) return;
+  /** Whether a final check that can still succeed had begun before this time. */
+  isCheckingAt(atMs: number): boolean {
+    return this.check !== null && !this.check.isWritten && atMs > this.check.sinceMs;
+  }
+
+  /** A client has written to the source, later than this time. The source's own expiries and evictions don't count. */
+  onWritten(afterMs: number): void {
+    if (this.check !== null && this.isCheckingAt(afterMs)) this.check.isWritten = true;
+  }
+
+  /** Returns whether the key is one that is being copied. */
+  onChanged(database: number, key: Uint8Array): boolean {
+    if (!this.target.wantsKey(database, key)) return false;
     const keys = this.changed.get(database) ?? new Set();
     this.changed.set(database, keys);
     this.changedCount -= keys.size;
     keys.add(nameOf(key));
     this.changedCount += keys.size;
+    return true;
   }
 
   /**
@@ -150,13 +177,13 @@ export class Mirror {
    * Deletes the target's keys in these slots that the source doesn't have. Returns false, and skips the scan of the
    * target, if other writers also store keys there.
    */
-  prune(slots: SlotRange): boolean {
+  prune(slots: SlotRange, purpose: 'prune' | 'expiries' = 'prune'): boolean {
     const { target } = this;
     // Keys that couldn't be copied aren't in the target, so a scan won't find them. Read them again to learn whether
     // the source has deleted them.
     for (const { database, key } of target.counts.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
-      this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));
+      this.scans.set(`${purpose} ${slots.firstSlot}`, this.scan(target.keysIn(slots), purpose));
     return target.isExclusive;
   }
 
@@ -175,7 +202,7 @@ export class Mirror {
       this.changed = new Map();
       this.changedCount = 0;
       this.hasDeferred = false;
-      const isLargeDue = this.isUrgent || this.target.nowMs >= this.largeDueMs;
+      const isLargeDue = this.check !== null || this.target.nowMs >= this.largeDueMs;
       let waiting = 0;
       for (const [database, names] of changed) {
         const keys: Uint8Array[] = [];
@@ -246,30 +273,70 @@ export class Mirror {
     }
   }
 
-  private async *scan(pages: AsyncIterable<KeyPage>, purpose: 'copy' | 'prune'): Scan {
-    for await (const page of pages) {
-      await this.transfer(page, purpose);
-      yield page.keys.length;
+  private async *scan(pages: AsyncIterable<KeyPage>, purpose: 'copy' | 'prune' | 'expiries'): Scan {
+    for await (const { database, keys } of pages) {
+      const wanted = keys.filter((key) => this.target.wantsKey(database, key));
+      await this.transfer({ database, keys: wanted }, purpose);
+      yield keys.length;
     }
   }
 
   private async transfer({ database, keys }: KeyPage, purpose: Purpose): Promise<void> {
+    const isPruning = purpose === 'prune' || purpose === 'expiries';
+    const needsValues = !isPruning || this.source.readExpiries === undefined;
     for (let done = 0; done < keys.length;) {
-      const batch = keys.slice(done, done + this.batchKeys);
+      const batch = keys.slice(done, done + (needsValues ? this.batchKeys : BATCH_KEYS_MAX));
       done += batch.length;
-      await this.inTurn(async () => {
+      await this.inTurn(() => {
         this.hasRead = true;
-        const beganMs = this.target.nowMs;
-        const entries = await this.source.read(database, batch);
-        const bytes = entries.reduce((sum, { value }) => sum + (value?.length ?? 0), 1);
-        const fitting = Math.ceil((batch.length * BATCH_BYTES) / bytes);
-        this.batchKeys = Math.min(fitting, Math.max(this.batchKeys, 4 * batch.length), BATCH_KEYS_MAX);
-        const wanted = purpose === 'prune' ? entries.filter(({ value }) => value === null) : entries;
-        const changed = this.groupStreams?.record(database, wanted) ?? wanted;
-        await this.target.write(purpose === 'groups' ? changed : wanted, purpose !== 'copy');
-        if (this.noteLarge(wanted) && purpose === 'change') this.largeSpentMs += this.target.nowMs - beganMs;
+        return isPruning
+          ? this.pruneBatch(database, batch, purpose)
+          : this.copyBatch(database, batch, purpose);
       });
     }
+  }
+
+  private async copyBatch(database: number, keys: readonly Uint8Array[], purpose: Purpose): Promise<void> {
+    const { source, target } = this;
+    const beganMs = target.nowMs;
+    const mayHaveKeys =
+      purpose === 'copy' && target.isExclusive && !(target.wasEmpty && this.applied === null);
+    const [entries, stored] = await Promise.all([
+      this.read(database, keys),
+      mayHaveKeys ? target.read(database, keys) : [],
+    ]);
+    const changed = this.groupStreams?.record(database, entries) ?? entries;
+    const unchanged = mayHaveKeys ? unchangedKeys(entries, stored, source.expiryErrorMs ?? 0) : null;
+    const due = purpose === 'groups' ? changed : entries.filter(({ key }) => unchanged?.has(key) !== true);
+    await target.write(due, purpose !== 'copy');
+    // The first copy counts all keys that the target has from the source.
+    if (this.applied === null)
+      for (const entry of entries) if (unchanged?.has(entry.key)) target.counts.add(entry);
+    if (this.noteLarge(entries) && purpose === 'change') this.largeSpentMs += target.nowMs - beganMs;
+  }
+
+  private async pruneBatch(database: number, keys: readonly Uint8Array[], purpose: Purpose): Promise<void> {
+    const { source, target } = this;
+    const [entries, expiries] = await Promise.all([
+      source.readExpiries?.(database, keys) ?? this.read(database, keys),
+      purpose === 'expiries' ? target.expiriesOf(database, keys) : null,
+    ]);
+    const missing = entries.filter(({ value }) => value === null);
+    this.groupStreams?.record(database, missing);
+    await target.write(missing, true);
+    this.noteLarge(missing);
+    for (const { key, value, expiresAtMs } of expiries === null ? [] : entries)
+      if (value !== null && !isSameExpiry(expiresAtMs, expiries?.get(key) ?? NaN, source.expiryErrorMs ?? 0))
+        this.defer(database, key);
+  }
+
+  /** Reads the keys' values, and adapts the size of the next batch to them. */
+  private async read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
+    const entries = await this.source.read(database, keys);
+    const bytes = entries.reduce((sum, { value }) => sum + (value?.length ?? 0), 1);
+    const fitting = Math.ceil((keys.length * BATCH_BYTES) / bytes);
+    this.batchKeys = Math.min(fitting, Math.max(this.batchKeys, 4 * keys.length), BATCH_KEYS_MAX);
+    return entries;
   }
 
   /** Returns whether any of the keys is a large collection. */

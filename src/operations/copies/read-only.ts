@@ -118,3 +118,8 @@ function changedMeanwhile(): QuorateError {
     next: '`quorate status` shows whether the cluster is read-only, and why',
   });
 }
+
+/** Null for the time 0, which stands for no complete copy. */
+export function isoTimeOf(wallMs: number): string | null {
+  return wallMs === 0 ? null : new Date(wallMs).toISOString();
+}

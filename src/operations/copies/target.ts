@@ -14,6 +14,7 @@ import {
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { DATABASE_COUNT, KEY_BYTES_MAX } from '../../shard/protocol/index.js';
 import { EXPIRY_MS_MAX } from '../../shard/kv/index.js';
+import { ALL_KEYS, type KeyPrefixes } from './key-prefixes.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { skippedLibrariesText, type SourceLibraries } from './libraries.js';
@@ -38,7 +39,7 @@ export interface DatabaseChoice {
 /** A cluster, or a stand-in for a dry run. */
 export type KeyStore = Pick<
   BulkClient,
-  'placements' | 'keysOf' | 'write' | 'isStaging' | 'dropStaged' | 'clusterMs'
+  'placements' | 'keysOf' | 'read' | 'expiriesOf' | 'write' | 'isStaging' | 'dropStaged' | 'clusterMs'
 >;
 
 export interface TargetOptions {
@@ -49,6 +50,7 @@ export interface TargetOptions {
   readonly writer: number;
   /** If null, every database is copied into the database with the same number. */
   readonly choice: DatabaseChoice | null;
+  readonly prefixes?: KeyPrefixes;
   readonly isEmpty: boolean;
   /** Receives the keys that are written. */
   readonly sample: KeySample | null;
@@ -59,6 +61,8 @@ export interface TargetOptions {
 export class Target {
   /** True if the target has no keys and none have been sent to it. */
   isEmpty: boolean;
+  readonly wasEmpty: boolean;
+  readonly prefixes: KeyPrefixes;
 
   /** The libraries that were last written or rejected. */
   private libraries: readonly Uint8Array[] | null = null;
@@ -68,7 +72,8 @@ export class Target {
     readonly counts: CopyCounts,
     private readonly options: TargetOptions,
   ) {
-    this.isEmpty = options.isEmpty;
+    this.isEmpty = this.wasEmpty = options.isEmpty;
+    this.prefixes = options.prefixes ?? ALL_KEYS;
   }
 
   /** Whether all of the target's keys come from the source. If so, keys that the source doesn't have are deleted. */
@@ -84,6 +89,27 @@ export class Target {
   /** Whether this source database is being copied. */
   wants(database: number): boolean {
     return this.options.choice === null || this.options.choice.from === database;
+  }
+
+  /** Whether this source key is being copied. */
+  wantsKey(database: number, key: Uint8Array): boolean {
+    return this.wants(database) && this.prefixes.includes(key);
+  }
+
+  /** Returns what the target has for these source keys. */
+  async read(database: number, keys: readonly Uint8Array[]): Promise<KeyState[]> {
+    const own = this.options.choice?.to ?? database;
+    return own < DATABASES.length
+      ? this.store.read(
+          own,
+          keys.filter(({ length }) => length <= KEY_BYTES_MAX),
+        )
+      : [];
+  }
+
+  /** Returns the expiries of those of the target's own keys that still exist. */
+  expiriesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
+    return this.store.expiriesOf(this.options.choice?.to ?? database, keys);
   }
 
   /**
@@ -154,7 +180,10 @@ export class Target {
   async *keysIn({ firstSlot, lastSlot }: SlotRange): AsyncGenerator<KeyPage> {
     const { choice, writer } = this.options;
     const isInside = (key: Uint8Array): boolean =>
-      firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot && !this.store.isStaging(key, writer);
+      firstSlot <= slotOfKey(key) &&
+      slotOfKey(key) <= lastSlot &&
+      this.prefixes.includes(key) &&
+      !this.store.isStaging(key, writer);
     for (const database of choice === null ? DATABASES : [choice.to]) {
       // A placement rule can put a key in a different shard than its hash slot suggests. If any exist, scan all slots.
       const slots = this.store.placements.isEmpty ? { firstSlot, lastSlot } : ALL_SLOTS;
@@ -163,7 +192,7 @@ export class Target {
     }
   }
 
-  /** Deletes all keys in the target databases. */
+  /** Deletes all keys in the target's databases that have one of its prefixes. */
   async clear(): Promise<void> {
     for await (const { database, keys } of this.keysIn(ALL_SLOTS))
       await this.write(
@@ -178,7 +207,7 @@ export class Target {
     // Redis accepts later expiry times than a cluster does.
     const expiresAtMs = Math.min(this.expiryOf(entry, nowMs), EXPIRY_MS_MAX);
     const database = this.options.choice?.to ?? entry.database;
-    if (!this.wants(entry.database)) return null;
+    if (!this.wantsKey(entry.database, key)) return null;
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
     const mismatch =
       database >= DATABASES.length

@@ -25,6 +25,8 @@ import { Running, Sandbox, until } from '../../../chaos/processes/process-cluste
 import { pace } from '../../support/real-time.mjs';
 
 const VALUE_BYTES_MAX = 200_000;
+/** A managed service has neither of these commands. */
+const MANAGED = ['CONFIG', 'PSYNC'].flatMap((name) => ['--rename-command', name, '']);
 const SAMPLE = 'test/data/rdb/redis-7.0.rdb';
 
 const control = createGrpcControlClient();
@@ -475,16 +477,141 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
     expect(await follower.ended).toMatchObject({ code: 1, out: has('is incomplete') });
   });
 
-  it('with hidden settings and only some notifications is scanned again before the promotion', async () => {
-    const hidden = ['CONFIG', 'PSYNC'].flatMap((name) => ['--rename-command', name, '']);
-    const { url, redis } = await startRedis(...hidden, '--notify-keyspace-events', 'Egx');
-    await fill(redis, 10);
+  it.each(['', 'Egx', 'K$lsh', 'KEA'])(
+    'with hidden settings and the notifications "%s" is promoted with all writes, and no other key is written again',
+    async (classes) => {
+      const { url, redis } = await startRedis(...MANAGED, '--notify-keyspace-events', classes);
+      await fill(redis, 30);
+      await redis
+        .multi()
+        .sadd('same set', 'b', 'a', 1)
+        .hset('same hash', 'f', 1)
+        .zadd('same zset', 1.5, 'a')
+        .exec();
+      await redis.set('large', 'x'.repeat(150_000), 'EX', 100_000);
+      const follower = start(`import ${url} --follow`);
+      await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
+      const unchanged = ['k29', 'same set', 'same hash', 'same zset', 'large'].map((key) => Buffer.from(key));
+      const versions = await bulk.versionsOf(0, unchanged);
+      const readsOf = async () =>
+        Number(/cmdstat_get:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1]);
+      await redis.multi().set('k28', 'new').expire('k27', 100_000).del('k26').exec();
+      if (classes !== 'KEA') await changeEverything(redis);
+      const readsBefore = await readsOf();
+      expect(await run('promote')).toMatchObject({ code: 0, out: has('it has all writes') });
+      if (classes === 'KEA') expect((await readsOf()) - readsBefore).toBeLessThanOrEqual(3);
+      expect(await keysOfCluster(bulk)).toEqual(await keysOfRedis(redis));
+      expect(await bulk.versionsOf(0, unchanged)).toEqual(versions);
+      const { code, err } = await follower.ended;
+      expect([code, err.includes("don't account for all of its writes")]).toEqual([0, classes !== 'KEA']);
+    },
+  );
+
+  it('that reports no lists or expiries has only those compared', async () => {
+    const { url, redis } = await startRedis(...MANAGED, '--notify-keyspace-events', 'E$');
+    await fill(redis, 100);
+    await redis.multi().rpush('kept', 1).rpush('emptied', 1).exec();
     const follower = start(`import ${url} --follow`);
     await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
-    await redis.multi().del('k0').mset('k1', 'new', 'added', 'new').exec();
-    expect(await run('promote')).toMatchObject({ code: 0, out: has('it has all writes') });
+    const readsOf = async () => Number(/cmdstat_get:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1]);
+    const readsBefore = await readsOf();
+    await redis
+      .multi()
+      .rpush('kept', 2)
+      .lpop('emptied')
+      .expire('k1', 100_000)
+      .del('k2')
+      .set('k3', 'new')
+      .exec();
+    expect((await run('promote')).code).toBe(0);
+    expect((await readsOf()) - readsBefore).toBeLessThan(10);
     expect(await keysOfCluster(bulk)).toEqual(await keysOfRedis(redis));
-    expect((await follower.ended).code).toBe(0);
+    await follower.ended;
+  });
+
+  it.each([
+    ['psync', 'INCR n'],
+    ['psync', 'DEL k'],
+    ['EA', 'INCR n'],
+    ['', 'INCR n'],
+  ])(
+    'that is followed by "%s" is not promoted while it takes %s, but while keys expire',
+    async (method, line) => {
+      const settings = method === 'psync' ? [] : [...MANAGED, '--notify-keyspace-events', method];
+      const { url, redis } = await startRedis(...settings);
+      await fill(redis, 3000);
+      await redis.eval("for i = 1, 3000 do redis.call('SET', 'brief' .. i, 1, 'PX', 10 * i) end", 0);
+      const follower = start(`import ${url} --follow`);
+      await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
+      let isStopped = false;
+      const [name = '', key = ''] = line.split(' ');
+      const writing = (async () => {
+        for (let i = 0; !isStopped; i++) await redis.call(name, `${key}${i}`).finally(() => pace(20));
+      })();
+      expect(await run('promote')).toMatchObject({ code: 3, err: has('took writes during the final check') });
+      await expect(quorate.set('a', '1')).rejects.toThrow('READONLY');
+      isStopped = true;
+      await writing;
+      expect((await run('promote')).code).toBe(0);
+      expect((await quorate.keys(`${key}*`)).sort()).toEqual((await redis.keys(`${key}*`)).sort());
+      await follower.ended;
+    },
+  );
+
+  it.each(['psync', 'scan'])(
+    'has only some prefixes copied by %s, and may take writes to others',
+    async (method) => {
+      const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
+      await redis.mset('sess:1', 1, 'page:1', 1, 'jobs:1', 1, 'ses', 1);
+      await quorate.mset('sess:old', 1, 'own', 1);
+      const from = `import ${url} --method ${method} --prefix sess: --prefix jobs:`;
+      expect(await run(`${from} --dry-run`)).toMatchObject({ code: 0, out: has('has 2 keys') });
+      expect(await run(`${from} --prefix page:*`)).toMatchObject({ code: 2, err: has('not a pattern') });
+      const follower = start(`${from} --follow --replace --yes`);
+      await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
+      await redis.rename('jobs:1', 'sess:2');
+      let isStopped = false;
+      const writing = (async () => {
+        while (!isStopped) await redis.incr('page:views').finally(() => pace(20));
+      })();
+      expect((await run('promote')).code).toBe(0);
+      isStopped = true;
+      await Promise.all([writing, follower.ended]);
+      expect(await keysOfCluster(bulk)).toEqual({ '0 own': '1', '0 sess:1': '1', '0 sess:2': '1' });
+    },
+  );
+
+  it('has the pause of its promotion forecast by a dry run', async () => {
+    const forecastOf = async (isWritten: boolean, ...settings: string[]): Promise<string> => {
+      const { url, redis } = await startRedis(...settings);
+      let isStopped = !isWritten;
+      const writing = (async () => {
+        while (!isStopped) await redis.lpush('list', 1).finally(() => pace(20));
+      })();
+      const { out } = await run(`import ${url} --dry-run`);
+      isStopped = true;
+      await writing;
+      expect(await redis.info('stats')).toContain('sync_full:0');
+      return /^write pause.*/m.exec(out)?.[0] ?? out;
+    };
+    const managed = (classes: string) => [...MANAGED, '--notify-keyspace-events', classes];
+    expect(
+      await Promise.all([
+        forecastOf(false),
+        forecastOf(true, ...managed('EA')),
+        forecastOf(true, ...managed('Eg$')),
+        forecastOf(false, ...managed('EA')),
+        forecastOf(false, '--rename-command', 'PSYNC', ''),
+      ]),
+    ).toEqual(
+      [
+        'allows PSYNC',
+        'as long as',
+        'to compare the lists',
+        'could not be checked',
+        'compare all values',
+      ].map(has),
+    );
   });
 
   it('as a replica is followed in the right database, and the promotion names what is missing or in doubt', async () => {
@@ -593,13 +720,12 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
     expect(await redis.xrevrange('long', '+', '-')).toEqual(await quorate.xrevrange('long', '+', '-'));
   });
 
-  it('is rejected without notifications, and the cluster is left writable', async () => {
+  it('is not merged without notifications, because nothing could be compared', async () => {
     const { url } = await startRedis();
-    expect(await run(`import ${url} --follow --method scan`)).toMatchObject({
+    expect(await run(`import ${url} --follow --method scan --merge`)).toMatchObject({
       code: 2,
-      err: has('CONFIG SET notify-keyspace-events EA'),
+      err: has('set notify-keyspace-events to EA'),
     });
-    expect(await quorate.set('a', '1')).toBe('OK');
   });
 
   it('is read over TLS by a user with few permissions, and unsupported data is reported', async () => {

@@ -73,6 +73,10 @@ test.each([1, 2].slice(0, seedsToPlay(2)))(
       expect((await world.run('status')).out).toMatch(
         /\nread-only: it follows cluster \w+ until it is promoted\nlag /,
       );
+      expect(await world.run('promote')).toMatchObject({
+        code: 3,
+        err: expect.stringContaining('took writes during the final check') as string,
+      });
       await stop();
       expect(await world.run('promote')).toMatchObject({ code: 0 });
       expect(await world.keysOf(target)).toEqual(await world.keysOf(source));

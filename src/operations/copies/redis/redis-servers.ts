@@ -9,6 +9,7 @@ import { QuorateError } from '../../../foundation/base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../foundation/base/index.js';
 import { MalformedRdb, RdbReader } from '../../../shard/rdb/index.js';
 import { clockOffsetOf, COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
+import { ALL_KEYS, type KeyPrefixes } from '../key-prefixes.js';
 import type { SourceEntry } from '../copy-counts.js';
 import { onTargetClock, type KeyPage, type Target } from '../target.js';
 import {
@@ -26,6 +27,7 @@ import type { SourceLibraries } from '../libraries.js';
 
 const REDIRECT = /^(MOVED|ASK) \d+ (\S+)/;
 const REDIRECTS_MAX = 5;
+const NO_VALUE = Buffer.alloc(0);
 const NOT_ALLOWED = /^(ERR unknown|NOPERM)/;
 const NO_DUMP = 'it is not a string, and the source rejects DUMP';
 /** Matches a slot in CLUSTER NODES that is moving from this node to the node with the captured id. */
@@ -145,9 +147,9 @@ export class RedisServers {
 
   /**
    * The number of keys, and the memory that the servers use for them. Each is 0 if they don't show it. One database's
-   * memory is estimated from its number of keys.
+   * memory is estimated from its number of keys, and the share of some prefixes from a page of keys.
    */
-  async size(database?: number): Promise<{ keys: number; bytes: number }> {
+  async size(database?: number, prefixes = ALL_KEYS): Promise<{ keys: number; bytes: number }> {
     const size = { keys: 0, bytes: 0 };
     for (const address of this.primaries) {
       const connection = await this.at(address);
@@ -155,7 +157,8 @@ export class RedisServers {
       for (const [name, figures] of await connection.info('keyspace')) {
         const keys = Number(/^keys=(\d+)/.exec(figures)?.[1] ?? 0);
         all += keys;
-        if (database === undefined || name === `db${database}`) wanted += keys;
+        if (database === undefined || name === `db${database}`)
+          wanted += Math.round(keys * (await shareOf(prefixes, connection, Number(name.slice(2)))));
       }
       const used = Number((await connection.info('memory')).get('used_memory_dataset'));
       if (wanted > 0 && Number.isSafeInteger(used)) size.bytes += Math.round((used * wanted) / all);
@@ -214,7 +217,17 @@ export class RedisServers {
     this.clocks.set(connection.address, aheadMs);
   }
 
-  async read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
+  /** Whether two reads of a key give the same expiry. */
+  get hasExactExpiries(): boolean {
+    return this.hasExpireTime && this.primaries.every((address) => this.aheadMsOf(address) === 0);
+  }
+
+  /** With `PTTL`, a key that exists has an empty value. */
+  async read(
+    database: number,
+    keys: readonly Uint8Array[],
+    command: 'GET' | 'PTTL' = 'GET',
+  ): Promise<SourceEntry[]> {
     const groups = new Map<string, Uint8Array[]>();
     for (const key of keys) {
       const address = (this.isCluster && this.addressOfSlot[slotOfKey(key)]) || this.seed;
@@ -222,7 +235,7 @@ export class RedisServers {
       groups.get(address)?.push(key);
     }
     const entries = await Promise.all(
-      [...groups].map(([address, group]) => this.readAt(address, database, group, 0)),
+      [...groups].map(([address, group]) => this.readAt(address, database, group, 0, command)),
     );
     await this.checkStates();
     return entries.flat();
@@ -234,7 +247,7 @@ export class RedisServers {
     database: number,
     keys: readonly Uint8Array[],
     redirects: number,
-    command: 'GET' | 'DUMP' = 'GET',
+    command: 'GET' | 'DUMP' | 'PTTL',
   ): Promise<SourceEntry[]> {
     const connection = await this.at(address);
     const aheadMs = this.aheadMsOf(address);
@@ -256,7 +269,8 @@ export class RedisServers {
     const entries: SourceEntry[][] = [];
     const others: Uint8Array[] = [];
     for (const [i, key] of keys.entries()) {
-      const [value, expiry] = [replies[2 * i], replies[2 * i + 1]];
+      const [first, expiry] = [replies[2 * i], replies[2 * i + 1]];
+      const value = command === 'PTTL' && typeof first === 'number' ? NO_VALUE : first;
       const error = [value, expiry].find((reply) => reply instanceof ErrorReply);
       const redirect = error && REDIRECT.exec(error.text)?.[2];
       if (error === undefined) {
@@ -265,7 +279,7 @@ export class RedisServers {
         const expiresAtMs = expiry < 0 ? 0 : hasExpireTime ? expiry : nowMs + expiry;
         const entry = { database, key, value: expiry === -2 ? null : value, expiresAtMs };
         entries.push(
-          onTargetClock(command === 'GET' ? [entry] : entriesOfDump(entry), hasExpireTime ? aheadMs : 0),
+          onTargetClock(command === 'DUMP' ? entriesOfDump(entry) : [entry], hasExpireTime ? aheadMs : 0),
         );
       } else if (command === 'GET' && error.text.startsWith('WRONGTYPE')) others.push(key);
       else if (redirect !== undefined && redirects < REDIRECTS_MAX)
@@ -352,27 +366,56 @@ export async function inDatabase(
  * Scans a server's keys. A key that exists throughout the scan is yielded at least once. If the scan can't be verified
  * as complete, a warning is added to the copy's results (`target.counts`).
  */
-export async function* scanKeys(connection: RedisConnection, target: Target): AsyncGenerator<KeyPage> {
+export async function* scanKeys(
+  connection: RedisConnection,
+  target: Target,
+  type?: string,
+): AsyncGenerator<KeyPage> {
   for (const database of await databasesOf(connection, target)) {
     const before = await censusOf(connection, database);
     let [cursor, seen] = ['0', 0];
     do {
-      const [reply] = (await inDatabase(connection, database, [['SCAN', cursor, 'COUNT', SCAN_COUNT]])) ?? [
-        ['0', []],
-      ];
-      if (reply instanceof ErrorReply) throw connection.rejection('SCAN', reply);
-      const [next, page] = listOf(reply);
-      const keys = listOf(page);
-      cursor = textOf(next);
-      if (cursor === '' || !keys.every((key) => Buffer.isBuffer(key)))
-        throw connection.rejection('SCAN', new ErrorReply('the reply is not a page of keys'));
-      seen += keys.length;
-      yield { database, keys };
+      const page = await scanPage(connection, database, cursor, type);
+      cursor = page.cursor;
+      seen += page.keys.length;
+      yield { database, keys: page.keys };
     } while (cursor !== '0');
+    if (type !== undefined) continue;
     const doubt = doubtOf(seen, before, await censusOf(connection, database));
     const place = `database ${database} of ${connection.address}`;
     target.counts.setWarning(place, doubt && `keys may be missing from ${place}: ${doubt}`);
   }
+}
+
+/** A server that can't select by type, as before Redis 6, returns keys of all types. */
+async function scanPage(
+  connection: RedisConnection,
+  database: number,
+  from: string,
+  type?: string,
+): Promise<{ cursor: string; keys: readonly Buffer[] }> {
+  const command = ['SCAN', from, 'COUNT', SCAN_COUNT, ...(type === undefined ? [] : ['TYPE', type])];
+  const [reply] = (await inDatabase(connection, database, [command])) ?? [['0', []]];
+  if (reply instanceof ErrorReply) {
+    if (type === undefined) throw connection.rejection('SCAN', reply);
+    return scanPage(connection, database, from);
+  }
+  const [next, page] = listOf(reply);
+  const [cursor, keys] = [textOf(next), listOf(page)];
+  if (cursor === '' || !keys.every((key) => Buffer.isBuffer(key)))
+    throw connection.rejection('SCAN', new ErrorReply('the reply is not a page of keys'));
+  return { cursor, keys };
+}
+
+/** Estimates which part of a database's keys have these prefixes. */
+async function shareOf(
+  prefixes: KeyPrefixes,
+  connection: RedisConnection,
+  database: number,
+): Promise<number> {
+  if (prefixes.includesAll) return 1;
+  const { keys } = await scanPage(connection, database, '0');
+  return keys.filter((key) => prefixes.includes(key)).length / Math.max(1, keys.length);
 }
 
 /** The databases that are to be copied and may have keys. */

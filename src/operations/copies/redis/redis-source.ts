@@ -11,16 +11,20 @@ import type { ExpectedData } from '../../split-ahead.js';
 import type { SourceLibraries } from '../libraries.js';
 import type { Mirror, SourceProgress, Source } from '../mirror.js';
 import type { SourceEntry } from '../copy-counts.js';
-import type { DatabaseChoice, KeyPage } from '../target.js';
+import type { ClaimOptions } from '../claim.js';
+import type { KeyPage } from '../target.js';
 import { HistoryLost } from '../source-history.js';
 import { RedisHistory, type ServerState } from './redis-history.js';
 import { RedisServers, scanKeys } from './redis-servers.js';
 import { NotificationFeed } from './notification-feed.js';
+import { forecastPromotion, type PromotionForecast } from './promotion-forecast.js';
 import { ErrorReply, type ConnectionSettings } from './redis-connection.js';
 import { ReplicationFeed, type ReplicationPosition } from './replication-feed.js';
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const POLL_MS = 250;
+/** How far off an expiry may be that is computed from a TTL, or from another clock. */
+const EXPIRY_ERROR_MS = 1000;
 /**
  * Limits the address in `RedisSource.name`. That name is stored in the `readOnly` setting, which has a length limit.
  */
@@ -40,7 +44,7 @@ export interface RedisSourceOptions extends RedisServer, ConnectionSettings {
 }
 
 export interface RedisSourceDeps {
-  sleep(ms: number): Promise<void>;
+  readonly sleep: (ms: number) => Promise<void>;
   note(line: string): void;
 }
 
@@ -68,13 +72,23 @@ export class RedisSource implements Source {
    * Fails if a server is unreachable, rejects the login, or may be missing data, as an out-of-sync replica may. Returns
    * the estimated size of the data to copy.
    */
-  async verify(choice: DatabaseChoice | null): Promise<ExpectedData[]> {
-    const ended = new AbortController();
-    try {
-      const servers = await this.findServers(ended.signal, Date.now);
-      const { keys, bytes } = await servers.size(choice?.from);
+  verify({ choice, prefixes }: Pick<ClaimOptions, 'choice' | 'prefixes'>): Promise<ExpectedData[]> {
+    return this.withServers(async (servers) => {
+      const { keys, bytes } = await servers.size(choice?.from, prefixes);
       this.expectedKeys = keys;
       return [{ ...ALL_SLOTS, memoryBytes: bytes }];
+    });
+  }
+
+  forecast(): Promise<PromotionForecast> {
+    const mayUsePsync = this.options.method !== 'scan';
+    return this.withServers((servers) => forecastPromotion(servers, mayUsePsync, this.deps.sleep));
+  }
+
+  private async withServers<T>(work: (servers: RedisServers) => Promise<T>): Promise<T> {
+    const ended = new AbortController();
+    try {
+      return await work(await this.findServers(ended.signal, Date.now));
     } finally {
       ended.abort();
     }
@@ -129,8 +143,12 @@ export class RedisSource implements Source {
     return (this.servers as RedisServers).libraries();
   }
 
-  recheck(): void {
-    for (const feed of this.feeds.values()) feed.recheck?.();
+  readExpiries(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
+    return (this.servers as RedisServers).read(database, keys, 'PTTL');
+  }
+
+  get expiryErrorMs(): number {
+    return this.servers?.hasExactExpiries === true ? 0 : EXPIRY_ERROR_MS;
   }
 
   progress(): SourceProgress | null {
@@ -184,8 +202,9 @@ export class RedisSource implements Source {
     hasCopied: boolean,
   ): ServerFeedDeps {
     const { note } = this.deps;
-    async function* pages(): AsyncGenerator<KeyPage> {
-      yield* scanKeys(await servers.at(address), mirror.target);
+    async function* pages(types?: readonly string[]): AsyncGenerator<KeyPage> {
+      const connection = await servers.at(address);
+      for (const type of types ?? [undefined]) yield* scanKeys(connection, mirror.target, type);
     }
     return {
       ...{ address, servers, mirror, signal, note },
@@ -198,7 +217,7 @@ export class RedisSource implements Source {
         // A feed prunes once before its first copy. Any later call is for deletions that it has missed.
         hasCopied = true;
       },
-      copyAll: () => mirror.copy(address, pages()),
+      copyAll: (types) => mirror.copy(address, pages(types)),
     };
   }
 

@@ -6,8 +6,11 @@ import { QuorateError } from '../../../foundation/base/errors/index.js';
 import { MalformedRdb, RdbReader } from '../../../shard/rdb/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
 import { reportSnapshot, reportTo } from '../file-entries.js';
+import type { FinalCheck } from '../mirror.js';
 import { onTargetClock } from '../target.js';
 import { ErrorReply, listOf, TRANSIENT, type RedisConnection } from './redis-connection.js';
+import type { RedisServers } from './redis-servers.js';
+import { hasWrites, ServerActivity } from './server-activity.js';
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SLICE_BYTES = 256 * 1024;
@@ -33,6 +36,13 @@ export class ReplicationFeed implements ServerFeed {
   private isStreaming = false;
   /** Samples of the server's replication offset, each with the time at which it was taken, oldest first. */
   private probes: { readonly offset: number; readonly atMs: number }[] = [];
+  /** During a final check: the server's activity since it began, and whether a client may have written. */
+  private watched: {
+    check: FinalCheck;
+    activity: ServerActivity;
+    hasWrites: boolean;
+    hasDeletions: boolean;
+  } | null = null;
 
   private constructor(
     private readonly deps: ServerFeedDeps,
@@ -47,14 +57,20 @@ export class ReplicationFeed implements ServerFeed {
     } = from ?? { id: '?', offset: 0, database: 0 });
   }
 
+  /** Returns an error if the server hides information that is needed to use PSYNC. */
+  static async obstacleAt(servers: RedisServers, address: string): Promise<ErrorReply | null> {
+    if (servers.aheadMsOf(address) === null) return new ErrorReply("it doesn't report its time");
+    const hasOffset = (await (await servers.at(address)).info('replication')).has('master_repl_offset');
+    return hasOffset ? null : new ErrorReply("it doesn't report its replication offset");
+  }
+
   /** Returns an error if the server doesn't allow PSYNC, or hides information that is needed to use it. */
   static async open(
     deps: ServerFeedDeps,
     from: ReplicationPosition | null,
   ): Promise<ReplicationFeed | ErrorReply> {
-    if (deps.servers.aheadMsOf(deps.address) === null) return new ErrorReply("it doesn't report its time");
-    if (!(await (await deps.servers.at(deps.address)).info('replication')).has('master_repl_offset'))
-      return new ErrorReply("it doesn't report its replication offset");
+    const obstacle = await ReplicationFeed.obstacleAt(deps.servers, deps.address);
+    if (obstacle !== null) return obstacle;
     const connection = await deps.servers.connectTo(deps.address);
     // Without these capabilities, the server writes the snapshot to disk, and sends a new one after each failover.
     await connection.pipeline([['REPLCONF', 'capa', 'eof', 'capa', 'psync2']]);
@@ -107,7 +123,9 @@ export class ReplicationFeed implements ServerFeed {
 
   async poll(): Promise<void> {
     const atMs = Date.now();
-    const info = await (await this.deps.servers.at(this.deps.address)).info('replication');
+    const control = await this.deps.servers.at(this.deps.address);
+    await this.watchDeletions(control, atMs);
+    const info = await control.info('replication');
     if (!this.isStreaming) return;
     // The server disconnects a silent replica, and starts streaming only after the first ACK.
     this.connection.send([['REPLCONF', 'ACK', String(this.offset)]]);
@@ -119,6 +137,21 @@ export class ReplicationFeed implements ServerFeed {
     this.settleProbes();
   }
 
+  /** In the stream, an expiry looks like a client's deletion. The server's counters tell them apart. */
+  private async watchDeletions(control: RedisConnection, atMs: number): Promise<void> {
+    const { mirror } = this.deps;
+    const { check } = mirror;
+    if (check === null || !mirror.isCheckingAt(atMs)) return void (this.watched = null);
+    if (this.watched?.check === check) {
+      this.watched.hasWrites ||= hasWrites(await this.watched.activity.poll());
+      if (this.watched.hasWrites && this.watched.hasDeletions) mirror.onWritten(this.completeAtMs);
+    } else {
+      const activity = new ServerActivity(control);
+      await activity.poll();
+      this.watched = { check, activity, hasWrites: false, hasDeletions: false };
+    }
+  }
+
   private settleProbes(): void {
     while ((this.probes[0]?.offset ?? Infinity) <= this.offset)
       this.completeAtMs = this.probes.shift()?.atMs ?? 0;
@@ -126,14 +159,21 @@ export class ReplicationFeed implements ServerFeed {
 
   private onCommand(name: string, args: readonly Buffer[]): void {
     const { deps } = this;
+    const { mirror } = deps;
     const change = changeOf(name, args);
     if (change.kind === 'select') this.database = change.database;
     else if (change.kind === 'keys') {
-      for (const key of change.keys) {
-        deps.mirror.onChanged(this.database, key);
-        if (change.otherDatabase !== undefined) deps.mirror.onChanged(change.otherDatabase, key);
+      let isWanted = name === 'FUNCTION';
+      for (const key of change.keys)
+        for (const database of [this.database, change.otherDatabase])
+          if (database !== undefined && mirror.onChanged(database, key)) isWanted = true;
+      if (isWanted && !DELETIONS.has(name)) mirror.onWritten(this.completeAtMs);
+      else if (isWanted && this.watched !== null && mirror.isCheckingAt(this.completeAtMs)) {
+        this.watched.hasDeletions = true;
+        if (this.watched.hasWrites) mirror.onWritten(this.completeAtMs);
       }
     } else {
+      mirror.onWritten(this.completeAtMs);
       deps.prune();
       if (change.kind === 'swap') deps.copyAll();
     }
@@ -201,6 +241,8 @@ const WITHOUT_KEYS = new Set([
   'FUNCTION',
   'CLUSTER',
 ]);
+/** The commands that a server also sends when a key or a field has expired, or was evicted. */
+const DELETIONS = new Set(['DEL', 'UNLINK', 'HDEL']);
 const FLUSHES = new Set(['FLUSHALL', 'FLUSHDB', 'SFLUSH', 'TRIMSLOTS']);
 /** Commands whose first two arguments are keys. */
 const MOVES = new Set(['RENAME', 'RENAMENX', 'RPOPLPUSH', 'LMOVE', 'SMOVE']);

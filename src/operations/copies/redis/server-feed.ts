@@ -15,8 +15,8 @@ export interface ServerFeedDeps {
    * Deletes the target's keys that the source no longer has. Called when the feed can't tell which keys were deleted.
    */
   prune(): void;
-  /** Copies all keys of this server. */
-  copyAll(): void;
+  /** Copies this server's keys of these types, by default of all. */
+  copyAll(types?: readonly string[]): void;
 }
 
 export interface ServerFeed {
@@ -28,6 +28,4 @@ export interface ServerFeed {
   run(): Promise<never>;
   /** Advances `completeAtMs`. Must be called a few times per second. */
   poll(): Promise<void>;
-  /** See `Source.recheck`. */
-  recheck?(): void;
 }

@@ -16,7 +16,7 @@ import { localTransport, NO_FORMATS } from '../local-client.js';
 import type { Caller } from './node-calls.js';
 
 export { explainKey } from '../../../operations/explain.js';
-export { promote } from '../../../operations/follow.js';
+export { promote } from '../../../operations/promote.js';
 export { abortRestore } from '../../../operations/restore.js';
 export { collectSupportBundle } from '../../../operations/support-bundle.js';
 

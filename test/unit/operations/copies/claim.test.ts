@@ -4,13 +4,20 @@ import { expect, it } from 'vitest';
 import type { BulkClient } from '../../../../src/client/index.js';
 import type { AdminClient } from '../../../../src/operations/cluster.js';
 import { Claim } from '../../../../src/operations/copies/claim.js';
+import { ALL_KEYS } from '../../../../src/operations/copies/key-prefixes.js';
 import { readOnlyText } from '../../../../src/foundation/settings/index.js';
 
 const reason = 'it follows a source';
 
 function claimWith(call: () => Promise<unknown>): Claim {
   const admin = { call } as unknown as AdminClient;
-  return new Claim(admin, {} as BulkClient, { reason, choice: null, mode: 'reject', advice: '' });
+  return new Claim(admin, {} as BulkClient, {
+    reason,
+    choice: null,
+    prefixes: ALL_KEYS,
+    mode: 'reject',
+    advice: '',
+  });
 }
 
 it('I7 ending the reports waits for those in flight, and drops later ones', async () => {

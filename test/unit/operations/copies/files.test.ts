@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 
 import { entriesOf } from '../../../../src/operations/copies/file-entries.js';
 import { ExportWriter } from '../../../../src/operations/copies/json-lines.js';
-import { StateFile } from '../../../../src/operations/follow.js';
+import { StateFile } from '../../../../src/operations/copies/state-file.js';
 import { checkEntries } from '../../../../src/operations/copies/file-import.js';
 import type { SourceEntry } from '../../../../src/operations/copies/copy-counts.js';
 import { NO_PLACEMENTS, slotOfKey } from '../../../../src/foundation/base/index.js';
