@@ -33,10 +33,24 @@ const HEADERS: OutgoingHttpHeaders = {
   'cross-origin-resource-policy': 'same-origin',
 };
 
+const TARGET = /^(?:https?:\/\/([^/?]*))?([^?]*)\??(.*)$/is;
+
+/** Splits a request's target. If that is a whole URL, its `authority` replaces the Host header (RFC 9112, 3.2.2). */
+export function targetOf({ url = '' }: IncomingMessage): {
+  authority: string | undefined;
+  path: string;
+  query: string;
+} {
+  // `URL` would rewrite the keys in a path, such as `a/../b`.
+  const [, authority, path, query = ''] = TARGET.exec(url) ?? [];
+  return { authority, path: path || '/', query };
+}
+
 export class HttpExchange implements HttpRequest {
   readonly method: string;
   readonly path: string;
   readonly query: string;
+  private readonly authority: string | undefined;
 
   constructor(
     private readonly request: IncomingMessage,
@@ -52,11 +66,11 @@ export class HttpExchange implements HttpRequest {
     },
   ) {
     noteAllocation(WAITING_REQUEST_BYTES);
-    const url = request.url ?? '/';
-    const mark = url.indexOf('?');
+    const { authority, path, query } = targetOf(request);
     this.method = request.method ?? 'GET';
-    this.path = mark < 0 ? url : url.slice(0, mark);
-    this.query = mark < 0 ? '' : url.slice(mark + 1);
+    this.authority = authority;
+    this.path = path;
+    this.query = query;
     // The client may disconnect at any moment.
     request.on('error', () => undefined);
     response.on('error', () => undefined);
@@ -68,7 +82,10 @@ export class HttpExchange implements HttpRequest {
   }
 
   header(name: string): string {
-    return String(this.request.headers[name] ?? '');
+    if (name === 'host' && this.authority !== undefined) return this.authority;
+    const value = this.request.headers[name];
+    // An empty If-Match is a list that nothing matches. It must not look like a missing header, which allows any write.
+    return name === 'if-match' && value === '' ? ',' : String(value ?? '');
   }
 
   setResponseHeader(name: string, value: string): void {

@@ -29,7 +29,7 @@ import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { addClientHolder } from '../tcp/client-holders.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
 import { TLS_ONLY } from '../tls/tls-acceptor.js';
-import { HttpExchange, HttpHolder, HttpOutput, UnsentResponses } from './http-exchange.js';
+import { HttpExchange, HttpHolder, HttpOutput, targetOf, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, reply: (response: HttpResponse) => void) => void;
 
@@ -43,14 +43,14 @@ const LIMITS = {
   /** Disabled, because http-exchange.ts enforces the body timeout. */
   requestTimeout: 0,
   /**
-   * This is longer than load balancers keep an idle connection. A load balancer therefore never sends a request on a
-   * connection that the node is closing.
+   * This is longer than the minute for which many load balancers keep an idle connection. They therefore never send a
+   * request on a connection that the node is closing.
    */
   keepAliveTimeout: 65_000,
   /** How often Node.js checks the header timeout. */
   connectionsCheckingInterval: 1_000,
 };
-const HEALTH_CHECK = /^\/(healthz|readyz)(\?|$)/;
+const HEALTH_CHECKS = ['/healthz', '/readyz'];
 
 export interface HttpListenerOptions {
   readonly connectionsMax: number;
@@ -98,10 +98,12 @@ function listen(
   const forHealthChecks = new WeakSet<Socket>();
   const server = createServer(LIMITS, (request, response) => {
     const { socket } = request;
-    if (forHealthChecks.has(socket) && !HEALTH_CHECK.test(request.url ?? ''))
-      return void response
-        .writeHead(400, { 'content-type': 'text/plain', connection: 'close' })
-        .end(TLS_ONLY);
+    const reject = (reason: string): void =>
+      void response.writeHead(400, { 'content-type': 'text/plain', connection: 'close' }).end(reason);
+    if (forHealthChecks.has(socket) && !HEALTH_CHECKS.includes(targetOf(request).path))
+      return reject(TLS_ONLY);
+    // Node.js would use the first of them, and a proxy may have used another.
+    if ((request.headersDistinct['host']?.length ?? 0) > 1) return reject('expected only one Host header\n');
     const { caller, holder } = must(clients.get(socket), 'the client of a request');
     const exchange = new HttpExchange(request, response, caller, {
       input,

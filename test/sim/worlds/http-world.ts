@@ -15,6 +15,7 @@ export class HttpCall {
   /** The HTTP status, or 0 until the response arrives. */
   status = 0;
   text = '';
+  headers: HttpResponse['headers'];
   readonly caller = new FakeCaller('127.0.0.1:1');
   /** Set if the node wants to know whether the response was written. */
   onWritten: HttpResponse['onWritten'];
@@ -83,8 +84,10 @@ export class HttpWorld extends DoctorWorld {
       },
       { host: 'localhost', 'content-type': 'application/json', ...headers },
     );
-    this.handlers.get(machine.settings.http)?.(request, ({ status, body: text, onWritten }: HttpResponse) =>
-      Object.assign(call, { status, onWritten, text: Buffer.from(text).toString() }),
+    this.handlers.get(machine.settings.http)?.(
+      request,
+      ({ status, headers, body: text, onWritten }: HttpResponse) =>
+        Object.assign(call, { status, headers, onWritten, text: Buffer.from(text).toString() }),
     );
     return call;
   }

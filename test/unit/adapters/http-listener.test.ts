@@ -52,6 +52,12 @@ function listen(
         steps.push(`begin ${path}`);
         if (request.query !== '') request.caller.onLogin?.(request.query);
         if (path === '/never') return;
+        if (path.startsWith('/header/'))
+          return reply({
+            status: 200,
+            contentType: 'text/plain',
+            body: `<${request.header(path.slice(8))}>`,
+          });
         if (path === '/stream')
           return void request.openStream('text/plain', {
             onDrain: () => undefined,
@@ -192,6 +198,19 @@ describe('the HTTP listener', () => {
       return socket;
     });
     expect(sockets.map(({ destroyed }) => destroyed)).toEqual([false, true, false]);
+  });
+
+  it.each([
+    ['GET http://a/keys/../b?c HTTP/1.1\r\nHost: a', 'you asked /keys/../b ü'],
+    ['GET HTTP://a:1/header/host HTTP/1.1\r\nHost: b', '<a:1>'],
+    ['GET http://a HTTP/1.1\r\nHost: a', 'you asked / ü'],
+    ['GET / HTTP/1.1\r\nHost: a\r\nHost: b', 'only one Host header'],
+    ['GET /header/if-match HTTP/1.1\r\nHost: a\r\nIf-Match:', '<,>'],
+    ['GET /header/if-match HTTP/1.1\r\nHost: a\r\nIf-Match: "1"\r\nIf-Match: "2"', '<"1", "2">'],
+  ])('answers %j with %s', async (head, text) => {
+    const client = connect(parseAddress((await listen()).bound));
+    client.write(`${head}\r\nConnection: close\r\n\r\n`);
+    expect((await client.toArray()).join('')).toContain(text);
   });
 
   it('serves pipelined requests one after the other', async () => {

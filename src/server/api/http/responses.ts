@@ -17,12 +17,17 @@ import type {
   Timers,
 } from '../../../foundation/ports/index.js';
 import { textOf } from './bytes-text.js';
-import { object, oneOf, text } from './route.js';
+import { FILE_TYPES, object, oneOf, text } from './route.js';
 
 /**
  * Error codes that only the HTTP API has. In other protocols, a missing key or a failed condition is a normal result.
  */
-const OWN_STATUSES = { NOT_FOUND: 404, METHOD_NOT_ALLOWED: 405, CONDITION_FAILED: 412 } as const;
+const OWN_STATUSES = {
+  NOT_FOUND: 404,
+  METHOD_NOT_ALLOWED: 405,
+  CONDITION_FAILED: 412,
+  RANGE_NOT_SATISFIABLE: 416,
+} as const;
 
 /**
  * The HTTP status for each error reason. Any other reason maps to 503 if the request can be retried, and otherwise to
@@ -117,6 +122,22 @@ export function failureResponse(
   return { ...jsonResponse({ error }, { ...advice, ...headers }), status };
 }
 
+/**
+ * The response to a failed request. An `EventSource` gives up for good at any status other than 200. So if it is
+ * reconnecting and the failure is temporary, it gets a stream that only reports the failure, and then tries again.
+ */
+export function failureResponseTo(request: Pick<HttpRequest, 'header'>, failure: ApiFailure): HttpResponse {
+  const error = errorOf(failure);
+  const id = request.header('last-event-id');
+  if (error.retry !== 'backoff' || id === '' || request.header('accept') !== FILE_TYPES.events)
+    return failureResponse(failure);
+  return { status: 200, contentType: FILE_TYPES.events, body: eventText('failure', toJson({ error }), id) };
+}
+
+function eventText(event: string, json: string, id?: string): string {
+  return `event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${json}\n\n`;
+}
+
 function isReason(code: string): code is ErrorReason {
   return code in ERROR_REASONS;
 }
@@ -136,7 +157,7 @@ export class EventStream {
     private readonly timers: Timers,
     listener: { onDrain?(): void; onClose?(): void } = {},
   ) {
-    this.stream = request.openStream('text/event-stream', {
+    this.stream = request.openStream(FILE_TYPES.events, {
       onDrain: () => {
         this.isFull = false;
         listener.onDrain?.();
@@ -151,7 +172,7 @@ export class EventStream {
 
   /** A client that reconnects sends the last `id` in the `Last-Event-ID` header. */
   send(event: string, json: string, id?: string): void {
-    this.write(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${json}\n\n`);
+    this.write(eventText(event, json, id));
   }
 
   end(): void {

@@ -20,16 +20,18 @@ import {
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 import { openApiDocument } from './openapi.js';
+import { Preconditions } from './preconditions.js';
 import { clientRejection, hostRejection, originRejection } from './request-guard.js';
 import { invalidArgument, readJson, readLargeJson, readQuery } from './request-values.js';
-import { failureResponse, jsonResponse } from './responses.js';
+import { failureResponse, failureResponseTo, jsonResponse } from './responses.js';
 import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
 import { callRoute } from './routes/call-route.js';
 import { clusterRoutes } from './routes/cluster-routes.js';
 import { explainRoute } from './routes/explain-route.js';
-import { batchRoute, scanRoute, singleKeyRoutes } from './routes/key-routes.js';
+import { batchRoute, scanRoute } from './routes/key-routes.js';
 import { operationRoutes } from './routes/operation-routes.js';
+import { singleKeyRoutes } from './routes/single-key-routes.js';
 import { watchRoute } from './routes/watch-route.js';
 
 const KEY = '{key}';
@@ -69,7 +71,7 @@ export class HttpApi {
     this.respond(request, correlationId).then(
       (response) => void (response !== null && reply(response)),
       (error: unknown) => {
-        if (QuorateError.is(error)) return reply(failureResponse(error));
+        if (QuorateError.is(error)) return reply(failureResponseTo(request, error));
         this.deps.logger.error('an HTTP API request failed', { correlationId, error: String(error) });
         reply(
           failureResponse({
@@ -96,9 +98,9 @@ export class HttpApi {
       route.path.endsWith(KEY) ? path.startsWith(route.path.slice(0, -KEY.length)) : path === route.path,
     );
     if (atPath.length === 0) return failureResponse({ code: 'NOT_FOUND', message: NO_SUCH_PATH });
-    const route = atPath.find((other) => other.method === method);
-    if (route === undefined || (request.method === 'HEAD' && isStream(route))) {
-      const allow = atPath.map((other) => other.method).join(', ');
+    const route = atPath.find((other) => methodsOf(other).includes(request.method));
+    if (route === undefined) {
+      const allow = atPath.flatMap(methodsOf).join(', ');
       return failureResponse(
         { code: 'METHOD_NOT_ALLOWED', message: `this path supports only ${allow}` },
         { allow },
@@ -167,6 +169,9 @@ export class HttpApi {
     const { deps } = this;
     const query = readQuery(route.query ?? (this.noQuery ??= object({})), request.query);
     const key = keyOf(route, request.path, query);
+    // A route that has ETags checks the conditions itself. Any other must not run as if there were none.
+    const unmet = route.headers?.['If-Match'] ? null : new Preconditions(request).unmet('this path', '');
+    if (unmet !== null) return unmet;
     const body = await this.bodyOf(route, request);
     return route.serve({ deps, request, session, span, key, query, body, nextTurn: this.nextTurn });
   }
@@ -184,6 +189,7 @@ export class HttpApi {
   private async bodyOf(route: Route, request: HttpRequest): Promise<object> {
     const { limits } = this.deps;
     if (route.body === undefined) return {};
+    checkIsPlain(request);
     if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
     // Requiring JSON protects against cross-site requests. An HTML form can't send this content type, and a
     // cross-origin script would need a CORS preflight.
@@ -196,6 +202,20 @@ export class HttpApi {
       ? readJson(route.body, bytes)
       : readLargeJson(route.body, bytes, this.nextTurn);
   }
+}
+
+function methodsOf(route: Route): string[] {
+  return route.method === 'GET' && !isStream(route) ? ['GET', 'HEAD'] : [route.method];
+}
+
+/** Rejects a body that is compressed or only a part, which would otherwise be stored as if it were the value. */
+function checkIsPlain(request: HttpRequest): void {
+  if (request.header('content-range') !== '')
+    throw invalidArgument('Content-Range is not supported; send the whole body');
+  const codings = `${request.header('content-encoding')},${request.header('transfer-encoding')}`;
+  const coding = codings.split(/[\s,]+/).find((name) => !/^(|identity|chunked)$/i.test(name));
+  if (coding !== undefined)
+    throw invalidArgument(`the encoding ${coding.slice(0, 100)} is not supported; send the body as it is`);
 }
 
 function isStream({ responses }: Route): boolean {

@@ -1,4 +1,4 @@
-/** Routes for single keys, scans and batches. Each key is a resource whose ETag is its version. */
+/** Routes for many keys: scans and batches. */
 import type * as z from 'zod';
 
 import { EMPTY_BYTES, QuorateError, SLOT_COUNT } from '../../../../foundation/base/index.js';
@@ -16,19 +16,12 @@ import {
   type ScanPage,
 } from '../../../../foundation/cache-codec/index.js';
 import { SCAN_COUNT_MAX } from '../../../../shard/kv/index.js';
-import type { HttpRequest, HttpResponse } from '../../../../foundation/ports/index.js';
+import type { HttpResponse } from '../../../../foundation/ports/index.js';
 import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
 import { bytesField, fromBase64 } from '../bytes-text.js';
 import { runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import {
-  errorOf,
-  errorSchema,
-  failureResponse,
-  failureSchema,
-  jsonResponse,
-  SlicedBody,
-} from '../responses.js';
+import { errorOf, errorSchema, jsonResponse, SlicedBody } from '../responses.js';
 import {
   base64,
   binary,
@@ -55,99 +48,6 @@ const keyFields = () => ({
   keyBase64: base64('Used instead of `key` for a key that is not UTF-8.'),
 });
 
-const PATH = '/v1/keys/{key}';
-const ABSENT = failureResponse({ code: 'NOT_FOUND', message: 'the key does not exist' });
-const DONE: HttpResponse = { status: 204, contentType: '', body: EMPTY_BYTES };
-const absentResponse = () => ({ description: 'The key does not exist.', body: failureSchema() });
-const failedResponse = () => ({
-  description: 'The condition was not met, so nothing was changed.',
-  body: failureSchema(),
-});
-const ETAG = { ETag: "The key's version, in double quotes." };
-const VALUE_HEADERS = {
-  ...ETAG,
-  'Quorate-Ttl-Ms': 'The remaining TTL in milliseconds. Absent if the key does not expire.',
-};
-
-export const singleKeyRoutes = (): readonly Route[] => [
-  {
-    method: 'GET',
-    path: PATH,
-    id: 'getKey',
-    tag: 'Keys',
-    summary: "Read a key's value",
-    description:
-      'The read is linearizable. HEAD returns only the headers. A key that is not a string fails with WRONG_TYPE.',
-    query: object({}, keyEncodingField()),
-    headers: {
-      'If-None-Match': 'If the key still has this ETag, the response is 304.',
-      Range: 'A single byte range of the value, such as `bytes=0-1023`.',
-    },
-    responses: {
-      200: { description: 'The value.', body: 'bytes', headers: VALUE_HEADERS },
-      206: {
-        description: 'A part of the value.',
-        body: 'bytes',
-        headers: { ...VALUE_HEADERS, 'Content-Range': "The returned range and the value's total size." },
-      },
-      304: { description: 'The key has not changed.', headers: VALUE_HEADERS },
-      404: absentResponse(),
-    },
-    serve: getKey,
-  },
-  {
-    method: 'PUT',
-    path: PATH,
-    id: 'putKey',
-    tag: 'Keys',
-    summary: 'Write a key',
-    query: object(
-      {},
-      {
-        ttlMs: integer('The TTL in milliseconds. Without it, the key does not expire.', 1),
-        keepTtl: flag("Keep the key's current TTL."),
-        ...keyEncodingField(),
-      },
-    ),
-    headers: {
-      'If-Match': 'Write only if the key has this ETag. With `*`, write only if the key exists.',
-      'If-None-Match': 'With `*`, write only if the key does not exist.',
-    },
-    body: 'bytes',
-    responses: {
-      200: {
-        description: 'The write is committed.',
-        body: object({ version: integer('The new version.') }),
-        headers: ETAG,
-      },
-      412: failedResponse(),
-    },
-    serve: putKey,
-  },
-  {
-    method: 'PATCH',
-    path: PATH,
-    id: 'setTtl',
-    tag: 'Keys',
-    summary: "Change a key's TTL",
-    query: object({}, keyEncodingField()),
-    body: object({ ttlMs: integer('The new TTL in milliseconds, or null to remove the TTL.', 1).nullable() }),
-    responses: { 204: { description: 'The change is committed.' }, 404: absentResponse() },
-    serve: setTtl,
-  },
-  {
-    method: 'DELETE',
-    path: PATH,
-    id: 'deleteKey',
-    tag: 'Keys',
-    summary: 'Delete a key',
-    query: object({}, keyEncodingField()),
-    headers: { 'If-Match': 'Delete only if the key has this ETag.' },
-    responses: { 204: { description: 'The key is deleted.' }, 404: absentResponse(), 412: failedResponse() },
-    serve: deleteKey,
-  },
-];
-
 /** Runs the single operation that `write` adds to the writer. Rejects if the operation fails. */
 export async function runOne(
   caller: Caller,
@@ -159,104 +59,6 @@ export async function runOne(
   const result = (await runOperations(caller, writer))[0] as OperationResult;
   if (result.error !== null) throw result.error;
   return result;
-}
-
-/** Reads the value. For HEAD, it reads only the value's length, and leaves `value` empty. */
-async function readKey(call: RouteCall): Promise<OperationResult & { readonly length: number }> {
-  const isHead = call.request.method === 'HEAD';
-  const result = await runOne(call, (w) => w.get(0, call.key, true, isHead));
-  if (!isHead || !result.found) return { ...result, length: result.value.length };
-  const { type, bytes } = KEY_INFO.decode(result.value);
-  if (type !== 'string') throw new QuorateError('WRONG_TYPE', `the key holds a ${type}`);
-  return { ...result, value: EMPTY_BYTES, length: bytes };
-}
-
-async function getKey(call: RouteCall): Promise<HttpResponse> {
-  const { request } = call;
-  const { found, value, length, version, ttlMs } = await readKey(call);
-  if (!found) return ABSENT;
-  const etag = etagOf(version);
-  const headers = { etag, 'accept-ranges': 'bytes', ...(ttlMs > 0 && { 'quorate-ttl-ms': String(ttlMs) }) };
-  const whole = { status: 200, contentType: 'application/octet-stream', body: value, headers };
-  const known = request.header('if-none-match').split(/\s*,\s*/);
-  if (known.some((tag) => tag === '*' || tag === etag || tag === `W/${etag}`))
-    return { ...whole, status: 304 };
-  if (request.method === 'HEAD')
-    return { ...whole, headers: { ...headers, 'content-length': String(length) } };
-  // Only `bytes=FROM-TO` and `bytes=FROM-` are supported. Other ranges get the whole value, which HTTP allows.
-  const [, from, to] = /^bytes=(\d+)-(\d*)$/.exec(request.header('range')) ?? [];
-  const [first, last] = [Number(from), Math.min(Number(to || Infinity), value.length - 1)];
-  if (!(first <= last) || !['', etag].includes(request.header('if-range'))) return whole;
-  const range = { 'content-range': `bytes ${first}-${last}/${value.length}` };
-  return { ...whole, status: 206, body: value.subarray(first, last + 1), headers: { ...headers, ...range } };
-}
-
-async function putKey(call: RouteCall): Promise<HttpResponse> {
-  const { key } = call;
-  const { ttlMs = 0, keepTtl = false } = call.query as { ttlMs?: number; keepTtl?: boolean };
-  const value = call.body as Uint8Array;
-  const expiry = ttlMs === 0 ? CacheExpiryKind.none : CacheExpiryKind.ttl;
-  const condition = conditionOf(call.request);
-  const { applied, version } = await runOne(call, (w) => {
-    if (typeof condition === 'number') w.compareAndSet(0, key, condition, value, expiry, ttlMs, keepTtl);
-    else w.set(0, key, value, expiry, ttlMs, CacheSetCondition[condition], keepTtl);
-  });
-  return applied ? jsonResponse({ version }, { etag: etagOf(version) }) : conditionFailed(condition);
-}
-
-async function setTtl(call: RouteCall): Promise<HttpResponse> {
-  const { key } = call;
-  const { ttlMs } = call.body as { ttlMs: number | null };
-  if (conditionOf(call.request) !== 'none')
-    throw invalidArgument('a TTL change does not support If-Match or If-None-Match');
-  const { found } = await runOne(call, (w) =>
-    ttlMs === null ? w.persist(0, key) : w.touch(0, key, CacheExpiryKind.ttl, ttlMs),
-  );
-  return found ? DONE : ABSENT;
-}
-
-async function deleteKey(call: RouteCall): Promise<HttpResponse> {
-  const { key } = call;
-  const condition = conditionOf(call.request);
-  if (condition === 'ifAbsent') throw invalidArgument('a delete does not support If-None-Match');
-  const { applied } = await runOne(call, (w) =>
-    typeof condition === 'number' ? w.compareAndDelete(0, key, condition) : w.delete(0, key),
-  );
-  if (applied) return DONE;
-  return condition === 'none' ? ABSENT : conditionFailed(condition);
-}
-
-/** The condition of a write. A number is the version that the key must have. */
-type Condition = keyof typeof CacheSetCondition | number;
-
-/**
- * Reads the condition from the headers. An unsupported condition is rejected, because ignoring it would make the write
- * unconditional.
- */
-function conditionOf(request: HttpRequest): Condition {
-  const [match, noneMatch] = [request.header('if-match'), request.header('if-none-match')];
-  if (noneMatch !== '') {
-    if (noneMatch === '*' && match === '') return 'ifAbsent';
-    throw invalidArgument('If-None-Match: a write supports only *, and cannot also have If-Match');
-  }
-  if (match === '' || match === '*') return match === '' ? 'none' : 'ifPresent';
-  const version = Number(/^"([1-9]\d*)"$/.exec(match)?.[1]);
-  if (Number.isSafeInteger(version)) return version;
-  throw invalidArgument('If-Match: expected *, or one ETag with its double quotes, such as "17"');
-}
-
-function conditionFailed(condition: Condition): HttpResponse {
-  const state =
-    typeof condition === 'number'
-      ? `does not have version ${condition}`
-      : condition === 'ifAbsent'
-        ? 'exists'
-        : 'does not exist';
-  return failureResponse({ code: 'CONDITION_FAILED', message: `the key ${state}` });
-}
-
-function etagOf(version: number): string {
-  return `"${version}"`;
 }
 
 /** The maximum number of pages that one scan request reads from shards. */
