@@ -53,12 +53,10 @@ export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = tru
     if (!isRendering) return;
     const ours = new Registry();
     for (const family of metrics.list()) ours.registerMetric(asPromMetric(family));
-    void formatInSlices([ours, processMetrics])
-      .catch((error: unknown) => `# metrics could not be rendered: ${String(error)}\n`)
-      .then((page) => {
-        renderNext();
-        for (const done of callers) done(page, ours.contentType);
-      });
+    void formatInSlices([ours, processMetrics]).then((page) => {
+      renderNext();
+      for (const done of callers) done(page, ours.contentType);
+    });
   };
   return (done) => {
     waiting.push(done);
@@ -76,7 +74,10 @@ async function formatInSlices(registries: readonly Registry[]): Promise<string> 
         await nextTurn();
         untilMs = performance.now() + SLICE_MS;
       }
-      parts.push(await registry.getSingleMetricAsString(name));
+      // Prometheus accepts an empty page as a successful scrape, so one failure must not take the other metrics with it.
+      const failure = (error: unknown): string =>
+        `# ${name} could not be read: ${JSON.stringify(String(error))}`;
+      parts.push(await registry.getSingleMetricAsString(name).catch(failure));
     }
   }
   return `${parts.join('\n\n')}\n`;

@@ -65,6 +65,17 @@ describe('the metrics page', () => {
     expect(lines).toEqual(['quorate_a 0', 'quorate_b 1', 'quorate_c 2']);
   });
 
+  it("shows the other metrics if one can't be read", async () => {
+    const metrics = new MetricsRegistry();
+    metrics.gaugeValue('broken', 'Broken.', () => {
+      throw new Error('two\nlines');
+    });
+    metrics.gaugeValue('ready', 'Ready.', () => 1);
+    const text = await render(metrics);
+    expect(text).toContain('# quorate_broken could not be read: "Error: two\\nlines"\n');
+    expect(text).toContain('quorate_ready 1\n');
+  });
+
   it('shows process metrics', async () => {
     const metrics = new MetricsRegistry();
     const stop = registerProcessMetrics(metrics, '9.9.9');
