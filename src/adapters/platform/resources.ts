@@ -1,30 +1,30 @@
 /** The memory, cores and open files that the process may use, and how much it uses. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, machine, release, totalmem, type } from 'node:os';
-import { posix } from 'node:path';
 import { HTTP_CONNECTIONS_MAX } from '../../foundation/base/index.js';
 import type { ProcessStats } from '../../foundation/ports/index.js';
-
-const ROOT = '/sys/fs/cgroup';
-
-/** Returns '' for a file that can't be read. */
-export type ReadText = (file: string) => string;
+import { cgroupsOf, type Cgroup, type ReadText } from './cgroups.js';
 
 export function machineMemoryBytes(read: ReadText = readText): number {
-  const limits = groupsOf('memory', read).map((group) => memoryLimitOf(group, read));
+  const limits = cgroupsOf('memory', read).map((group) => memoryLimitOf(group, read));
   return lowest([totalmem(), process.constrainedMemory(), ...limits]);
 }
 
-/** Above `memory.high`, the kernel doesn't kill a process, but almost stops it. */
-function memoryLimitOf(group: string, read: ReadText): number {
-  return lowest(['max', 'high', 'limit_in_bytes'].map((name) => Number(read(`${group}/memory.${name}`))));
+/**
+ * Above `memory.high`, the kernel doesn't kill a process, but almost stops it. Cgroups v1 also report the limits of
+ * ancestors that a container can't see, such as that of an ECS task.
+ */
+function memoryLimitOf({ directory, isTop }: Cgroup, read: ReadText): number {
+  const own = ['max', 'high', 'limit_in_bytes'].map((name) => read(`${directory}/memory.${name}`));
+  const stat = isTop ? read(`${directory}/memory.stat`) : '';
+  return lowest([...own, /^hierarchical_memory_limit (\d+)/m.exec(stat)?.[1]].map(Number));
 }
 
 /** The cgroup with the lowest memory limit, or null if no cgroup has a limit below the machine's memory. */
 export function limitingMemoryGroup(read: ReadText = readText): string | null {
-  const groups = groupsOf('memory', read);
+  const groups = cgroupsOf('memory', read);
   const limits = groups.map((group) => memoryLimitOf(group, read));
-  return groups[limits.indexOf(lowest([totalmem(), ...limits]))] ?? null;
+  return groups[limits.indexOf(lowest([totalmem(), ...limits]))]?.directory ?? null;
 }
 
 /** The fields of `memory.stat` for memory that the kernel can't reclaim, in cgroups v1 and v2. */
@@ -95,7 +95,7 @@ export function recentMachineMemoryBytes(): number {
  * from the cgroup, because Node.js rounds it to whole cores.
  */
 export function machineCores(read: ReadText = readText, cores = availableParallelism()): number {
-  return lowest([cores, ...groupsOf('cpu', read).map((group) => quotaOf(group, read))]);
+  return lowest([cores, ...cgroupsOf('cpu', read).map(({ directory }) => quotaOf(directory, read))]);
 }
 
 /** A cgroup's CPU quota in cores. Without a quota, this isn't a positive number. */
@@ -113,8 +113,12 @@ const TICKS_A_SECOND = 100;
 export interface CpuTimes {
   /** The idle time of the cores on which the process may run. Always 0 on systems other than Linux. */
   readonly idleSeconds: number;
-  /** The process's cgroups that have a quota. */
-  readonly quotas: readonly { readonly cores: number; readonly usedSeconds: number }[];
+  /** The process's cgroups that have a quota. `usedSeconds` is NaN if the kernel doesn't count it. */
+  readonly quotas: readonly {
+    readonly group: string;
+    readonly cores: number;
+    readonly usedSeconds: number;
+  }[];
 }
 
 export function readCpuTimes(read: ReadText = readText): CpuTimes {
@@ -124,22 +128,29 @@ export function readCpuTimes(read: ReadText = readText): CpuTimes {
   for (const [, core, idle, waiting] of read('/proc/stat').matchAll(/^cpu(\d+) \d+ \d+ \d+ (\d+) (\d+)/gm))
     if (ranges.some(([first = 0, last = first]) => Number(core) >= first && Number(core) <= last))
       idleTicks += Number(idle) + Number(waiting);
-  const quotas = groupsOf('cpu', read).flatMap((group) => {
+  const quotas = cgroupsOf('cpu', read).flatMap(({ path, directory: group }) => {
     const cores = quotaOf(group, read);
     if (!(cores > 0)) return [];
-    const micros =
-      /^usage_usec (\d+)/m.exec(read(`${group}/cpu.stat`))?.[1] ??
-      Number(read(`${group}/cpuacct.usage`)) / 1000;
-    return { cores, usedSeconds: Number(micros) / MICROSECONDS_A_SECOND };
+    const micros = /^usage_usec (\d+)/m.exec(read(`${group}/cpu.stat`))?.[1] ?? accountedMicros(path, read);
+    return { group, cores, usedSeconds: Number(micros) / MICROSECONDS_A_SECOND };
   });
   return { idleSeconds: idleTicks / TICKS_A_SECOND, quotas };
 }
 
-/** How many more cores the process could have used between two readings. */
+/** In cgroups v1, another controller counts the CPU time, and it may have a hierarchy of its own. */
+function accountedMicros(path: string, read: ReadText): number {
+  const usages = cgroupsOf('cpuacct', read)
+    .filter((group) => group.path === path)
+    .map(({ directory }) => read(`${directory}/cpuacct.usage`));
+  return Number(usages.find((text) => text !== '')) / 1000;
+}
+
+/** How many more cores the process could have used between two readings. A quota whose use is unknown leaves none. */
 export function idleCoresBetween(before: CpuTimes, after: CpuTimes, seconds: number): number {
-  const unused = after.quotas.map(
-    ({ cores, usedSeconds }, i) => cores - (usedSeconds - (before.quotas[i]?.usedSeconds ?? 0)) / seconds,
-  );
+  const unused = after.quotas.map(({ group, cores, usedSeconds }) => {
+    const earlier = before.quotas.find((other) => other.group === group)?.usedSeconds ?? NaN;
+    return cores - (usedSeconds - earlier) / seconds || 0;
+  });
   return Math.max(0, Math.min((after.idleSeconds - before.idleSeconds) / seconds, ...unused));
 }
 
@@ -151,7 +162,7 @@ export interface CpuThrottling {
 }
 
 export function readCpuThrottling(read: ReadText = readText): CpuThrottling[] {
-  return groupsOf('cpu', read).flatMap((group) => {
+  return cgroupsOf('cpu', read).flatMap(({ directory: group }) => {
     if (!(quotaOf(group, read) > 0)) return [];
     const text = read(`${group}/cpu.stat`);
     const periods = Number(/^nr_periods (\d+)/m.exec(text)?.[1] ?? 0);
@@ -174,23 +185,6 @@ export function throttlingBetween(
   });
   increases.sort((a, b) => b.throttledPeriods - a.throttledPeriods);
   return increases[0] ?? { periods: 0, throttledPeriods: 0 };
-}
-
-/**
- * The directories of the process's cgroup and all its ancestors, for both versions of cgroups(7). A limit in any of
- * them applies.
- */
-function groupsOf(controller: string, read: ReadText): string[] {
-  return read('/proc/self/cgroup')
-    .split('\n')
-    .flatMap((line) => {
-      const [, controllers, path] = /^\d+:([^:]*):(\/.*)$/.exec(line) ?? [];
-      if (controllers === undefined || path === undefined) return [];
-      if (controllers !== '' && !controllers.split(',').includes(controller)) return [];
-      const paths = [path];
-      for (let above = path; above !== '/';) paths.push((above = posix.dirname(above)));
-      return paths.map((one) => posix.join(ROOT, controllers === '' ? '' : controller, one, '.'));
-    });
 }
 
 /** Returns the lowest limit. A value that isn't a positive number means no limit. */

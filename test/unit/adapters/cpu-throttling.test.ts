@@ -1,11 +1,13 @@
 /** Throttling is read from whichever of the process's cgroups has a CPU quota. */
 import { expect, it } from 'vitest';
 import { readCpuThrottling, throttlingBetween } from '../../../src/adapters/platform/resources.js';
+import { USUAL_MOUNTS } from '../../support/cgroup-mounts.js';
 
 function readAt(seconds: number, quotas: Record<string, string>): ReturnType<typeof readCpuThrottling> {
   const stat = (throttled: number): string =>
     `nr_periods ${10 * seconds}\nnr_throttled ${throttled * seconds}`;
   const files: Record<string, string> = {
+    ...USUAL_MOUNTS,
     '/proc/self/cgroup': '0::/pod/node\n1:cpu,cpuacct:/',
     '/sys/fs/cgroup/pod/node/cpu.stat': stat(1),
     '/sys/fs/cgroup/pod/cpu.stat': stat(4),

@@ -1,12 +1,14 @@
 /** Idle cores are counted only if the process may use them. */
 import { expect, it } from 'vitest';
 import { idleCoresBetween, readCpuTimes } from '../../../src/adapters/platform/resources.js';
+import { USUAL_MOUNTS } from '../../support/cgroup-mounts.js';
 
 /** The files of a machine with eight cores, of which the first two are busy. The cgroup uses 1.5 cores. */
 function filesAt(seconds: number): Record<string, string> {
   const cores = Array.from({ length: 8 }, (_, i) => `cpu${i} 9 9 9 ${i < 2 ? 0 : 100 * seconds} 0 0`);
   return {
     '/proc/stat': [`cpu  9 9 9 ${600 * seconds} 0 0`, ...cores].join('\n'),
+    ...USUAL_MOUNTS,
     '/proc/self/cgroup': '0::/pod/node\n1:cpu,cpuacct:/',
     '/sys/fs/cgroup/pod/cpu.stat': `usage_usec ${1.5e6 * seconds}`,
     '/sys/fs/cgroup/cpu/cpuacct.usage': `${1.5e9 * seconds}`,

@@ -10,6 +10,7 @@ import {
 } from '../../../../src/adapters/platform/resources.js';
 import { MemoryLimiter } from '../../../../src/adapters/process/memory-limiter.js';
 import { ALLOCATIONS, ByteWriter, ClientMemory, InputBudget } from '../../../../src/foundation/base/index.js';
+import { USUAL_MOUNTS } from '../../../support/cgroup-mounts.js';
 
 const MIB = 1024 * 1024;
 const LIMIT_BYTES = 512 * MIB;
@@ -95,6 +96,7 @@ const readerOf = (files: Record<string, string>) => (file: string) => files[file
 
 it('in cgroups v2, the cgroup with the lowest limit counts, with its sockets and without its cached files', () => {
   const read = readerOf({
+    ...USUAL_MOUNTS,
     '/proc/self/cgroup': '0::/pod/container',
     '/sys/fs/cgroup/pod/container/memory.max': 'max',
     '/sys/fs/cgroup/pod/memory.max': String(LIMIT_BYTES),
@@ -111,6 +113,7 @@ it('in cgroups v2, the cgroup with the lowest limit counts, with its sockets and
 
 it("a service's memory.high is its limit, so the other services of its slice don't count", () => {
   const read = readerOf({
+    ...USUAL_MOUNTS,
     '/proc/self/cgroup': '0::/slice/service',
     '/sys/fs/cgroup/slice/service/memory.max': 'max',
     '/sys/fs/cgroup/slice/service/memory.high': String(LIMIT_BYTES / 2),
@@ -128,6 +131,7 @@ it("a shared cgroup's processes count only up to a bound, but its sockets count 
 it('in cgroups v1, sockets count only if they have a limit, and a cgroup without a memory limit is ignored', () => {
   const noLimit = '9223372036854771712';
   const files = {
+    ...USUAL_MOUNTS,
     '/proc/self/cgroup': '4:memory:/',
     '/sys/fs/cgroup/memory/memory.limit_in_bytes': noLimit,
     'g/memory.stat': 'rss 7\ntotal_cache 50000\ntotal_rss 1000\ntotal_rss_huge 900\ntotal_shmem 40',

@@ -14,6 +14,7 @@ import {
 } from '../../../../src/foundation/settings/index.js';
 import { LoopWorld } from '../../../support/loop/world.js';
 import { silentLogger } from '../../../support/silent-logger.js';
+import { USUAL_MOUNTS } from '../../../support/cgroup-mounts.js';
 
 const GIB = 1024 ** 3;
 const SETTINGS = nodeSettingsSchema.parse({ processes: 'auto', single: true, memory: { max: '3gb' } });
@@ -218,6 +219,7 @@ describe('the processes of a machine', () => {
 
   it('are limited by the quota of any control group above them, in both versions', () => {
     const second = reading({
+      ...USUAL_MOUNTS,
       '/proc/self/cgroup': '0::/a/b',
       '/sys/fs/cgroup/a/b/cpu.max': 'max 100000',
       '/sys/fs/cgroup/a/cpu.max': '250000 100000',
@@ -225,6 +227,7 @@ describe('the processes of a machine', () => {
       '/sys/fs/cgroup/a/memory.max': '1048576',
     });
     const first = reading({
+      ...USUAL_MOUNTS,
       '/proc/self/cgroup': '5:memory:/x\n4:cpu,cpuacct:/x',
       '/sys/fs/cgroup/cpu/x/cpu.cfs_quota_us': '-1',
       '/sys/fs/cgroup/cpu/x/cpu.cfs_period_us': '100000',
