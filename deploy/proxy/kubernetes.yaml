@@ -15,7 +15,7 @@ spec:
         - name: quorate-proxy
           image: registry.example.com/quorate:0.2.0 # the image that the nodes run
           restartPolicy: Always
-          # If the cluster uses TLS, mount its CA certificate and add --tls-ca.
+          # If the cluster uses TLS, mount its CA certificate and add --tls-ca. With IPv6, use --http '[::]:7790'.
           args: [proxy, --nodes, 'quorate:7379', --http, '0.0.0.0:7790', --buffer-mb, '256']
           ports:
             - { name: proxy-metrics, containerPort: 7790 }

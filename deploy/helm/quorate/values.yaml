@@ -43,7 +43,7 @@ tls:
     enabled: false
     # An issuer that only this cluster uses, such as { name: quorate, kind: Issuer }. By default, the chart creates one.
     issuerRef: {}
-  # More DNS names for the certificate, such as a load balancer's.
+  # More DNS names or IP addresses for the certificate, such as a load balancer's.
   extraDnsNames: []
 
 auth:
@@ -60,6 +60,7 @@ auth:
   openSentinel: false
 
 # Node settings by name, such as { logLevel: debug, memory.max: 1gb }. See docs/reference/settings.md.
+# Kubernetes replaces $(POD_NAME), $(HOST_NAME) and $(ZONE) in their values, and $$ with $.
 settings: {}
 
 # A node uses about one core, and by default uses up to half of its memory limit for data.
@@ -101,6 +102,8 @@ service:
   annotations: {}
 
 clusterDomain: cluster.local
+# IPv4 or IPv6. In a dual-stack cluster, use the family of the pods' first address, to which Kubernetes sends its probes.
+ipFamily: IPv4
 
 # These need the Prometheus operator. Use the labels that your Prometheus selects.
 monitoring:
@@ -114,6 +117,7 @@ monitoring:
 
 backup:
   enabled: false
+  # In the time zone of Kubernetes' control plane.
   schedule: '0 3 * * *'
   # The number of backups to keep.
   keep: 14

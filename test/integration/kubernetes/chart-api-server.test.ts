@@ -215,10 +215,16 @@ it.each([
   ['all-features', ALL_FEATURES, 3],
   ['other-choices', OTHER_CHOICES, 5],
   ['insecure', INSECURE, 3],
+  [`1.${'x'.repeat(51)}`, { ...ALL_FEATURES, persistence: { size: 2e10, recordSize: '1.5e9' } }, 3],
 ])('installs with the values %s', async (release, values, nodes) => {
   await succeeds(run(['install', release, CHART], values));
   await untilPods(nodes, 'node', release);
   await untilPods(1, 'init', release);
+});
+
+it("fails to install with an IP family that Kubernetes doesn't have", async () => {
+  const { code, err } = await run(['install', 'six', CHART], { ipFamily: 'IPv6' });
+  expect([code, err]).toEqual([1, expect.stringContaining('not configured on this cluster')]);
 });
 
 it('gives a deleted pod the new template while an update is stalled because no pod is ready', async () => {

@@ -1,5 +1,6 @@
 /** Lints and renders the Helm chart, and checks what it rejects and what its pods are given. */
 import { spawnSync } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -29,6 +30,7 @@ interface Pod {
 
 interface Manifest {
   readonly kind: string;
+  readonly metadata: { name: string };
   readonly data: Record<string, string>;
   readonly spec: {
     readonly template: Pod;
@@ -43,8 +45,12 @@ beforeEach(({ skip }) => {
 });
 
 /** Returns a function that lists the rendered resources of a kind. */
-async function render(values: object): Promise<(kind: string) => Manifest[]> {
-  const { out, err } = await helm(['template', 'quorate', CHART, '--namespace', 'shop'], values);
+async function render(
+  values: object,
+  release = 'quorate',
+  namespace = 'shop',
+): Promise<(kind: string) => Manifest[]> {
+  const { out, err } = await helm(['template', release, CHART, '--namespace', namespace], values);
   expect(err).toBe('');
   const manifests = parseAllDocuments(out).flatMap((document) => (document.toJS() as Manifest | null) ?? []);
   return (kind) => manifests.filter((manifest) => manifest.kind === kind);
@@ -79,6 +85,10 @@ it.each([
   [{ settings: { 'shutdown.timeoutMs': 1000 } }, 'manages the setting shutdown.timeoutMs'],
   [{ podLabels: { 'app.kubernetes.io/component': 'node' } }, 'remove it from podLabels'],
   [{ resources: { limits: null } }, 'set resources.limits.memory'],
+  [{ resources: { limits: { memory: '512m' } } }, 'thousandths of a byte'],
+  [{ persistence: { size: 10 } }, 'size'],
+  [{ persistence: { size: '10GB' } }, 'size'],
+  [{ clusterDomain: `${'d'.repeat(56)}.`.repeat(4) + 'local' }, 'more than 253 characters'],
   [{ monitoring: { prometheusRule: { enabled: true } } }, 'also set monitoring.serviceMonitor.enabled'],
   [{ backup: { enabled: true } }, 'exactly one target'],
   [{ backup: { enabled: true, existingClaim: 'a', s3: { url: 's3://b' } } }, 'exactly one target'],
@@ -131,19 +141,72 @@ it('opens a listener of each kind, and Sentinel without a login only on request'
   expect(await listenersWith({ auth: { openSentinel: true } })).toBe(`${listeners},auth=off`);
 });
 
-it('rejects a release name that is too long for the names of its resources', async () => {
-  expect((await helm(['template', 'x'.repeat(37), CHART])).err).toContain('choose another release name');
+it('gives every release that Helm allows its own valid names', async () => {
+  const releases = ['x'.repeat(36), 'x'.repeat(52), 'x'.repeat(53), '1.shop', '1-shop'];
+  const names: string[] = [];
+  for (const release of releases) {
+    const ofKind = await render(ALL_FEATURES, release);
+    const namesOf = (...kinds: string[]) => kinds.flatMap(ofKind).map(({ metadata }) => metadata.name);
+    for (const name of namesOf('Service', 'Job')) expect(name).toMatch(/^[a-z][a-z0-9-]{0,61}[a-z0-9]$/);
+    for (const name of namesOf('StatefulSet', 'CronJob')) expect(name.length).toBeLessThanOrEqual(52);
+    names.push(...namesOf('StatefulSet'));
+  }
+  expect([names[0], new Set(names).size]).toEqual([`${releases[0]}-quorate`, releases.length]);
 });
 
-it.each([false, true])(
-  'gives a node valid settings and a valid certificate, with insecure=%s',
-  async (insecure) => {
-    const ofKind = await render({ insecure, settings: OTHER_CHOICES.settings });
+it.each(['512Mi', '1.5Ti', '2e10', 20_000_000_000])('accepts volumes of %s', async (size) => {
+  const ofKind = await render({ persistence: { size, recordSize: size } });
+  for (const kind of ['StatefulSet', 'PersistentVolumeClaim'])
+    expect(JSON.stringify(ofKind(kind))).toContain(JSON.stringify({ storage: size }));
+});
+
+it('escapes the dollar signs that Kubernetes would replace in rules and paths', async () => {
+  const ofKind = await render({
+    bootstrap: { rules: ['$(ZONE):*,evict=lfu'] },
+    auth: { users: [{ name: 'a', rules: '~$$:*', passwordSecret: { name: 'a', key: 'b' } }] },
+    backup: { enabled: true, s3: { url: 's3://b/$$' } },
+  });
+  expect(JSON.stringify(ofKind('StatefulSet'))).toContain('"$$(ZONE):*,evict=lfu"');
+  expect(JSON.stringify(ofKind('Job'))).toContain('"--rules=~$$$$:*"');
+  expect(JSON.stringify(ofKind('CronJob'))).toContain('"s3://b/$$$$"');
+});
+
+it("puts a load balancer's IP address in the certificate as an address", async () => {
+  const extraDnsNames = ['cache.example.com', '192.0.2.1', '2001:db8::1'];
+  const pem = (await render({ tls: { extraDnsNames } }))('Secret').find(({ data }) => 'tls.crt' in data)
+    ?.data['tls.crt'];
+  const certificate = new X509Certificate(Buffer.from(pem ?? '', 'base64'));
+  expect([
+    certificate.checkHost('cache.example.com'),
+    certificate.checkIP('192.0.2.1'),
+    certificate.checkIP('2001:db8::1'),
+  ]).toEqual(extraDnsNames);
+  const managed = await render({ tls: { extraDnsNames, certManager: { enabled: true } } });
+  expect(managed('Certificate').at(-1)?.spec).toMatchObject({ ipAddresses: extraDnsNames.slice(1) });
+});
+
+it.each([
+  [false, 'IPv4', '0.0.0.0'],
+  [true, 'IPv4', '0.0.0.0'],
+  [false, 'IPv6', '[::]'],
+])(
+  'gives a node valid settings and a valid certificate, with the longest names, insecure=%s and %s',
+  async (insecure, ipFamily, host) => {
+    const values = { insecure, ipFamily, settings: OTHER_CHOICES.settings };
+    const ofKind = await render(values, 'r'.repeat(53), '1'.repeat(63));
+    expect(ofKind('Service').map(({ spec }) => spec)).toMatchObject([
+      { ipFamilies: [ipFamily] },
+      { ipFamilies: [ipFamily] },
+    ]);
     const directory = temporaryDirectory();
     for (const [name, base64] of ofKind('Secret').flatMap(({ data }) => Object.entries(data)))
       writeFileSync(path.join(directory, name), Buffer.from(base64, 'base64'));
     // Most clusters don't give pods a zone.
-    const fields: Record<string, string> = { POD_NAME: 'quorate-7', HOST_NAME: 'host-1', ZONE: '' };
+    const fields: Record<string, string> = {
+      POD_NAME: `${'r'.repeat(44)}-63`,
+      HOST_NAME: 'host-1',
+      ZONE: '',
+    };
     const variables = ofKind('StatefulSet')[0]?.spec.template.spec.containers[0]?.env ?? [];
     const env = Object.fromEntries(
       variables.map(({ name, value = '' }) => [
@@ -160,6 +223,7 @@ it.each([false, true])(
     // A node warns about every variable that isn't a setting.
     expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
     expect(stdout).toMatch(/zone=k8s:.*host=host-1/);
+    for (const port of [7379, 7600, 7650, 7700]) expect(stdout).toContain(`${host}:${port}`);
   },
 );
 

@@ -1,8 +1,13 @@
 {{/* Names, addresses and labels. */}}
 
-{{/* The prefix of every resource's name. */}}
+{{/*
+The prefix of every resource's name. It leaves room for `-backup` within the 52 characters of a CronJob's name. A release
+name may also be longer, have dots or start with a digit, unlike a Service's name. A hash then keeps the result unique.
+*/}}
 {{- define "quorate.name" -}}
-{{- if contains "quorate" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-quorate{{ end -}}
+{{- $name := contains "quorate" .Release.Name | ternary .Release.Name (printf "%s-quorate" .Release.Name) }}
+{{- if regexMatch "^[a-z][a-z0-9-]{0,43}$" $name }}{{ $name }}
+{{- else }}{{ printf "quorate-%s" .Release.Name | replace "." "-" | trunc 35 }}-{{ sha256sum .Release.Name | trunc 8 }}{{ end -}}
 {{- end }}
 
 {{- define "quorate.tlsSecret" -}}
@@ -40,6 +45,25 @@
 {{ concat $names .Values.tls.extraDnsNames | toJson }}
 {{- end }}
 
+{{/* The same names as JSON with the lists `dns` and `ips`, because clients look for an IP address only among the latter. */}}
+{{- define "quorate.certificateNames" -}}
+{{- $names := dict "dns" list "ips" list }}
+{{- range include "quorate.dnsNames" . | fromJsonArray }}
+{{- $kind := regexMatch "^[0-9.]+$|:" . | ternary "ips" "dns" }}
+{{- $_ := set $names $kind (append (get $names $kind) .) }}
+{{- end }}
+{{- toJson $names }}
+{{- end }}
+
+{{- define "quorate.ipFamily" -}}
+{{ .Values.ipFamily | default "IPv4" }}
+{{- end }}
+
+{{/* Turns a version into a label's value. */}}
+{{- define "quorate.labelValue" -}}
+{{ replace "+" "_" . | trunc 63 | trimAll "-_." | quote }}
+{{- end }}
+
 {{- define "quorate.releaseLabels" -}}
 app.kubernetes.io/name: quorate
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -53,7 +77,7 @@ app.kubernetes.io/component: node
 
 {{- define "quorate.labels" -}}
 {{ include "quorate.releaseLabels" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "quorate.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+helm.sh/chart: {{ include "quorate.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end }}

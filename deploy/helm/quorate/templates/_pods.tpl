@@ -1,5 +1,10 @@
 {{/* The parts that the pods of the StatefulSet and of the Jobs share. */}}
 
+{{/* Protects a user's text in `args` or `env`, where Kubernetes would replace $$ and $(NAME). */}}
+{{- define "quorate.literal" -}}
+{{ replace "$" "$$" . }}
+{{- end }}
+
 {{- define "quorate.podMetadata" -}}
 labels:
   {{- include "quorate.releaseLabels" .root | nindent 2 }}
@@ -106,7 +111,7 @@ spec:
     - name: {{ .name }}
       {{- include "quorate.container" $.root | nindent 6 }}
       command: [quorate]
-      args: {{ toJson .args }}
+      args: {{ include "quorate.literal" (toJson .args) }}
       env:
         {{- include "quorate.cliEnv" (dict "root" $.root "count" ($.podCount | default $.root.Values.nodes) "user" "admin") | nindent 8 }}
         {{- with .passwordSecret }}
@@ -130,6 +135,7 @@ spec:
 {{/* The image, settings and volumes of a node. */}}
 {{- define "quorate.nodeContainer" -}}
 {{- $seedCount := min .Values.nodes 3 -}}
+{{- $any := eq (include "quorate.ipFamily" .) "IPv6" | ternary "[::]" "0.0.0.0" -}}
 {{ include "quorate.container" . }}
 env:
   - name: POD_NAME
@@ -140,9 +146,9 @@ env:
     valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
   {{- /* /data is owned by root and may contain lost+found, so the node gets a private subdirectory. */}}
   - { name: QUORATE_DATA, value: /data/node }
-  - { name: QUORATE_GRPC, value: '0.0.0.0:7600' }
+  - { name: QUORATE_GRPC, value: '{{ $any }}:7600' }
   - name: QUORATE_RESP
-    value: 0.0.0.0:7379 0.0.0.0:7479,routing=moved 0.0.0.0:7529,routing=sentinel{{ if .Values.auth.openSentinel }},auth=off{{ end }}
+    value: '{{ $any }}:7379 {{ $any }}:7479,routing=moved {{ $any }}:7529,routing=sentinel{{ if .Values.auth.openSentinel }},auth=off{{ end }}'
   - name: QUORATE_ADVERTISE_HOST
     value: $(POD_NAME).{{ include "quorate.podDomain" . }}
   - name: QUORATE_JOIN
@@ -168,7 +174,7 @@ env:
   {{- /* ZONE is empty unless Kubernetes copies the host's zone to the pod. `k8s:` avoids an empty label. */}}
   {{- $defaults := dict "label" "zone=k8s:$(ZONE),host=$(HOST_NAME)" "httpHosts" (include "quorate.serviceHost" .) }}
   {{- with .Values.bootstrap.rules }}
-  {{- $_ := set $defaults "rule" (join " " .) }}
+  {{- $_ := set $defaults "rule" (include "quorate.literal" (join " " .)) }}
   {{- end }}
   {{- with .Values.bootstrap.evictionPolicy }}
   {{- $_ := set $defaults "eviction.policy" . }}

@@ -26,7 +26,7 @@ spec:
             - name: backup
               {{- include "quorate.container" . | nindent 14 }}
               command: [quorate]
-              args: [backup, create, {{ $backup.s3.url | default "/backups/quorate" | quote }}, --keep, {{ int $backup.keep | quote }}]
+              args: [backup, create, {{ include "quorate.literal" ($backup.s3.url | default "/backups/quorate") | quote }}, --keep, {{ int $backup.keep | quote }}]
               env:
                 {{- include "quorate.cliEnv" (dict "root" . "count" .Values.nodes "user" "backup") | nindent 16 }}
                 {{- if $backup.keySecret }}

@@ -48,7 +48,11 @@ metadata:
 spec:
   secretName: {{ include "quorate.tlsSecret" . }}
   commonName: {{ $name }}
-  dnsNames: {{ include "quorate.dnsNames" . }}
+  {{- $names := include "quorate.certificateNames" . | fromJson }}
+  dnsNames: {{ toJson $names.dns }}
+  {{- with $names.ips }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
   usages: [digital signature, server auth, client auth]
   duration: 2160h
   {{- /* `quorate doctor` warns 30 days before a certificate expires, so renew it 40 days before. */}}

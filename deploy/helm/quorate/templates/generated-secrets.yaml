@@ -21,7 +21,8 @@ generates new values. The Secrets are immutable, so that applying those values f
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data }}
 {{- if not $data }}
 {{- $ca := genCA "Quorate CA" 3650 }}
-{{- $node := genSignedCert (include "quorate.name" .) nil (fromJsonArray $dnsNames) 3650 $ca }}
+{{- $names := include "quorate.certificateNames" . | fromJson }}
+{{- $node := genSignedCert (include "quorate.name" .) $names.ips $names.dns 3650 $ca }}
 {{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $node.Cert) "tls.key" (b64enc $node.Key) "dns-names" (b64enc $dnsNames) }}
 {{- else if ne (get $data "dns-names" | b64dec) $dnsNames }}
 {{- fail (printf "the certificate in the Secret %s was generated for other DNS names; restore tls.extraDnsNames and clusterDomain, or switch to tls.existingSecret or cert-manager" $name) }}

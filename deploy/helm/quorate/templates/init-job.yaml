@@ -40,7 +40,7 @@ spec:
   storageClassName: {{ quote . }}
   {{- end }}
   resources:
-    requests: { storage: {{ .Values.persistence.recordSize }} }
+    requests: { storage: {{ toJson .Values.persistence.recordSize }} }
 ---
 apiVersion: batch/v1
 kind: Job

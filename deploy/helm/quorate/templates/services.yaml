@@ -10,6 +10,8 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- /* Kubernetes rejects a family that it doesn't have. Otherwise the pods would start, and never be reachable. */}}
+  ipFamilies: [{{ include "quorate.ipFamily" . }}]
   selector: {{- include "quorate.nodeLabels" . | nindent 4 }}
   ports:
     - { name: redis, port: 7379, targetPort: redis }
@@ -28,6 +30,7 @@ metadata:
     app.kubernetes.io/component: node
 spec:
   clusterIP: None
+  ipFamilies: [{{ include "quorate.ipFamily" . }}]
   {{- /* Nodes must reach each other to become ready, and while they shut down. */}}
   publishNotReadyAddresses: true
   selector: {{- include "quorate.nodeLabels" . | nindent 4 }}

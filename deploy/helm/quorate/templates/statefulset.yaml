@@ -100,4 +100,4 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: { storage: {{ .Values.persistence.size }} }
+          requests: { storage: {{ toJson .Values.persistence.size }} }

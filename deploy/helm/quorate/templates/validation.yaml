@@ -1,7 +1,8 @@
 {{- /* Rejects unsafe values that values.schema.json can't describe. This file renders nothing. */}}
 {{- $name := include "quorate.name" . }}
-{{- if or (gt (len $name) 44) (not (regexMatch "^[a-z][a-z0-9-]*$" $name)) }}
-{{- fail (printf "resource names would start with %s, which must start with a letter and have at most 44 letters, digits and dashes; choose another release name" $name) }}
+{{- $longestHost := printf "%s-%d.%s" $name (sub .Values.nodes 1) (include "quorate.podDomain" .) }}
+{{- if gt (len $longestHost) 253 }}
+{{- fail (printf "the DNS name %s would have more than 253 characters; choose a shorter release name or namespace" $longestHost) }}
 {{- end }}
 
 {{- with .Values }}
@@ -47,6 +48,14 @@
 
 {{- if not (or (dig "limits" "memory" "" (.resources | default dict)) (hasKey .settings "memory.max")) }}
 {{- fail "without a memory limit, a node would use half of its host's memory; set resources.limits.memory" }}
+{{- end }}
+{{- range $value, $resources := dict "resources" .resources "jobResources" .jobResources "backup.resources" .backup.resources }}
+{{- range $kind := list "requests" "limits" }}
+{{- $memory := get (get ($resources | default dict) $kind | default dict) "memory" | toString }}
+{{- if hasSuffix "m" $memory }}
+{{- fail (printf "%s.%s.memory is %s, which Kubernetes reads as thousandths of a byte; use the suffix Mi" $value $kind $memory) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- if and .monitoring.prometheusRule.enabled (not .monitoring.serviceMonitor.enabled) }}
