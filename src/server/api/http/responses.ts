@@ -123,7 +123,7 @@ export function failureResponse(
 }
 
 /**
- * The response to a failed request. An `EventSource` gives up for good at any status other than 200. So if it is
+ * The response to a failed request. An `EventSource` gives up permanently at any status other than 200. So if it is
  * reconnecting and the failure is temporary, it gets a stream that only reports the failure, and then tries again.
  */
 export function failureResponseTo(request: Pick<HttpRequest, 'header'>, failure: ApiFailure): HttpResponse {
