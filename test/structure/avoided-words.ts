@@ -97,6 +97,14 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
 };
 
 /**
+ * Identifiers that another system defines, by the file that uses them. They are exempt, because only that system's
+ * spelling works. Never reword such a name, or an error code, flag or protocol word in a string.
+ */
+export const OUTSIDE_NAMES: Readonly<Record<string, readonly string[]>> = {
+  'adapters/disk/backup/s3-client.ts': ['region'],
+};
+
+/**
  * Stilted phrases and British spellings, each with its replacement. `plain-english.test.ts` looks for them in the docs, and in the
  * messages and comments of shipped code.
  */

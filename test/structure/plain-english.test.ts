@@ -11,13 +11,18 @@ const PHRASE = new RegExp(
   'gi',
 );
 
+/** A word in capitals is an error code or a protocol's word, which must keep its spelling. */
+function isProtocolWord(phrase: string): boolean {
+  return /^[A-Z]+$/.test(phrase);
+}
+
 function checkText(text: string): string[] {
   return text
     .split('\n')
     .flatMap((line, i) =>
-      [...line.matchAll(PHRASE)].map(
-        ([phrase]) => `${i + 1}: "${phrase}": write "${AVOIDED_PHRASES[phrase.toLowerCase()]}"`,
-      ),
+      [...line.matchAll(PHRASE)]
+        .filter(([phrase]) => !isProtocolWord(phrase))
+        .map(([phrase]) => `${i + 1}: "${phrase}": write "${AVOIDED_PHRASES[phrase.toLowerCase()]}"`),
     );
 }
 
@@ -28,8 +33,8 @@ function checkFiles(files: readonly string[]): string[] {
   );
 }
 
-it('finds avoided phrases, but not in identifiers or file names', () => {
-  expect(checkText('Fine.\nA copy is Under way for good.\namend(mend_it, colour.ts)')).toEqual([
+it('finds avoided phrases, but not in identifiers, file names or protocol words', () => {
+  expect(checkText('Fine.\nA copy is Under way for good.\namend(mend_it, colour.ts, LICENCE)')).toEqual([
     '2: "Under way": write "in flight, or in progress"',
     '2: "for good": write "permanently"',
   ]);

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';
 
-import { AVOIDED_WORDS, type Place } from '../avoided-words.js';
+import { AVOIDED_WORDS, OUTSIDE_NAMES, type Place } from '../avoided-words.js';
 import type { CheckResult } from './tree.js';
 import { sourceFiles, syntaxOf } from './tree.js';
 
@@ -66,12 +66,13 @@ function hasHeader(file: string, text: string): boolean {
 
 function checkSyntax(file: string, text: string): string[] {
   const problems = new Set<string>();
-  const names = new Set<string>();
+  const names = new Set(OUTSIDE_NAMES[file.replace(/^src\//, '')]);
   const visit = (node: ts.Node): void => {
     if (ts.isIdentifier(node) && !names.has(node.text)) {
       names.add(node.text);
       const avoided = avoidedAmong('identifiers', wordsOf(node.text));
-      if (avoided !== null) problems.add(`${node.text} has ${avoided}`);
+      if (avoided !== null)
+        problems.add(`${node.text} has ${avoided} (if another system defines it, list it in OUTSIDE_NAMES)`);
     }
     if (ts.isEnumDeclaration(node))
       problems.add(`enum ${node.name.text}: use a const object and a union type`);

@@ -74,7 +74,7 @@ export class DirectoryStore {
     const directory = path.dirname(this.pathOf(name));
     await rm(this.pathOf(name), { force: true });
     await unless(['ENOENT'], syncDirectory(directory), undefined);
-    await unless(['ENOENT', 'ENOTEMPTY'], rmdir(directory), undefined);
+    await unless(['ENOENT', 'ENOTEMPTY', 'EEXIST'], rmdir(directory), undefined);
   }
 
   private pathOf(name: string): string {

@@ -1,12 +1,5 @@
-/**
- * Stores backups in an S3 or S3-compatible bucket. The AWS SDK finds the credentials and endpoint in the usual places:
- * the environment, profiles, or the machine's role.
- */
-import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { Agent as HttpAgent } from 'node:http';
-import { Agent as HttpsAgent } from 'node:https';
-import { setTimeout as sleep } from 'node:timers/promises';
+/** Stores backups in an S3 or S3-compatible bucket. */
+import { createHash, randomUUID } from 'node:crypto';
 
 import {
   AbortMultipartUploadCommand,
@@ -17,33 +10,30 @@ import {
   HeadObjectCommand,
   ListObjectsV2Command,
   PutObjectCommand,
-  S3Client,
   UploadPartCommand,
   type CompletedPart,
+  type CreateMultipartUploadCommandInput,
+  type ListObjectsV2CommandInput,
+  type ListObjectsV2CommandOutput,
+  type S3Client,
 } from '@aws-sdk/client-s3';
 
-import { Backoff, QuorateError } from '../../../foundation/base/index.js';
+import { QuorateError } from '../../../foundation/base/index.js';
 import { NameResolver } from '../../dns/name-resolver.js';
+import { createClient } from './s3-client.js';
+import { S3Retries, type S3Error } from './s3-retries.js';
 
 /**
  * Files are written and read in parts of this size. Each part is held in memory in full. A request to the store can
  * therefore be retried, and never stalls halfway because the cluster is slow to supply or accept the data.
  */
 const PART_BYTES = 8 * 1024 * 1024;
-const CONNECT_MS = 10_000;
-/** The AWS SDK's default. */
-const CONNECTIONS_MAX = 50;
-/** A request fails if no data is sent or received for this long. */
-const SILENCE_MS = 60_000;
-/** After the AWS SDK gives up on a request, the transfer is retried until it has made no progress for this long. */
-const OUTAGE_MS_MAX = 300_000;
-const RETRY_BACKOFF = new Backoff(50, 10_000);
-/** The name of the AWS SDK's option for a bucket's region. */
-const LOCATION = 'region';
-/** Matches the system error codes and AWS SDK error names that are worth a retry. */
-const TRANSIENT =
-  /^(ECONN(RESET|REJECTED|ABORTED)|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ERR_STREAM_PREMATURE_CLOSE|TimeoutError|RequestTimeout|BadDigest|IncompleteBody)$/;
-const TRANSIENT_STATUSES: readonly number[] = [408, 429, 500, 502, 503, 504];
+/** S3's limit for one upload. */
+const PARTS_MAX = 10_000;
+/** The metadata that tells which multipart upload an object came from. */
+const UPLOAD_MARK = 'quorate-upload';
+const DIRECTORY_BUCKET_SUFFIX = '--x-s3';
+const RANGE_NOT_SATISFIABLE = 416;
 
 export class S3Store {
   readonly name: string;
@@ -51,50 +41,67 @@ export class S3Store {
   /** The start of every object key. It is either empty or ends with a slash. */
   private readonly prefix: string;
   /**
-   * Whether the user has enabled S3's newer CRC-32 checksums. Not all stores support them, so the default is
-   * Content-MD5.
+   * Whether uploads carry S3's newer CRC-32 checksums. Not all stores support them, so the default is Content-MD5,
+   * except in AWS's directory buckets, which don't support that.
    */
-  private readonly usesCrc =
-    process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
-  /**
-   * Whether the store has ever responded. Until it has, a failure is more likely a wrong address than an outage, so it
-   * is reported immediately.
-   */
-  private hasReplied = false;
+  private readonly usesCrc: boolean;
 
   private constructor(
     url: string,
     private readonly client: S3Client,
-    private readonly names: NameResolver,
+    private readonly retries: S3Retries,
   ) {
     const [bucket = '', ...directories] = url.slice('s3://'.length).split('/').filter(Boolean);
     this.name = `s3://${[bucket, ...directories].join('/')}`;
     this.bucket = bucket;
     this.prefix = directories.map((directory) => `${directory}/`).join('');
+    this.usesCrc =
+      bucket.endsWith(DIRECTORY_BUCKET_SUFFIX) ||
+      process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
   }
 
   static async open(url: string): Promise<S3Store> {
     const names = new NameResolver();
-    return new S3Store(url, await createClient(names), names);
+    return new S3Store(url, await createClient(names), new S3Retries(names));
   }
 
   async list(): Promise<Map<string, number>> {
-    const { client, bucket, prefix } = this;
+    const { bucket, prefix } = this;
     const sizes = new Map<string, number>();
-    let ContinuationToken: string | undefined;
-    do {
-      const request = { Bucket: bucket, Prefix: prefix, ContinuationToken };
-      const page = await this.persist(() => client.send(new ListObjectsV2Command(request)));
+    for (let ContinuationToken: string | undefined; ;) {
+      const page = await this.listPage({ Bucket: bucket, Prefix: prefix, ContinuationToken });
       for (const { Key = '', Size = 0 } of page.Contents ?? []) sizes.set(Key.slice(prefix.length), Size);
-      ContinuationToken = page.NextContinuationToken;
-    } while (ContinuationToken);
-    return sizes;
+      const next = page.NextContinuationToken ?? '';
+      if (!(page.IsTruncated ?? next !== '')) return sizes;
+      // With only part of the list, complete backups would look unfinished, and an old one would be the newest.
+      if (next === '' || next === ContinuationToken)
+        throw new Error("the store listed only some of the files, and doesn't support ListObjectsV2's pages");
+      ContinuationToken = next;
+    }
+  }
+
+  private listPage(request: ListObjectsV2CommandInput): Promise<ListObjectsV2CommandOutput> {
+    const command = new ListObjectsV2Command(request);
+    // The AWS SDK takes an empty response, or any web page, for an empty list.
+    command.middlewareStack.add(
+      (next) => async (args) => {
+        const result = await next(args);
+        const { body } = result.response as { body: Uint8Array };
+        if (!Buffer.from(body).includes('ListBucketResult'))
+          throw new Error("the response isn't a list of files, so the endpoint may not be an S3 server");
+        return result;
+      },
+      { step: 'deserialize', priority: 'high' },
+    );
+    return this.retries.persist(() => this.client.send(command));
   }
 
   async *read(name: string, bytes: number, start = 0): AsyncIterable<Uint8Array> {
     const end = start + bytes;
     for (let offset = start; offset < end;) {
-      const piece = await this.persist(() => this.readFrom(name, offset, Math.min(end, offset + PART_BYTES)));
+      const piece = await this.retries.persist(() =>
+        this.readFrom(name, offset, Math.min(end, offset + PART_BYTES)),
+      );
       if (piece.length === 0) return;
       yield piece.subarray(0, end - offset);
       offset += piece.length;
@@ -119,7 +126,8 @@ export class S3Store {
         skip = Math.max(0, skip - chunk.length);
       }
     } catch (error) {
-      if (chunks.length === 0 && (error as Error).name !== 'InvalidRange') throw error;
+      const isPastEnd = (error as S3Error).$metadata?.httpStatusCode === RANGE_NOT_SATISFIABLE;
+      if (chunks.length === 0 && !isPastEnd) throw error;
     }
     return Buffer.concat(chunks);
   }
@@ -130,7 +138,7 @@ export class S3Store {
     const algorithm = this.usesCrc ? ({ ChecksumAlgorithm: 'CRC32' } as const) : {};
     const Parts: CompletedPart[] = [];
     let UploadId: string | undefined;
-    let bytes = 0;
+    const mark = randomUUID();
     try {
       for await (const Body of inParts(chunks)) {
         // The checksum lets the store reject data that was corrupted in transit. A bucket with Object Lock requires
@@ -140,19 +148,19 @@ export class S3Store {
           : { ContentMD5: createHash('md5').update(Body).digest('base64') };
         const content = { ...object, ...checksum, Body };
         if (UploadId === undefined && Body.length < PART_BYTES) {
-          await this.persist(() => client.send(new PutObjectCommand(content)));
+          await this.retries.persist(() => client.send(new PutObjectCommand(content)));
           return;
         }
         if (Body.length === 0) break;
-        UploadId ??= (
-          await this.persist(() => client.send(new CreateMultipartUploadCommand({ ...object, ...algorithm })))
-        ).UploadId;
+        if (Parts.length === PARTS_MAX) throw tooLargeError(name);
+        UploadId ??= await this.begin({ ...object, ...algorithm, Metadata: { [UPLOAD_MARK]: mark } });
         const part = { ...content, UploadId, PartNumber: Parts.length + 1 };
-        const { ETag, ChecksumCRC32 } = await this.persist(() => client.send(new UploadPartCommand(part)));
+        const { ETag, ChecksumCRC32 } = await this.retries.persist(() =>
+          client.send(new UploadPartCommand(part)),
+        );
         Parts.push({ PartNumber: part.PartNumber, ETag, ...(this.usesCrc && { ChecksumCRC32 }) });
-        bytes += Body.length;
       }
-      await this.complete(name, UploadId, Parts, bytes);
+      await this.complete(name, UploadId, Parts, mark);
     } catch (error) {
       // Ignore errors from the cleanup, so that the original error is reported.
       if (UploadId !== undefined)
@@ -161,55 +169,44 @@ export class S3Store {
     }
   }
 
+  private async begin(request: CreateMultipartUploadCommandInput): Promise<string> {
+    const { UploadId = '' } = await this.retries.persist(() =>
+      this.client.send(new CreateMultipartUploadCommand(request)),
+    );
+    // Without an ID, each part would be stored as the whole file.
+    if (UploadId === '') throw new Error("the store didn't start a multipart upload");
+    return UploadId;
+  }
+
   private async complete(
     name: string,
     UploadId: string | undefined,
     Parts: CompletedPart[],
-    bytes: number,
+    mark: string,
   ): Promise<void> {
     const { client } = this;
     const object = this.objectOf(name);
     try {
-      await this.persist(() =>
+      await this.retries.persist(() =>
         client.send(new CompleteMultipartUploadCommand({ ...object, UploadId, MultipartUpload: { Parts } })),
       );
     } catch (error) {
-      // An earlier attempt may have completed the upload even though its response was lost.
+      // An earlier attempt may have completed the upload even though its response was lost. But the error
+      // also means that the upload was aborted, and then the object is an older one.
       if ((error as Error).name !== 'NoSuchUpload') throw error;
-      const head = await this.persist(() => client.send(new HeadObjectCommand(object))).catch(() => null);
-      if (head?.ContentLength !== bytes) throw error;
+      const head = await this.retries
+        .persist(() => client.send(new HeadObjectCommand(object)))
+        .catch(() => null);
+      if (head?.Metadata?.[UPLOAD_MARK] !== mark) throw error;
     }
   }
 
   async remove(name: string): Promise<void> {
-    await this.persist(() => this.client.send(new DeleteObjectCommand(this.objectOf(name))));
-  }
-
-  /** Retries one step of a transfer while the store or the network is failing. */
-  private async persist<T>(step: () => Promise<T>): Promise<T> {
-    const endMs = performance.now() + OUTAGE_MS_MAX;
-    for (let attempt = 1; ; attempt++) {
-      try {
-        const result = await step();
-        this.hasReplied = true;
-        return result;
-      } catch (error) {
-        const {
-          code = '',
-          name,
-          $metadata,
-        } = error as NodeJS.ErrnoException & { $metadata?: { httpStatusCode?: number } };
-        const status = $metadata?.httpStatusCode ?? 0;
-        this.hasReplied ||= status !== 0;
-        const isTransient =
-          TRANSIENT.test(code) || TRANSIENT.test(name) || TRANSIENT_STATUSES.includes(status);
-        if (!isTransient || !this.hasReplied || performance.now() >= endMs) {
-          const [dns] = name === 'TimeoutError' ? this.names.problems() : [];
-          if (dns !== undefined) (error as Error).message += `; ${dns.text}`;
-          throw error;
-        }
-      }
-      await sleep(RETRY_BACKOFF.delayMs(attempt));
+    try {
+      await this.retries.persist(() => this.client.send(new DeleteObjectCommand(this.objectOf(name))));
+    } catch (error) {
+      // Unlike AWS, some stores report a missing object, also if this request's first attempt has removed it.
+      if ((error as Error).name !== 'NoSuchKey') throw error;
     }
   }
 
@@ -218,39 +215,11 @@ export class S3Store {
   }
 }
 
-async function createClient({ lookup }: NameResolver): Promise<S3Client> {
-  const { env } = process;
-  // The configuration that the AWS SDK finds on its own, in the environment and the profile.
-  const { config } = new S3Client({});
-  const caBundle = env['AWS_CA_BUNDLE'] ?? '';
-  const agentOptions = { keepAlive: true, maxSockets: CONNECTIONS_MAX, lookup };
-  return new S3Client({
-    // The AWS SDK doesn't read `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
-    [LOCATION]:
-      env['AWS_REGION'] || env['AWS_DEFAULT_REGION'] || (await config[LOCATION]().catch(() => 'us-east-1')),
-    // S3-compatible stores rarely have a host name for each bucket.
-    forcePathStyle: Boolean(await config.serviceConfiguredEndpoint?.()),
-    requestChecksumCalculation: 'WHEN_REQUIRED',
-    // Downloads need no S3 checksum, because the backup's manifest has a CRC for every file.
-    responseChecksumValidation: 'WHEN_REQUIRED',
-    requestHandler: {
-      connectionTimeout: CONNECT_MS,
-      socketTimeout: SILENCE_MS,
-      // Given only options, the AWS SDK would send large uploads through an agent that has none of them.
-      httpAgent: new HttpAgent(agentOptions),
-      httpsAgent: new HttpsAgent({ ...agentOptions, ...(caBundle !== '' && { ca: readCaBundle(caBundle) }) }),
-    },
+function tooLargeError(name: string): QuorateError {
+  const limitGib = Math.floor((PARTS_MAX * PART_BYTES) / 2 ** 30);
+  return new QuorateError('REJECTED', `${name} is larger than ${limitGib} GiB, the limit for a file in S3`, {
+    next: 'split the shard, or back up to a directory',
   });
-}
-
-function readCaBundle(file: string): Buffer {
-  try {
-    return readFileSync(file);
-  } catch (error) {
-    throw new QuorateError('INVALID_ARGUMENT', `can't read AWS_CA_BUNDLE: ${(error as Error).message}`, {
-      next: "set it to a PEM file with the store's CA certificates, or unset it",
-    });
-  }
 }
 
 /**
