@@ -4,11 +4,16 @@ import { once } from 'node:events';
 
 const HEADER_BYTES = 12;
 const TYPES = { ipv4: 1, ipv6: 28 } as const;
-const RESPONSE_CODES = { found: 0, failed: 2, missing: 3 } as const;
+const RESPONSE_CODES = { found: 0, failed: 2, missing: 3, unsupported: 4, refused: 5 } as const;
 
 /** An IPv6 address must be written with all eight groups. `silent` drops the query. */
 type Family = string | 'silent';
-export type DnsRecord = { readonly ipv4?: Family; readonly ipv6?: Family } | 'silent' | 'failed';
+export type DnsRecord =
+  | { readonly ipv4?: Family; readonly ipv6?: Family }
+  | 'silent'
+  | 'failed'
+  | 'unsupported'
+  | 'refused';
 
 export class DnsServer {
   /** Names that aren't here don't exist. */
@@ -64,7 +69,7 @@ export class DnsServer {
     const question = query.subarray(HEADER_BYTES, at + 4);
     const header = Buffer.alloc(HEADER_BYTES);
     query.copy(header, 0, 0, 2);
-    const code = RESPONSE_CODES[record === undefined ? 'missing' : record === 'failed' ? 'failed' : 'found'];
+    const code = RESPONSE_CODES[typeof record === 'object' ? 'found' : (record ?? 'missing')];
     header.writeUInt16BE(0x8180 | code, 2);
     header.writeUInt16BE(1, 4);
     if (address === undefined) return Buffer.concat([header, question]);

@@ -3,9 +3,9 @@ import dns from 'node:dns';
 import { setMaxListeners } from 'node:events';
 import { afterEach, beforeEach, describe, expect, it, vi, type MockInstance } from 'vitest';
 import { lookUp, type Answer } from '../../../../src/adapters/dns/look-up.js';
-import { queryNamesOf } from '../../../../src/adapters/dns/rules.js';
+import { optionsOf, queryNamesOf } from '../../../../src/adapters/dns/rules.js';
 import type { ResolverFiles } from '../../../../src/adapters/platform/resolver-files.js';
-import { DnsServer } from '../../../support/processes/dns-server.js';
+import { DnsServer, type DnsRecord } from '../../../support/processes/dns-server.js';
 
 const NO_FILES: ResolverFiles = {
   hosts: '',
@@ -62,6 +62,11 @@ describe('the names that DNS is asked for', () => {
     ['db', { resolvConf: 'search corp.example\noptions edns0 ndots:0' }, 'db db.corp.example'],
     ['db.x', { resolvConf: 'search a\r\ndomain b.\r\n; search c' }, 'db.x db.x.b'],
     ['db', { resolvConf: 'search .', hostName: 'a.corp' }, 'db'],
+    ['db', { resolvConf: 'search a . b' }, 'db.a db db.b'],
+    ['db', { resolvConf: 'domain a b' }, 'db.a db'],
+    ['db', { resolvConf: 'search a\nsearch \n  search b' }, 'db.a db'],
+    ['db', { resolvConf: 'search a\noptions no-tld-query' }, 'db.a'],
+    ['db', { resolvConf: 'options no-tld-query' }, 'db'],
     ['db', { hostName: 'a.corp.example' }, 'db.corp.example db'],
     [
       'db',
@@ -73,10 +78,38 @@ describe('the names that DNS is asked for', () => {
   });
 });
 
+it('reads the options, with their defaults and limits', () => {
+  expect(optionsOf(NO_FILES)).toMatchObject({ ndots: 1, timeoutMs: 5000, attempts: 2, rotates: false });
+  const resolvConf = 'options\ttimeout:99 attempts:1\r\noptions ndots:20 rotate # no-aaaa\n';
+  expect(optionsOf({ ...NO_FILES, resolvConf, environment: { RES_OPTIONS: 'attempts:9' } })).toMatchObject({
+    ndots: 15,
+    timeoutMs: 30_000,
+    attempts: 5,
+    rotates: true,
+    asksForIpv6: true,
+  });
+});
+
+it.for<[string, DnsRecord | null, Answer]>([
+  ['hosts: files dns', { ipv4: '10.0.0.2' }, ['10.0.0.1']],
+  ['hosts: dns files', { ipv4: '10.0.0.2' }, ['10.0.0.2']],
+  ['hosts: files\nhosts:dns\r\n', { ipv4: '10.0.0.2' }, ['10.0.0.2']],
+  ['hosts: dns files', null, ['10.0.0.1']],
+  ['hosts: dns # files', null, 'not_found'],
+  ['hosts: dns [!UNAVAIL=return] files', null, 'not_found'],
+  ['hosts: dns [!UNAVAIL=return] files', 'failed', ['10.0.0.1']],
+  ['hosts: dns [ notfound=continue unavail = Return ] files', 'failed', 'failed'],
+  ['hosts: mymachines resolve [!UNAVAIL=return] files dns', { ipv4: '10.0.0.2' }, ['10.0.0.1']],
+])('follows %j for a listed name, if DNS has %j', async ([nsswitchConf, record, answer]) => {
+  if (record !== null) server.records.set('db', record);
+  expect(await ask('db', { hosts: '10.0.0.1 db', nsswitchConf })).toEqual(answer);
+});
+
 it('answers from the hosts file, and for localhost, without DNS', async () => {
   const hosts = 'fd00::1 db\n10.0.0.1\tother DB # cache\n# 10.0.0.2 db\n10.0.0.3 db2\n';
   expect(await ask('Db.', { hosts })).toEqual(['10.0.0.1', 'fd00::1']);
   expect(await ask('localhost', { hosts: '127.0.0.1 localhost' })).toEqual(['127.0.0.1']);
+  expect(await ask('db.x.', { hosts: '10.0.0.1 old; db.x.' })).toEqual(['10.0.0.1']);
   expect(await ask('a.localhost')).toEqual(['127.0.0.1', '::1']);
   expect(server.asked).toEqual([]);
   expect(await ask('cache', { hosts })).toBe('not_found');
@@ -153,6 +186,50 @@ it('asks the second server if the first is silent', async () => {
   expect(await ask('db')).toEqual(['10.0.0.1']);
 });
 
+it.for(['failed', 'refused', 'unsupported'] as const)(
+  'asks the second server at once if the first replies "%s", also with the option rotate',
+  async (record) => {
+    useServers(...servers);
+    servers[0].records.set('db', record);
+    servers[1].records.set('db', { ipv4: '10.0.0.1' });
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'] });
+    for (const resolvConf of ['', 'options rotate', 'options rotate'])
+      expect(await ask('db', { resolvConf })).toEqual(['10.0.0.1']);
+    expect(servers.map(({ asked }) => asked.length)).toEqual([2, 3]);
+  },
+);
+
+it('fails once each server has failed in each attempt, but believes the first that misses the name', async () => {
+  useServers(...servers);
+  for (const { records } of servers) records.set('db', 'refused');
+  expect(await ask('db', { resolvConf: 'options attempts:3' })).toBe('failed');
+  servers[1].records.set('other', { ipv4: '10.0.0.1' });
+  expect(await ask('other')).toBe('not_found');
+  expect(servers.map(({ asked }) => asked.join())).toEqual(['db,db,db,other', 'db,db,db']);
+});
+
+it('waits for as long as the option timeout allows', async () => {
+  server.records.set('db', { ipv4: '10.0.0.1' });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  const answers = [1, 6].map((seconds) => ask('db', { resolvConf: `options timeout:${seconds}` }));
+  vi.advanceTimersByTime(11_000);
+  expect(await Promise.all(answers)).toEqual(['no_answer', ['10.0.0.1']]);
+});
+
+it('asks for no IPv6 address with the option no-aaaa', async () => {
+  server.records.set('db', { ipv4: '10.0.0.1', ipv6: 'fd00:0:0:0:0:0:0:1' });
+  expect(await ask('db', { resolvConf: 'options no-aaaa' })).toEqual(['10.0.0.1']);
+});
+
+it('tries the search domains if the name itself comes first and gets no answer', async () => {
+  server.records.set('db.prod', 'silent');
+  server.records.set('db.prod.corp', { ipv4: '10.0.0.1' });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  const answer = ask('db.prod', { resolvConf: 'search corp' });
+  vi.advanceTimersByTime(10_000);
+  expect(await answer).toEqual(['10.0.0.1']);
+});
+
 it('tries only the name itself after a search domain that is silent', async () => {
   server.records.set('db.shop.svc.cluster.local', 'silent');
   server.records.set('db.svc.cluster.local', { ipv4: '10.0.0.1' });
@@ -177,6 +254,15 @@ describe("the system's resolver", () => {
     server.records.set('db', 'failed');
     system.mockRejectedValue(Object.assign(new Error('unknown'), { code: 'ENOTFOUND' }));
     expect(await ask('db', { nsswitchConf: 'hosts: files dns myhostname' })).toBe('failed');
+  });
+
+  it('is asked after a failure if only it can reach a link-local server', async () => {
+    server.records.set('db', 'failed');
+    const resolvConf = 'nameserver 10.0.0.10\nnameserver fe80::1%eth0';
+    expect([await ask('db', { resolvConf }), await ask('other', { resolvConf })]).toEqual([
+      ['10.9.9.9'],
+      'not_found',
+    ]);
   });
 
   it('gets one name at a time', async () => {
