@@ -234,7 +234,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
             ...deps,
             entropy,
             exportSpans:
-              tracing.endpoint === '' ? null : createOtlpExporter(tracing, clock, deps.environment, names),
+              tracing.endpoint === '' ? null : createOtlpExporter(tracing, { ...deps, entropy, names }),
             watcher: deps.requestLog,
           }),
         }),

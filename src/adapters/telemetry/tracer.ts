@@ -51,11 +51,19 @@ export interface EndedSpan {
   readonly error: string | null;
 }
 
-/** Sends spans to a collector. `done` is called once, within seconds, with null or an error message. */
+export interface ExportProblem {
+  readonly text: string;
+  /** The collector may have accepted some of the spans, or all of them with a warning. */
+  readonly droppedCount: number;
+  /** How long the collector wants no further export. */
+  readonly pauseMs: number;
+}
+
+/** Sends spans to a collector, with retries. `done` is called once, within the export's time limit. */
 export type ExportSpans = (
   spans: readonly EndedSpan[],
   node: SpanAttributes,
-  done: (problem: string | null) => void,
+  done: (problem: ExportProblem | null) => void,
 ) => void;
 
 /** A request, or the part of one that was forwarded to this node. */
@@ -128,7 +136,9 @@ class SamplingTracer implements Tracer {
   private isExporting = false;
   private isExportDue = false;
   private whenFlushed: (() => void) | null = null;
-  private warnedAtMs = -Infinity;
+  private pausedUntilMs = -Infinity;
+  /** By the warning's text. */
+  private readonly warnedAtMs = new Map<string, number>();
 
   constructor(
     private readonly options: TracerOptions,
@@ -264,24 +274,34 @@ class SamplingTracer implements Tracer {
   private exportNow(): void {
     if (this.isExporting) return;
     if (this.waiting.length === 0) return this.whenFlushed?.();
+    const { clock } = this.deps;
+    if (clock.monoMs() < this.pausedUntilMs && this.whenFlushed === null) return this.exportLater();
     const spans = this.waiting.splice(0, EXPORTED_SPANS_MAX);
     this.isExporting = true;
     this.deps.exportSpans?.(spans, this.node, (problem) => {
       this.isExporting = false;
-      (problem === null ? this.exported : this.dropped).inc(spans.length);
+      const { droppedCount = 0, pauseMs = 0 } = problem ?? {};
+      this.exported.inc(spans.length - droppedCount);
+      this.dropped.inc(droppedCount);
+      this.pausedUntilMs = clock.monoMs() + pauseMs;
       if (problem !== null) this.warn(problem);
       const continues =
-        this.whenFlushed !== null || (problem === null && this.waiting.length >= EXPORTED_SPANS_MAX);
+        this.whenFlushed !== null ||
+        (droppedCount < spans.length && this.waiting.length >= EXPORTED_SPANS_MAX);
       if (continues) this.exportNow();
       else if (this.waiting.length > 0) this.exportLater();
     });
   }
 
-  private warn(problem: string): void {
+  private warn({ text, droppedCount }: ExportProblem): void {
+    const warning =
+      droppedCount > 0
+        ? 'spans were lost; check tracing.endpoint and the collector'
+        : 'the trace collector sent a warning';
     const nowMs = this.deps.clock.monoMs();
-    if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
-    this.warnedAtMs = nowMs;
-    this.deps.logger.warn('spans were lost; check tracing.endpoint and the collector', { problem });
+    if (nowMs - (this.warnedAtMs.get(warning) ?? -Infinity) < WARN_EVERY_MS) return;
+    this.warnedAtMs.set(warning, nowMs);
+    this.deps.logger.warn(warning, { problem: text });
   }
 }
 

@@ -1,7 +1,15 @@
 /** A small collector for tests. It receives spans as JSON over OTLP/HTTP, and renders traces as trees. */
-import { createServer, type IncomingHttpHeaders, type Server } from 'node:http';
+import {
+  createServer,
+  type IncomingHttpHeaders,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+} from 'node:http';
+import { createServer as createTlsServer, type ServerOptions } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { createGunzip } from 'node:zlib';
 import * as z from 'zod';
 
 const value = z.union([
@@ -31,28 +39,48 @@ const exportRequest = z.strictObject({
 
 export type ReceivedSpan = z.output<typeof span> & { readonly resource: z.output<typeof attributes> };
 
+/** With `reset`, the connection is closed without a response. With `silent`, it stays open. */
+export type CollectorResponse =
+  | { status: number; headers?: Record<string, string>; body?: string }
+  | 'reset'
+  | 'silent';
+
 export class OtlpReceiver {
   readonly spans: ReceivedSpan[] = [];
   readonly requests: { path: string; headers: IncomingHttpHeaders; body: string }[] = [];
-  /** The HTTP status that the collector responds with. */
-  status = 200;
-  private readonly server: Server = createServer((request, response) => {
-    void text(request).then((body) => {
-      this.requests.push({ path: request.url ?? '', headers: request.headers, body });
-      for (const { resource, scopeSpans } of exportRequest.parse(JSON.parse(body)).resourceSpans)
-        this.spans.push(
-          ...scopeSpans.flatMap(({ spans }) =>
-            spans.map((one) => ({ ...one, resource: resource.attributes })),
-          ),
-        );
-      response.writeHead(this.status, { 'content-type': 'application/json' }).end('{}');
-    });
-  });
+  /** One for each request. Further requests succeed. */
+  responses: CollectorResponse[] = [];
+  private readonly server: Server;
+
+  constructor(private readonly tls?: ServerOptions) {
+    const receive = this.receive.bind(this);
+    this.server = tls === undefined ? createServer(receive) : createTlsServer(tls, receive);
+  }
+
+  private receive(request: IncomingMessage, response: ServerResponse): void {
+    void text(request.headers['content-encoding'] === 'gzip' ? request.pipe(createGunzip()) : request).then(
+      (body) => {
+        this.requests.push({ path: request.url ?? '', headers: request.headers, body });
+        for (const { resource, scopeSpans } of exportRequest.parse(JSON.parse(body)).resourceSpans)
+          this.spans.push(
+            ...scopeSpans.flatMap(({ spans }) =>
+              spans.map((one) => ({ ...one, resource: resource.attributes })),
+            ),
+          );
+        const next = this.responses.shift() ?? { status: 200 };
+        if (next === 'reset') request.socket.destroy();
+        if (typeof next === 'string') return;
+        response
+          .writeHead(next.status, { 'content-type': 'application/json', ...next.headers })
+          .end(next.body ?? '{}');
+      },
+    );
+  }
 
   /** Starts listening and returns the collector's URL. */
   async listen(): Promise<string> {
     await new Promise<void>((resolve) => this.server.listen(0, '127.0.0.1', resolve));
-    return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
+    return `${this.tls === undefined ? 'http' : 'https'}://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
   close(): Promise<unknown> {

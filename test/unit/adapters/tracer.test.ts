@@ -1,22 +1,17 @@
-/** Which requests are sampled, the limits on their spans, and the export to a collector. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+/** Which requests are sampled, the limits on their spans, and when they are exported. */
+import { describe, expect, it } from 'vitest';
 
-import { systemClock } from '../../../src/adapters/system.js';
-import { createOtlpExporter } from '../../../src/adapters/telemetry/otlp-exporter.js';
 import {
   createTracer,
   WAITING_SPANS_MAX,
   type EndedSpan,
+  type ExportProblem,
   type TracerOptions,
 } from '../../../src/adapters/telemetry/tracer.js';
 import { MetricsRegistry, Prng, type Counter } from '../../../src/foundation/base/index.js';
 import type { Logger } from '../../../src/foundation/ports/index.js';
 import { loadSettings } from '../../../src/foundation/settings/index.js';
 import { SeededEntropy } from '../../sim/world/ports.js';
-import { OtlpReceiver } from '../../support/clients/otlp-receiver.js';
 import { ManualTime } from '../server/api/resp/resp-harness.js';
 
 const TRACE_ID = '0af7651916cd43dd8448eb211c80319c';
@@ -35,7 +30,7 @@ function setUp(options: Partial<TracerOptions & { requestsPerSecondMax: number }
     warn: (_event, fields) => warnings.push(fields),
     child: () => logger,
   };
-  const exports: { spans: readonly EndedSpan[]; done: (problem: string | null) => void }[] = [];
+  const exports: { spans: readonly EndedSpan[]; done: (problem: ExportProblem | null) => void }[] = [];
   const settings = { sampleRatio: options.sampleRatio ?? 0 };
   const tracer = createTracer(settings, {
     requestsPerSecondMax: options.requestsPerSecondMax ?? 100_000,
@@ -117,10 +112,31 @@ describe('the export', () => {
     send(1000, SAMPLED);
     for (let i = 0; i < 3; i++) {
       time.advance(1_000);
-      exports[i]?.done('rejected');
+      exports[i]?.done({ text: 'rejected', droppedCount: 256, pauseMs: 0 });
       expect(exports).toHaveLength(i + 1);
     }
     expect([warnings, counted('trace_spans_total')]).toEqual([[{ problem: 'rejected' }], [0, 768]]);
+  });
+
+  it('counts only the rejected spans of a partial success as dropped, and goes on at once', () => {
+    const { time, send, exports, warnings, counted } = setUp();
+    send(512, SAMPLED);
+    time.advance(1_000);
+    exports[0]?.done({ text: 'a warning', droppedCount: 0, pauseMs: 0 });
+    exports[1]?.done({ text: 'too old', droppedCount: 6, pauseMs: 0 });
+    expect(counted('trace_spans_total')).toEqual([506, 6]);
+    expect(warnings).toEqual([{ problem: 'a warning' }, { problem: 'too old' }]);
+  });
+
+  it('keeps later spans for as long as the collector has asked for a pause', () => {
+    const { time, send, exports } = setUp();
+    send(257, SAMPLED);
+    time.advance(1_000);
+    exports[0]?.done({ text: 'busy', droppedCount: 256, pauseMs: 30_000 });
+    time.advance(29_000);
+    expect(exports).toHaveLength(1);
+    time.advance(1_000);
+    expect(exports[1]?.spans).toHaveLength(1);
   });
 
   it.each([true, false])('lets a node stop, whether the collector answers or not (%s)', (replies) => {
@@ -135,69 +151,7 @@ describe('the export', () => {
   });
 });
 
-describe('OTLP', () => {
-  const span: EndedSpan = {
-    traceId: TRACE_ID,
-    spanId: SPAN_ID,
-    parentId: '',
-    name: 'set',
-    kind: 'server',
-    startMs: 1,
-    endMs: 3.5,
-    attributes: { 'quorate.shard': 7 },
-    error: 'OVERLOADED',
-  };
-  const exportTo = (endpoint: string, headersFile = ''): Promise<string | null> =>
-    new Promise((resolve) =>
-      createOtlpExporter({ endpoint, headersFile }, systemClock)([span], { 'quorate.node': 2 }, resolve),
-    );
-
-  it('sends spans with the headers from the file, and reports why an export fails', async () => {
-    const receiver = new OtlpReceiver();
-    const url = await receiver.listen();
-    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-otlp-'));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
-    const file = path.join(directory, 'headers');
-    writeFileSync(file, 'Authorization: Bearer secret\r\n\n');
-    expect([await exportTo(url, file), await exportTo(`${url}/own/path`)]).toEqual([null, null]);
-    expect(receiver.requests).toMatchObject([
-      { path: '/v1/traces', headers: { authorization: 'Bearer secret', 'content-type': 'application/json' } },
-      { path: '/own/path' },
-    ]);
-    const { startTimeUnixNano = '', endTimeUnixNano = '', ...fields } = receiver.spans[0] ?? {};
-    expect(Number(BigInt(endTimeUnixNano) - BigInt(startTimeUnixNano)) / 1e6).toBeCloseTo(2.5, 1);
-    expect(fields).toMatchObject({
-      kind: 2,
-      attributes: { 'quorate.shard': '7', 'error.type': 'OVERLOADED' },
-      status: { code: 2 },
-      resource: { 'service.name': 'quorate', 'quorate.node': '2' },
-    });
-
-    writeFileSync(file, 'secret');
-    expect(await exportTo(url, file)).toBe(`line 1 of ${file} is not NAME: VALUE`);
-    receiver.status = 503;
-    expect(await exportTo(url)).toBe(`${url}/v1/traces responded with status 503`);
-    await receiver.close();
-    expect(await exportTo('http://127.0.0.1:1')).toContain('ECONNREFUSED');
-  });
-
-  it("sends the headers and the resource of OpenTelemetry's variables", async () => {
-    const receiver = new OtlpReceiver();
-    const exportSpans = createOtlpExporter(
-      { endpoint: await receiver.listen(), headersFile: '' },
-      systemClock,
-      {
-        OTEL_EXPORTER_OTLP_HEADERS: 'Authorization=Basic%20YQ==, x-team=shop',
-        OTEL_RESOURCE_ATTRIBUTES: 'service.name=other,zone=a',
-        OTEL_SERVICE_NAME: 'cache',
-      },
-    );
-    expect(await new Promise((resolve) => exportSpans([span], {}, resolve))).toBeNull();
-    await receiver.close();
-    expect(receiver.requests).toMatchObject([{ headers: { authorization: 'Basic YQ==', 'x-team': 'shop' } }]);
-    expect(receiver.spans).toMatchObject([{ resource: { 'service.name': 'cache', zone: 'a' } }]);
-  });
-
+describe('the endpoint', () => {
   it.each<[Record<string, string>, string, number]>([
     [{}, 'http://c:4318/otlp/v1/traces', 0],
     [{ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'http://t/spans' }, 'http://t/spans', 0],
