@@ -48,6 +48,7 @@ import type {
 } from '../../foundation/ports/index.js';
 import { clusterSettingsOf } from '../../foundation/settings/index.js';
 import type { ClusterView } from './cluster-view.js';
+import { longLabelRejection } from './long-labels.js';
 import { asRepeatable, callNode, type Replied, type NodeCalls } from './node-calls.js';
 
 /**
@@ -97,12 +98,17 @@ export class MetaClient {
    * The leader may have changed, and this node won't hear about that while its peers are rejecting it.
    */
   register(instance: Instance, fallback: Fallback, done: Done): void {
-    const { client, self } = this.deps;
+    const { client, self, view } = this.deps;
     const replica = this.leadingReplica();
+    const tooNew = longLabelRejection(instance, view.state.clusterVersion);
     if (replica === null) {
-      this.recordStart(instance, fallback, done);
+      // This node's version may be out of date, so the leader decides. An earlier build only says that the call is invalid.
+      this.recordStart(instance, fallback, (failure, outcome) =>
+        done(failure?.code === 'INVALID_ARGUMENT' ? (tooNew ?? failure) : failure, outcome),
+      );
       return;
     }
+    if (tooNew !== null) return done(tooNew, null);
     findDuplicateInstance(stateOf(replica), instance, self, client, (rejection) => {
       if (rejection === null) this.recordStart(instance, fallback, done);
       else done(rejection, null);

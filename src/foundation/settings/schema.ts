@@ -15,11 +15,19 @@ import {
 } from './listeners.js';
 import { parseByteSize } from './units.js';
 
-const LABEL = /^[A-Za-z][A-Za-z0-9._-]{0,31}=[A-Za-z0-9][A-Za-z0-9._:/-]{0,63}$/;
+/** A value may be as long as a DNS name, which is the limit for the name of a Kubernetes node. */
+const LABEL = /^[A-Za-z][A-Za-z0-9._-]{0,31}=[A-Za-z0-9][A-Za-z0-9._:/-]{0,252}$/;
 const WEIGHT_MAX = 100;
 
 export const labelsSchema = z
-  .array(z.string().regex(LABEL, 'expected NAME=VALUE using letters, digits and . _ -, for example zone=a'))
+  .array(
+    z
+      .string()
+      .regex(
+        LABEL,
+        'expected NAME=VALUE using letters, digits and . _ -, for example zone=a, with at most 32 characters in the name and 253 in the value',
+      ),
+  )
   .max(LABELS_MAX, `expected at most ${LABELS_MAX} labels`)
   .refine(hasNamesOnce, 'expected each name only once, for example zone=a,host=h1');
 

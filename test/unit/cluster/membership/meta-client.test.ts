@@ -56,6 +56,29 @@ it('the leader’s rejection is passed on unchanged', () => {
   expect(ask(SET, rejection, null)).toEqual(rejection);
 });
 
+it("a leader of release 0.1.0 rejects a long label as invalid, and the node learns that it's too early for it", () => {
+  const register = (clusterVersion: number, failure: ControlFailure): ControlFailure | null => {
+    const view = new ClusterView({ ...STATE, clusterVersion }, () => undefined);
+    const client: ControlClient = {
+      call: (_address, _method, _request, _deadlineMs, done) => done(failure, null),
+    };
+    const host = { nodeId: 1, replica: () => null };
+    const instance = makeInstance(1);
+    const self = { ...instance, profile: { ...instance.profile, labels: [`host=${'a'.repeat(65)}`] } };
+    const meta = new MetaClient({ host, view, client, calls: new NodeCalls({ host, view, client }), self });
+    let result: ControlFailure | null = null;
+    meta.register(
+      self,
+      () => 'n2:7600',
+      (problem) => (result = problem),
+    );
+    return result;
+  };
+  expect(register(7, { code: 'INVALID_ARGUMENT', message: '' })?.code).toBe('UNSUPPORTED_VERSION');
+  expect(register(7, { code: 'UNAVAILABLE', message: '' })?.code).toBe('UNAVAILABLE');
+  expect(register(8, { code: 'INVALID_ARGUMENT', message: '' })?.code).toBe('INVALID_ARGUMENT');
+});
+
 it('a reply contains the settings after the change', () => {
   const reply = ask(SET, null, { settings: [], state: encodeMetaState(STATE) });
   expect(reply).toMatchObject({ settings: [{ name: 'rebalance', isDefault: true }] });
