@@ -56,7 +56,8 @@ memory:
 \`\`\`
 
 A duration is a whole number of milliseconds, or a number with a unit: \`300ms\`, \`5s\`, \`5m\`, \`2h\`, \`30d\`. A size is a whole
-number of bytes, or a number with a unit: \`64MiB\`, \`512mb\`, \`2gb\` (all powers of 1024).
+number of bytes, or a number with a unit: \`64MiB\`, \`512mb\`, \`2gb\` (all powers of 1024). A ratio can be a percentage. Values can
+also be written as the CLI and the console display them, such as \`1.5 GiB\`, \`2 h 5 min\` or \`10,000 connections\`.
 
 An unknown setting is an error, and the message suggests the closest valid name. An unknown environment variable that
 starts with \`QUORATE_\` is an error only if it looks like a misspelled setting. Otherwise it is only logged, because

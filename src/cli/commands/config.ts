@@ -89,21 +89,20 @@ async function changeOne(run: CommandRun, request: ConfigRequest): Promise<void>
   await showOne(run, request);
 }
 
-function lossOfReplicas(
+async function lossOfReplicas(
   { value: now, isDefault }: Setting,
-  { action, value }: ConfigRequest,
+  { action, name, value }: ConfigRequest,
 ): Promise<string | null> {
-  const copies = Number(value);
-  let loss: string | null = null;
   // A reset returns to the replica count that was passed to `init`. The CLI doesn't know that count, so it assumes that
   // replicas may be lost.
   if (action === 'reset')
-    loss = isDefault
+    return isDefault
       ? null
       : `each shard goes from ${count(Number(now), 'replica')} back to the number set by \`init\``;
-  else if (copies >= 1 && copies < Number(now))
-    loss = `each shard keeps ${copies} of its ${now} replicas, and the rest are deleted`;
-  return Promise.resolve(loss);
+  const { readClusterSetting } = await import('../../foundation/settings/index.js');
+  const wanted = readClusterSetting(name, value);
+  if (!wanted.ok || Number(wanted.value) >= Number(now)) return null;
+  return `each shard keeps ${wanted.value} of its ${now} replicas, and the rest are deleted`;
 }
 
 /**

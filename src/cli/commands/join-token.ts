@@ -62,7 +62,7 @@ function generateToken(validForMs: number): ControlMethods['joinToken']['respons
 
 function validMs(text: string): number {
   // A bare number means seconds, as in other options.
-  const ms = parseDurationMs(/^\d+$/.test(text) ? `${text}s` : text);
+  const ms = parseDurationMs(text, 1000);
   if (ms !== null && ms >= 1 && ms <= TOKEN_VALID_MS_MAX) return ms;
   throw new InvalidArgumentError('Expected a duration of at most a year, such as 10m or 24h.');
 }

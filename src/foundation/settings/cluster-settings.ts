@@ -13,7 +13,13 @@ import {
   smallNodesOf,
   type WorkLimits,
 } from '../base/index.js';
-import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
+import {
+  describeByteSize,
+  parseByteSize,
+  parseBytesPerSecond,
+  parseCount,
+  parseDurationMs,
+} from './units.js';
 import {
   METRICS_PREFIXES_MAX,
   parseAuditRules,
@@ -143,9 +149,12 @@ interface Row {
   readonly read: (text: string) => string | null;
 }
 
-/** Returns the `read` function for a setting that takes a whole number. */
-function wholeNumber(min: number, max: number): (text: string) => string | null {
-  return (text) => (/^\d{1,15}$/.test(text) && +text >= min && +text <= max ? String(+text) : null);
+/** Returns the `read` function for a setting that takes a whole number of `noun`. */
+function wholeNumber(min: number, max: number, noun = ''): (text: string) => string | null {
+  return (text) => {
+    const value = parseCount(text, noun);
+    return value !== null && value >= min && value <= max ? String(value) : null;
+  };
 }
 
 /** Returns the `read` function for a setting that takes a duration, which is stored in milliseconds. */
@@ -181,7 +190,7 @@ function allowList(listener: string): Row {
 function stepsLimit(name: keyof WorkLimits, help: string): Row {
   const [min, max] = [LOWEST_WORK_LIMITS[name], HIGHEST_WORK_LIMITS[name]];
   const fallback = String(DEFAULT_WORK_LIMITS[name]);
-  return { help, fallback, accepts: `a number from ${min} to ${max}`, read: wholeNumber(min, max) };
+  return { help, fallback, accepts: `a number from ${min} to ${max}`, read: wholeNumber(min, max, 'steps') };
 }
 
 const WORK_MEMORY_BYTES_MIN = LOWEST_WORK_LIMITS.requestMemoryBytesMax;
@@ -198,7 +207,7 @@ const ONE_LINE: Pick<Row, 'accepts' | 'read'> = {
 };
 const OPERATIONS_PER_SECOND: Pick<Row, 'accepts' | 'read'> = {
   accepts: 'a number from 1 to 100000000',
-  read: wholeNumber(1, 100_000_000),
+  read: wholeNumber(1, 100_000_000, 'operations/s'),
 };
 
 /** The minimum is three minutes, because an archive reports its progress only once a minute. */
@@ -227,7 +236,7 @@ const OPERATOR_ROWS = {
     accepts: `a number of at least 1, or ${NODE} (use each node's own setting)`,
     read: (text) => {
       if (text.toLowerCase() === NODE) return NODE;
-      return /^[1-9]\d{0,14}$/.test(text) ? text : null;
+      return wholeNumber(1, Infinity, 'keys')(text);
     },
   },
   reads: {
@@ -244,7 +253,7 @@ const OPERATOR_ROWS = {
     help: 'number of replicas per shard',
     fallback: '0',
     accepts: 'a number from 1 to 9',
-    read: wholeNumber(1, 9),
+    read: wholeNumber(1, 9, 'replicas'),
   },
   rebalance: {
     help: 'whether replicas are moved automatically to spread them evenly across the nodes',
@@ -294,7 +303,7 @@ const OPERATOR_ROWS = {
     fallback: describeByteSize(DEFAULT_MOVE_BYTES_PER_SECOND),
     accepts: 'a size of at least 64kb, such as 16mb',
     read: (text) => {
-      const bytes = parseByteSize(text) ?? 0;
+      const bytes = parseBytesPerSecond(text) ?? 0;
       return bytes < MOVE_BYTES_PER_SECOND_MIN ? null : describeByteSize(bytes);
     },
   },
@@ -303,7 +312,7 @@ const OPERATOR_ROWS = {
     fallback: '64mb',
     accepts: 'a size of at least 1kb, such as 32mb',
     read: (text) => {
-      const bytes = parseByteSize(text);
+      const bytes = parseBytesPerSecond(text);
       return bytes === null || bytes < 1024 ? null : describeByteSize(bytes);
     },
   },

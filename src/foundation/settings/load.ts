@@ -28,10 +28,10 @@ import { nodeSettingsSchema, type NodeSettings } from './schema.js';
 import { isRemembered, missingFlagProblem, rememberedPart } from './stored-flags.js';
 import {
   flattenSettings,
+  isSection,
   nestSettings,
   parseSettingText,
   settingOf,
-  takesUnit,
   withAbsolutePaths,
 } from './values.js';
 
@@ -220,14 +220,20 @@ function readFile(file: SettingsText | null, collector: Collector): void {
     return;
   }
   const { known, unknown } = flattenSettings(tree);
-  for (const name of unknown)
-    collector.problems.push(
-      `${file.name}: ${removedProblem(name) ?? `unknown setting ${name}${suggestion(name)}`}`,
-    );
+  for (const name of unknown) collector.problems.push(`${file.name}: ${unknownNameProblem(name)}`);
   for (const [name, value] of known) {
-    if (typeof value === 'string' && takesUnit(name)) collector.putText(name, value, 'file', file.name);
+    // An empty value isn't taken for the default, because a template may have failed to fill in a key file.
+    if (value === null)
+      collector.problems.push(`${file.name}: ${name} has no value; add one, or remove the line`);
+    else if (typeof value === 'string') collector.putText(name, value, 'file', file.name);
     else collector.put(name, value, 'file', file.name);
   }
+}
+
+function unknownNameProblem(name: string): string {
+  if (!isSection(name)) return removedProblem(name) ?? `unknown setting ${name}${suggestion(name)}`;
+  const inner = SETTING_NAMES.filter((setting) => setting.startsWith(`${name}.`));
+  return `${name} is a section, and takes no value of its own; its settings are ${inner.join(', ')}`;
 }
 
 /**

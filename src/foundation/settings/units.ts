@@ -1,21 +1,38 @@
 /**
- * Parses and formats sizes and durations with units.
+ * Parses and formats sizes, durations, counts and ratios. The parsers accept whatever the CLI and the console display,
+ * such as `1.5 GiB`, `90,500 ms` and `2 h 5 min`. They return null for other text, and for numbers that aren't safe
+ * integers.
  *
- * A size is a whole number of bytes, or a whole number with a unit. As in Redis, `kb`, `mb`, `gb` and `tb` (and `KiB`
+ * A size is a whole number of bytes, or a number with a unit. As in Redis, `kb`, `mb`, `gb` and `tb` (and `KiB`
  * and so on) are powers of 1024, while `k`, `m`, `g` and `t` are powers of 1000. A duration is a whole number of
- * milliseconds, or a whole number with a unit: `300ms`, `5s`, `5m`, `2h`, `30d`.
+ * milliseconds, or numbers with units: `300ms`, `5s`, `5m`, `2h`, `30d`.
  */
-const SIZE = /^(\d{1,15})([kmgt]?)(b|ib)?$/i;
+
+/** A comma only separates thousands, so that a decimal comma, as in `1,5` or `0,125`, is rejected. */
+const WHOLE = String.raw`(?:\d{1,15}|[1-9]\d{0,2}(?:,\d{3}){1,4})`;
+const NUMBER = String.raw`${WHOLE}(?:\.\d{1,15})?`;
+
+/** Returns the number in the smallest unit. A fraction is rounded, unless it is a fraction of that smallest unit. */
+function scaled(number: string, unit: number): number | null {
+  const exact = Number(number.replaceAll(',', '')) * unit;
+  const value = unit > 1 && exact >= 1 ? Math.round(exact) : exact;
+  return Number.isSafeInteger(value) ? value : null;
+}
+
+const SIZE = new RegExp(String.raw`^(${NUMBER})\s*([kmgt]?)(b|ib)?$`, 'i');
 const POWERS = ['', 'k', 'm', 'g', 't'];
 
-/** Returns null if the text isn't a size, or is too large for a safe integer. */
 export function parseByteSize(text: string): number | null {
   const match = SIZE.exec(text.trim());
   if (match === null) return null;
-  const [, digits = '', prefix = '', suffix = ''] = match;
+  const [, number = '', prefix = '', suffix = ''] = match;
   if (prefix === '' && suffix.length > 1) return null;
-  const bytes = Number(digits) * (suffix === '' ? 1000 : 1024) ** POWERS.indexOf(prefix.toLowerCase());
-  return Number.isSafeInteger(bytes) ? bytes : null;
+  return scaled(number, (suffix === '' ? 1000 : 1024) ** POWERS.indexOf(prefix.toLowerCase()));
+}
+
+/** A size, optionally followed by `/s`. */
+export function parseBytesPerSecond(text: string): number | null {
+  return parseByteSize(text.trim().replace(/\/s$/, ''));
 }
 
 /** Formats a size in the shortest form that is still exact. */
@@ -28,15 +45,24 @@ export function describeByteSize(bytes: number): string {
 }
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-const DURATION = /^(\d{1,15})(ms|s|m|h|d)?$/;
+const BARE_NUMBER = new RegExp(`^${WHOLE}$`);
+const DURATION_PART = new RegExp(String.raw`(${NUMBER})\s*(ms|s|min|m|h|d)\s*`, 'gy');
 
-/** Returns null if the text isn't a duration, or is too large for a safe integer. */
-export function parseDurationMs(text: string): number | null {
-  const match = DURATION.exec(text.trim());
-  if (match === null) return null;
-  const [, digits = '', unit = 'ms'] = match;
-  const ms = Number(digits) * (UNIT_MS[unit] ?? NaN);
-  return Number.isSafeInteger(ms) ? ms : null;
+/** `bareUnitMs` is the unit of a number that has none. Several parts must go from larger to smaller units. */
+export function parseDurationMs(given: string, bareUnitMs = 1): number | null {
+  const text = given.trim();
+  if (BARE_NUMBER.test(text)) return scaled(text, bareUnitMs);
+  let ms = 0;
+  let length = 0;
+  let lastUnitMs = Infinity;
+  for (const [part, number = '', unit = ''] of text.matchAll(DURATION_PART)) {
+    const unitMs = UNIT_MS[unit === 'min' ? 'm' : unit] ?? NaN;
+    if (unitMs >= lastUnitMs) return null;
+    ms += scaled(number, unitMs) ?? NaN;
+    length += part.length;
+    lastUnitMs = unitMs;
+  }
+  return length > 0 && length === text.length && Number.isSafeInteger(ms) ? ms : null;
 }
 
 /** Formats a duration in the shortest form that is still exact, always with a unit. */
@@ -44,4 +70,19 @@ export function describeDurationMs(ms: number): string {
   const units = Object.entries(UNIT_MS).reverse();
   const [unit, unitMs] = units.find(([, size]) => ms % size === 0) ?? ['ms', 1];
   return `${ms / unitMs}${unit}`;
+}
+
+const COUNT = new RegExp(String.raw`^(${WHOLE})(?:\s*([a-z/]+))?$`);
+
+/** A whole number, optionally followed by what it counts. `noun` is the plural, such as `keys` or `operations/s`. */
+export function parseCount(text: string, noun = ''): number | null {
+  const [, number, word = noun] = COUNT.exec(text.trim()) ?? [];
+  return number !== undefined && (word === noun || `${word}s` === noun) ? scaled(number, 1) : null;
+}
+
+/** A number such as `0.05`, or a percentage such as `5%`. */
+export function parseRatio(text: string): number | null {
+  const [, number, percent] = /^(\d+(?:\.\d+)?)\s*(%)?$/.exec(text.trim()) ?? [];
+  // Dividing by 100 would give 0.006999999999999999 for 0.7%.
+  return number === undefined ? null : Number(percent === undefined ? number : `${number}e-2`);
 }

@@ -2,8 +2,8 @@
  * Converts the text of a flag or environment variable to a setting's value. Also converts between flat dotted names and
  * the nested object that the schema validates.
  */
-import { parseByteSize, parseDurationMs } from './units.js';
-import { isSettingName, SETTINGS, type SettingName } from './names.js';
+import { parseByteSize, parseCount, parseDurationMs, parseRatio } from './units.js';
+import { isSettingName, SETTING_NAMES, SETTINGS, type SettingName } from './names.js';
 import { splitWords } from './listeners.js';
 import { splitDeclaredRules } from './rules/index.js';
 
@@ -23,14 +23,18 @@ const UNITS: Readonly<Record<string, Unit>> = {
     parse: parseDurationMs,
     expected: 'a whole number of milliseconds, or a duration such as 300ms or 5s',
   },
+  RATIO: { parse: parseRatio, expected: 'a number such as 0.05, or a percentage such as 5%' },
 };
 
-/** Whether the setting's value can have a unit. If so, it can also be a string in quorate.yaml. */
-export function takesUnit(name: SettingName): boolean {
-  return SETTINGS[name].argument in UNITS;
-}
+/** What a setting counts, which may follow its number. */
+const NOUNS: Partial<Record<SettingName, string>> = {
+  replicas: 'replicas',
+  'memory.maxItems': 'keys',
+  'limits.connectionsMax': 'connections',
+  'limits.grpcConnectionsMax': 'connections',
+};
 
-/** Parses the text of a flag or an environment variable. */
+/** Parses the text of a flag, an environment variable, or a string in quorate.yaml. */
 export function parseSettingText(name: SettingName, text: string): Parsed {
   switch (SETTINGS[name].kind) {
     case 'text':
@@ -40,20 +44,25 @@ export function parseSettingText(name: SettingName, text: string): Parsed {
     case 'repeated':
       return { ok: true, value: splitRepeated(name, text) };
     case 'boolean':
-      if (text === 'true' || text === 'false') return { ok: true, value: text === 'true' };
+      if (/^(true|false)$/i.test(text)) return { ok: true, value: text.toLowerCase() === 'true' };
       return { ok: false, expected: 'true or false' };
     case 'integer':
-      return parseInteger(name, text);
-    case 'number':
-      if (/^\d+(\.\d+)?$/.test(text)) return { ok: true, value: Number(text) };
-      return { ok: false, expected: 'a number' };
+    case 'number': {
+      const { parse, expected } = unitOf(name);
+      const value = parse(text);
+      return value === null ? { ok: false, expected } : { ok: true, value };
+    }
   }
 }
 
-function parseInteger(name: SettingName, text: string): Parsed {
-  const unit = UNITS[SETTINGS[name].argument];
-  const value = unit === undefined ? (/^-?\d+$/.test(text) ? Number(text) : null) : unit.parse(text);
-  return value === null ? { ok: false, expected: unit?.expected ?? 'a whole number' } : { ok: true, value };
+function unitOf(name: SettingName): Unit {
+  const { argument, kind } = SETTINGS[name];
+  return (
+    UNITS[argument] ??
+    (kind === 'integer'
+      ? { parse: (text) => parseCount(text, NOUNS[name]), expected: 'a whole number' }
+      : { parse: (text) => (/^\d+(\.\d+)?$/.test(text) ? Number(text) : null), expected: 'a number' })
+  );
 }
 
 function splitRepeated(name: SettingName, text: string): string[] {
@@ -69,22 +78,28 @@ export function splitList(text: string): string[] {
 
 export type FlatSettings = ReadonlyMap<SettingName, unknown>;
 
-/** Converts a settings file's tree to dotted names. Names that aren't settings are returned separately. */
+/** Whether the name is that of a group of settings, such as `eviction`. */
+export function isSection(name: string): boolean {
+  return SETTING_NAMES.some((setting) => setting.startsWith(`${name}.`));
+}
+
+/**
+ * Converts a settings file's tree to dotted names. Names that aren't settings are returned separately. A section or a
+ * list whose lines are all commented out is null, and counts as absent.
+ */
 export function flattenSettings(tree: unknown): { known: Map<SettingName, unknown>; unknown: string[] } {
   const known = new Map<SettingName, unknown>();
   const unknown: string[] = [];
   const visit = (value: unknown, path: string): void => {
     if (isSettingName(path)) {
       const { kind } = SETTINGS[path];
-      if (typeof value !== 'string') known.set(path, value);
-      else
-        known.set(
-          path,
-          kind === 'list' ? splitList(value) : kind === 'repeated' ? splitRepeated(path, value) : value,
-        );
+      if (kind !== 'list' && kind !== 'repeated') known.set(path, value);
+      else if (typeof value === 'string')
+        known.set(path, kind === 'list' ? splitList(value) : splitRepeated(path, value));
+      else if (value !== null) known.set(path, value);
     } else if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
       for (const [key, inner] of Object.entries(value)) visit(inner, path === '' ? key : `${path}.${key}`);
-    } else {
+    } else if (value !== null || !isSection(path)) {
       unknown.push(path);
     }
   };

@@ -22,7 +22,7 @@ export function readNodeSettings(...layers: readonly Settings[]): LoadedSettings
   for (const layer of layers) {
     const { known, unknown } = flatten(layer);
     for (const [name, value] of known) flat[name] = value;
-    for (const name of unknown) flat[name] = null; // so the loader rejects it and suggests a name
+    for (const name of unknown) flat[name] = true; // so the loader rejects it and suggests a name
   }
   const file = { name: 'settings', text: JSON.stringify(flat) };
   const read = loadSettings({ flags: new Map(), environment: {}, file, stored: null });

@@ -32,6 +32,7 @@ it('fewer copies need confirmation, and nothing changes without it', async () =>
     /^quorate: each shard keeps 1 of its 3 replicas, and the rest are deleted: [^]*--yes\n$/,
   );
   expect((await copies.run('set replicas 1', 'n')).code).toBe(3);
+  expect((await copies.run('set replicas 1replica')).code).toBe(3);
   expect(copies.changes).toEqual([]);
   expect((await copies.run('set replicas 1', 'y')).code).toBe(0);
   expect((await copies.run('set replicas 2 --yes')).out).toMatch(/^replicas = 2/);

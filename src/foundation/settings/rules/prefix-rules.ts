@@ -50,6 +50,9 @@ export function patternProblem(pattern: string): string | null {
   );
 }
 
+/** White space separates a rule's options, except next to a number within a value, as in `ttl=2 h 5 min`. */
+const BETWEEN_OPTIONS = /(?<!\s)\s+(?=[\w-]+=)|(?<![\d\s])\s+(?![\d\s])/;
+
 /** Reads a rule from its pattern and the value of its setting. */
 export function readRule(pattern: string, text: string): RuleOrProblem {
   const problem = patternProblem(pattern);
@@ -63,7 +66,7 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
     redeliver: false,
     ordered: false,
   };
-  for (const word of text.split(' ')) {
+  for (const word of text.trim().split(BETWEEN_OPTIONS)) {
     const [, name = '', value = ''] = /^(.*?)=(.*)$/.exec(word) ?? [];
     const expected = (what: string): RuleOrProblem => ({
       ok: false,

@@ -19,7 +19,7 @@ describe('sizes', () => {
     ['3GiB', 3 * 1024 ** 3],
   ])('%s', (text, bytes) => expect(parseByteSize(text)).toBe(bytes));
 
-  it.each(['', 'mb', '-1mb', '1.5gb', '1zb', '12 34', '999999999999999tb', '1ib'])(
+  it.each(['', 'mb', '-1mb', '1,5gb', '1zb', '12 34', '999999999999999tb', '1ib'])(
     '%s is not a size',
     (text) => expect(parseByteSize(text)).toBeNull(),
   );
@@ -174,7 +174,7 @@ describe('memory.max of a node', () => {
     expect(result.ok && result.loaded.settings.memory.max).toBe(value);
   });
 
-  it.each(['100', '1.5gb', 'lots'])('rejects %s and lists what it accepts', (text) => {
+  it.each(['100', '1,5gb', 'lots'])('rejects %s and lists what it accepts', (text) => {
     const result = load(text);
     const problems = result.ok ? '' : result.problems.join();
     expect(problems).toContain('memory.max');

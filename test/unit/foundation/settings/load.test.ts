@@ -414,7 +414,7 @@ describe('values', () => {
     expect(problems({ yaml: 'raft:\n  tickMs: 3 parsecs\n' })).toBe(
       'raft.tickMs (quorate.yaml): expected a whole number of milliseconds, or a duration such as 300ms or 5s, got "3 parsecs"',
     );
-    expect(problems({ yaml: 'shards: "3"\n' })).toMatch(/^shards/);
+    expect(problems({ yaml: 'shards: 3KiB\n' })).toMatch(/^shards/);
   });
 
   it('round-trip through their description', () => {
@@ -444,7 +444,7 @@ describe('values', () => {
 describe('memory.max', () => {
   const EXPECTED = 'expected auto, 0 (no limit), or a size of at least 1mb such as 512mb or 2gb';
 
-  it.each(['1048575', '1023kb', '-1', '1.5gb', '3zb', 'much', ''])(
+  it.each(['1048575', '1023kb', '-1', '1,5gb', '3zb', 'much', ''])(
     'as %j is rejected from any source, and the error lists what is accepted',
     (text) => {
       expect(problems({ flags: { 'memory.max': text } })).toContain(EXPECTED);
