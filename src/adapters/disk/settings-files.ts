@@ -13,6 +13,7 @@ import {
   type SettingName,
   type SettingsText,
 } from '../../foundation/settings/index.js';
+import { textOfFile, whyUnusable } from '../../foundation/base/text-files/index.js';
 import { makeDirectory, writeFiles } from '../platform/index.js';
 import { describeDenied } from './node-files.js';
 
@@ -61,18 +62,16 @@ function readStored(directory: string): SettingsText | string | null {
   try {
     return readText(path.join(directory, STORED_NAME));
   } catch (error) {
-    const denied = describeDenied(directory);
-    if (denied === null) throw error;
-    return denied;
+    return describeDenied(directory) ?? whyUnusable(error);
   }
 }
 
 function readText(file: string): SettingsText | null {
   try {
-    return { name: file, text: readFileSync(file, 'utf8') };
+    return { name: file, text: textOfFile(readFileSync(file)) };
   } catch (error) {
     if (isMissing(error)) return null;
-    throw error;
+    throw new Error(`can't read ${file}: ${whyUnusable(error)}`, { cause: error });
   }
 }
 

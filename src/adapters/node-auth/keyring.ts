@@ -28,6 +28,7 @@ import type {
   NodeCredentials,
 } from '../../foundation/ports/index.js';
 import { JOIN_TOKEN_VARIABLE } from '../../foundation/settings/index.js';
+import { textOfFile, whyUnusable } from '../../foundation/base/text-files/index.js';
 import {
   dialerHandshake,
   digestOf,
@@ -269,8 +270,8 @@ export function openTokenSource(
 
 function readToken(file: string): JoinToken | string {
   try {
-    return parseJoinToken(readFileSync(file, 'utf8')) ?? `the file ${file} doesn't contain a join token`;
+    return parseJoinToken(textOfFile(readFileSync(file))) ?? `the file ${file} doesn't contain a join token`;
   } catch (error) {
-    return `can't read the join token in ${file} (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`;
+    return `can't read the join token in ${file} (${whyUnusable(error)})`;
   }
 }

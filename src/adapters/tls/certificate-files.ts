@@ -6,7 +6,13 @@ import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
-import { count, isError } from '../../foundation/base/index.js';
+import { count } from '../../foundation/base/index.js';
+import {
+  pemCertificatesIn,
+  pemOfFile,
+  tidyPem,
+  whyUnusable,
+} from '../../foundation/base/text-files/index.js';
 
 /** Each field is a path, PEM content (if it starts with `-----BEGIN`), or '' for none. */
 export interface CertificateFiles {
@@ -31,7 +37,6 @@ export type ReadFiles =
   | { readonly ok: true; readonly files: LoadedFiles }
   | { readonly ok: false; readonly problems: readonly string[] };
 
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const ENCRYPTED = /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/;
 const PURPOSES = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2' } as const;
 const DAY_MS = 86_400_000;
@@ -125,18 +130,12 @@ export function nameOf(fileOrPem: string, fallback: string): string {
 }
 
 function readText(fileOrPem: string, what: string, problems: string[]): string {
-  if (fileOrPem === '' || isPem(fileOrPem)) return fileOrPem;
+  if (fileOrPem === '' || isPem(fileOrPem)) return tidyPem(fileOrPem);
   const file = path.resolve(fileOrPem);
   try {
-    const text = readFileSync(file, 'utf8');
-    // Reject an empty file. It would be treated as if no file were configured, and for the CA file that means trusting
-    // the public CAs.
-    if (text === '') problems.push(`${what} ${file}: the file is empty`);
-    return text;
+    return pemOfFile(readFileSync(file));
   } catch (error) {
-    const code = isError(error) && 'code' in error ? String(error.code) : String(error);
-    const why = code === 'ENOENT' ? 'file not found' : code === 'EACCES' ? 'permission denied' : code;
-    problems.push(`${what} ${file}: ${why}`);
+    problems.push(`${what} ${file}: ${whyUnusable(error)}`);
     return '';
   }
 }
@@ -144,7 +143,7 @@ function readText(fileOrPem: string, what: string, problems: string[]): string {
 function parseCertificates(pem: string, name: string, problems: string[]): X509Certificate[] {
   if (pem === '') return [];
   try {
-    const found = (pem.match(CERTIFICATE) ?? []).map((one) => new X509Certificate(one));
+    const found = pemCertificatesIn(pem).map((one) => new X509Certificate(one));
     if (found.length === 0)
       problems.push(`${name} doesn't contain a PEM certificate (-----BEGIN CERTIFICATE-----)`);
     return found;

@@ -2,17 +2,19 @@
  * `quorate cert`: creates a certificate authority (CA), and certificates for nodes and clients. It is for users without
  * their own CA, and works offline.
  */
-import { X509Certificate } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../foundation/base/errors/index.js';
+import { pemCertificatesIn } from '../../foundation/base/text-files/index.js';
 import { countBetween } from '../runtime/arguments.js';
 import type { KeyAndCertificate, Platform } from '../runtime/cli-deps.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
+import { readPemFile } from '../runtime/user-files.js';
 
 const HELP = `
 Use one CA per cluster, because a cluster trusts every certificate that its CA has signed. Don't store ca.key on the nodes:
@@ -133,16 +135,32 @@ function clientName(word: string): string {
 }
 
 function readAuthority(dir: string): KeyAndCertificate {
-  return { cert: read(path.join(dir, 'ca.crt')), key: read(path.join(dir, 'ca.key')) };
+  const next = 'create a CA with `quorate cert ca`, or pass the directory of your CA with --dir DIR';
+  const [certFile, keyFile] = [path.join(dir, 'ca.crt'), path.join(dir, 'ca.key')];
+  const [cert] = readCertificates(certFile, next);
+  const key = readPemFile(keyFile, next);
+  const problem = keyProblem(key, cert, certFile);
+  if (problem !== null) throw new QuorateError('INVALID_ARGUMENT', `${keyFile} ${problem}`, { next });
+  return { cert: cert.toString(), key };
 }
 
-function read(file: string): string {
+function keyProblem(key: string, cert: X509Certificate, certFile: string): string | null {
   try {
-    return readFileSync(file, 'utf8');
+    return cert.checkPrivateKey(createPrivateKey(key)) ? null : `doesn't match ${certFile}`;
   } catch {
-    throw new QuorateError('INVALID_ARGUMENT', `${file} doesn't exist or isn't readable by this user`, {
-      next: 'create a CA with `quorate cert ca`, or pass the directory of your CA with --dir DIR',
-    });
+    return "doesn't contain an unencrypted PEM private key";
+  }
+}
+
+function readCertificates(file: string, next: string): [X509Certificate, ...X509Certificate[]] {
+  const unusable = (why: string): QuorateError =>
+    new QuorateError('INVALID_ARGUMENT', `${file} ${why}`, { next });
+  const [first, ...others] = pemCertificatesIn(readPemFile(file, next));
+  if (first === undefined) throw unusable("doesn't contain a PEM certificate");
+  try {
+    return [new X509Certificate(first), ...others.map((pem) => new X509Certificate(pem))];
+  } catch {
+    throw unusable('contains a corrupt certificate');
   }
 }
 
@@ -170,14 +188,8 @@ function write(
 }
 
 function describe(file: string): string[] {
-  const found = read(file).match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  if (found.length === 0) {
-    throw new QuorateError('INVALID_ARGUMENT', `${file} doesn't contain a PEM certificate`, {
-      next: 'specify the .crt or .pem file, not the key file',
-    });
-  }
-  return found.flatMap((pem) => {
-    const { subject, issuer, subjectAltName, validTo, ca, fingerprint256 } = new X509Certificate(pem);
+  return readCertificates(file, 'specify the .crt or .pem file, not the key file').flatMap((certificate) => {
+    const { subject, issuer, subjectAltName, validTo, ca, fingerprint256 } = certificate;
     return [
       `${file}: ${oneLine(subject)}${ca ? ', a CA' : ''}`,
       `  for      ${subjectAltName ?? (ca ? 'signing certificates' : 'a client')}`,

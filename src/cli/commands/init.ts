@@ -1,9 +1,10 @@
 /** `quorate init`: creates a cluster from the nodes that are waiting to be initialized. */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 
 import { QuorateError, type NodeAddresses } from '../../foundation/base/index.js';
 import type { InitResponse } from '../../foundation/ports/index.js';
+import { textOfFile } from '../../foundation/base/text-files/index.js';
 import { Interrupt, orFailure, usageError } from '../../operations/cluster.js';
 import { mayRetry, retryWhile } from '../../operations/retries.js';
 import { count, durationText } from '../../operations/text.js';
@@ -12,6 +13,7 @@ import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { clusterIdAtEndpoints } from '../runtime/membership-probe.js';
 import { showProgress } from '../runtime/progress.js';
+import { readUserFile } from '../runtime/user-files.js';
 
 /** Time allowed for creating the shards and responding, once there are enough nodes. */
 const REPLY_MS = 30_000;
@@ -143,7 +145,7 @@ async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<vo
 }
 
 function readRecord(file: string): string {
-  return existsSync(file) ? readFileSync(file, 'utf8').trim() : '';
+  return existsSync(file) ? readUserFile(file, textOfFile, 'check --record').trim() : '';
 }
 
 async function writeRecord(run: CommandRun, file: string | undefined, clusterId: string): Promise<void> {

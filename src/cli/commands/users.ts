@@ -11,7 +11,7 @@ import { alignColumns } from '../output/tables.js';
 import { durationMs, repeated } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { readSecret } from '../runtime/secrets.js';
+import { readPasswordFile } from '../runtime/user-files.js';
 
 const NEW_PASSWORD = [
   '--new-password-file <FILE>',
@@ -136,8 +136,9 @@ async function passwordRule(
   name: string,
   { newPasswordFile }: UserOptions,
 ): Promise<string> {
+  const variable = 'QUORATE_NEW_PASSWORD';
   const given =
-    newPasswordFile === undefined ? process.env['QUORATE_NEW_PASSWORD'] : readSecret(newPasswordFile);
+    newPasswordFile === undefined ? process.env[variable] : readPasswordFile(newPasswordFile, variable);
   if (given) return `>${given}`;
   const { ask } = run.deps.tty;
   if (ask === null) {

@@ -5,14 +5,16 @@
  * Contexts are stored in a per-user file. Whenever a command receives the cluster's node list, it saves the addresses
  * for the next command.
  */
-import { readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import type { ControlClient } from '../../foundation/ports/index.js';
+import { textOfFile } from '../../foundation/base/text-files/index.js';
 import type { Platform, TlsFiles } from './cli-deps.js';
 import type { LoginFlags } from './arguments.js';
 import { fileErrorOf } from './failures.js';
+import { readUserFile } from './user-files.js';
 
 export interface Context {
   /** The gRPC addresses that the user specified. */
@@ -33,20 +35,61 @@ export interface Contexts {
 
 const NONE: Contexts = { current: '', contexts: {} };
 
+const FIX_OR_DELETE = 'fix or delete the file, then add the clusters again with quorate context set';
+
+/** A file that can't be used is an error, because without its contexts a command could go to another cluster. */
 export function readContexts(file: string): Contexts {
-  let text: string;
+  const text = existsSync(file) ? readUserFile(file, textOfFile, FIX_OR_DELETE) : '';
+  if (text.trim() === '') return NONE;
   try {
-    text = readFileSync(file, 'utf8');
-  } catch {
-    return NONE;
+    return contextsIn(JSON.parse(text));
+  } catch (error) {
+    const message = `${file} is corrupt: ${(error as Error).message}`;
+    throw new QuorateError('INVALID_ARGUMENT', message, { next: FIX_OR_DELETE });
   }
-  try {
-    return { ...NONE, ...(JSON.parse(text) as Contexts) };
-  } catch {
-    throw new QuorateError('INVALID_ARGUMENT', `${file} is corrupt`, {
-      next: 'fix or delete the file, then add the clusters again with quorate context set',
-    });
-  }
+}
+
+/** The file may have been edited by hand. A section that is null or missing counts as empty. */
+function contextsIn(json: unknown): Contexts {
+  const { current, contexts } = objectAt('the top level', json);
+  const entries = Object.entries(objectAt('contexts', contexts ?? {}));
+  return {
+    current: textAt('current', current ?? ''),
+    contexts: Object.fromEntries(
+      entries.map(([name, value]) => [name, contextAt(`contexts.${name}`, value)]),
+    ),
+  };
+}
+
+function contextAt(at: string, value: unknown): Context {
+  const { endpoints, nodes, tls = null, login = null, ...others } = objectAt(at, value);
+  return {
+    endpoints: listAt(`${at}.endpoints`, endpoints),
+    nodes: listAt(`${at}.nodes`, nodes ?? []),
+    tls: tls === null ? null : textsAt(`${at}.tls`, tls),
+    ...(login !== null && { login: textsAt(`${at}.login`, login) }),
+    ...others,
+  };
+}
+
+function objectAt(at: string, value: unknown): Readonly<Record<string, unknown>> {
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value };
+  throw new Error(`expected an object at ${at}`);
+}
+
+function textsAt(at: string, value: unknown): Record<string, string> {
+  const given = Object.entries(objectAt(at, value)).filter(([, text]) => text !== null);
+  return Object.fromEntries(given.map(([name, text]) => [name, textAt(`${at}.${name}`, text)]));
+}
+
+function listAt(at: string, value: unknown): string[] {
+  if (Array.isArray(value)) return value.map((text, i) => textAt(`${at}[${i}]`, text));
+  throw new Error(`expected a list at ${at}`);
+}
+
+function textAt(at: string, value: unknown): string {
+  if (typeof value === 'string') return value;
+  throw new Error(`expected a string at ${at}`);
 }
 
 /** Writes the contexts file, which only the current user can read. */

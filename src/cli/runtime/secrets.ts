@@ -5,6 +5,7 @@ import { QuorateError } from '../../foundation/base/errors/index.js';
 import type { LoginOptions } from '../../foundation/ports/index.js';
 import type { LoginFlags } from './arguments.js';
 import type { Tty } from './cli-deps.js';
+import { readPasswordFile, readTokenFile } from './user-files.js';
 
 /**
  * Reads the credentials, or returns null if there are none. Command-line options take precedence, then the environment,
@@ -18,8 +19,9 @@ export async function readLogin(
   const { QUORATE_PASSWORD: password, QUORATE_TOKEN: token } = process.env;
   const user = given.user ?? ofContext.user;
   const fromFiles = ({ passwordFile, tokenFile }: LoginFlags): LoginOptions | null => {
-    if (passwordFile !== undefined) return { user, password: readSecret(passwordFile) };
-    return tokenFile === undefined ? null : { user: given.user, token: readSecret(tokenFile) };
+    if (passwordFile !== undefined)
+      return { user, password: readPasswordFile(passwordFile, 'QUORATE_PASSWORD') };
+    return tokenFile === undefined ? null : { user: given.user, token: readTokenFile(tokenFile) };
   };
   const fromEnvironment = password ? { user, password } : token ? { user: given.user, token } : null;
   const found =
@@ -31,7 +33,7 @@ export async function readLogin(
   });
 }
 
-/** Returns the file's content without the trailing newline. */
+/** Returns the file's exact content without the trailing newline, for a secret from which keys are derived. */
 export function readSecret(file: string): string {
   let problem = 'it is empty';
   try {

@@ -298,7 +298,9 @@ it('a node that other machines could reach does not start without users, or with
   const open = await sandbox.run(...exposed);
   expect(open.out + open.err).toMatch(/the cluster has no users; .*auth.adminPasswordFile.*--insecure/);
   const missing = await sandbox.run(...exposed, '--auth-admin-password-file', 'nowhere');
-  expect(missing.out + missing.err).toMatch(/auth.adminPasswordFile: \/\S+\/nowhere doesn't exist/);
+  expect(missing.out + missing.err).toMatch(
+    /auth.adminPasswordFile: can't read \/\S+\/nowhere: file not found/,
+  );
 });
 
 it('the TLS and authentication setup in docs/operations/security.md runs as written, on other addresses', async (context) => {

@@ -3,7 +3,7 @@
  * before the node listens or joins a cluster.
  */
 import { AccessControl, auditedKeysOf, AuditTrail, firstTable, USER_TABLE } from '../../access/index.js';
-import { decodeExactUtf8, QuorateError, type CorrelationIds } from '../../../foundation/base/index.js';
+import { QuorateError, type CorrelationIds } from '../../../foundation/base/index.js';
 import { isRedisName } from '../../../shard/kv/index.js';
 import { knowsStart, type MetaState } from '../../../cluster/meta/index.js';
 import type { Clock, Instance, Network } from '../../../foundation/ports/index.js';
@@ -15,6 +15,7 @@ import {
   splitAddress,
   type NodeSettings,
 } from '../../../foundation/settings/index.js';
+import { passwordOfFile, whyUnusable } from '../../../foundation/base/text-files/index.js';
 import type { NodePorts } from '../../../foundation/ports/index.js';
 import { LocalServers, type Privacy } from './local-servers.js';
 import { tableOf } from './user-administration.js';
@@ -29,6 +30,21 @@ export interface AccessStatus {
   readonly openListeners: readonly string[];
   /** Listeners that other machines can reach without TLS. */
   readonly plainListeners: readonly string[];
+}
+
+function adminPasswordOf(
+  file: string,
+  readError: Error | null,
+  bytes: Uint8Array | null,
+): string | QuorateError {
+  const unusable = (why: string): QuorateError =>
+    new QuorateError('REJECTED', `auth.adminPasswordFile: can't read ${file}: ${why}`);
+  if (bytes === null) return unusable(readError === null ? 'file not found' : whyUnusable(readError));
+  try {
+    return passwordOfFile(bytes);
+  } catch (error) {
+    return unusable(whyUnusable(error));
+  }
 }
 
 export class NodeAccess {
@@ -77,11 +93,8 @@ export class NodeAccess {
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
     if (file === '') return done(onlyJoins ? null : this.rejectionToBootstrap());
     ports.readMachineFile(file, (error, bytes) => {
-      const password = bytes === null ? '' : decodeExactUtf8(bytes)?.replace(/\r?\n$/, '');
-      if (password === undefined)
-        return done(new QuorateError('REJECTED', `auth.adminPasswordFile: ${file} is not UTF-8 text`));
-      const problem = error?.message ?? (bytes === null ? `${file} doesn't exist` : `${file} is empty`);
-      if (password === '') return done(new QuorateError('REJECTED', `auth.adminPasswordFile: ${problem}`));
+      const password = adminPasswordOf(file, error, bytes);
+      if (typeof password !== 'string') return done(password);
       firstTable(password, { ...ports, isRedisName }, (first) => {
         if (QuorateError.is(first)) return done(first);
         this.firstUsers = USER_TABLE.encode(first.table);

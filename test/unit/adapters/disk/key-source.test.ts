@@ -33,7 +33,7 @@ it('reads keys in hexadecimal and base64 from a file outside the data directory'
   writeFileSync(keyFile, `${FIRST.toUpperCase()}\r\n\n ${Buffer.from(SECOND, 'hex').toString('base64')}`);
   expect(await read({ keyFile })).toBe(`${FIRST},${SECOND}`);
   expect(await read({ keyFile }, directory)).toMatch(/^INVALID_KEY/);
-  expect(await read({ keyFile: `${keyFile}.missing` })).toMatch(/^KEY_UNAVAILABLE.*ENOENT/);
+  expect(await read({ keyFile: `${keyFile}.missing` })).toMatch(/^KEY_UNAVAILABLE.*file not found/);
 });
 
 it.each([FIRST.slice(1), `${FIRST}0`, `${FIRST} ${SECOND}`])(

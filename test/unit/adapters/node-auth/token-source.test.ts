@@ -22,7 +22,9 @@ test('the error for an invalid token names its source but not its value', () => 
   expect(openTokenSource('package.json', {}, clock)?.()).toBe(
     "the file package.json doesn't contain a join token",
   );
-  expect(openTokenSource('nowhere', {}, clock)?.()).toBe("can't read the join token in nowhere (ENOENT)");
+  expect(openTokenSource('nowhere', {}, clock)?.()).toBe(
+    "can't read the join token in nowhere (file not found)",
+  );
 });
 
 test.for(['joinTokenFile', 'join'] as const)(

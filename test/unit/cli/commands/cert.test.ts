@@ -2,7 +2,7 @@
  * `quorate cert` creates matching files, makes keys readable only by their owner, and overwrites nothing by accident.
  */
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -11,6 +11,7 @@ import { readCertificateFiles } from '../../../../src/adapters/tls/certificate-f
 import { FakeCluster } from '../../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 import { systemHas } from '../../../support/platforms/features.js';
+import { READABLE_FORMS } from '../../../support/saved-files.js';
 
 let directory: string;
 beforeEach(() => void (directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-cert-'))));
@@ -49,6 +50,26 @@ it('creates a CA, and issues node and client certificates from it', async () => 
   expect(shown).toMatch(
     /ca\.crt: CN=Quorate CA .*, a CA\n[^]*client\.alice\.crt: CN=alice\n +for +a client\n/,
   );
+});
+
+it("reads a CA's files as editors save them, and names the one that is unusable", async () => {
+  await cert('ca');
+  const [ca, key] = [readFileSync(file('ca.crt'), 'utf8'), readFileSync(file('ca.key'), 'utf8')];
+  for (const [form, save] of READABLE_FORMS) {
+    writeFileSync(file('ca.crt'), save(ca));
+    writeFileSync(file('ca.key'), save(key));
+    expect((await cert('client alice --overwrite')).code, form).toBe(0);
+  }
+  const problemWith = async (name: string, content: string | Buffer): Promise<string> => {
+    writeFileSync(file(name), content);
+    return (await cert('client bob')).err;
+  };
+  expect(await problemWith('ca.key', readFileSync(file('client.alice.key')))).toContain(
+    "ca.key doesn't match",
+  );
+  expect(await problemWith('ca.key', ca)).toContain("ca.key doesn't contain an unencrypted PEM private key");
+  expect(await problemWith('ca.crt', ca.slice(0, 200))).toContain('ca.crt contains a corrupt certificate');
+  expect(await problemWith('ca.crt', Buffer.from(ca, 'utf16le'))).toContain('ca.crt: the file is not UTF-8');
 });
 
 it('replaces no file unless requested, and reports what is missing', async () => {
