@@ -33,7 +33,7 @@ it('a server joins once its file has a valid token, others are rejected, and no 
   await untilReady(first, 'the first node is ready');
   const says = (words: string): Promise<void> =>
     until(async () => (await page(second, 'readyz')).includes(words) && second.log().includes(words), words);
-  await says(`can't read the join token in ${file} (ENOENT)`);
+  await says(`can't read the join token in ${file} (file not found)`);
   await sandbox.run('join-token', '--endpoint', first.grpc, '--ttl', '1ms', '--out', file);
   await says("this server's join token expired at");
   expect((await sandbox.run('doctor', '--endpoint', second.grpc)).err).toContain('expired at');
