@@ -12,6 +12,7 @@ import type { Clock, Entropy, Timers } from '../../foundation/ports/index.js';
 import type { NameResolver } from '../dns/name-resolver.js';
 import { HEADER_NAME, type OtlpOptions } from './otlp-options.js';
 import type { ExportProblem } from './tracer.js';
+import { pemOfFile, textOfFile, whyUnusable } from '../../foundation/base/text-files/index.js';
 
 const RETRY_BACKOFF = new Backoff(500, 4_000);
 /** OTLP forbids a retry after any other status. */
@@ -95,15 +96,23 @@ async function requestOf({
     headers: {
       'user-agent': `Quorate-OTLP-Exporter-JavaScript/${VERSION}`,
       ...headers,
-      ...(headersFile !== '' && parseHeadersFile(await readFile(headersFile, 'utf8'), headersFile)),
+      ...(headersFile !== '' && parseHeadersFile(await readText(headersFile, textOfFile), headersFile)),
       'content-type': 'application/json',
       ...(isCompressed && { 'content-encoding': 'gzip' }),
     },
   };
   for (const option of ['ca', 'cert', 'key'] as const)
     if (url.protocol === 'https:' && tlsFiles[option] !== '')
-      request[option] = await readFile(tlsFiles[option]);
+      request[option] = await readText(tlsFiles[option], pemOfFile);
   return request;
+}
+
+async function readText(file: string, decode: (bytes: Uint8Array) => string): Promise<string> {
+  try {
+    return decode(await readFile(file));
+  } catch (cause) {
+    throw new Error(`can't read ${file}: ${whyUnusable(cause)}`, { cause });
+  }
 }
 
 /** Errors identify a line only by its number, because the line may contain a secret. */

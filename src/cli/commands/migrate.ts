@@ -1,5 +1,5 @@
 /** `quorate import`, `follow` and `promote`: their flags, files and output. */
-import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
+import { closeSync, openSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { Option, type Command } from 'commander';
 
@@ -30,7 +30,7 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { addressesOf, contextNamed, readContexts } from '../runtime/contexts.js';
 import { EXIT } from '../runtime/exit-codes.js';
 import { progressPrinter } from '../runtime/progress.js';
-import { readSecret } from '../runtime/secrets.js';
+import { readPasswordFile, readPemFile, readTokenFile } from '../runtime/user-files.js';
 import { fileOf } from './import-file.js';
 
 export const CALL_TIMEOUT = {
@@ -335,8 +335,9 @@ function withSourceOptions(command: Command): Command {
 function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOptions {
   const user = options.sourceUser ?? known.user;
   const fromFiles = (passwordFile?: string, tokenFile?: string): LoginOptions | null => {
-    if (passwordFile !== undefined) return { user, password: readSecret(passwordFile) };
-    return tokenFile === undefined ? null : { token: readSecret(tokenFile) };
+    if (passwordFile !== undefined)
+      return { user, password: readPasswordFile(passwordFile, 'QUORATE_SOURCE_PASSWORD') };
+    return tokenFile === undefined ? null : { token: readTokenFile(tokenFile) };
   };
   const password = process.env['QUORATE_SOURCE_PASSWORD'];
   return (
@@ -399,10 +400,6 @@ function userOf({ username }: URL): string | undefined {
   }
 }
 
-function contentOf(file: string | undefined): Buffer | undefined {
-  try {
-    return file === undefined ? undefined : readFileSync(file);
-  } catch (error) {
-    throw usageError(`${file} cannot be read: ${String(error)}`, 'specify a PEM file');
-  }
+function contentOf(file: string | undefined): string | undefined {
+  return file === undefined ? undefined : readPemFile(file);
 }

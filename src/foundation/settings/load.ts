@@ -273,9 +273,10 @@ function readEnvironment(
  * may set these variables for all its programs, so an unusable value causes only a warning.
  */
 function readOpenTelemetry(environment: SettingsSources['environment'], collector: Collector): void {
+  const exporters = (environment['OTEL_TRACES_EXPORTER'] || 'otlp').toLowerCase().split(',');
   const isOff =
     environment['OTEL_SDK_DISABLED']?.toLowerCase() === 'true' ||
-    environment['OTEL_TRACES_EXPORTER'] === 'none';
+    !exporters.some((name) => name.trim() === 'otlp');
   if (isOff || collector.given.has('tracing.endpoint')) return;
   const base = environment['OTEL_EXPORTER_OTLP_ENDPOINT'];
   const endpoint =
@@ -283,7 +284,7 @@ function readOpenTelemetry(environment: SettingsSources['environment'], collecto
   if (!endpoint) return;
   const protocol =
     environment['OTEL_EXPORTER_OTLP_TRACES_PROTOCOL'] || environment['OTEL_EXPORTER_OTLP_PROTOCOL'];
-  if (protocol !== 'grpc' && nodeSettingsSchema.safeParse({ tracing: { endpoint } }).success) {
+  if (protocol?.toLowerCase() !== 'grpc' && nodeSettingsSchema.safeParse({ tracing: { endpoint } }).success) {
     collector.put('tracing.endpoint', endpoint, 'opentelemetry', 'OTEL_EXPORTER_OTLP_ENDPOINT');
   } else {
     collector.warnings.push(

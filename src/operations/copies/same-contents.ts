@@ -16,7 +16,7 @@ export function unchangedKeys(
   for (const [key, pieces] of Map.groupBy(entries, (entry) => entry.key)) {
     const others = storedPieces.get(nameOf(key)) ?? [];
     const [[first], [other]] = [pieces as [SourceEntry], others];
-    if (first.value === null || other?.value == null || pieces.some(({ value }) => value === null)) continue;
+    if (first.value === null || !other?.value || pieces.some(({ value }) => value === null)) continue;
     if (!isSameExpiry(first.expiresAtMs, other.expiresAtMs, expiryErrorMs)) continue;
     const areStrings = first.piece === undefined || other.piece === undefined;
     if (

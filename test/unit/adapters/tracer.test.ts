@@ -158,6 +158,10 @@ describe('the endpoint', () => {
     [{ QUORATE_TRACING_ENDPOINT: '' }, '', 0],
     [{ OTEL_SDK_DISABLED: 'true' }, '', 0],
     [{ OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc' }, '', 1],
+    [{ OTEL_EXPORTER_OTLP_PROTOCOL: 'GRPC' }, '', 1],
+    [{ OTEL_TRACES_EXPORTER: 'NONE' }, '', 0],
+    [{ OTEL_TRACES_EXPORTER: 'zipkin' }, '', 0],
+    [{ OTEL_TRACES_EXPORTER: 'console, OTLP' }, 'http://c:4318/otlp/v1/traces', 0],
     [{ OTEL_EXPORTER_OTLP_ENDPOINT: 'c:4317' }, '', 1],
   ])("takes the endpoint from OpenTelemetry's variables, with %o", (more, endpoint, warningCount) => {
     const environment = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://c:4318/otlp/', ...more };

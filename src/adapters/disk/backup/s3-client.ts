@@ -10,6 +10,7 @@ import { S3Client } from '@aws-sdk/client-s3';
 
 import { QuorateError } from '../../../foundation/base/index.js';
 import type { NameResolver } from '../../dns/name-resolver.js';
+import { pemOfFile, whyUnusable } from '../../../foundation/base/text-files/index.js';
 
 const CONNECT_MS = 10_000;
 /** The AWS SDK's default. */
@@ -42,11 +43,11 @@ export async function createClient({ lookup }: NameResolver): Promise<S3Client> 
   });
 }
 
-function readCaBundle(file: string): Buffer {
+function readCaBundle(file: string): string {
   try {
-    return readFileSync(file);
+    return pemOfFile(readFileSync(file));
   } catch (error) {
-    throw new QuorateError('INVALID_ARGUMENT', `can't read AWS_CA_BUNDLE: ${(error as Error).message}`, {
+    throw new QuorateError('INVALID_ARGUMENT', `can't read AWS_CA_BUNDLE: ${whyUnusable(error)}`, {
       next: "set it to a PEM file with the store's CA certificates, or unset it",
     });
   }
